@@ -1,5 +1,5 @@
 # Everything sets itself up: the first target run makes .venv from the locks, later ones reuse it.
-# make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3.12 picks the interpreter.
+# make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
 .PHONY: help environment demo test check bench soak mutants requirements lock clean
@@ -54,5 +54,5 @@ lock: ## Choose the newest allowed versions again and write the locks (needs a p
 	$(COMPILE) pyproject.toml --extra pkcs11 --extra postgres --group dev --output-file requirements.lock
 
 clean: ## Remove the environments and what tools remember; stores and keys are never touched
-	rm -rf .venv .venv.busy .venv-lock .python .uv-* .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info
+	rm -rf .venv .venv.busy .venv-lock .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info
 	find mesh reader gateway tests tools experiments -name __pycache__ -prune -exec rm -rf {} + 2>/dev/null || true

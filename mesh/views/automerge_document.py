@@ -1,6 +1,6 @@
 """The only file that talks to Automerge: apply checked changes, read the venue's fields, make a new change.
 
-The bindings (automerge 1.0.0rc1) raise a plain `Exception` for bytes they dislike, and a Rust panic arrives as
+The bindings raise a plain `Exception` for bytes they dislike, and a Rust panic arrives as
 `pyo3_runtime.PanicException`, a `BaseException` that leaves the document it happened in locked. Both are caught here,
 in one place, and the document is dropped.
 
@@ -16,7 +16,8 @@ from enum import Enum
 from functools import partial
 from typing import Final, TypeGuard, TypeVar
 
-from automerge.core import ROOT, Document, ObjType, ScalarType, Transaction
+from automerge._automerge import Transaction
+from automerge.core import ROOT, Document, ObjType, ScalarType
 
 from mesh.core.allowance import BOUNDS, USUAL, StatedLimits
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, is_currency_code

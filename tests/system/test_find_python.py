@@ -1,62 +1,62 @@
-"""`make` on a machine that has only a newer Python than tapmesh can use: one is brought along.
-
-The machine is a PATH. Its Python, pip and uv are played by one script, which fails where it is asked for what the real
-ones do not know: the real ones take seconds, and the internet.
-"""
-
-from __future__ import annotations
+"""`tools/find-python` selects a supported interpreter from the PATH, or explains what to install."""
 
 import shutil
 import subprocess
 import sys
-from pathlib import Path
-from typing import Final
+import tomllib
+
+import pytest
+from packaging.specifiers import SpecifierSet
 
 from tests.programs import TREE
 
-SYSTEM: Final = ("chmod", "cp", "dirname", "mkdir", "mktemp", "readlink", "rm", "sh", "tail", "tr")
-NEWER_PYTHON: Final = f"""#!/bin/sh -eu
-here=$(dirname "$0")
-case "$*" in
-    *version_info*) exit 1 ;;
-    "-c import ensurepip, venv") ;;
-    "-m venv "*) mkdir "$3/bin" && cp "$0" "$3/bin/python" ;;
-    "-m pip "*" install --require-hashes -r requirements-uv.lock") cp "$0" "$here/uv" ;;
-    "python install 3.12 --install-dir .python --no-bin")
-        test -e ../internet
-        mkdir -p .python/cpython-3.12.99-here/bin
-        printf '#!/bin/sh\\nexec {Path(sys.executable).resolve()} "$@"\\n' > .python/cpython-3.12.99-here/bin/python3.12
-        chmod +x .python/cpython-3.12.99-here/bin/python3.12 ;;
-    *) exit 1 ;;
-esac
-"""
+PROJECT = tomllib.loads((TREE / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 
 
-def _find(machine: Path) -> subprocess.CompletedProcess[str]:
-    tree, environment = machine / "tree", {"PATH": str(machine / "bin")}
-    return subprocess.run(["tools/find-python"], cwd=tree, env=environment, capture_output=True, text=True, check=False)
+@pytest.fixture
+def path(tmp_path):
+    """A directory to use as the whole PATH, without any Python."""
+    for name in ("readlink", "tr"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    return tmp_path
 
 
-def test_machine_with_only_a_newer_python_gets_one_that_tapmesh_can_use(tmp_path: Path) -> None:
-    programs, tree = tmp_path / "bin", tmp_path / "tree"
-    programs.mkdir()
-    for name in SYSTEM:
-        (programs / name).symlink_to(shutil.which(name) or name)
-    shutil.copytree(TREE / "tools", tree / "tools", ignore=shutil.ignore_patterns("*.py", "__pycache__"))
+def add_python(file, prelude="pass"):
+    """Install a wrapper for this interpreter that runs `prelude` before the code given with -c."""
+    file.write_text(f'#!/bin/sh\nexec {sys.executable} -c "import sys; {prelude}; $2"\n', encoding="utf-8")
+    file.chmod(0o755)
+    return file
 
-    without_any = _find(tmp_path)
-    assert (without_any.returncode, "apt-get install python3 python3-venv" in without_any.stderr) == (1, True)
 
-    (programs / "python3").write_text(NEWER_PYTHON, encoding="utf-8")
-    (programs / "python3").chmod(0o755)
-    offline = _find(tmp_path)
-    assert (offline.returncode, offline.stdout, "run make again" in offline.stderr) == (1, "", True)
-    assert [path.name for path in tree.iterdir()] == ["tools"]
+def find(path, **variables):
+    command, environment = [TREE / "tools" / "find-python"], {"PATH": str(path), **variables}
+    return subprocess.run(command, cwd=path, env=environment, capture_output=True, text=True, check=False)
 
-    (tmp_path / "internet").touch()
-    brought = _find(tmp_path)
-    assert brought.stdout == f"{tree}/.python/cpython-3.12.99-here/bin/python3.12\n", brought.stderr
-    assert len(brought.stderr.splitlines()) == 1
-    again = _find(tmp_path)
-    assert (again.stdout, again.stderr) == (brought.stdout, "")
-    assert sorted(path.name for path in tree.iterdir()) == [".python", "tools"]
+
+@pytest.mark.parametrize("minor", range(10, 16))
+def test_accepted_versions_are_those_that_the_package_supports(path, minor):
+    python = add_python(path / "python3", f"import ensurepip, venv; sys.version_info = (3, {minor}, 0)")
+    found = find(path)
+    if f"3.{minor}" in SpecifierSet(PROJECT["requires-python"]):
+        assert (found.returncode, found.stdout) == (0, f"{python}\n")
+    else:
+        assert (found.returncode, found.stdout) == (1, "")
+        assert "needs Python 3.11 to 3.14" in found.stderr
+
+
+def test_broken_shim_is_skipped(path):
+    add_python(path / "python3", "sys.exit(127)")
+    python = add_python(path / "python3.13")
+    assert find(path).stdout == f"{python}\n"
+
+
+def test_missing_ensurepip_names_the_debian_package(path):
+    add_python(path / "python3", "sys.modules['ensurepip'] = None")
+    found = find(path)
+    assert found.returncode == 1 and "apt-get install python3-venv" in found.stderr
+
+
+def test_explicit_interpreter_is_never_replaced_by_another(path):
+    add_python(path / "python3")
+    found = find(path, PYTHON="/no/such/python")
+    assert found.returncode == 1 and "PYTHON=/no/such/python" in found.stderr

@@ -7,7 +7,8 @@ from dataclasses import replace
 from typing import Any, Final
 
 import pytest
-from automerge.core import ROOT, Document, ObjType, ScalarType, Transaction
+from automerge._automerge import Transaction
+from automerge.core import ROOT, Document, ObjType, ScalarType
 
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, VENUE_NAME_CHARS_MAX, ZONE_CHARS_MAX, ZONES_MAX
 from mesh.views.automerge_change import parse_change
