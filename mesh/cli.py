@@ -5,16 +5,19 @@ A subcommand is loaded when it is named. One that is broken or missing shows as 
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping
-from importlib.metadata import EntryPoint, PackageNotFoundError, entry_points, version
+from importlib.metadata import EntryPoint, entry_points
 from typing import Any, Final
 
 import click
 
 from mesh.commands.examples import with_examples
 from mesh.commands.output import errors_shown
+from mesh.commands.overview import COMMANDS_BY_ROLE
 from mesh.commands.settings import with_settings
 from mesh.errors import LocalError
+from mesh.version import VERSION
 
 COMMANDS_GROUP: Final = "tapmesh.commands"
 _LOAD_ERRORS: Final = (ImportError, AttributeError, SyntaxError)
@@ -46,7 +49,23 @@ class LazyGroup(click.Group):
             return _unavailable(cmd_name, f"{type(error).__name__}: {error}")
         if not isinstance(command, click.Command):
             return _unavailable(cmd_name, f"{point.value} is not a command")
+        _keep_summaries_whole(command)
         return with_examples(cmd_name, with_settings(command))
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by role. Only those added by other packages are loaded, for their summaries."""
+        installed = self.list_commands(ctx)
+        listed = {name for summaries in COMMANDS_BY_ROLE.values() for name in summaries}
+        others = {
+            name: command.get_short_help_str()
+            for name in installed
+            if name not in listed and (command := self.get_command(ctx, name)) and not command.hidden
+        }
+        width = max(map(len, installed), default=0)
+        for role, summaries in {**COMMANDS_BY_ROLE, "Other commands": others}.items():
+            if rows := [(name.ljust(width), summary) for name, summary in summaries.items() if name in installed]:
+                with formatter.section(role):
+                    formatter.write_dl(rows)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the subcommand; errors of ours become a paragraph and an exit code."""
@@ -57,6 +76,14 @@ class LazyGroup(click.Group):
         if self._found is None:
             self._found = {point.name: point for point in entry_points(group=COMMANDS_GROUP)}
         return self._found
+
+
+def _keep_summaries_whole(command: click.Command) -> None:
+    """Make command lists wrap each first sentence. Click truncates it unless `short_help` is set."""
+    command.short_help = command.get_short_help_str(limit=sys.maxsize)
+    if isinstance(command, click.Group):
+        for subcommand in command.commands.values():
+            _keep_summaries_whole(subcommand)
 
 
 def _unavailable(name: str, reason: str) -> click.Command:
@@ -72,29 +99,16 @@ def _unavailable(name: str, reason: str) -> click.Command:
     return click.Command(name, callback=fail, params=[arguments], context_settings=settings, short_help=summary)
 
 
-def _version() -> str:
-    try:
-        return version("tapmesh")
-    except PackageNotFoundError:
-        return "not installed, run from its source tree"
-
-
 @click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
-@click.version_option(_version(), prog_name="tapmesh")
+@click.version_option(VERSION, prog_name="tapmesh")
 def main() -> None:
-    """Keep festival bars selling when the network is gone, and catch cloned wristbands offline.
+    """Offline-first NFC wristband payments for festivals.
 
     \b
-    Begin with an event and its first two bars, on one machine:
-      tapmesh venue init ./event --name "Riverside 2031" --currency EUR --zone north --per-tap-cap 50
+    Create an event and run its first bar:
+      tapmesh venue init ./event --name Riverside --zone north --per-tap-cap 50
       tapmesh venue enrol "Bar A" --role reader --venue ./event --device ./bar-a
-      tapmesh venue enrol "Bar B" --role reader --venue ./event --device ./bar-b
       tapmesh reader run --dir ./bar-a --device usb
 
-    \b
-    Forty readers, each by a code of its own (docs/OPERATING.md has the whole night):
-      tapmesh venue enrol --from readers.csv --page codes.html --venue ./event
-      tapmesh venue welcome --venue ./event
-      tapmesh join CODE                      on each device
-      tapmesh doctor --dir DIR               READY, or what to do
+    'tapmesh COMMAND --help' has options and examples. docs/OPERATING.md covers a whole event.
     """
