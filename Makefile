@@ -19,7 +19,7 @@ help: ## Say what the targets do
 	@echo "  ARGS='...' is passed on: make demo ARGS='--seed 7', make test ARGS='-k courier'"
 
 environment:
-	@python=$$(tools/find-python) && "$$python" tools/environment.py
+	@python=$$(tools/find-python) && "$$python" -m tools.environment
 
 demo: environment ## Two bars, a cloned wristband, a courier and a settlement: about a minute, live
 	@$(BIN)/tapmesh demo $(ARGS)

@@ -2,7 +2,7 @@
 
 Run by the Makefile with the Python that will carry the environment; uses nothing outside the standard library. Two
 stamps inside the environment say what it was made of: the *libraries* stamp (both locks, the interpreter, the place of
-the tree) and the *project* stamp (pyproject.toml). Stamps are hashes of content, so a checkout that only touches files
+the tree) and the *project* stamp (pyproject.toml and the commit). Stamps are hashes of content, so touching files
 rebuilds nothing, and each is written last, so an interrupted install is done again. A lock file lets one make at a time
 in: the second waits, then finds the work done.
 """
@@ -18,6 +18,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+
+from tools.version import find_commit
 
 TREE: Final = Path(__file__).resolve().parent.parent
 BUILD_LOCK: Final = "requirements-build.lock"
@@ -48,7 +50,7 @@ def libraries_stamp(tree: Path) -> str:
 
 def project_stamp(tree: Path) -> str:
     """Return what the installed project depends on: its name, version, command and entry points."""
-    return digest((tree / "pyproject.toml").read_bytes())
+    return digest((tree / "pyproject.toml").read_bytes(), find_commit(tree).encode())
 
 
 def holds(stamp: Path, value: str) -> bool:
@@ -100,12 +102,12 @@ def bring_up_to_date(tree: Path) -> None:
     environment = tree / ".venv"
     libraries, project = environment / "libraries.stamp", environment / "project.stamp"
     with one_at_a_time(tree):
-        if not holds(libraries, libraries_stamp(tree)):
+        if not holds(libraries, stamp := libraries_stamp(tree)):
             install_libraries(environment)
-            libraries.write_text(libraries_stamp(tree), encoding="ascii")
-        if not holds(project, project_stamp(tree)):
+            libraries.write_text(stamp, encoding="ascii")
+        if not holds(project, stamp := project_stamp(tree)):
             install_project(environment)
-            project.write_text(project_stamp(tree), encoding="ascii")
+            project.write_text(stamp, encoding="ascii")
 
 
 def main() -> int:

@@ -29,6 +29,7 @@ from mesh.shell.output import Json
 from mesh.shell.program import clock_remark
 from mesh.shell.settings import SETTINGS_FILE
 from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
+from mesh.version import VERSION
 
 FREE_BYTES_MIN: Final = 256 * 1024 * 1024
 """A whole venue's night (about 104 MB), the write-ahead logs, and room to breathe."""
@@ -226,13 +227,13 @@ def versions(patient: Patient) -> list[Check]:
         "python": platform.python_version(),
         "sqlite": apsw.sqlite_lib_version(),
         "openssl": ssl.OPENSSL_VERSION,
+        "tapmesh": VERSION,
     }
     missing = []
     try:
-        found["tapmesh"] = version("tapmesh")
         needed = requires("tapmesh") or []
     except PackageNotFoundError:
-        found["tapmesh"], needed = "run from its source tree", []
+        needed = []
     for requirement in needed:
         match = _DISTRIBUTION.match(requirement)
         if match is None or "extra ==" in requirement:

@@ -34,6 +34,7 @@ from mesh.shell.loading import check_log
 from mesh.shell.notice_lines import author_name, roles
 from mesh.shell.output import Json
 from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore, StoredLog
+from mesh.version import VERSION
 from mesh.views.alone import Alone, alone_of
 from mesh.views.everything import Views
 from mesh.views.wristband_number import number_of
@@ -167,6 +168,7 @@ def _about(root: VenueRoot, certificate: DeviceCertificate, now_ms: int, *, runn
     return {
         "event": "status",
         "version": STATUS_VERSION,
+        "tapmesh_version": VERSION,
         "running": running,
         "name": certificate.name,
         "serial": str(certificate.serial),

@@ -32,6 +32,8 @@ def _lines(status: Document) -> Iterator[str]:
         yield TEST_EVENT
     where = f", zone {status['zone']}" if status["zone"] else ""
     yield f"{cut(status['name'], 40)} ({', '.join(status['roles'])}){where}"
+    if "tapmesh_version" in status:  # a running 0.1.0 does not report it
+        yield f"tapmesh {status['tapmesh_version']}"
     yield f"holds {held['entries']:,} entries of {_count(held['logs'], 'log')} ({size(held['bytes'])} on disk)"
     if status["running"]:
         yield from _peers(status["peers"])

@@ -1,0 +1,79 @@
+"""A wheel built from the sdist is complete, keeps its version, and prepares a machine without the source tree."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import zipfile
+
+import pytest
+
+from tests.programs import TREE
+from tools.version import source_version
+
+PACKAGES = ("mesh", "reader", "gateway")
+# Runs the install script twice on throwaway overlays, in a private mount namespace that hides the service manager.
+INSTALL_IN_OVERLAYS = """
+mount -t tmpfs tmpfs "$1"
+for name in etc usr var; do
+    mkdir "$1/$name" "$1/$name.work"
+    mount -t overlay overlay -o "lowerdir=/$name,upperdir=$1/$name,workdir=$1/$name.work" "/$name"
+done
+mount -t tmpfs tmpfs /run
+sh "$2"
+sh "$2"
+stat --format=%U /var/lib/tapmesh
+find "$1" -type f -printf '/%P\\n'
+"""
+
+
+def output_of(*command, cwd):
+    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def pip(*arguments, cwd):
+    output_of(sys.executable, "-m", "pip", *arguments, "--no-deps", "--no-index", "--no-build-isolation", cwd=cwd)
+
+
+@pytest.fixture(scope="module")
+def built(tmp_path_factory):
+    """A directory with a copy of the source, its sdist, the sdist's wheel, and that wheel installed in `prefix`."""
+    directory = tmp_path_factory.mktemp("package")
+    ignored = shutil.ignore_patterns(".*", "__pycache__", "*.egg-info", "build", "tests", "experiments")
+    source = shutil.copytree(TREE, directory / "source", ignore=ignored)
+    output_of(sys.executable, "-c", "from setuptools.build_meta import build_sdist; build_sdist('..')", cwd=source)
+    pip("wheel", "--no-cache-dir", *directory.glob("*.tar.gz"), cwd=directory)
+    pip("install", "--no-compile", "--ignore-installed", "--prefix=prefix", *directory.glob("*.whl"), cwd=directory)
+    return directory
+
+
+def test_wheel_has_the_version_of_its_source(built):
+    assert [path.name for path in built.glob("*.whl")] == [
+        f"tapmesh-{source_version(built / 'source')}-py3-none-any.whl"
+    ]
+
+
+def test_wheel_has_every_file_of_the_packages(built):
+    source = built / "source"
+    files = {str(path.relative_to(source)) for name in PACKAGES for path in (source / name).rglob("*.*")}
+    with zipfile.ZipFile(*built.glob("*.whl")) as wheel:
+        assert {name for name in wheel.namelist() if name.startswith(PACKAGES)} == files
+
+
+@pytest.mark.parametrize("script", ["prefix/share/tapmesh/install", "source/packaging/install"])
+def test_install_script_creates_the_user_the_units_and_their_manuals(
+    built, script, tmp_path, require_program, require_system
+):
+    require_program("systemd-sysusers")
+    unshare = (require_program("unshare"), "--mount")
+    may_mount = os.geteuid() == 0 and not subprocess.run([*unshare, "true"], check=False).returncode
+    require_system(may_mount, "this user cannot create a mount namespace")
+    owner, *written = output_of(*unshare, "sh", "-ec", INSTALL_IN_OVERLAYS, "-", tmp_path, script, cwd=built).split()
+    assert owner == "tapmesh"
+    assert {"/etc/modprobe.d/tapmesh-nfc.conf", "/etc/udev/rules.d/60-tapmesh-nfc.rules"} <= set(written)
+    for unit in (TREE / "packaging" / "systemd").glob("tapmesh-*"):
+        manuals = re.findall(r"Documentation=file:(\S+)", unit.read_text(encoding="utf-8"))
+        assert {f"/etc/systemd/system/{unit.name}", *manuals} <= set(written)
