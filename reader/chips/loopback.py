@@ -1,7 +1,7 @@
 """nfcpy's `udp:` device, kept on this machine: the one place where its sockets are bound.
 
 nfcpy 1.0.4 binds its listener to 0.0.0.0 and leaves the reader's socket unbound, so that anybody on the network could
-play wristband or reader. Both are bound to 127.0.0.1 here. Five more things differ from the original:
+play wristband or reader. Both are bound to 127.0.0.1 here. Six more things differ from the original:
 
 * A wristband keeps its socket across activations; the original closes and binds it again, and polls in between are
   lost (docs/adr/0010-nfcpy.md).
@@ -9,6 +9,8 @@ play wristband or reader. Both are bound to 127.0.0.1 here. Five more things dif
 * A reader that sends a frame no longer listens for the answer to the one before, which a busy machine may bring late.
 * Any port will do; the original looks its number up in the table of services and fails on those that have a name.
 * A wristband that is polled in the middle of an exchange starts over, as one does whose reader lost power.
+* A missed radio deadline counts only once the emulator has caught up or exited. A real chip responds in time or is
+  gone, but an emulator is a process that a busy machine can delay.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ import math
 import select
 import socket
 import time
+from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
 import nfc.clf
@@ -25,6 +28,10 @@ import nfc.clf.udp
 LOOPBACK: Final = "127.0.0.1"
 POLL_S: Final = 0.05
 """How long a wristband has to answer a poll."""
+STALL_S_MAX: Final = 5.0
+"""How long a reader waits past a deadline for an emulator that has neither caught up nor exited."""
+PING: Final = "PING"
+"""A frame type that the emulator echoes. It takes the place of the bit rate, so plain nfcpy ignores it."""
 FRAME_BYTES_MAX: Final = 1024
 SENS_REQ: Final = b"\x26"
 WUPA_REQ: Final = b"\x52"
@@ -51,7 +58,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
             self._wait_s_max = math.inf
 
     def _send_data(self, brty: str, data: bytes, addr: tuple[str, int]) -> None:
-        while self.socket is not None and select.select([self.socket], [], [], 0)[0]:
+        while self.socket is not None and self._has_frame():
             self.socket.recv(FRAME_BYTES_MAX)
         super()._send_data(brty, data, addr)
 
@@ -62,8 +69,27 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
             self.socket.bind((LOOPBACK, 0))
 
     def _recv_data(self, timeout: float, *brty_list: str) -> _Frame:
-        frame: _Frame = super()._recv_data(min(timeout, self._wait_s_max), *brty_list)
+        try:
+            frame: _Frame = super()._recv_data(min(timeout, self._wait_s_max), *brty_list)
+        except nfc.clf.TimeoutError:
+            self._wait_for_emulator()
+            if not self._has_frame():
+                raise
+            frame = super()._recv_data(STALL_S_MAX, *brty_list)
         return frame
+
+    def _has_frame(self) -> bool:
+        return self.socket is not None and bool(select.select([self.socket], [], [], 0)[0])
+
+    def _wait_for_emulator(self) -> None:
+        """Block until the emulator has responded, has handled every earlier frame, or has closed its port."""
+        deadline = time.monotonic() + STALL_S_MAX
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(ConnectionRefusedError):
+            probe.connect(self.addr)  # A connected socket also becomes readable when the port is closed.
+            while time.monotonic() < deadline and not self._has_frame():
+                probe.send(f"{PING} 00".encode())
+                if select.select([probe], [], [], POLL_S)[0]:
+                    return
 
 
 class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships no types
@@ -106,7 +132,10 @@ class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ship
             frame, self._poll = self._poll, None
             return frame
         try:
-            received: _Frame = super()._recv_data(timeout, *brty_list)
+            received: _Frame = super()._recv_data(timeout, PING, *brty_list)
+            while received[0] == PING:
+                self._send_data(*received)
+                received = super()._recv_data(timeout, PING, *brty_list)
         except ValueError as error:
             raise nfc.clf.TransmissionError("not a frame") from error
         if self._activated and bytes(received[1]) in {SENS_REQ, WUPA_REQ}:

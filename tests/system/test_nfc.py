@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import socket
 import threading
 from collections.abc import Iterator
@@ -10,6 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import nfc.clf
+import nfc.clf.udp
 import pytest
 from nfc.clf import RemoteTarget
 
@@ -96,6 +99,35 @@ def test_a_wristband_pulled_away_in_a_write_holds_exactly_what_was_programmed(
         assert find(radio).read_slots() == (NEW[:count] + OLD[count:], bytes(SEALED_BYTES))
 
 
+@pytest.mark.parametrize("chip", ["ntag213", "ntag424"])
+def test_emulator_that_misses_every_radio_deadline_is_not_taken_for_a_removed_wristband(
+    tmp_path, port, radio, chip, monkeypatch
+):
+    send, receive = nfc.clf.udp.Device._send_data, nfc.clf.udp.Device._recv_data
+    missed = []
+
+    def freeze_and_send(*arguments):
+        os.kill(band.process.pid, signal.SIGSTOP)
+        send(*arguments)
+
+    def receive_and_thaw(*arguments):
+        try:
+            return receive(*arguments)
+        except nfc.clf.TimeoutError as error:
+            missed.append(error)
+            raise
+        finally:
+            os.kill(band.process.pid, signal.SIGCONT)
+
+    with wristband(tmp_path / "band", port, "--chip", chip) as band, monkeypatch.context() as patch:
+        patch.setattr(nfc.clf.udp.Device, "_send_data", freeze_and_send)
+        patch.setattr(nfc.clf.udp.Device, "_recv_data", receive_and_thaw)
+        found = radio.poll()
+        assert found is not None
+        assert radio.activate(found).select().uid == load_image(tmp_path / "band").uid
+    assert missed
+
+
 def test_a_wristband_killed_while_programming_is_torn_at_a_block(tmp_path: Path, port: int, radio: Radio) -> None:
     with wristband(tmp_path / "band", port, "--block-ms", "500") as band:
         chip = find(radio)
@@ -114,13 +146,15 @@ def _kill_when_programming(band: Program) -> None:
     band.process.kill()
 
 
-def test_a_slow_chip_asks_for_time_and_gets_it(tmp_path: Path, port: int, radio: Radio) -> None:
+def test_a_slow_chip_asks_for_time_and_gets_it(tmp_path: Path, port: int, radio: Radio, monkeypatch) -> None:
     with wristband(tmp_path / "band", port, "--block-ms", "60"):
         # On a machine that stands still for a second the emulator is late even for the time that it asked for. A reader
         # that did not give it would never succeed.
         for _ in range(5):
-            with suppress(ChipLost):
-                find(radio).write_slot(0, NEW)
+            chip = find(radio)
+            with suppress(ChipLost), monkeypatch.context() as patch:
+                patch.setattr("reader.chips.loopback.STALL_S_MAX", 0.0)  # Enforce the radio's deadlines.
+                chip.write_slot(0, NEW)
                 break
         assert find(radio).read_slot(0) == NEW
 
@@ -153,7 +187,8 @@ def test_a_reader_that_vanished_without_a_word_does_not_hold_the_wristband(tmp_p
             assert find(last).read_slot(0) == b"\x03" * SEALED_BYTES
 
 
-def test_answer_that_a_busy_machine_brings_late_is_not_taken_for_the_next_one(port: int) -> None:
+def test_answer_that_a_busy_machine_brings_late_is_not_taken_for_the_next_one(port: int, monkeypatch) -> None:
+    monkeypatch.setattr("reader.chips.loopback.STALL_S_MAX", 0.0)
     target = RemoteTarget("106A")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as band, closing(LoopbackReader(port)) as reader:
         band.bind(("127.0.0.1", port))
