@@ -120,11 +120,15 @@ async function meet() {
   }
   if (met.venue !== venue) await openVenue(met.venue);
   if (met.state !== state) {
-    const plan = json(await ask("POST", "/carry", JSON.stringify({ phone, names: [...held.keys()] }), BOOKING_MS));
+    const plan = await announce();
     await follow(plan);
-    state = left.length ? "" : met.state;
+    // The device records who carries its sales from this list, and an idle device gives no other reason to send it again.
+    if (plan.take.some((piece) => piece.open)) await announce();
+    state = met.state;
   }
 }
+
+const announce = async () => json(await ask("POST", "/carry", JSON.stringify({ phone, names: [...held.keys()] }), BOOKING_MS));
 
 async function follow(plan) {
   remark = here.can_seal ? "" : "This venue has no key for phones. In the office: tapmesh venue rotate-bundle-key";

@@ -20,7 +20,7 @@ import pytest
 from mesh.shell.program import ACCESS_POINT
 from tests.chromium import Chromium, Page
 from tests.programs import run
-from tests.system.bars import NFC_PORT, READER, VENUE, Bar, clone, enrol, make_venue
+from tests.system.bars import NFC_PORT, READER, VENUE, Bar, clone, enrol, make_venue, stop, taps_held
 from tests.system.lan import INTERFACE, Host, Lan
 from tests.system.processes import status
 from tests.system.shop import Shop, shop
@@ -77,6 +77,10 @@ def phone(place: Lan, require_program: Callable[[str], str], tmp_path: Path) -> 
 def open_bar(bar: Bar) -> None:
     """A reader whose board is an access point too."""
     bar.host.namespace.ip(f"address add {ACCESS_POINT[0]}/24 dev {INTERFACE}")
+    start_reader(bar)
+
+
+def start_reader(bar: Bar) -> None:
     device = f"udp:127.0.0.1:{NFC_PORT}"
     options = ("--dir", bar.directory, "--device", device, "--json", "--until-eof", "--phones")
     bar.reader = bar.stack.enter_context(bar.host.program(READER, "run", *options))
@@ -119,13 +123,23 @@ def test_clone_is_declined_in_the_next_zone_because_somebody_walked(
     phone.walk("south")
     page = phone.open()
     page.until("here?.place === 'bar south' && state === here.state")
-    while status(south.running)["entries"] < status(north.running)["entries"]:
-        south.running.until("held")
+    assert north.paid <= taps_held(south), "a parcel is acknowledged only once it is stored"
     south.hold(copy)
     south.order("sale 5.00")
     declined = south.outcome()
     assert declined["event"] == "red", "the original paid in the north, and the phone brought word of it"
     assert page.run("one('#say').textContent").count("bar north")
+
+
+def test_idle_bar_records_the_phone_that_took_its_sales(bars, phone):
+    north, _ = bars
+    north.hold(north.own_wristband)
+    north.pay("topup 20.00")
+    stop([north])  # After a restart no telemetry is pending, so no new entry prompts the phone to ask again.
+    start_reader(north)
+    phone.walk("north")
+    says(phone.open(), "TO THE GATE")
+    assert north.running.until("carried")["bars"] == ["bar north"]
 
 
 def test_damaged_and_foreign_parcels_are_refused_in_words_and_harm_nothing(bars: list[Bar], phone: Phone) -> None:
@@ -156,8 +170,8 @@ def test_damaged_and_foreign_parcels_are_refused_in_words_and_harm_nothing(bars:
     phone.walk("north")
     says(page, "TO THE GATE")
     phone.walk("south")
-    while status(south.running)["entries"] < before + 2:
-        south.running.until("held")
+    done_at(page, "south")
+    assert north.paid <= taps_held(south)
 
 
 # -- A whole evening ------------------------------------------------------------------------------------------------
