@@ -11,6 +11,7 @@ from mesh.bench.disk import Disk
 from mesh.bench.sync import measure_sync
 from mesh.bench.workload import Scale
 from mesh.commands.output import say
+from reader.chips.timing import Chip
 
 _DISKS = "This one, none that takes time, or a board's flash."
 
@@ -54,6 +55,13 @@ def sync(
 @bench.command()
 @click.option("--taps", default=20_000, show_default=True, type=click.IntRange(min=1), help="Sales.")
 @click.option(
+    "--chip",
+    type=click.Choice([chip.value for chip in Chip]),
+    default=Chip.ISO_DEP.value,
+    show_default=True,
+    help="The wristbands' chip. iso-dep exists only in the emulator.",
+)
+@click.option(
     "--disk", type=click.Choice([disk.value for disk in Disk]), default="here", show_default=True, help=_DISKS
 )
 @click.option("--held", default=60_000, show_default=True, type=click.IntRange(min=1_000), help="Entries held before.")
@@ -69,7 +77,9 @@ def sync(
 )
 @click.option("--seed", default=1, show_default=True, help="Varies cards, amounts and moments.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object, for programs.")
-def tap(taps: int, disk: str, held: int, arriving: int, seed: int, *, gives_way: bool, as_json: bool) -> None:
+def tap(
+    *, taps: int, chip: str, disk: str, held: int, arriving: int, seed: int, gives_way: bool, as_json: bool
+) -> None:
     """Sell while the reader takes in everything that the venue holds, and say how long a tap took.
 
     "Own" is what this program adds to the wristband's time on air and to the disk's. Air time goes by the table of the
@@ -78,7 +88,7 @@ def tap(taps: int, disk: str, held: int, arriving: int, seed: int, *, gives_way:
     # Here, because only this needs the reader, and so nfcpy.
     from mesh.bench.tap import Work, measure_tap  # noqa: PLC0415
 
-    work = Work(taps, held, arriving, Disk(disk), gives_way, seed)
+    work = Work(taps, held, arriving, Disk(disk), gives_way, seed, Chip(chip))
     result = measure_tap(work, _quiet if as_json else say)
     if as_json:
         click.echo(json.dumps(result))
@@ -118,6 +128,7 @@ def _show_tap(result: dict[str, Any]) -> None:
         say(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
     share, rate = result["overlap_share"], result["taken_in_entries_per_s"]
     say(f"{share:.1%} of {result['taps']:,} taps met replication at work, which took in {rate:,} entries/s")
+    say(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
 
 
 def _show(result: dict[str, Any]) -> None:

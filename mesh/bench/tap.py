@@ -15,6 +15,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,17 +23,19 @@ from mesh.bench.disk import SYNC_MS_P50, SYNC_MS_P99_9, Disk
 from mesh.bench.machine import machine
 from mesh.bench.tap_process import Life
 from mesh.bench.workload import EVENT, Bench, Scale, Wristband
+from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.store import OWN_FILE, REPLICA_FILE
 from mesh.views.automerge_document import CARD_ID_KEY_BYTES, DocumentFields
 from reader.card import card_id
 from reader.chips.image import blank_image
+from reader.chips.timing import LAYOUTS, Chip
 
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
 MEMORY: Final = Path("/dev/shm")
 CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
-DOCUMENT: Final = DocumentFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY)
+DOCUMENT: Final = DocumentFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
 """Readers whose logs there are, half of them in the state of the day before."""
 
@@ -48,6 +51,7 @@ class Work:
     gives_way: bool = True
     """Whether replication gives way to taps, as it does at a bar."""
     seed: int = 1
+    chip: Chip = Chip.ISO_DEP
 
 
 def measure_tap(work: Work, say: Callable[[str], None]) -> dict[str, Any]:
@@ -57,10 +61,10 @@ def measure_tap(work: Work, say: Callable[[str], None]) -> dict[str, Any]:
     place = None if work.disk is Disk.HERE else MEMORY
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=place) as scratch:
         say(f"signing {work.held + work.arriving} entries")
-        bench = Bench(Path(scratch))
+        bench = Bench(Path(scratch), CARD_MAC_KEY if work.chip in LAYOUTS else None)
         base, sender = bench.device("before"), bench.device("sender")
         bench.publish(base, DOCUMENT)
-        wristbands = bench.fill(base, _scale(work.held), work.seed, _card_id).wristbands
+        wristbands = bench.fill(base, _scale(work.held), work.seed, partial(_card_id, work.chip)).wristbands
         if len(wristbands) < work.taps:
             raise LocalError(f"each wristband is used once, and there are {len(wristbands)}: ask for more --held")
         bench.fill(sender, _scale(work.arriving), work.seed + 1)
@@ -72,8 +76,9 @@ def _scale(entries: int) -> Scale:
     return Scale(entries, LOGS // 2, entries * 2 // 5, clones=0)
 
 
-def _card_id(serial: bytes) -> bytes:
-    return card_id(CARD_ID_KEY, blank_image(serial).uid, serial)
+def _card_id(chip: Chip, serial: bytes) -> bytes:
+    image = blank_image(serial, chip)
+    return card_id(CARD_ID_KEY, image.uid, image.serial)
 
 
 @contextmanager
@@ -100,7 +105,7 @@ def _lives(
             shutil.copy(bench.directory / "before" / name, bar / name)
         held = [[one.serial.hex(), one.sealed.hex()] for one in wristbands[done : work.taps]]
         flash, seed = work.disk is Disk.FLASH, work.seed + lives
-        life = Life(str(bar), port, work.arriving, held, seed, flash, work.gives_way)
+        life = Life(str(bar), port, work.arriving, held, seed, flash, work.gives_way, work.chip.value)
         lived = _live(life, bar / "life.json")
         shutil.rmtree(bar)
         done, lives = done + len(lived["taps"]), lives + 1
@@ -132,6 +137,7 @@ def _result(work: Work, lives: list[dict[str, Any]]) -> dict[str, Any]:
         "taken_in_entries_per_s": round(
             sum(life["taken_in"] for life in lives) / sum(life["seconds"] for life in lives)
         ),
+        "chip": work.chip.value,
         "taps": len(taps),
         "lives": len(lives),
         "entries_before": work.held,

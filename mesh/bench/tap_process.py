@@ -5,8 +5,8 @@
 LIFE is a file with the fields of :class:`Life`, as JSON. Prints one JSON object when all entries were taken in, or when
 each wristband was held to the reader once.
 
-Everything is the product but the air, the chip's memory and the person: the chip's own profile talks to the emulator's
-applet, and the time that a chip takes is added to what was measured, not slept. While it would pass, the event loop and
+Everything is the product but the air, the chip's memory and the person: the chip's own profile talks to the emulated
+chip, and the time that a chip takes is added to what was measured, not slept. While it would pass, the event loop and
 the threads beside it may finish what they are at, as they would; that counts as ours only where it takes longer than
 the air.
 """
@@ -30,6 +30,7 @@ import click
 import trio
 
 from mesh.bench.disk import FLASH_VFS, flash_vfs
+from mesh.bench.wristband import ActiveChip, driver_for, issued_image
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.shell.collector import Pauses
@@ -41,11 +42,9 @@ from mesh.shell.surroundings import REAL, Surroundings
 from mesh.views.catalogue import Product
 from mesh.views.latency_body import STAGES, Measure, TapTimes
 from reader.app import identity_of
-from reader.chips.emulator import Applet
-from reader.chips.image import CardImage, blank_image
-from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, INS_SELECT, INS_UPDATE_BINARY, IsoDepChip
+from reader.chips.image import CardImage
 from reader.chips.profile import ChipProfile, Found
-from reader.chips.timing import Chip, activation
+from reader.chips.timing import Chip, activation, tap_commands
 from reader.chips.timing import command as cost_of
 from reader.journal import open_journal
 from reader.order import Priced
@@ -85,6 +84,8 @@ class Life:
     """Whether syncs take as long as on a board's flash."""
     gives_way: bool
     """Whether replication gives way to taps, as it does at a bar."""
+    chip: str
+    """The value of a :class:`Chip`."""
 
 
 class Beside:
@@ -129,6 +130,8 @@ class Counter:
     """Of the whole process, from the poll that the wristband answered to the green light, while nothing is on air."""
     seen: Screen | None = None
     _on_air_us: float = 0.0
+    _stages: list[Measure] = field(default_factory=list)
+    """The stage of each command that is still to come in this tap."""
     _shown: trio.Event = field(default_factory=trio.Event)
     _held: threading.Event = field(default_factory=threading.Event)
 
@@ -136,6 +139,7 @@ class Counter:
         """Put a wristband onto the reader."""
         self.air_us.clear()
         self.passed_us.clear()
+        self._stages = [Measure[stage.upper()] for stage, _ in tap_commands(image.chip)]
         self.image = image
         self._held.set()
 
@@ -175,28 +179,26 @@ class Counter:
 
     def activate(self, found: Found) -> ChipProfile:
         assert self.image is not None
-        self._on_air_us = activation(Chip.ISO_DEP).total_us
+        chip = self.image.chip
+        self._on_air_us = activation(chip).total_us
         self.air_us[Measure.READ] += round(self._on_air_us)
-        return IsoDepChip(found.uid, partial(self._transceive, Applet(self.image.serial)))
+        return driver_for(self.image, partial(self._transceive, ActiveChip(self.image)))
 
     def close(self) -> None:
         self.take_away()
 
-    def _transceive(self, applet: Applet, command: bytes) -> bytes:
-        assert self.image is not None
+    def _transceive(self, chip: ActiveChip, command: bytes) -> bytes:
         began_ns = time.monotonic_ns()
-        answer = applet.answer(command, self.image.memory)
-        if answer.program:
-            self.image = self.image.programmed(answer.offset, answer.program)
-        air_us, stage = cost_of(Chip.ISO_DEP, command).total_us, _stage(command)
+        response = chip.transceive(command)
+        air_us, stage = cost_of(chip.image.chip, command).total_us, self._stages.pop(0)
         self.air_us[stage] += round(air_us)
         # What it takes to find out what the chip would say goes by while the chip would say it.
         emulated_us = (time.monotonic_ns() - began_ns) / 1000
         self.passed_us[stage] += round(emulated_us)
         self._on_air_us += air_us - emulated_us
-        if stage is Measure.READ_BACK or (stage is Measure.READ and command[1] != INS_SELECT):
+        if stage is not Measure.WRITE and stage not in self._stages:
             self._passes()
-        return answer.data
+        return response
 
     def _passes(self) -> None:
         """All that was on air since the event loop was last needed takes its time, and now the loop is needed."""
@@ -209,16 +211,6 @@ class Counter:
             of_stage_us = min(passed_us, air_us - self.passed_us[stage])
             self.passed_us[stage] += of_stage_us
             passed_us -= of_stage_us
-
-
-def _stage(command: bytes) -> Measure:
-    match command[1]:
-        case ins if ins == INS_UPDATE_BINARY:
-            return Measure.WRITE
-        case ins if ins == INS_READ_BINARY and command[4] < FILE_BYTES:
-            return Measure.READ_BACK
-        case _:
-            return Measure.READ
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,7 +260,7 @@ async def _evening(
     life: Life,
     others: CatchingUp,
 ) -> dict[str, object]:
-    while not others.goes_on():  # noqa: ASYNC110 - a measurement polls rather than slow the product down for it
+    while not others.taken_in:  # noqa: ASYNC110 - a measurement polls rather than slow the product down for it
         await trio.sleep(0.001)
     chance, began, before, taps = random.Random(life.seed), time.monotonic(), others.taken_in, []
     for serial, sealed in life.wristbands:
@@ -276,7 +268,7 @@ async def _evening(
         order = Priced(bytes(32), tuple((product, 1) for product in chance.sample(PRODUCTS, ORDERED)))
         await orders.send(Ring(Operation.SALE, order.total_minor, products=order))
         await counter.shows(Amber)
-        counter.hold(blank_image(bytes.fromhex(serial)).programmed(0, bytes.fromhex(sealed)))
+        counter.hold(issued_image(bytes.fromhex(serial), Chip(life.chip), bytes.fromhex(sealed)))
         await counter.shows(Green)
         counter.take_away()
         (times,) = recorder.take()

@@ -24,7 +24,18 @@ from mesh.limits import RUN_ENTRIES_MAX
 from mesh.shell.keys import CERTIFICATE_FILE, LINK_KEY_FILE, LOG_KEY_FILE, ROOT_FILE, create_key_file, write_certificate
 from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
 from mesh.views.automerge_document import DocumentFields, first_document
-from mesh.views.card_record import NO_PARENT, SEAL_DOMAIN, CardRecord, key_id, record_hash
+from mesh.views.card_record import (
+    NO_PARENT,
+    PACKED_VERSION,
+    RECORD_VERSION,
+    SEAL_DOMAIN,
+    CardRecord,
+    key_id,
+    parent_field,
+    reader_field,
+    record_hash,
+)
+from mesh.views.packed_record import mac
 from mesh.views.tap_entry import TapBody
 
 NOON_MS: Final = 1_790_000_000_000
@@ -70,6 +81,7 @@ class _Writer:
     log_id: bytes
     entries: list[bytes]
     head: bytes
+    card_mac_key: bytes | None
 
 
 @dataclass(slots=True)
@@ -84,8 +96,10 @@ class _Card:
 class Bench:
     """A venue made for one measurement, in a directory of its own."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, card_mac_key: bytes | None = None) -> None:
+        """With `card_mac_key`, wristbands hold the packed records of NTAG21x chips instead of signed ones."""
         self.directory = directory
+        self._card_mac_key = card_mac_key
         self._key = Ed25519PrivateKey.generate()
         self.root: VenueRoot = parse_venue_root(issue_root(self._key, venue="bench", serial=1))
         self._serial = 1
@@ -118,7 +132,7 @@ class Bench:
         """Write `scale` into a device's replica as other readers' logs; `card_id` is that of a chip by its serial."""
         rng = random.Random(seed)
         readers = [self._reader(f"reader {number}", rng) for number in range(scale.readers or scale.logs)]
-        writers = [_opened(readers[number % len(readers)], rng) for number in range(scale.logs)]
+        writers = [_opened(readers[number % len(readers)], rng, self._card_mac_key) for number in range(scale.logs)]
         cards, clones = _write_taps(writers, scale, rng, card_id)
         store = RunStore(directory / REPLICA_FILE, Durability.PROCESS)
         RunStore(directory / OWN_FILE, Durability.POWER_CUT).close()
@@ -159,13 +173,13 @@ class Bench:
         return key, self._certificate(name, link_key, bytes(key.verify_key), Role.READER, Role.TILL)
 
 
-def _opened(reader: tuple[SigningKey, DeviceCertificate], rng: random.Random) -> _Writer:
+def _opened(reader: tuple[SigningKey, DeviceCertificate], rng: random.Random, card_mac_key: bytes | None) -> _Writer:
     """A new log of this reader."""
     key, certificate = reader
     body = encode_genesis(certificate.der, rng.randbytes(16), Lane.MONEY, [])
     genesis = _sign(key, b"", 0, NO_PREV, NOON_MS, Kind.GENESIS, body)
     identifier = entry_id(genesis)
-    return _Writer(key, certificate, identifier[:LOG_ID_BYTES], [genesis], identifier)
+    return _Writer(key, certificate, identifier[:LOG_ID_BYTES], [genesis], identifier, card_mac_key)
 
 
 def _sign(key: SigningKey, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: Kind, body: bytes) -> bytes:
@@ -212,11 +226,15 @@ def _write_taps(
 
 def _issued(card: bytes, writer: _Writer) -> _Card:
     """An empty card as the till left it."""
-    return _sealed(writer, CardRecord(card, EVENT, 1, 0, 0, 0, 0, key_id(writer.certificate.log_key), NO_PARENT))
+    version = RECORD_VERSION if writer.card_mac_key is None else PACKED_VERSION
+    reader = reader_field(version, key_id(writer.certificate.log_key))
+    return _sealed(writer, CardRecord(card, EVENT, 1, 0, 0, 0, 0, reader, NO_PARENT, version))
 
 
 def _sealed(writer: _Writer, record: CardRecord) -> _Card:
     encoded = record.encode()
+    if writer.card_mac_key is not None:
+        return _Card(record, encoded + mac(writer.card_mac_key, encoded))
     return _Card(record, encoded + writer.key.sign(SEAL_DOMAIN + encoded).signature)
 
 
@@ -225,8 +243,8 @@ def _tap(card: _Card, writer: _Writer, operation: Operation, amount: int, tap_id
         card.record,
         seq=card.record.seq + 1,
         balance=card.record.balance + (amount if operation is Operation.TOP_UP else -amount),
-        reader=key_id(writer.certificate.log_key),
-        parent=record_hash(card.sealed)[:8],
+        reader=reader_field(card.record.version, key_id(writer.certificate.log_key)),
+        parent=parent_field(card.record.version, record_hash(card.sealed)),
     )
     after = _sealed(writer, record)
     body = TapBody(tap_id, operation, amount, card.sealed, after.sealed, bytes(32)).encode()

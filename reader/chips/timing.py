@@ -165,13 +165,16 @@ def _chained_us(count: int, payload: int, frame_us: _FrameTime) -> float:
     return full * acknowledged_us + frame_us(last + 1 + FRAME_HEAD_BYTES)
 
 
+def tap_commands(chip: Chip, *, is_first: bool = False) -> list[tuple[str, bytes]]:
+    """Return the stage and bytes of each command in an approved tap; `is_first` is a blank wristband's first tap."""
+    if chip in FRAME_BYTES:
+        return iso_dep.tap_commands(is_type_4=chip is Chip.NTAG424)
+    return ntag21x.tap_commands(LAYOUTS[chip], is_first=is_first)
+
+
 def whole_tap(chip: Chip, *, is_first: bool = False) -> dict[str, Cost]:
     """What the chip adds to each stage of a tap that charges; `is_first` is a blank wristband's first one."""
-    if chip in FRAME_BYTES:
-        commands = iso_dep.tap_commands(is_type_4=chip is Chip.NTAG424)
-    else:
-        commands = ntag21x.tap_commands(LAYOUTS[chip], is_first=is_first)
     stages = {"sense": activation(chip)}
-    for stage, sent in commands:
+    for stage, sent in tap_commands(chip, is_first=is_first):
         stages[stage] = stages.get(stage, NOTHING).plus(command(chip, sent))
     return stages
