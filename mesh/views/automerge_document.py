@@ -108,8 +108,13 @@ class Edit:
 def load(changes: Sequence[bytes]) -> Document:
     """Apply a closed set of raw changes, ancestors first, or raise :class:`Unreadable`."""
     document = _guarded(lambda: Document.load(b"".join(changes)))
-    if len(_guarded(lambda: document.get_changes([]))) != len(changes):
+    applied = _guarded(lambda: [change.raw_bytes for change in document.get_changes([])])
+    if len(applied) != len(changes):
         raise Unreadable("Automerge left a change out")
+    # Automerge rebuilds changes from its operations. If the bytes differ, it has misread a malformed change, and may
+    # report wrong values or panic at the next edit.
+    if set(applied) != set(changes):
+        raise Unreadable("Automerge cannot reproduce a change that it applied")
     return document
 
 

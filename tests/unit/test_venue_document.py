@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -72,6 +73,8 @@ def _handmade(
 ) -> bytes:
     """A change no honest library writes: `rows` times "put null under a", run-length coded."""
     run = _number(rows * 2 if rows >= 64 else rows)  # an even number of seven bits keeps the sign bit clear
+    if rows == 1:
+        run = b"\x7f"  # the canonical encoding of a single value is a literal, not a run
     columns = {
         key_specification: run + b"\x01a",
         0x34: _number(rows * 2 if rows >= 64 else rows),
@@ -231,6 +234,20 @@ def test_handmade_change_is_otherwise_one_the_library_takes() -> None:
     view = _view([(LOG_B, 1, _handmade())])
     assert view.stranded() == ()
     assert view.problem() is not None
+
+
+def test_no_corrupted_change_blocks_the_next_edit():
+    edit = Edit(zones_added=("Süd", "x"), zones_removed=("north",), per_tap_cap_minor=77)
+    raw = make_change([FIRST], LOG_B, edit)
+    content = raw[11:]
+    assert _chunk(content) == raw
+    for at, byte in enumerate(content):
+        for wrong in {0, 1, 2, (byte + 1) % 256, (byte - 1) % 256}:
+            view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, _chunk(content[:at] + bytes([wrong]) + content[at + 1 :]))])
+            with suppress(BadEdit):  # A well-formed change can leave an invalid field that this edit does not correct.
+                repair = make_change(view.changes(), LOG_C, Edit(zones_added=("east",), per_tap_cap_minor=5))
+                view.fold(LOG_C, 1, b"repair", MANAGER, repair)
+            assert view.problem() or _document(view).per_tap_cap_minor == 5
 
 
 @pytest.mark.parametrize("deviation", [{"seq": 2}, {"start_op": 2**31}, {"start_op": 5}])
