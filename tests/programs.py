@@ -132,7 +132,11 @@ class Program:
     def until_within(self, seconds: float, *events: str) -> Line:
         """The same for what is promised to come soon: fails with `queue.Empty` once nothing was said for that long."""
         while True:
-            text = self._lines.get(timeout=seconds)
+            try:
+                text = self._lines.get(timeout=seconds)
+            except queue.Empty as silence:
+                silence.add_note(f"waiting for {events}; the last events were {self.seen[-8:]}")
+                raise
             if not text:
                 raise AssertionError(f"ended before {events}: {self.seen} {self.stderr.read()}")
             line: Line = json.loads(text)

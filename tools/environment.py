@@ -1,7 +1,7 @@
 """Make the virtual environment in the tree what the lock says, and leave it alone when it already is.
 
 Run by the Makefile with the Python that will carry the environment; uses nothing outside the standard library. Two
-stamps inside the environment say what it was made of: the *libraries* stamp (both locks, the interpreter, the place of
+stamps inside the environment say what it was made of: the *libraries* stamp (the locks, the interpreter, the place of
 the tree) and the *project* stamp (pyproject.toml and the commit). Stamps are hashes of content, so touching files
 rebuilds nothing, and each is written last, so an interrupted install is done again. A lock file lets one make at a time
 in: the second waits, then finds the work done.
@@ -24,6 +24,7 @@ from tools.version import find_commit
 TREE: Final = Path(__file__).resolve().parent.parent
 BUILD_LOCK: Final = "requirements-build.lock"
 LIBRARIES_LOCK: Final = "requirements.lock"
+RELEASED_LOCK: Final = "tests/released.lock"
 
 # The one dependency that its authors publish as source only; everything else must be a wheel, because compiling on a
 # reader's board would need what nobody locked.
@@ -43,7 +44,7 @@ def digest(*parts: bytes) -> str:
 
 def libraries_stamp(tree: Path) -> str:
     """Return what the installed libraries depend on: the locks, the interpreter, and the path scripts are tied to."""
-    locks = [(tree / name).read_bytes() for name in (BUILD_LOCK, LIBRARIES_LOCK)]
+    locks = [(tree / name).read_bytes() for name in (BUILD_LOCK, LIBRARIES_LOCK, RELEASED_LOCK)]
     interpreter = f"{sys.version} {sys.base_prefix} {tree}"
     return digest(*locks, interpreter.encode())
 
@@ -85,6 +86,8 @@ def install_libraries(environment: Path) -> None:
     run([*locked, "-r", BUILD_LOCK], otherwise=f"pip could not install {BUILD_LOCK}; {INDEX_NEEDED}")
     wheels = ["--only-binary=:all:", f"--no-binary={SOURCE_ONLY}", "--no-build-isolation", "--use-pep517"]
     run([*locked, *wheels, "-r", LIBRARIES_LOCK], otherwise=f"pip could not install {LIBRARIES_LOCK}; {INDEX_NEEDED}")
+    apart = f"--target={environment / 'released'}"  # Only released versions import from there; see tests/released.py.
+    run([*locked, *wheels, apart, "-r", RELEASED_LOCK], otherwise=f"pip could not install {RELEASED_LOCK}")
 
 
 def install_project(environment: Path) -> None:

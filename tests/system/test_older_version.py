@@ -1,11 +1,8 @@
-"""Devices of the version that is out there, and those of this one, in a venue that the older version made."""
+"""Devices of each released version work beside those of this one, in a venue that the released version created."""
 
 from __future__ import annotations
 
 import json
-import os
-import shutil
-import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
@@ -13,26 +10,12 @@ from typing import Any, Final
 import pytest
 
 from tests.programs import TREE, Line, Program, free_udp_port, run
+from tests.released import RELEASES, unpack
+from tests.system.bars import VENUE
 from tests.system.slow_line import HERE
 from tests.system.wristbands import until_gone
 
-OLDER: Final = "13490da"
 ALONE: Final = ("--no-mdns", "--listen", f"{HERE}:0", "--json")
-
-
-@pytest.fixture(scope="session")
-def older(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source of that version."""
-    directory = tmp_path_factory.mktemp(OLDER)
-    packed = directory / "source.zip"
-    pack = ("git", "-C", str(TREE), "archive", "--output", str(packed), OLDER, "mesh", "reader", "gateway")
-    done = subprocess.run(pack, capture_output=True, text=True, check=False)
-    if done.returncode:
-        if os.environ.get("TAPMESH_REQUIRE_SYSTEM_TESTS"):
-            pytest.fail(f"the history of this clone lacks {OLDER}: {done.stderr}")
-        pytest.skip(f"the history of this clone lacks {OLDER}")
-    shutil.unpack_archive(packed, directory)
-    return directory
 
 
 class Bar:
@@ -42,7 +25,7 @@ class Bar:
         self.images, self.port, self.stack = images, free_udp_port(), stack
         options = ("--dir", directory, *ALONE, "--device", f"udp:{HERE}:{self.port}", "--peer", f"{HERE}:{peer}")
         self.reader = stack.enter_context(Program("reader.cli:reader", "run", *options, tree=tree))
-        self.reader.until("ready")
+        self.mesh_port = self.reader.until("ready")["port"]
 
     def pays(self, typed: str, image: str) -> Line:
         options = ("--port", str(self.port), "--image", self.images / image, "--json")
@@ -55,10 +38,13 @@ class Bar:
 
 
 @pytest.mark.proves("C11")
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("older_service", [False, True], ids=["older gateway", "older settlement service"])
 def test_both_versions_sell_replicate_and_settle_in_one_venue(
-    tmp_path: Path, older: Path, *, older_service: bool
+    tmp_path: Path, release: str, *, older_service: bool
 ) -> None:
+    older = unpack(release, tmp_path / release)
+    older_venue = "mesh.cli_venue:venue" if release == "13490da" else VENUE
     office, books = tmp_path / "event", tmp_path / "books"
     gateway_tree, service_tree = (TREE, older) if older_service else (older, TREE)
 
@@ -70,7 +56,7 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
     def enrol(name: str, *roles: str) -> Path:
         granted = [word for role in roles for word in ("--role", role)]
         options = (*granted, "--venue", office, "--device", tmp_path / name)
-        done("mesh.cli_venue:venue", "enrol", name, *options, tree=older)
+        done(older_venue, "enrol", name, *options, tree=older)
         return tmp_path / name
 
     def ledger() -> dict[str, Any]:
@@ -78,9 +64,9 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
         shown: dict[str, Any] = json.loads(said)
         return shown
 
-    done("mesh.cli_venue:venue", "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=older)
+    done(older_venue, "init", office, "--name", "Old", "--zone", "north", "--per-tap-cap", "50", tree=older)
     devices = [enrol(name, *roles) for name, *roles in (("books", "settlement"), ("gate", "gateway"))]
-    old_bar, new_bar = (enrol(name, "reader", "till") for name in ("bar-13490da", "bar-new"))
+    old_bar, new_bar = (enrol(name, "reader", "till") for name in (f"bar-{release}", "bar-new"))
     with ExitStack() as stack:
 
         def start(command: str, device: Path, *options: str, tree: Path) -> tuple[Program, int]:
@@ -103,6 +89,11 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
         assert accounts["card_liability"] == -1950 and accounts["top_up_cash"] == 3000
         assert not accounts["suspense"] and not accounts["loss"]
         publish = ("publish", "--venue", office, "--no-mdns", "--peer", f"{HERE}:{gate}")
-        done("mesh.commands.venue:venue", *publish, tree=TREE)
-        refused = run("mesh.commands.venue:venue", "edit", "--newest-rules", "--venue", office)
-        assert "this version: bar-13490da, gate." in " ".join(refused.stderr.split())
+        for tree, command, cap in ((older, older_venue, 4), (TREE, VENUE, 2)):
+            done(command, "edit", "--venue", office, "--per-tap-cap", str(cap), tree=tree)
+            for bar in (old, new):
+                done(VENUE, *publish, "--peer", f"{HERE}:{bar.mesh_port}", tree=TREE)
+                assert f"EUR {cap}.00" in bar.pays("sale 5", "anna")["staff"], "the edit is in force at this bar"
+        if release == "13490da":
+            refused = run(VENUE, "edit", "--newest-rules", "--venue", office)
+            assert "this version: bar-13490da, gate." in " ".join(refused.stderr.split())

@@ -1,0 +1,30 @@
+"""Released versions, unpacked from the git history so that tests can run them beside this one."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.conftest import unless_system
+from tests.programs import TREE
+
+RELEASES = ("13490da", "68aeeda")
+HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
+"""Releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
+
+
+def unpack(commit, directory):
+    """Unpack a release and its automerge into `directory`, for use as the `tree` of a program."""
+    unless_system(has=shutil.which("git") is not None, lacking="this machine has no `git`")
+    directory.mkdir(exist_ok=True)
+    archive = directory / "source.zip"
+    command = ("git", "-C", TREE, "archive", "--output", archive, commit, "mesh", "reader", "gateway")
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    unless_system(has=not done.returncode, lacking=f"the history of this clone lacks {commit}: {done.stderr}")
+    shutil.unpack_archive(archive, directory)
+    if HAS_RELEASED_AUTOMERGE:
+        (directory / "automerge").symlink_to(Path(sys.prefix, "released", "automerge").resolve(strict=True))
+    else:  # Run it with the current automerge, which has moved one name that only an annotation uses.
+        module = directory / "mesh" / "views" / "automerge_document.py"
+        module.write_bytes(module.read_bytes().replace(b", Transaction\n", b"\n"))
+    return directory

@@ -1,0 +1,52 @@
+"""This version and released ones, each with its own automerge, exchange venue documents in both directions."""
+
+import json
+import random
+import shutil
+
+import pytest
+
+from mesh.views.automerge_document import DocumentFields, first_document
+from tests.programs import Program
+from tests.released import RELEASES, unpack
+from tests.system import document_replica
+
+ZONES = ("north", "south", "east", "west")
+FIELDS = DocumentFields("Fête", "EUR", 2, ("gate", "north", "south"), 5000, b"2031", bytes(16))
+
+
+def random_edit(rng):
+    """An edit from few values, so that managers often conflict, agree by chance, or remove the same zone."""
+    return {
+        "name": rng.choice((None, None, "Fête", "Lakeside")),
+        "per_tap_cap_minor": rng.choice((None, None, 700, 900, 5000)),
+        "zones_added": rng.sample(ZONES, rng.randrange(3)),
+        "zones_removed": rng.sample(ZONES, rng.randrange(3)),
+    }
+
+
+def edit_concurrently(seed, released):
+    """Let two released and two current managers edit and merge at random. Both versions read every state."""
+    rng = random.Random(seed)
+    actors = [rng.randbytes(16).hex() for _ in range(4)]
+    first = first_document(bytes.fromhex(actors[0]), FIELDS).hex()
+    replicas = {actor: {first} for actor in actors}
+    for step in range(25):
+        actor = rng.choice(actors)
+        replicas[actor] |= replicas[rng.choice(actors)]
+        request = (sorted(replicas[actor]), actor, random_edit(rng))
+        released.type(json.dumps(request))
+        ours, theirs = document_replica.merge_and_edit(*request), released.until("edited")
+        assert ours["document"] == theirs["document"], (seed, step)
+        if change := (ours if actor in actors[:2] else theirs)["change"]:
+            replicas[actor].add(change)
+    assert len(set.union(*replicas.values())) > 10
+
+
+@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 40), marks=pytest.mark.full)], ids=str)
+@pytest.mark.parametrize("release", RELEASES)
+def test_concurrent_edits_by_both_versions_merge_to_the_same_document(release, seeds, tmp_path):
+    shutil.copy(document_replica.__file__, unpack(release, tmp_path))
+    with Program("document_replica:serve", tree=tmp_path) as released:
+        for seed in seeds:
+            edit_concurrently(seed, released)
