@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import Any, Final
+
+DEPTH_MAX: Final = 64
+"""Levels of nesting. Explicit, because the depth at which recursion fails depends on the Python version."""
 
 
 class NotCanonical(ValueError):
@@ -18,14 +21,16 @@ def canonical(value: Any) -> bytes:
         raise NotCanonical("a text holds half of a surrogate pair, which has no UTF-8 form") from error
 
 
-def _sorted(value: Any) -> Any:
+def _sorted(value: Any, depth: int = 0) -> Any:
+    if depth > DEPTH_MAX:
+        raise NotCanonical(f"it is nested more than {DEPTH_MAX} levels deep")
     match value:
         case dict():
             # The two orders differ only beyond ASCII, and almost no key goes there.
             order = None if all(map(str.isascii, value)) else _utf16
-            return {key: _sorted(value[key]) for key in sorted(value, key=order)}
+            return {key: _sorted(value[key], depth + 1) for key in sorted(value, key=order)}
         case list():
-            return [_sorted(item) for item in value]
+            return [_sorted(item, depth + 1) for item in value]
         case str() | bool() | None:
             return value
         case _:
