@@ -65,7 +65,7 @@ class Play:
 
     async def open_bars(self) -> None:
         """Four bars and a till in two zones find each other; wristbands are topped up; sales go green."""
-        self.stage.act("1. Four bars, two zones that cannot see each other, no server")
+        self.stage.act("1. Four bars sell in two disconnected zones, without a server")
         async with trio.open_nursery() as nursery:
             for name in READERS:
                 nursery.start_soon(self._open, self.event.posts[name])
@@ -73,12 +73,15 @@ class Play:
             others = {post.name for post in self.event.posts.values() if post.zone == self.event.posts[name].zone}
             for other in sorted(others - {name}):
                 await self.readers[name].hears(event("met", peer=other), f"it met {other}")
-        self.stage.narrate("north: Till, Bar A and Bar B found each other by themselves; south: Bar C and Bar D")
+        self.stage.narrate("North: Till, Bar A and Bar B gossip their logs. South: Bar C and Bar D.")
         for band in self.event.bands:
-            said = await self.tap("Till", band.image, "topup", band.top_up_minor)
-            self.stage.narrate(f"{band.name}: {money(band.top_up_minor)} on it after {said.fields['ms']:.0f} ms")
+            await self.tap("Till", band.image, "topup", band.top_up_minor)
+        topped_up = money(sum(band.top_up_minor for band in self.event.bands))
+        self.stage.narrate(f"The till tops up {len(self.event.bands)} wristbands with {topped_up} in total.")
         for band, bar in zip(self.event.bands[1:], ("Bar B", "Bar C", "Bar D"), strict=True):
-            await self.tap(bar, band.image, "sale", self.price())
+            price = self.price()
+            await self.tap(bar, band.image, "sale", price)
+            self.stage.narrate(f"{bar} approves {money(price)} from {band.name}.")
 
     async def _open(self, post: Post) -> None:
         child = await self.children.start(
@@ -107,7 +110,8 @@ class Play:
         await self.tap("Bar A", original.image, "sale", price)
         await self.tap("Bar C", self.copy, "sale", price)
         self.told.clone_tap_green = True
-        self.stage.narrate(f"original green at Bar A, copy green at Bar C: nobody could know. At risk {money(price)}")
+        self.stage.narrate(f"The original pays {money(price)} at Bar A, and the clone {money(price)} at Bar C.")
+        self.stage.narrate("Both are approved: neither zone has the other's logs yet.")
 
     @property
     def copy(self) -> Path:
@@ -117,17 +121,15 @@ class Play:
 
     async def courier_walks(self) -> None:
         """A courier carries the logs from north to south and back; both bars turn red with both signed taps."""
-        self.stage.act("3. The courier walks")
+        self.stage.act("3. A courier carries the logs between the zones")
         courier = await self.children.start(
             "Courier", "courier", "run", "--dir", str(self.event.courier), "--zone", NORTH, *LOCAL
         )
         await self._in_step(courier, ("Till", "Bar A", "Bar B"), 0)
-        self.stage.narrate("the courier has what the north has, and walks south")
+        self.stage.narrate("The courier copies the north's logs and walks south.")
         await self._walk(courier, SOUTH, "Bar C", ("Bar C", "Bar D"))
-        self.stage.narrate("and back north")
+        self.stage.narrate("The courier walks back north with the south's logs.")
         await self._walk(courier, NORTH, "Bar A", ("Till", "Bar A", "Bar B"))
-        at_risk = self.event.clone_price_minor
-        self.stage.narrate(f"Bar A and Bar C are red, each with both signed taps: {money(at_risk)} at risk, card held")
 
     async def _walk(self, courier: Child, zone: str, bar: str, everybody: tuple[str, ...]) -> None:
         heard = {name: len(self.readers[name].heard) for name in everybody}
@@ -139,7 +141,13 @@ class Play:
             await self.readers[name].hears(event("met", peer="Courier"), "it met the courier", since=heard[name])
             for name in everybody
         ]
-        self.told.contact_at[bar], self.told.surfaced_at[bar] = min(said.at for said in met), red.at
+        self.told.contact_at[bar] = min(said.at for said in met)
+        self._report_double_spend(bar, red)
+
+    def _report_double_spend(self, bar: str, conflict: Said) -> None:
+        self.told.surfaced_at[bar] = conflict.at
+        readers = " and ".join(sorted(tap["reader"] for tap in conflict.fields["taps"]))
+        self.stage.narrate(f"{bar} detects a DOUBLE SPEND, with signed taps from {readers}.")
 
     async def _in_step(self, courier: Child, readers: tuple[str, ...], since: int) -> None:
         for name in readers:
@@ -148,25 +156,23 @@ class Play:
     async def phone_walks(self) -> None:
         """The same by a phone: it takes pieces of logs in the north and hands them over in the south, and back."""
         assert self.door is not None
-        self.stage.act("3. A phone walks")
+        self.stage.act("3. A phone carries the logs between the zones")
         await self._lead_to("Bar A")
         if not (self.waits_for_phone and await self._phone_comes(self.door.address)):
-            self.stage.narrate("a browser of this machine walks in the place of a phone")
+            self.stage.narrate("A local browser stands in for the phone.")
             profile = self.event.directory / "browser"
             self.children.nursery.start_soon(browse, find_browser(), self.door.address, profile)
         await self.readers["Bar A"].hears(_TAKEN, "a phone took its logs")
-        self.stage.narrate("the phone has what the north has; now it is in the south, at the same address")
+        self.stage.narrate("The phone copies the north's logs and moves south.")
         await self._carry_to("Bar C")
         await self.readers["Bar C"].hears(_TAKEN, "a phone took its logs")
-        self.stage.narrate("and back in the north")
+        self.stage.narrate("The phone moves back north with the south's logs.")
         await self._carry_to("Bar A")
-        at_risk = self.event.clone_price_minor
-        self.stage.narrate(f"Bar A and Bar C are red, each with both signed taps: {money(at_risk)} at risk, card held")
 
     async def _phone_comes(self, address: str) -> bool:
         """Show the way to the page; False if nobody came."""
         self.stage.code(code_of(address))
-        self.stage.narrate(f"scan this with a phone on this network, and keep the page open: {address}")
+        self.stage.narrate(f"Scan this with a phone on this network, and keep the page open: {address}")
         came = await self.readers["Bar A"].hears_within(PHONE_S_MAX, _TAKEN)
         self.stage.code("")
         return came is not None
@@ -181,27 +187,27 @@ class Play:
         await self._lead_to(bar)
         self.told.contact_at[bar] = trio.current_time()
         red = await self.readers[bar].hears(event("conflict"), "a wristband was spent twice", since=mark)
-        self.told.surfaced_at[bar] = red.at
+        self._report_double_spend(bar, red)
 
     # -- Act 4 -----------------------------------------------------------------------------------------------------
 
     async def third_bar(self) -> None:
         """The copy is tried at a third bar: declined if the courier walked, green if not. No gateway runs yet."""
-        self.stage.act("4. The copy tries a third bar")
+        self.stage.act("4. The clone tries a third bar")
         price = self.event.clone_price_minor
         said = await self._tapped("Bar D", self.copy, "sale", price)
         if said.event == "green":
             self.told.third_tap_green = True
-            self.stage.narrate("GREEN: no courier walked, so Bar D could not know. This is what tapmesh is for")
+            self.stage.narrate("APPROVED at Bar D: no courier has brought it the north's logs.")
         else:
             self.told.declined_after_proof = said.fields.get("reason") == "held"
-            self.stage.narrate(f"DECLINED at Bar D, with no gateway and no network: {said.fields.get('staff')}")
+            self.stage.narrate("DECLINED at Bar D, still offline: the wristband is blocked.")
 
     # -- Act 5 -----------------------------------------------------------------------------------------------------
 
     async def kill_and_settle(self) -> None:
         """A reader dies in the middle of a tap and comes back; a gateway forwards everything, twice."""
-        self.stage.act("5. Power is lost in the middle of a tap; then the gateway comes up")
+        self.stage.act("5. A reader crashes, then the gateway comes online")
         await self._power_cut("Bar B", self.event.bands[1], self.price())
         service = await self.children.start(
             "Settlement",
@@ -230,14 +236,15 @@ class Play:
         await self._in_step(gateway, READERS, 0)
         await self._all_forwarded(gateway)
         self.told.forwarded_before = await ledger(self.event)
-        self.stage.narrate(f"forwarded {self.told.forwarded_before['entries']} entries; now everything is sent again")
+        self.stage.narrate(f"The gateway forwards {self.told.forwarded_before['entries']} log entries to the ledger.")
         mark = await gateway.says("resend")
         said = await gateway.hears(event("resent"), "it sent everything again", since=mark)
         self.told.resent, self.told.changed = said.fields["resent"], said.fields["changed"]
+        self.stage.narrate(f"It resends them, and {self.told.changed} are posted again: settlement is idempotent.")
         if self.door is not None:
             self.door.lead_to((await gateway.hears(event("phones"), "it has a page for phones")).fields["port"])
             await gateway.hears(event("arrived"), "all that the phone carried has arrived")
-            self.stage.narrate("the phone is at the gate: all that it carried has arrived, and it may forget it")
+            self.stage.narrate("The phone reaches the gateway and learns that its sales are settled.")
 
     async def _power_cut(self, bar: str, band: Band, price: int) -> None:
         """Kill a reader while a wristband is being written; start it again; hold the same wristband to it."""
@@ -248,10 +255,10 @@ class Play:
             await reader.kill()
         self.stage.screen(bar, "killed in the middle of a tap", "red")
         await self._open(self.event.posts[bar])
-        said = await self._present_again(bar, band.image)
-        self.stage.narrate(f"{bar} was killed in mid-tap and restarted: held again, {said.event}, charged once")
+        await self._present_again(bar, band.image)
+        self.stage.narrate(f"{bar} is killed during a tap, restarts, and charges {money(price)} once.")
 
-    async def _present_again(self, bar: str, image: Path) -> Said:
+    async def _present_again(self, bar: str, image: Path) -> None:
         reader = self.readers[bar]
         async with self._presented(bar, image):
             said = await reader.hears(lambda said: said.event in ("green", "red"), "the tap ended")
@@ -259,7 +266,6 @@ class Play:
             raise DemoFailed(f"{bar} did not finish the tap that was cut off: {said.fields.get('staff')}")
         if said.fields["already"]:
             await reader.says("served")
-        return said
 
     async def _all_forwarded(self, gateway: Child) -> None:
         """Until the service has everything that the gateway holds."""

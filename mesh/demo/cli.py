@@ -1,4 +1,4 @@
-"""`tapmesh demo`: see the main job done, by the real programs, in about a minute."""
+"""`tapmesh demo`: taps, a clone caught offline and idempotent settlement, with the real programs."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ from mesh.demo.stage import Lines, Panels, Silent, Stage
     is_flag=True,
     help="Another story: a day in France without internet, and a tax office that wants every sale.",
 )
+@click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object and nothing else.")
 @click.option(
     "--out",
@@ -40,14 +41,14 @@ from mesh.demo.stage import Lines, Panels, Silent, Stage
     default=Path(),
     help="Where case.cbor and venue.pem are left  [default: here]",
 )
-def demo(seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, as_json: bool) -> None:
+def demo(seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, verbose: bool, as_json: bool) -> None:
     """Four bars, a cloned wristband, a courier, a gateway and a settlement service, as real processes on loopback.
 
     Exit code 0 only if every check held. Leaves case.cbor, the proof of the double spend, and venue.pem, the root from
     which anybody can check it.
     """
     panels = FISCAL_PANELS if fiscal else PANELS
-    stage: Stage = Silent() if as_json else Panels(panels) if sys.stdout.isatty() else Lines()
+    stage: Stage = Silent() if as_json else Panels(panels) if verbose and sys.stdout.isatty() else Lines(verbose)
     if fiscal and (phone or no_courier):
         raise click.UsageError("--fiscal is a story of its own: --phone and --no-courier belong to the other one")
     if phone and no_courier:
@@ -66,8 +67,11 @@ def demo(seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, a
         if as_json:
             click.echo(json.dumps(outcome.figures))
         else:
+            say("")
             if no_courier:
-                say("control without a courier: the third tap went green, and the clone was found only by the gateway")
+                say("Without a courier, the clone was detected only when the gateway connected.")
+            if outcome.case is not None:
+                say(f"Proof of the double spend: {out / 'case.cbor'}, verifiable with {out / 'venue.pem'} alone.")
             say(last_line(outcome.figures))
         require(outcome)
 

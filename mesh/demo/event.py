@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from mesh.demo.processes import run
 
 NORTH: Final = "north"
@@ -103,12 +105,13 @@ async def set_up(event: Event) -> None:
     for name, (directory, roles) in devices.items():
         chosen = [word for role in roles for word in ("--role", role)]
         await run("venue", "enrol", name, *chosen, "--venue", venue, "--device", str(directory))
-    for band in event.bands:
-        await run("wristband", "new", str(band.image), "--serial", band.serial)
     starter = str(event.directory / "starter.cbor")
     await run("venue", "starter", "--venue", venue, "--out", starter)
-    for directory, _ in devices.values():
-        await run("device", "load", starter, "--dir", str(directory))
+    async with trio.open_nursery() as nursery:
+        for band in event.bands:
+            nursery.start_soon(run, "wristband", "new", str(band.image), "--serial", band.serial)
+        for directory, _ in devices.values():
+            nursery.start_soon(run, "device", "load", starter, "--dir", str(directory))
 
 
 def free_udp_ports(count: int) -> list[int]:

@@ -38,9 +38,9 @@ async def play_demo(seed: int, stage: Stage, *, with_courier: bool, phone_at: st
     """
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, shown(stage):
         event = plan_event(Path(scratch), seed)
-        stage.act("0. Before doors: an event, its devices, their keys")
+        stage.act("0. Before doors: the office creates the event")
         await set_up(event)
-        stage.narrate("every device made its own keys; the authority signed; nothing secret moved")
+        stage.narrate("Each device generates its own keys and receives a certificate.")
         async with trio.open_nursery() as nursery:
             children = Children(nursery, lambda child, said: _show(stage, child, said))
             play = Play(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK)

@@ -1,4 +1,4 @@
-"""What somebody watching the demo sees: live panels on a terminal, lines elsewhere, nothing for programs."""
+"""The demo's output: the story alone, the story with each process's log (as lines or live panels), or nothing."""
 
 from __future__ import annotations
 
@@ -61,19 +61,22 @@ class Silent:
         yield
 
 
+@dataclass(slots=True)
 class Lines:
-    """For logs and pipes: everything that happens, a line each."""
+    """The story as plain lines, interleaved with each process's log if `verbose`."""
 
-    pause_s = 0.0
+    verbose: bool = False
+    pause_s: float = 0.0
 
     def act(self, title: str) -> None:
-        click.echo(f"\n== {title}")
+        click.secho(f"\n{title}", bold=True)
 
     def narrate(self, text: str) -> None:
         click.echo(f"   {text}")
 
     def screen(self, device: str, text: str, colour: str) -> None:
-        click.echo(f"   [{device}] {text}")
+        if self.verbose:
+            click.echo(f"   [{device}] {text}")
 
     def code(self, drawn: str) -> None:
         click.echo(drawn)

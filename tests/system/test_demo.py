@@ -50,12 +50,24 @@ def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tm
 
 
 @pytest.mark.long
+@pytest.mark.full
 def test_without_a_courier_the_third_tap_goes_green(tmp_path: Path) -> None:
     figures = play(tmp_path, "--seed", "6", "--no-courier")
     assert figures["ok"]
     assert not figures["declined_after_proof"]
     assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
     assert not (tmp_path / "case.cbor").exists()
+
+
+@pytest.mark.full
+def test_story_fits_one_screen_and_has_no_process_logs(tmp_path):
+    command = [sys.executable, "-m", "mesh", "demo"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=DEMO_S_MAX, check=False)
+    assert done.returncode == 0, done.stderr
+    lines = done.stdout.splitlines()
+    assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
+    assert "[Bar A]" not in done.stdout
+    assert done.stdout.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in done.stdout
 
 
 @pytest.mark.soak
