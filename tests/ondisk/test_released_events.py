@@ -1,0 +1,79 @@
+"""An event that a released version stored opens whole, and continues with this version. See `make_event.py`."""
+
+import json
+import subprocess
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from tests.ondisk.event import Event, phone_address, wait_until
+from tests.system.postgres import postgres
+
+
+@pytest.fixture(params=["68aeeda"])
+def event(request, tmp_path):
+    archive = Path(__file__).parent / "events" / f"{request.param}.tar.gz"
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive], cwd=tmp_path, check=True)
+    with Event(tmp_path) as unpacked:
+        yield unpacked
+
+
+def assert_includes(current, recorded, path):
+    """Compare JSON values, allowing only for keys that later versions add."""
+    if isinstance(recorded, dict):
+        for key, value in recorded.items():
+            assert_includes(current[key], value, f"{path}.{key}")
+    elif isinstance(recorded, list):
+        for index, pair in enumerate(zip(current, recorded, strict=True)):
+            assert_includes(*pair, f"{path}[{index}]")
+    else:
+        assert current == recorded, path
+
+
+def test_reports_are_those_of_the_released_version(event):
+    for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
+        assert_includes(event.report(command, device), recorded, command)
+    event.run("settlement", "verify", "--dir", event.directory / "settlement")
+
+
+def test_parcels_left_on_a_phone_deliver_every_log(event):
+    for replica in (event.directory / "gateway").glob("replica.db*"):
+        replica.unlink()
+    node, _ = event.start("node", "gateway", "--no-mdns", "--listen=127.0.0.1:0", "--phones", "127.0.0.1:0")
+    address = phone_address(node)
+    for parcel in sorted((event.directory / "parcels").iterdir()):
+        with urlopen(f"{address}/parcel/{parcel.name}", parcel.read_bytes()) as response:
+            assert response.status == 204
+    delivered, original = (
+        {log["log"]: log["heads"] for log in event.report("log ls", device)} for device in ("gateway", "bar")
+    )
+    assert original.items() <= delivered.items()
+
+
+def test_open_day_continues_and_new_sales_are_settled_and_acknowledged(event):
+    event.open()
+    assert json.loads(event.run("status", event.directory / "bar", "--json"))["fiscal"]["sent_receipt"] == 7
+    assert event.tap("order beer", "ntag213") == 2000 - 600 - 600
+    assert event.tap("order fries", "ntag424") == 2000 - 600 - 440
+    used, unused = event.vouchers()
+    event.type("order beer")
+    assert event.type(f"voucher {used}")["notice"] == "voucher_used"
+    assert event.type(f"voucher {unused}", "paid")["receipt"] == 10
+    closed = event.type("count 54.40", "report")
+    assert (closed["z"], closed["drawer"]["expected_minor"], list(closed["cashiers"])) == (2, 5440, ["Anna"])
+    event.wait_until_settled()
+    (ledger,), (stock,) = (event.report(f"settlement {name}", "settlement") for name in ("show", "stock"))
+    assert (ledger["sales_minor"], ledger["balanced"], stock["stock"][0]["left"]) == (1200 + 1040, True, 18)
+
+
+@pytest.mark.full
+def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_program):
+    with postgres(require_program) as backend:
+        backend.does((event.directory / "backend.sql").read_text(encoding="utf-8"))
+        recorded = set(backend.does("SELECT * FROM tapmesh_tap"))
+        assert len(recorded) == 4
+        event.open(backend.address())
+        event.tap("order beer", "ntag213")
+        wait_until(lambda: backend.does("SELECT sum(amount) FROM tapmesh_tap WHERE account = 'sales'") == [(1800,)])
+        assert recorded < set(backend.does("SELECT * FROM tapmesh_tap"))
