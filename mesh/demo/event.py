@@ -1,4 +1,4 @@
-"""The event that the demo plays at, made with our own commands: its devices, wristbands, prices and zones."""
+"""The event that the demo plays at: its devices, wristbands, prices and zones."""
 
 from __future__ import annotations
 
@@ -11,7 +11,12 @@ from typing import Final
 
 import trio
 
+from mesh.core.kinds import Role
 from mesh.demo.processes import run
+from mesh.shell.enrolment import make_device
+from mesh.shell.keys import load_identity
+from mesh.shell.starter import import_starter
+from mesh.shell.venue import accept_answer, enrol, starter
 
 NORTH: Final = "north"
 SOUTH: Final = "south"
@@ -98,20 +103,26 @@ async def set_up(event: Event) -> None:
     await run(
         "venue", "init", venue, "--name", "Riverside", "--currency", CURRENCY, *zones, "--per-tap-cap", PER_TAP_CAP
     )
-    devices = {post.name: (post.directory, ["reader"]) for post in event.posts.values()}
-    devices["Till"] = (event.posts["Till"].directory, ["reader", "till"])
-    for name, directory in (("Courier", event.courier), ("Gateway", event.gateway), ("Settlement", event.settlement)):
-        devices[name] = (directory, [name.lower()])
-    for name, (directory, roles) in devices.items():
-        chosen = [word for role in roles for word in ("--role", role)]
-        await run("venue", "enrol", name, *chosen, "--venue", venue, "--device", str(directory))
-    starter = str(event.directory / "starter.cbor")
-    await run("venue", "starter", "--venue", venue, "--out", starter)
     async with trio.open_nursery() as nursery:
         for band in event.bands:
             nursery.start_soon(run, "wristband", "new", str(band.image), "--serial", band.serial)
-        for directory, _ in devices.values():
-            nursery.start_soon(run, "device", "load", starter, "--dir", str(directory))
+        await _enrol_devices(event, Path(venue))
+
+
+async def _enrol_devices(event: Event, venue: Path) -> None:
+    """Do the work of `venue enrol` and `device load` in this process, which saves two process starts per device."""
+    devices = {post.name: (post.directory, {Role.READER}) for post in event.posts.values()} | {
+        "Till": (event.posts["Till"].directory, {Role.READER, Role.TILL}),
+        "Courier": (event.courier, {Role.COURIER}),
+        "Gateway": (event.gateway, {Role.GATEWAY}),
+        "Settlement": (event.settlement, {Role.SETTLEMENT}),
+    }
+    for name, (directory, roles) in devices.items():
+        _, answer = await enrol(venue, make_device(directory, name), frozenset(roles))
+        accept_answer(directory, answer)
+    runs = await starter(venue)
+    for directory, _ in devices.values():
+        import_starter(load_identity(directory), runs)
 
 
 def free_udp_ports(count: int) -> list[int]:
