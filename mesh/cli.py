@@ -1,4 +1,4 @@
-"""`tapmesh`: one command whose subcommands are entry points, so that `mesh` imports neither reader nor gateway.
+"""`tapmesh`: one command whose subcommands are entry points, so that it imports neither reader nor gateway.
 
 A subcommand is loaded when it is named. One that is broken or missing shows as such and does not take the others along.
 """
@@ -15,7 +15,6 @@ import click
 from mesh.commands.examples import with_examples
 from mesh.commands.output import errors_shown
 from mesh.commands.overview import COMMANDS_BY_ROLE
-from mesh.commands.settings import with_settings
 from mesh.errors import LocalError
 from mesh.version import VERSION
 
@@ -49,6 +48,8 @@ class LazyGroup(click.Group):
             return _unavailable(cmd_name, f"{type(error).__name__}: {error}")
         if not isinstance(command, click.Command):
             return _unavailable(cmd_name, f"{point.value} is not a command")
+        from mesh.commands.settings import with_settings  # noqa: PLC0415 - keeps --help and --version fast
+
         _keep_summaries_whole(command)
         return with_examples(cmd_name, with_settings(command))
 
