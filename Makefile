@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment demo test check bench soak mutants requirements lock clean
+.PHONY: help environment demo test test-full check bench soak mutants requirements lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -11,21 +11,25 @@ BIN := .venv/bin
 ARGS ?=
 # Half as many again as there are cores: many tests wait for programs, or until a network notices something.
 WORKERS = $(shell expr $$(nproc) \* 3 / 2)
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
 COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
 	--no-emit-index-url --no-emit-find-links --strip-extras --no-header --upgrade
 
 help: ## Say what the targets do
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
 	@echo "  ARGS='...' is passed on: make demo ARGS='--seed 7', make test ARGS='-k courier'"
 
 environment:
 	@python=$$(tools/find-python) && "$$python" -m tools.environment
 
-demo: environment ## Two bars, a cloned wristband, a courier and a settlement: about a minute, live
+demo: environment ## Four bars, a cloned wristband, a courier and idempotent settlement, in about a minute
 	@$(BIN)/tapmesh demo $(ARGS)
 
-test: environment ## Run the tests, all but the long sweeps, on every core; ARGS='-n0 --pdb' runs them one by one
-	$(BIN)/python -m pytest -m "not soak" -n $(WORKERS) --dist worksteal $(ARGS)
+test: environment ## Test every subsystem, in under five minutes on two cores; ARGS='-n0 --pdb' runs serially
+	$(PYTEST) -m "not full and not soak" --hypothesis-profile=quick $(ARGS)
+
+test-full: environment ## The slower tests: seed sweeps, whole evenings, and properties with five times the examples
+	$(PYTEST) -m "(full or hypothesis) and not soak" $(ARGS)
 
 check: environment ## Lint, formatting, types of the source, and the directions imports may go
 	$(BIN)/ruff check .

@@ -15,10 +15,16 @@ from mesh.shell.collector import leave_loaded_alone
 # Set by continuous integration: what the system lacks is then a failure, because there a skipped test is a lost proof.
 SYSTEM_TESTS_REQUIRED: Final = "TAPMESH_REQUIRE_SYSTEM_TESTS"
 
-# `make test` repeats itself exactly, so a failure there is there again on the next run; `make soak` searches.
+# `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)
+settings.register_profile("quick", settings.get_profile("default"), max_examples=20)
 settings.register_profile("soak", deadline=None, max_examples=2_000, print_blob=True)
 settings.load_profile("default")
+
+
+def pytest_sessionstart() -> None:
+    """Collect garbage less often while the test modules are imported."""
+    leave_loaded_alone()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

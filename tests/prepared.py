@@ -10,6 +10,7 @@ environment, directory and standard streams, and ends as any program does. :mod:
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import signal
@@ -18,9 +19,17 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from importlib import import_module
+from importlib.metadata import entry_points
 
 _REQUEST_BYTES_MAX = 1 << 20
+
+
+@cache
+def _import_subcommand(name: str) -> None:
+    for point in entry_points(group="tapmesh.commands", name=name):
+        point.load()
 
 
 def serve(requests: socket.socket) -> Callable[[], object]:
@@ -46,6 +55,9 @@ def serve(requests: socket.socket) -> Callable[[], object]:
             sys.exit()
         module, name, arguments, environment, directory = json.loads(request)
         command: Callable[[], object] = getattr(import_module(module), name)
+        if module == "mesh.cli" and arguments:
+            _import_subcommand(arguments[0])
+        gc.freeze()  # Otherwise each child copies these objects' pages when it collects garbage.
         *streams, word = descriptors
         # An end must not be told before it is known whose it is.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCHLD})

@@ -2,7 +2,7 @@
 
 ::
 
-    python -m tools.fuzz run --inputs 100000           # every target, two at a time; what `make test` does
+    python -m tools.fuzz run --inputs 100000           # every target, two at a time; what `make test-full` does
     python -m tools.fuzz run --target session --inputs 1000000 --keep found
     python -m tools.fuzz replay session found/session/crash-0a1b
     python -m tools.fuzz shrink found                   # take what found new paths into the committed corpus

@@ -3,7 +3,7 @@
 A line is proven by collected tests that carry `@pytest.mark.proves("S1.7")`, and by committed measurements named in the
 document's last column. Three things are faults, and end the command with exit code 1: an implemented line without
 proof, a marker that names no line, and a measurement that is not in the tree. A test that is marked to be skipped or to
-fail proves nothing. Whether the proofs hold is for `make test` to say.
+fail proves nothing. Whether the proofs hold is for `make test` and `make test-full` to say.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from mesh.testing.packaged import find_scenario
 from mesh.testing.sweep import cores, replay_command, sweep
 
 SEEDS: Final = range(1_001, 2_001)
-"""Others than those of `make test`."""
+"""Others than those of `make test-full`."""
 
 
 def main() -> None:

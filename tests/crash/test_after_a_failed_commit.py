@@ -79,6 +79,7 @@ async def test_replica_that_could_not_write_a_run_writes_none_that_follow_it(vfs
 
 
 @pytest.mark.proves("S1.17")
+@pytest.mark.full
 def test_process_on_a_full_disk_ends_with_code_4_and_the_next_one_finds_everything_it_had_said(
     tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:

@@ -118,6 +118,7 @@ def lost(vfs: DiskVfs, directory: Path, fate: Fate, *, lies: bool = False) -> in
 
 @pytest.mark.proves("B4")
 @pytest.mark.parametrize("fate", Fate)
+@pytest.mark.full
 def test_what_was_said_to_be_kept_survives_a_power_cut_at_any_operation(
     vfs: DiskVfs, tmp_path: Path, fate: Fate
 ) -> None:

@@ -181,6 +181,7 @@ def test_new_replica_has_each_log_up_to_its_first_damage(tmp_path: Path, damage:
 
 
 @pytest.mark.parametrize("left", [None, b"", b"lightning" * 5000], ids=["gone", "empty", "damaged all over"])
+@pytest.mark.full
 def test_lone_device_without_its_replica_has_the_venue_document(tmp_path: Path, left: bytes | None) -> None:
     office, bar = tmp_path / "event", tmp_path / "bar-a"
     options = ("--name", "Test", "--zone", "north", "--per-tap-cap", "50")

@@ -26,17 +26,20 @@ def ledger(vfs: DiskVfs, tmp_path: Path) -> Callable[[], LedgerLives]:
 
 
 @pytest.mark.proves("S1.17")
+@pytest.mark.full
 def test_power_cut_loses_no_answered_batch_and_books_none_twice(
     ledger: Callable[[], LedgerLives],
 ) -> None:
     assert keeps_its_promises(power_cuts(ledger, FATES, rotate=True, every=2))
 
 
+@pytest.mark.full
 def test_power_cut_again_in_the_recovery_loses_no_answered_batch(ledger: Callable[[], LedgerLives]) -> None:
     assert keeps_its_promises(power_cuts_in_recovery(ledger, FATES, every=97))
 
 
 @pytest.mark.parametrize("error", list(Error))
+@pytest.mark.full
 def test_disk_that_refuses_an_operation_ends_the_service_and_loses_no_answered_batch(
     ledger: Callable[[], LedgerLives], error: Error
 ) -> None:

@@ -30,11 +30,13 @@ def test_power_cut_at_any_operation_loses_nothing_acknowledged(device: Device) -
 
 
 @pytest.mark.proves("S1.17")
+@pytest.mark.full
 def test_power_cut_again_at_any_operation_of_the_recovery_loses_nothing(device: Device) -> None:
     assert keeps_its_promises(power_cuts_in_recovery(device, FATES, every=31))
 
 
 @pytest.mark.parametrize("error", list(Error))
+@pytest.mark.full
 def test_disk_that_refuses_an_operation_ends_the_process_and_loses_nothing(device: Device, error: Error) -> None:
     assert keeps_its_promises(failures(device, error, lasts=error is Error.ENOSPC, every=3))
 
@@ -67,6 +69,7 @@ def test_sweep_finds_the_losses_of_a_store_that_does_not_sync(device: Device, fa
 
 
 @pytest.mark.parametrize("fate", FATES)
+@pytest.mark.full
 def test_sweep_finds_the_losses_on_a_disk_that_lies_about_sync(device: Device, fate: Fate) -> None:
     tally = power_cuts(device, [fate], liar=Liar(sync=True), every=9)
     assert tally.broken.total() > tally.cuts // 2
@@ -76,6 +79,7 @@ def test_sweep_finds_the_losses_of_a_store_that_syncs_only_its_checkpoints(devic
     assert power_cuts(lambda: device("PRAGMA synchronous=NORMAL"), [Fate.DROPPED], every=3).broken.total() > 5
 
 
+@pytest.mark.full
 def test_sweep_finds_what_psow_0_is_for(device: Device) -> None:
     """On 4 KiB flash sectors a commit's last page shares its sector with the next commit, unless it is padded."""
     assert power_cuts(device, [Fate.FLASH], liar=Liar(powersafe=True), every=2).broken.total() > 5

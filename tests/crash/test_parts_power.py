@@ -112,6 +112,7 @@ class Story:
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[] if name == FIRST else pytest.mark.soak) for name in KINDS]
 )
+@pytest.mark.full
 def test_power_cut_at_any_operation_takes_no_part_twice_and_loses_none(vfs: DiskVfs, tmp_path: Path, name: str) -> None:
     bar = Bar(vfs, tmp_path)
     evening = before_doors(bar, Chip.ISO_DEP)

@@ -21,12 +21,14 @@ def replica(vfs: DiskVfs, tmp_path: Path) -> Callable[[], ReplicaLives]:
 
 
 @pytest.mark.proves("S1.17")
+@pytest.mark.full
 def test_replica_that_lost_power_holds_an_earlier_state_and_gets_the_rest_from_a_peer(
     replica: Callable[[], ReplicaLives],
 ) -> None:
     assert keeps_its_promises(power_cuts(replica, FATES, rotate=True, every=4))
 
 
+@pytest.mark.full
 def test_replica_that_loses_power_again_while_it_recovers_still_gets_everything(
     replica: Callable[[], ReplicaLives],
 ) -> None:
@@ -34,6 +36,7 @@ def test_replica_that_loses_power_again_while_it_recovers_still_gets_everything(
 
 
 @pytest.mark.parametrize("error", list(Error))
+@pytest.mark.full
 def test_replica_on_a_disk_that_refuses_an_operation_gets_everything_when_it_works_again(
     replica: Callable[[], ReplicaLives], error: Error
 ) -> None:

@@ -35,6 +35,7 @@ def work(ledger: SqliteLedger, answers: list[OrderRow]) -> None:
 
 
 @pytest.mark.proves("S3.9")
+@pytest.mark.full
 def test_power_cut_takes_back_no_answer_to_the_shop_and_counts_no_sale_twice(vfs: DiskVfs, tmp_path: Path) -> None:
     path, whole, told = tmp_path / "settlement.db", vfs.insert(Disk()), list[OrderRow]()
     ledger = SqliteLedger(path, VENUE.root, vfs=vfs.name)

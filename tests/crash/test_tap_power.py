@@ -18,6 +18,7 @@ from mesh.testing.disk import Disk, DiskVfs, Error, Fate
 from reader.chips.timing import Chip
 from tests.crash.bar_lives import Bar, Evening, before_doors, nothing
 from tests.crash.tap_cases import Case, Ending, Found, Tap
+from tests.tiers import first_is_quick
 
 SMALL: Final = Chip.NTAG215
 CHIPS: Final = {Chip.NTAG424: 106, SMALL: 24}
@@ -64,7 +65,7 @@ def played(bar: Bar, evening: Evening, cases: Iterator[Case]) -> set[Found]:
 
 
 @pytest.mark.proves("S1.17", "B5")
-@pytest.mark.parametrize(("chip", "torn_after"), EDGES)
+@pytest.mark.parametrize(("chip", "torn_after"), first_is_quick(EDGES))
 def test_power_cut_at_any_operation_and_wristband_torn_at_an_edge_end_as_the_table_says(
     doors: Doors, chip: Chip, torn_after: int
 ) -> None:
@@ -84,6 +85,7 @@ def test_power_cut_at_any_operation_and_wristband_torn_at_an_edge_end_as_the_tab
 
 @pytest.mark.proves("S1.17", "B5")
 @pytest.mark.parametrize(("chip", "written"), CHIPS.items())
+@pytest.mark.full
 def test_power_cut_again_at_any_operation_while_the_tap_is_finished_ends_as_the_table_says(
     doors: Doors, chip: Chip, written: int
 ) -> None:
@@ -104,6 +106,7 @@ def test_power_cut_again_at_any_operation_while_the_tap_is_finished_ends_as_the_
 
 @pytest.mark.proves("S1.17")
 @pytest.mark.parametrize("error", list(Error))
+@pytest.mark.full
 def test_disk_that_fails_at_any_operation_of_a_tap_and_after_a_restart_loses_nothing(
     doors: Doors, error: Error
 ) -> None:
@@ -132,6 +135,7 @@ def test_power_cut_at_any_operation_and_wristband_torn_at_any_byte_end_as_the_ta
 # -- The controlled failure: a sweep that finds nothing where there is something to find proves nothing ----------------
 
 
+@pytest.mark.full
 def test_sweep_finds_what_a_disk_that_lies_about_sync_has_lost(doors: Doors) -> None:
     bar, evening = doors(Chip.ISO_DEP)
     cuts = range(1, operations(bar, evening) + 2)

@@ -27,6 +27,7 @@ def _fuzz(inputs: int, seed: int, keep: Path) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.full
 def test_hundred_thousand_inputs_each_parse_to_themselves_or_are_the_peers_fault(tmp_path: Path) -> None:
     _fuzz(INPUTS_IN_EVERY_RUN, 1, tmp_path)
 
@@ -58,6 +59,7 @@ LARGE = {
 
 @pytest.mark.parametrize("name", [name for name in TARGETS if name != "node"])
 @pytest.mark.parametrize("what", LARGE)
+@pytest.mark.full
 def test_large_input_costs_what_its_size_allows(name: str, what: str) -> None:
     """Past its bound nothing is decoded at all; a length that is only claimed costs nothing."""
     target, data = TARGETS[name], LARGE[what]

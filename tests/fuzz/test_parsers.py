@@ -150,6 +150,7 @@ def test_kind_of_the_abort_in_these_tests_is_what_it_is_taken_for() -> None:
 
 @pytest.mark.proves("B1")
 @pytest.mark.parametrize("bit", [0x01, 0x80])
+@pytest.mark.full
 def test_no_byte_of_a_case_can_be_changed(bit: int) -> None:
     """Every byte is signed, hashed or the one way to encode what is; so is the root, which must be the venue's."""
     (case,) = PARSERS["case"].valid

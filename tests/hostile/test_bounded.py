@@ -96,6 +96,7 @@ async def test_hello_recorded_on_another_link_opens_nothing_without_its_certific
         await at.expect_unharmed()
 
 
+@pytest.mark.full
 async def test_no_more_links_than_there_are_places(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         for number in range(LINKS_MAX + 4):
@@ -104,6 +105,7 @@ async def test_no_more_links_than_there_are_places(tmp_path: Path) -> None:
         await at.victim.append(Lane.MONEY, Kind.ABORT, b"own entries are none of a peer's business")
 
 
+@pytest.mark.full
 async def test_handshakes_that_never_end_hold_a_few_places_and_keep_nobody_out(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         for _ in range(3 * HANDSHAKES_MAX):

@@ -101,6 +101,7 @@ async def test_paper_that_was_used_is_worth_nothing_to_its_finder(tmp_path: Path
 
 
 @pytest.mark.proves("M7")
+@pytest.mark.full
 async def test_wrong_secret_is_refused_and_its_sender_shut_out_while_others_join(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A")
@@ -123,6 +124,7 @@ async def test_wrong_secret_is_refused_and_its_sender_shut_out_while_others_join
     assert joined.certificate.name == "Bar A"
 
 
+@pytest.mark.full
 async def test_newer_code_makes_the_lost_one_void(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (lost,) = office.invite("Bar A")
@@ -161,6 +163,7 @@ async def test_connections_that_say_nothing_do_not_keep_devices_out(tmp_path: Pa
         b"GET / HTTP/1.1\r\n\r\n",
     ],
 )
+@pytest.mark.full
 async def test_garbage_inside_tls_is_the_senders_fault_alone(tmp_path: Path, sent: bytes) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A")

@@ -371,6 +371,7 @@ async def _until_gone(at: Scene, device: VenueDevice) -> None:
         await trio.lowlevel.checkpoint()
 
 
+@pytest.mark.full
 async def test_flood_of_made_up_logs_ends_the_link_before_it_fills_the_memory(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         raw = await at.greeted(at.attacker(Role.COURIER))
@@ -386,6 +387,7 @@ async def test_flood_of_made_up_logs_ends_the_link_before_it_fills_the_memory(tm
         await at.expect_unharmed()
 
 
+@pytest.mark.full
 async def test_flood_of_made_up_heads_of_one_log_is_kept_short(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         raw = await at.greeted(at.attacker(Role.COURIER))

@@ -36,6 +36,7 @@ async def until_stuck(link: Link) -> None:
         rounds = rounds + 1 if stream.transport_stream._send_conflict_detector._held else 0
 
 
+@pytest.mark.full
 async def test_revoked_peer_that_takes_nothing_off_its_link_is_gone_within_a_second(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         appended = [await at.victim.append(Lane.TELEMETRY, Kind.TAP, bytes(30_000)) for _ in range(TOO_MUCH)]

@@ -49,6 +49,7 @@ def said(world: World, kind: type[object]) -> int:
 @pytest.mark.proves("M3")
 @settings(max_examples=15)
 @given(SEEDS)
+@pytest.mark.full
 def test_entries_reach_everybody_over_links_that_come_and_go(seed: int) -> None:
     world = World(seed)
     rng = world.random
@@ -96,6 +97,7 @@ def visit(world: World, mote: Mote, log: LogWriter) -> None:
 
 @settings(max_examples=25)
 @given(SEEDS, st.integers(0, 8))
+@pytest.mark.full
 def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int) -> None:
     """The first entries show who has what twice; from then on a log has a tree, whatever the graph is."""
     world = World(seed)
@@ -119,6 +121,7 @@ def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int)
 
 @settings(max_examples=25)
 @given(SEEDS, st.integers(0, 8))
+@pytest.mark.full
 def test_trees_become_as_short_as_the_graph_lets_them(seed: int, extra: int) -> None:
     """Each log comes to each node over the fewest links there are, whatever the first entries did."""
     world = World(seed)

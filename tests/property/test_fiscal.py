@@ -179,6 +179,7 @@ def check(server: Server, expected: list[str]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
+@pytest.mark.full
 def test_each_sale_is_accepted_once_in_order_with_unbroken_seeds(seed: int) -> None:
     chance = random.Random(seed)
     server, register = Server(), Register(chance)

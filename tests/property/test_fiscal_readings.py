@@ -61,6 +61,7 @@ def tenders(chance: random.Random, total: int) -> tuple[Tender, ...]:
 
 
 @pytest.mark.parametrize("wristband", WristbandPayment)
+@pytest.mark.full
 def test_trial_server_takes_whatever_a_register_signs(wristband: WristbandPayment) -> None:
     chance = random.Random(wristband.value)
     now = datetime.fromtimestamp(SOLD_MS / 1000, UTC)

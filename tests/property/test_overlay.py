@@ -32,6 +32,7 @@ SEEDS = st.integers(0, 2**32)
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.full
 def test_300_devices_on_one_network_are_one_graph_of_few_links_and_a_third_of_them_may_go_dark_at_once(
     seed: int,
 ) -> None:
@@ -58,6 +59,7 @@ def test_300_devices_on_one_network_are_one_graph_of_few_links_and_a_third_of_th
     assert max(node.most for node in nodes) <= MOST
 
 
+@pytest.mark.full
 def test_no_device_becomes_the_middle_of_a_star_though_all_hear_of_it_first() -> None:
     world = Overlays(1)
     first = world.add()
@@ -120,6 +122,7 @@ def test_gateway_keeps_two_links_in_each_zone_and_replaces_them() -> None:
 
 @given(SEEDS, st.integers(5, 20))
 @settings(max_examples=8, deadline=None)
+@pytest.mark.full
 def test_parts_in_which_everybody_has_links_enough_become_one_again(seed: int, count: int) -> None:
     """Nobody lacks a link, so only rotation joins them; and what was out of reach is what failed to answer before."""
     world = Overlays(seed)
@@ -147,6 +150,7 @@ def test_device_that_hears_nobody_is_found_by_those_who_hear_it() -> None:
     assert len(world.parts()) == 1
 
 
+@pytest.mark.full
 def test_one_seed_is_one_graph() -> None:
     def played(seed: int) -> list[list[tuple[float, str]]]:
         world = Overlays(seed)

@@ -157,6 +157,7 @@ def trimmed(evening: Evening, held: set[bytes]) -> list[LogWriter]:
 @pytest.mark.proves("B2")
 @settings(max_examples=200)
 @given(st.data())
+@pytest.mark.full
 def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     said = data.draw(words(evening))
@@ -250,6 +251,7 @@ def books(batches: Iterable[Sequence[OfferedRun]]) -> dict[str, object]:
 @pytest.mark.proves("M7")
 @settings(max_examples=60)
 @given(st.data())
+@pytest.mark.full
 def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_readers(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     said = data.draw(words(evening))
@@ -286,6 +288,7 @@ def conflicts_of(report: dict[str, object]) -> dict[bytes, int]:
 @pytest.mark.proves("B2")
 @settings(max_examples=60)
 @given(st.integers(0, 2**32))
+@pytest.mark.full
 def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_result(seed: int) -> None:
     """The reader sells, forks and is revoked while some have not heard; what it wrote travels on by the others."""
     venue = Venue("Partition")

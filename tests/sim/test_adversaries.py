@@ -21,6 +21,7 @@ from mesh.testing.process import Process
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Adversary, Scenario, parse_scenario
 from mesh.testing.world import World
+from tests.tiers import first_is_quick
 
 SEEDS = (1, 2)
 WITH_ONE = """
@@ -44,7 +45,7 @@ taps_per_s = 1.5
 """
 EVERY_KIND = "\n".join(f"{kind.value} = 1" for kind in Adversary)
 
-pytestmark = pytest.mark.parametrize("seed", SEEDS)
+pytestmark = pytest.mark.parametrize("seed", first_is_quick(SEEDS))
 
 
 def scenario_with(kind: Adversary) -> Scenario:
@@ -104,6 +105,7 @@ def test_equivocator_is_convicted_at_every_device_and_both_its_branches_are_kept
 
 
 @pytest.mark.proves("B1", "M4", "B10")
+@pytest.mark.full
 def test_forged_tap_holds_the_card_everywhere_and_names_the_forger(seed: int) -> None:
     world = evening_with(Adversary.FORGER, seed)
     for process in processes(world):
@@ -115,6 +117,7 @@ def test_forged_tap_holds_the_card_everywhere_and_names_the_forger(seed: int) ->
     assert world.truth.declined["held"] + world.truth.declined["older_state"] > 0
 
 
+@pytest.mark.full
 def test_liar_about_its_frontier_keeps_nothing_from_anybody(seed: int) -> None:
     world = evening_with(Adversary.FRONTIER_LIAR, seed)
     assert world.fired["frontier_liar"] > 20
@@ -122,6 +125,7 @@ def test_liar_about_its_frontier_keeps_nothing_from_anybody(seed: int) -> None:
     assert len({process.node.frontier.digest() for process in processes(world)}) == 1
 
 
+@pytest.mark.full
 def test_announcer_that_never_serves_delays_and_loses_nothing(seed: int) -> None:
     world = evening_with(Adversary.SILENT_ANNOUNCER, seed)
     assert world.together_at is not None
@@ -129,6 +133,7 @@ def test_announcer_that_never_serves_delays_and_loses_nothing(seed: int) -> None
         assert logs_of(process, crooked(world)) == {}, "it served its own log to somebody"
 
 
+@pytest.mark.full
 def test_flooder_is_hung_up_on_and_costs_nobody_a_sale(seed: int) -> None:
     world = evening_with(Adversary.FLOODER, seed)
     flooder = crooked(world).name
@@ -138,6 +143,7 @@ def test_flooder_is_hung_up_on_and_costs_nobody_a_sale(seed: int) -> None:
 
 
 @pytest.mark.proves("B2")
+@pytest.mark.full
 def test_brancher_fills_its_own_room_and_no_other(seed: int) -> None:
     world = evening_with(Adversary.BRANCHER, seed)
     overflowing = world.overflowing()
@@ -149,6 +155,7 @@ def test_brancher_fills_its_own_room_and_no_other(seed: int) -> None:
 
 
 @pytest.mark.proves("M7")
+@pytest.mark.full
 def test_revoked_device_that_goes_on_is_out_everywhere_and_its_later_sales_count_nowhere(seed: int) -> None:
     world = evening_with(Adversary.REVOKED, seed)
     gone = crooked(world)
@@ -163,6 +170,7 @@ def test_revoked_device_that_goes_on_is_out_everywhere_and_its_later_sales_count
     assert sold, "it sold nothing at all"
 
 
+@pytest.mark.full
 def test_restored_backup_convicts_nobody_and_gets_back_what_others_held(seed: int) -> None:
     world = evening_with(Adversary.RESTORED_BACKUP, seed)
     restored = crooked(world)
@@ -173,6 +181,7 @@ def test_restored_backup_convicts_nobody_and_gets_back_what_others_held(seed: in
     assert len({process.node.frontier.digest() for process in processes(world)}) == 1
 
 
+@pytest.mark.full
 def test_card_storage_that_runs_twice_opens_two_logs_behind_one_and_convicts_nobody(seed: int) -> None:
     world = evening_with(Adversary.CLONED_CARD_STORAGE, seed)
     assert len([device for device in world.honest if device.certificate == crooked(world).certificate]) == 2
@@ -184,6 +193,7 @@ def test_card_storage_that_runs_twice_opens_two_logs_behind_one_and_convicts_nob
         assert named, "the copy knows of the logs before it"
 
 
+@pytest.mark.full
 def test_gateway_that_withholds_keeps_no_sale_from_the_ledger(seed: int) -> None:
     world = evening_with(Adversary.WITHHOLDING_GATEWAY, seed)
     dishonest = world.gateways[crooked(world).name]
@@ -192,6 +202,7 @@ def test_gateway_that_withholds_keeps_no_sale_from_the_ledger(seed: int) -> None
     assert sum(gateway.remaining() for gateway in honest) == 0
 
 
+@pytest.mark.full
 def test_all_of_them_together_break_no_rule(seed: int) -> None:
     outcome: Outcome = play(parse_scenario(WITH_ONE + EVERY_KIND), seed)
     assert outcome.violations == ()

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import pytest
+
 from mesh.testing.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
@@ -39,6 +41,7 @@ def test_run_leaves_nothing_behind_that_changes_the_next() -> None:
     assert play(scenario, 1) == first
 
 
+@pytest.mark.full
 def test_who_looks_on_changes_nothing() -> None:
     lines: list[str] = []
     parts: list[float] = []

@@ -42,6 +42,7 @@ reader_lost = 1
 
 @pytest.mark.proves("B8", "S1.20")
 @pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.full
 def test_every_operation_is_played_and_the_books_agree(seed: int) -> None:
     done: Counter[Operation] = Counter()
 

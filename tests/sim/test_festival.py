@@ -1,7 +1,7 @@
 """Three days, 80,000 people, 395,000 taps, 300 readers, and zones without a network for minutes at a time.
 
 About an hour and some gigabytes, so in `make soak`; experiments/010_festival has the result of a run. An hour with a
-tenth of the readers is played in `make test`.
+tenth of the readers is played in `make test-full`.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ def holds(outcome: Outcome) -> None:
 
 @pytest.mark.long
 @pytest.mark.proves("S1.22", "S1.23")
+@pytest.mark.full
 def test_an_hour_with_zones_down_for_minutes_is_settled_exactly_once_and_no_tap_is_refused_for_it() -> None:
     outcome = play(an_hour_of_it(find_scenario("festival")), 1)
     holds(outcome)

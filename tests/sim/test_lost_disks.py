@@ -139,6 +139,7 @@ def examine(world: World, told: Told) -> None:
 
 @pytest.mark.long
 @pytest.mark.proves("B6", "B8")
+@pytest.mark.full
 def test_what_survivors_tell_of_dead_readers_is_what_stands_on_their_disks() -> None:
     told = Told()
     for seed in SEEDS:

@@ -41,6 +41,7 @@ def test_mutant_names_a_scenario_that_there_is_or_says_why_none_finds_it(path: P
 
 
 @pytest.mark.parametrize("name", FOUND_SOON)
+@pytest.mark.full
 def test_mutant_is_found_by_one_of_the_first_seeds_and_by_its_check(name: str) -> None:
     finding = find(read_mutant(MUTANTS / f"{name}.patch"), SEEDS_MAX)
     assert finding.seed is not None
@@ -48,5 +49,6 @@ def test_mutant_is_found_by_one_of_the_first_seeds_and_by_its_check(name: str) -
 
 
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.full
 def test_shell_seed_with_a_disk_that_fails_breaks_no_rule(seed: int) -> None:
     assert run_shell(seed, disk_fails=True).trace_hash == run_shell(seed, disk_fails=True).trace_hash

@@ -50,6 +50,7 @@ def part_of_it(scenario: Scenario) -> Scenario:
     )
 
 
+@pytest.mark.full
 def test_no_tap_comes_later_to_the_gateway_than_the_plan_computes_for_the_same_walks() -> None:
     """The plan allows 2 s for each meeting. Phones take less: taps come a little sooner, never by a whole stay."""
     scenario = part_of_it(find_scenario("phones-only"))

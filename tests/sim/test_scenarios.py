@@ -21,7 +21,7 @@ from tests.sim.golden import PLAYED, committed
 FAILED: Final = Path(__file__).with_name("failed_seeds.toml")
 SEEDS: Final = range(1, 201)
 SEEDS_IN_EVERY_RUN: Final = range(1, 101)
-"""Of full chaos in `make test`; `make soak` plays all of `SEEDS`."""
+"""Of full chaos in `make test-full`; `make soak` plays all of `SEEDS`."""
 SEEDS_IN_A_TEST: Final = 10
 """They are played on every core: a test is what one core plays, one seed after the other."""
 SOAK_SEEDS: Final = range(1_001, 2_001)
@@ -67,6 +67,10 @@ def all_hold(name: str, found: list[Played]) -> list[Outcome]:
     return [one.outcome for one in found if one.outcome is not None]
 
 
+def test_first_seed_of_full_chaos_violates_nothing_and_matches_its_golden_trace():
+    assert are_golden("full-chaos", played("full-chaos", SEEDS[:1])), MOVED
+
+
 @pytest.mark.long
 @pytest.mark.proves("B8", "M4", "M5", "M6", "S1.16", "S1.17", "S1.18", "S1.19")
 @pytest.mark.parametrize(
@@ -76,6 +80,7 @@ def all_hold(name: str, found: list[Played]) -> list[Outcome]:
         for first in SEEDS[::SEEDS_IN_A_TEST]
     ],
 )
+@pytest.mark.full
 def test_ten_of_two_hundred_venues_in_full_chaos_violate_nothing(first: int) -> None:
     outcomes = played("full-chaos", range(first, first + SEEDS_IN_A_TEST))
     for outcome in outcomes:
@@ -98,6 +103,7 @@ def test_fifty_venues_with_every_adversary_at_once_violate_nothing() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", OTHERS)
+@pytest.mark.full
 def test_ten_seeds_of_each_smaller_scenario_violate_nothing(name: str) -> None:
     outcomes = played(name, SEEDS_OF_OTHERS)
     assert all(outcome.paid for outcome in outcomes)
@@ -116,6 +122,7 @@ def failed_seeds() -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("once", [pytest.param(seed, id=seed["name"]) for seed in failed_seeds()])
+@pytest.mark.full
 def test_seed_that_once_failed_holds(once: dict[str, Any]) -> None:
     text = once["scenario"]
     scenario = parse_scenario(text) if "\n" in text else find_scenario(text)

@@ -15,6 +15,7 @@ import pytest
 
 from mesh.testing.shell import Violation, run_shell
 from mesh.testing.shell_checks import DURABLE_BEFORE_VISIBLE
+from tests.tiers import first_is_quick
 
 GOLDEN: Final[dict[str, str]] = json.loads(Path(__file__).with_name("shell_golden.json").read_text(encoding="utf-8"))
 """By seed, the hash of its trace."""
@@ -26,7 +27,7 @@ TORN_AT_TWO_BARS: Final = 811
 
 
 @pytest.mark.proves("M4", "S1.17", "S1.18")
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", first_is_quick(SEEDS))
 def test_venue_of_real_shells_keeps_every_rule(seed: int) -> None:
     outcome = run_shell(seed)
     assert outcome.greens > 0 and outcome.looks > 0
@@ -47,11 +48,13 @@ def test_no_seed_of_many_breaks_a_rule(first: int) -> None:
         run_shell(seed)
 
 
+@pytest.mark.full
 def test_link_that_was_reset_during_its_goodbye_ends_no_program() -> None:
     """A frame that was queued while the one before broke off met the broken stream, and the whole bar stopped."""
     run_shell(RESET_DURING_GOODBYE)
 
 
+@pytest.mark.full
 def test_wristband_torn_at_two_bars_over_one_record_is_served_again() -> None:
     """Half a key id of one bar and half of another: the wristband was refused everywhere, as of an unknown writer."""
     run_shell(TORN_AT_TWO_BARS)

@@ -80,6 +80,7 @@ def test_seed_of_the_command_goes_before_the_files(quick: str, outcome: Outcome)
     assert figures(quick, "--seed", "5")["runs"][0]["trace_hash"] != outcome.trace_hash
 
 
+@pytest.mark.full
 def test_json_has_the_same_keys_for_one_seed_and_for_many(quick: str) -> None:
     one, many = figures(quick), figures(quick, "--seeds", "3-5", "--jobs", "1")
     assert one.keys() == many.keys()
@@ -106,6 +107,7 @@ def test_failure_has_a_sentence_and_one_command_that_replays_it(never: str) -> N
     assert "faults-fired: uplink_down" in again.stdout
 
 
+@pytest.mark.full
 def test_failed_seeds_of_many_are_listed(never: str) -> None:
     done = run(never, "--seeds", "1-2", "--jobs", "1")
     assert done.exit_code == 1
@@ -113,6 +115,7 @@ def test_failed_seeds_of_many_are_listed(never: str) -> None:
     assert "failed: 1, 2" in done.stdout
 
 
+@pytest.mark.full
 def test_shrinking_prints_a_scenario_that_still_fails(never: str, tmp_path: Path) -> None:
     done = run(never, "--seed", "9", "--shrink", "--tries", "12")
     assert done.exit_code == 1
@@ -125,6 +128,7 @@ def test_shrinking_prints_a_scenario_that_still_fails(never: str, tmp_path: Path
     assert run(str(smaller)).stdout.count("faults-fired: uplink_down") == 1
 
 
+@pytest.mark.full
 def test_shrunk_scenario_is_in_the_json(never: str) -> None:
     found = figures(never, "--seed", "9", "--shrink", "--tries", "3")["shrunk"]
     assert (found["tried"], found["given_up"]) == (3, True)
@@ -168,12 +172,14 @@ def test_wrong_input_gets_a_sentence(arguments: tuple[str, ...], said: str) -> N
     assert said in " ".join(done.stderr.split())
 
 
+@pytest.mark.full
 def test_there_is_nothing_to_shrink_where_every_check_holds(quick: str) -> None:
     done = run(quick, "--shrink")
     assert done.exit_code == 2
     assert "every check holds" in done.stderr
 
 
+@pytest.mark.full
 def test_command_is_installed_and_plays_a_packaged_scenario() -> None:
     done = subprocess.run(
         [Path(sys.executable).with_name("tapmesh"), "sim", "two-zones", "--seed", "2"],
@@ -194,6 +200,7 @@ def fails_in_the_middle(scenario: Scenario, seed: int) -> Outcome:
     return play(scenario, seed, after=lambda world: world.devices["nobody"].boot())
 
 
+@pytest.mark.full
 def test_error_of_the_program_is_a_finding_with_its_traceback() -> None:
     with players(1) as pool:
         played = result(4, pool.submit(fails_in_the_middle, parse_scenario(QUICK), 4))

@@ -39,6 +39,7 @@ def joined(phone: Host, script: Path) -> dict[str, str]:
     return dict(zip(("ip", "router", "dns"), done.stdout.split("|"), strict=True))
 
 
+@pytest.mark.full
 def test_phone_gets_an_address_no_router_and_one_name(
     place: Lan, tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:

@@ -10,11 +10,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.system.test_stock import Event
 
 PAGE: Final = Path(__file__).resolve().parents[2] / "docs" / "API.md"
 
 
+@pytest.mark.full
 def test_examples_of_the_page_run_as_printed(tmp_path: Path) -> None:
     text = PAGE.read_text(encoding="utf-8")
     blocks: list[tuple[str, str]] = re.findall(r"^```(sh|python)\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
@@ -27,6 +30,7 @@ def test_examples_of_the_page_run_as_printed(tmp_path: Path) -> None:
         assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.full
 def test_shop_is_answered_as_the_page_says(tmp_path: Path, require_program: Callable[[str], str]) -> None:
     require_program("curl")
     blocks: list[tuple[str, str]] = re.findall(

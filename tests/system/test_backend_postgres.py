@@ -65,6 +65,7 @@ def test_table_has_every_tap_once_though_the_server_lost_power_and_was_told_agai
         assert server.does("SELECT DISTINCT bar FROM tapmesh_tap") == [(BAR,)]
 
 
+@pytest.mark.full
 async def test_user_without_rights_is_told_what_to_run_and_the_page_has_it_too(server: Server) -> None:
     server.does("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     table = PostgresTable(PostgresAddress(server.address("taps")))
@@ -84,6 +85,7 @@ async def test_user_without_rights_is_told_what_to_run_and_the_page_has_it_too(s
     await table.close()
 
 
+@pytest.mark.full
 async def test_server_that_stalls_holds_nobody_up(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     table = PostgresTable(PostgresAddress(server.address()))
     assert (await tell(table, tap("a", 650))).kind is Kind.TAKEN

@@ -81,6 +81,7 @@ def test_receiver_of_the_page_has_every_tap_once_though_it_was_killed_and_told_a
         assert set(left.values()) == {10_000 - 9 * 100}
 
 
+@pytest.mark.full
 def test_backend_that_is_down_holds_up_no_other_and_each_is_named(seller: Bar, tmp_path: Path) -> None:
     seller.sell(bands=2, sales=3)
     with shop(tmp_path, secret_of(seller.directory)) as backend, reserved_port() as port:
@@ -155,6 +156,7 @@ def test_books_that_cannot_be_written_end_no_program_and_damaged_ones_are_begun_
 
 
 @pytest.mark.proves("S1.13", "S2.5")
+@pytest.mark.full
 def test_reader_with_a_network_of_its_own_settles_what_it_sold_without_one(
     venue: Path, reader_bar: nfc.Bar, band: Path, tmp_path: Path
 ) -> None:

@@ -32,6 +32,7 @@ def held_again(bar: Bar, reader: Program, band: Path) -> Program:
 
 
 @pytest.mark.proves("S1.20", "S2.16")
+@pytest.mark.full
 def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Bar, band: Path, tmp_path: Path) -> None:
     reader = bar.reader()
     bar.wristband(band)
@@ -69,6 +70,7 @@ def test_every_operation_from_the_first_top_up_to_a_new_wristband(bar: Bar, band
     assert reader.until("objection")["reason"] == "replaced"
 
 
+@pytest.mark.full
 def test_mistakes_are_named_and_change_nothing(bar: Bar, band: Path) -> None:
     reader = bar.reader()
     for typed, said in (
@@ -92,6 +94,7 @@ def stopped(bar: Bar) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("ends", ["quit", "signal"])
+@pytest.mark.full
 def test_an_order_whose_wristband_never_came_back_is_listed(bar: Bar, band: Path, ends: str) -> None:
     reader = bar.reader()
     whole = bar.wristband(band)

@@ -99,6 +99,7 @@ def outcome(bar: Program) -> Line:
 
 
 @pytest.mark.proves("S1.7")
+@pytest.mark.full
 def test_past_the_ceiling_the_service_is_asked_and_its_answer_lets_the_order_through(night: Night) -> None:
     settlement = night.settlement()
     gateway = night.gateway(settlement)
@@ -124,6 +125,7 @@ def test_past_the_ceiling_the_service_is_asked_and_its_answer_lets_the_order_thr
 
 
 @pytest.mark.proves("S1.7")
+@pytest.mark.full
 def test_an_answer_that_came_while_the_reader_was_off_is_used_after_its_restart(night: Night) -> None:
     bar = night.bar()
     band = night.wristband()

@@ -18,6 +18,7 @@ READER: Final = "reader.cli:reader"
 
 
 @pytest.mark.proves("S1.17")
+@pytest.mark.full
 def test_reader_that_starts_on_a_full_disk_says_on_its_page_that_it_is_closed(
     tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:

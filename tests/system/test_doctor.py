@@ -7,6 +7,7 @@ import shutil
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack
+from importlib.metadata import version
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 from typing import Any
@@ -56,6 +57,7 @@ def _emulated() -> tuple[str, str]:
     return "--device", f"udp:{LOOPBACK}:{free_udp_port()}"
 
 
+@pytest.mark.full
 def test_reader_that_joined_is_ready_before_it_ever_ran(bar: Path) -> None:
     code, checks, ready = _doctor(bar, *_emulated())
     assert (code, ready) == (0, True), checks
@@ -63,11 +65,13 @@ def test_reader_that_joined_is_ready_before_it_ever_ran(bar: Path) -> None:
     assert checks["venue"]["facts"]["devices_known"] == 2
     assert checks["disk"]["facts"]["fsync_ms_median"] > 0
     assert checks["multicast"]["facts"]["hears_itself"]
+    assert checks["versions"]["facts"]["versions"]["tapmesh"] == version("tapmesh")
     assert {"trio", "apsw", "zeroconf", "segno"} <= set(checks["versions"]["facts"]["versions"])
     text = run(DOCTOR, "--dir", bar, *_emulated()).stdout
     assert text.splitlines()[-1] == "READY"
 
 
+@pytest.mark.full
 def test_doctor_leaves_the_device_as_it_was(bar: Path) -> None:
     before = {path.name: path.read_bytes() for path in bar.iterdir()}
     _doctor(bar, *_emulated())
@@ -75,6 +79,7 @@ def test_doctor_leaves_the_device_as_it_was(bar: Path) -> None:
     assert after == before
 
 
+@pytest.mark.full
 def test_doctor_works_beside_the_program_that_runs_and_finds_its_neighbour(tmp_path: Path) -> None:
     venue = own_venue()
     one, other = Enrolled(venue, tmp_path, "one", Role.GATEWAY), Enrolled(venue, tmp_path, "other", Role.GATEWAY)
@@ -122,6 +127,7 @@ def test_device_that_waits_for_its_certificate_says_so(bar: Path) -> None:
         (lambda bar: (bar / "replica.db").unlink(), "venue", "no venue document"),
     ],
 )
+@pytest.mark.full
 def test_what_is_wrong_is_named_with_what_to_do(
     bar: Path, harm: Callable[[Path], object], check: str, said: str
 ) -> None:
@@ -139,6 +145,7 @@ def test_damaged_store_is_the_disks_fault(bar: Path) -> None:
     assert "set-aside" in checks["replica.db"]["found"]
 
 
+@pytest.mark.full
 def test_device_whose_own_sales_are_gone_must_not_sell(bar: Path) -> None:
     async def first_start() -> None:
         async with open_device(bar):
@@ -158,6 +165,7 @@ def test_reader_without_its_nfc_device_is_not_ready(bar: Path) -> None:
     assert "no NFC reader" in checks["nfc"]["found"]
 
 
+@pytest.mark.full
 def test_neighbour_that_announces_itself_and_cannot_be_reached_means_a_network_that_keeps_devices_apart(
     bar: Path,
 ) -> None:
@@ -173,6 +181,7 @@ def test_neighbour_that_announces_itself_and_cannot_be_reached_means_a_network_t
     assert "--peer ADDRESS:PORT" in checks["peers"]["todo"]
 
 
+@pytest.mark.full
 def test_device_alone_on_its_network_is_ready_and_told_what_that_may_mean(bar: Path) -> None:
     code, checks, _ = _doctor(bar, *_emulated())
     assert code == 0

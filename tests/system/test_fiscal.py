@@ -135,6 +135,7 @@ def test_sales_of_23_hours_are_declared_and_so_is_the_outage(world: World) -> No
     ["refuse 500", "refuse 501", "refuse 401", "refuse 409", "busy 1", "down 1", "stall", "drop 0", "drop 100",
      "drop-before", "slow 300"],
 )  # fmt: skip
+@pytest.mark.full
 def test_whatever_the_api_does_nothing_is_lost_or_sent_twice(shared: World, trouble: str) -> None:
     with shared.agent() as agent:
         agent.until("ready")
@@ -153,6 +154,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         yield made
 
 
+@pytest.mark.full
 def test_refused_record_stops_its_register_until_the_agent_is_started_again(shared: World) -> None:
     for trouble in ("refuse 422", "means-no"):
         with shared.agent() as agent:
@@ -185,6 +187,7 @@ def test_second_agent_is_refused(shared: World) -> None:
         assert "Exactly one may" in shared.does("run", "--dir", shared.settlement, fails=True)
 
 
+@pytest.mark.full
 def test_setup_goes_on_after_any_failure_and_makes_nothing_twice(world: World) -> None:
     for trouble in ("refuse 422", "drop 0", "drop-before", "refuse 400"):
         world.trial.type(trouble)
@@ -232,6 +235,7 @@ def test_another_machine_takes_over_by_an_act_of_the_operator(world: World) -> N
 
 
 @pytest.mark.proves("S4.3")
+@pytest.mark.full
 def test_register_whose_sales_are_a_day_old_gets_a_new_system(world: World) -> None:
     world.set_up()
     world.sells(1, 30)
@@ -278,6 +282,7 @@ def test_export_is_checked_by_the_venues_certificate_alone(shared: World) -> Non
     ],
     ids=str,
 )
+@pytest.mark.full
 def test_probe_finds_how_the_api_reads_its_rules(tmp_path: Path, answers: dict[str, str]) -> None:
     world = World(tmp_path, *(word for name, value in answers.items() for word in ("--set", f"{name}={value}")))
     with world.trial:

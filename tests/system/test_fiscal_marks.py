@@ -94,6 +94,7 @@ def sells(bar: Program) -> Line:
 
 
 @pytest.mark.proves("S4.3")
+@pytest.mark.full
 def test_register_stops_after_a_day_and_sells_on_when_a_courier_brings_the_mark(field: Field) -> None:
     bar = field.bar()
     bar.until("ready")

@@ -9,6 +9,8 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.programs import PATIENCE_S, TREE, run
 from tests.system.test_fiscal import World
 
@@ -23,6 +25,7 @@ def made_venue(directory: Path) -> Path:
     return directory / "event"
 
 
+@pytest.mark.full
 def test_commands_of_the_page_do_what_it_says(tmp_path: Path) -> None:
     world = World(tmp_path)
     made_venue(tmp_path)
@@ -59,6 +62,7 @@ def test_commands_of_the_page_do_what_it_says(tmp_path: Path) -> None:
     assert running is not None and running.returncode == 0
 
 
+@pytest.mark.full
 def test_prices_that_france_would_refuse_are_not_published(tmp_path: Path) -> None:
     venue, prices = made_venue(tmp_path), tmp_path / "prices.csv"
     prices.write_text("product,price,vat\nBeer,6.50,19\nBar,0,20\n")

@@ -196,6 +196,7 @@ def test_clock_is_moved_and_the_token_is_old(trial: Trial) -> None:
     trial.until("clock")
 
 
+@pytest.mark.full
 def test_what_cannot_be_done_is_said(trial: Trial) -> None:
     trial.type("set replay_hash none")
     assert "one of whole_content" in trial.until("misunderstood")["why"]

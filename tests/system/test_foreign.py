@@ -6,6 +6,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
+
 from mesh.core.kinds import Role
 from mesh.shell.discovery import SERVICE_TYPE
 from tests.factory import Venue
@@ -22,6 +24,7 @@ def run(host: Host, device: Enrolled, zone: str = "north") -> Program:
     return host.program(NODE, "run", "--dir", device.directory, "--zone", zone, "--json", "--until-eof")
 
 
+@pytest.mark.full
 def test_foreign_mdns_client_sees_each_node_where_it_is_and_nothing_that_is_not_its_business(
     place: Lan, programs: ExitStack, tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:
@@ -82,6 +85,7 @@ def _keeps_the_rules_of_txt_records(texts: tuple[str, ...]) -> None:
     assert SERVICE_TYPE == "_tapmesh._tcp.local."
 
 
+@pytest.mark.full
 def test_two_venues_on_one_network_never_dial_each_other(place: Lan, programs: ExitStack, tmp_path: Path) -> None:
     """Two festivals on one field. The last device of each hears both: the others are as easy to find as its own."""
     switch = programs.enter_context(

@@ -82,6 +82,7 @@ def test_devices_join_by_code_without_knowing_where_the_office_is_and_are_ready_
         assert [bar.until("ready")["zone"] for bar in bars] == ["north", "south"]
 
 
+@pytest.mark.full
 def test_page_of_codes_is_private_whole_and_says_what_the_terminal_says(event: Path, tmp_path: Path) -> None:
     page = tmp_path / "codes.html"
     codes = _codes(event, "--page", page)
@@ -108,6 +109,7 @@ def test_page_of_codes_is_private_whole_and_says_what_the_terminal_says(event: P
     assert "is there already" in again.stderr
 
 
+@pytest.mark.full
 def test_second_list_makes_codes_only_for_whom_it_adds(event: Path, tmp_path: Path) -> None:
     first = _codes(event)
     (tmp_path / "readers.csv").write_text(LIST + "Bar C,reader,south\n", encoding="utf-8")
@@ -117,6 +119,7 @@ def test_second_list_makes_codes_only_for_whom_it_adds(event: Path, tmp_path: Pa
     assert not set(first.values()) & set(replaced.values())
 
 
+@pytest.mark.full
 def test_device_that_runs_as_something_else_than_the_list_says_is_named_with_the_way_to_change_it(
     event: Path, tmp_path: Path
 ) -> None:
@@ -149,6 +152,7 @@ def test_code_is_kept_nowhere_but_on_its_paper(event: Path) -> None:
         (b"name,roles\nCaf\xe9,reader\n", "UTF-8"),
     ],
 )
+@pytest.mark.full
 def test_list_with_a_mistake_makes_no_code_at_all(event: Path, tmp_path: Path, content: bytes, said: str) -> None:
     (tmp_path / "readers.csv").write_bytes(content)
     done = run(VENUE, "enrol", "--from", tmp_path / "readers.csv", "--venue", event, "--page", tmp_path / "codes.html")
@@ -158,6 +162,7 @@ def test_list_with_a_mistake_makes_no_code_at_all(event: Path, tmp_path: Path, c
     assert not (event / "authority" / "sheets").exists()
 
 
+@pytest.mark.full
 def test_withdrawn_code_is_shown_and_is_good_no_more(event: Path, tmp_path: Path) -> None:
     code = _codes(event)["Bar A"]
     assert "withdrawn      Bar A" in _made("codes", "--venue", event, "--withdraw", "Bar A")
@@ -186,6 +191,7 @@ def test_office_that_is_not_there_is_said_to_be_missing(tmp_path: Path) -> None:
     assert not (tmp_path / "a").exists()
 
 
+@pytest.mark.full
 def test_killed_office_forgets_no_code_and_signs_nothing_twice(event: Path, tmp_path: Path) -> None:
     codes = _codes(event)
     here = ("--listen", f"{LOOPBACK}:0", "--no-mdns", "--json")
@@ -210,6 +216,7 @@ def test_killed_office_forgets_no_code_and_signs_nothing_twice(event: Path, tmp_
 
 
 @pytest.mark.parametrize("direction", ["up", "down"])
+@pytest.mark.full
 async def test_connection_cut_after_any_bytes_is_made_good_by_the_same_command(tmp_path: Path, direction: str) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("whole")
@@ -248,6 +255,7 @@ async def test_office_interrupted_between_certificate_and_answer_answers_the_sam
 
 
 @pytest.mark.proves("B6", "M7")
+@pytest.mark.full
 async def test_paper_of_a_retired_device_is_void_and_its_name_joins_again_with_a_new_one(tmp_path: Path) -> None:
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (old,) = office.invite("Bar A")
@@ -268,6 +276,7 @@ async def test_paper_of_a_retired_device_is_void_and_its_name_joins_again_with_a
 @pytest.mark.parametrize(
     "lost", [("device.pem", REPLICA_FILE), ("device.pem", "root.pem", REPLICA_FILE), (REPLICA_FILE,)]
 )
+@pytest.mark.full
 async def test_device_interrupted_between_its_files_is_made_whole_by_the_same_command(
     tmp_path: Path, lost: tuple[str, ...]
 ) -> None:
@@ -337,6 +346,7 @@ async def test_nobody_at_the_address_is_no_fault_of_the_code(tmp_path: Path) -> 
         await office.join(code, tmp_path / "bar-a")
 
 
+@pytest.mark.full
 def test_keys_are_made_on_the_device_and_never_leave_it(event: Path, tmp_path: Path) -> None:
     codes = _codes(event)
     with Program(VENUE, "welcome", "--venue", event, "--listen", f"{LOOPBACK}:0", "--no-mdns", "--json") as office:

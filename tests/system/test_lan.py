@@ -35,6 +35,7 @@ from tests.system.processes import NODE, Enrolled, aborts, own_venue, until_held
 
 
 @pytest.mark.proves("M1", "M3", "M4")
+@pytest.mark.full
 def test_bars_partitioned_killed_and_readdressed_end_byte_identical_with_every_tap_that_went_green(
     place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:
@@ -92,6 +93,7 @@ def _hold_the_same(bars: Sequence[Bar]) -> None:
         assert paid <= taps_held(bar)
 
 
+@pytest.mark.full
 def test_node_that_hears_no_multicast_is_dialled_by_those_who_hear_it(
     place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:
@@ -109,6 +111,7 @@ def test_node_that_hears_no_multicast_is_dialled_by_those_who_hear_it(
     assert len({until_held(program, 8)["digest"] for program in running}) == 1
 
 
+@pytest.mark.full
 def test_devices_without_a_dhcp_server_find_each_other_and_the_gateway_that_has_a_fixed_address(
     place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:
@@ -127,6 +130,7 @@ def test_devices_without_a_dhcp_server_find_each_other_and_the_gateway_that_has_
             met.add(program.until("met")["peer"])
 
 
+@pytest.mark.full
 def test_device_whose_network_card_was_plugged_in_again_is_found_by_others(
     place: Lan, programs: ExitStack, tmp_path: Path
 ) -> None:

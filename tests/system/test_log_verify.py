@@ -70,6 +70,7 @@ def _bar(venue: Venue, name: str = "Bar A") -> VenueDevice:
     return venue.device(name, Role.READER, Role.TILL)
 
 
+@pytest.mark.full
 def test_store_of_a_running_device_and_its_copy_hold(tmp_path: Path) -> None:
     venue = own_venue()
     bar, other = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)
@@ -107,6 +108,7 @@ def test_copy_on_a_medium_that_cannot_be_written_to_is_verified_where_it_lies(tm
 
 
 @pytest.mark.parametrize("at", [1, 57, 99])
+@pytest.mark.full
 def test_changed_byte_is_found_in_its_entry_and_the_file_is_blamed(tmp_path: Path, at: int) -> None:
     venue = own_venue()
     log = _sales(_bar(venue), 120)
@@ -257,6 +259,7 @@ def test_top_up_by_a_bar_that_may_only_sell_is_named(tmp_path: Path) -> None:
         (Lane.MONEY, Kind.TAP, "its body is no TAP"),
     ],
 )
+@pytest.mark.full
 def test_entry_that_counts_for_nothing_is_named_with_the_reason(
     tmp_path: Path, lane: Lane, kind: Kind, said: str
 ) -> None:

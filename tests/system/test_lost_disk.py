@@ -86,6 +86,7 @@ def _tap(tap: TapBody) -> tuple[Kind, bytes]:
 
 
 @pytest.mark.proves("B6")
+@pytest.mark.full
 def test_bar_that_lost_its_disk_gets_its_logs_back_and_what_it_does_not_is_named_with_its_amount(
     tmp_path: Path,
 ) -> None:

@@ -42,6 +42,7 @@ def test_nodes_find_each_other_without_configuration_and_hold_byte_identical_log
 
 
 @pytest.mark.proves("M4")
+@pytest.mark.full
 def test_wristband_sold_from_twice_is_surfaced_at_both_nodes_with_both_signed_taps(tmp_path: Path) -> None:
     venue = own_venue()
     bar_a = Enrolled(venue, tmp_path, "bar A", Role.READER, Role.TILL)
@@ -79,6 +80,7 @@ def test_conflict_is_surfaced_again_after_a_restart_without_any_peer(tmp_path: P
         assert status(program)["conflicts"] == 1
 
 
+@pytest.mark.full
 def test_node_killed_while_appending_keeps_what_it_acknowledged_and_starts_new_logs(tmp_path: Path) -> None:
     venue = own_venue()
     bar_a, bar_b = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)

@@ -107,6 +107,7 @@ def test_damaged_store_is_named_and_left_as_it_is(tmp_path: Path, file: str) -> 
     assert (bar.directory / file).read_bytes() == damaged
 
 
+@pytest.mark.full
 def test_device_without_its_replica_goes_on_and_gets_everything_back(tmp_path: Path) -> None:
     venue = own_venue()
     bar_a, bar_b = Enrolled(venue, tmp_path, "bar A", Role.READER), Enrolled(venue, tmp_path, "bar B", Role.READER)

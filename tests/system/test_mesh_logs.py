@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from mesh.core.kinds import Kind, Role
 from tests.factory import LogWriter, Wristband
 from tests.programs import run
@@ -21,6 +23,7 @@ def test_logs_of_a_running_device_can_be_read(tmp_path: Path) -> None:
         assert status(program)["entries"] == 4
 
 
+@pytest.mark.full
 def test_tap_is_shown_with_its_amount_and_what_the_wristband_held(tmp_path: Path) -> None:
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER, Role.TILL)
     band, writer = Wristband(bar.device.venue, 1), LogWriter(bar.device)
@@ -50,6 +53,7 @@ def test_damaged_file_is_named_and_the_rest_is_shown(tmp_path: Path) -> None:
     assert (shown["device"], shown["entries"]) == ("bar A", 3)
 
 
+@pytest.mark.full
 def test_entries_that_the_disk_lost_are_named_and_the_others_are_shown(tmp_path: Path) -> None:
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     bar.append(*aborts(40))

@@ -23,6 +23,7 @@ from tests.system.processes import (
 
 
 @pytest.mark.proves("M5")
+@pytest.mark.full
 def test_courier_carries_logs_between_two_zones_that_do_not_talk(tmp_path: Path) -> None:
     venue = own_venue()
     north = Enrolled(venue, tmp_path, "north bar", Role.READER)
@@ -62,6 +63,7 @@ def test_reader_of_another_zone_is_refused_even_where_its_address_is_known(tmp_p
             assert status(s)["entries"] == 0
 
 
+@pytest.mark.full
 def test_courier_takes_what_is_sold_while_it_is_there(tmp_path: Path) -> None:
     venue = own_venue()
     bar, phone = Enrolled(venue, tmp_path, "bar", Role.READER), Enrolled(venue, tmp_path, "phone", Role.COURIER)

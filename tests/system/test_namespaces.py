@@ -96,6 +96,7 @@ def zones(ip: str) -> Iterator[Zones]:
 @pytest.mark.proves("M1")
 @pytest.mark.proves("M5")
 @pytest.mark.proves("S1.13")
+@pytest.mark.full
 def test_courier_carries_logs_between_zones_that_have_no_route_to_each_other(
     tmp_path: Path, require_program: Callable[[str], str], require_system: Callable[[bool, str], None]
 ) -> None:

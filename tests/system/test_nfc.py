@@ -128,6 +128,7 @@ def test_emulator_that_misses_every_radio_deadline_is_not_taken_for_a_removed_wr
     assert missed
 
 
+@pytest.mark.full
 def test_a_wristband_killed_while_programming_is_torn_at_a_block(tmp_path: Path, port: int, radio: Radio) -> None:
     with wristband(tmp_path / "band", port, "--block-ms", "500") as band:
         chip = find(radio)
@@ -221,6 +222,7 @@ def test_emulated_wristbands_elsewhere_are_refused(path: str) -> None:
         open_radio(path)
 
 
+@pytest.mark.full
 def test_a_clone_is_the_same_chip_and_a_rollback_shows_an_earlier_seq(tmp_path: Path) -> None:
     band, copy = tmp_path / "band", tmp_path / "copy"
     assert run(WRISTBAND, "new", band, "--serial", "0102030405060708").returncode == 0

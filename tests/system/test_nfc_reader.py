@@ -110,6 +110,7 @@ def test_a_top_up_and_a_sale_go_green_without_any_network(bar: Bar, band: Path) 
 
 
 @pytest.mark.proves("S2.11", "S2.12", "B9")
+@pytest.mark.full
 def test_a_stopped_reader_has_told_how_fast_its_taps_were(bar: Bar, band: Path) -> None:
     reader = bar.reader()
     assert "No taps were measured" in run(LATENCY, bar.directory).stdout
@@ -156,6 +157,7 @@ def test_a_reader_is_looked_through_before_doors_and_no_money_moves(bar: Bar) ->
 
 
 @pytest.mark.proves("S2.7")
+@pytest.mark.full
 def test_in_a_tap_nothing_is_imported(bar: Bar, band: Path) -> None:
     """Not in the first either: all that a tap needs was loaded before the reader said READY."""
     reader = bar.reader(command=TELLING_IMPORTS)
@@ -169,6 +171,7 @@ def test_in_a_tap_nothing_is_imported(bar: Bar, band: Path) -> None:
     assert [line["module"] for line in reader.seen[before_doors:] if line["event"] == "imported"] == []
 
 
+@pytest.mark.full
 def test_declines_and_what_was_mistyped_move_no_money(bar: Bar, band: Path) -> None:
     reader = bar.reader()
     bar.wristband(band)
@@ -185,6 +188,7 @@ def test_declines_and_what_was_mistyped_move_no_money(bar: Bar, band: Path) -> N
 
 
 @pytest.mark.proves("S1.17", "B5")
+@pytest.mark.full
 def test_killed_while_the_wristband_programs_the_restarted_reader_finishes_the_tap_once(bar: Bar, band: Path) -> None:
     reader = bar.reader()
     reader.type("topup 20.00")
@@ -221,6 +225,7 @@ def test_a_torn_wristband_held_again_is_charged_once(bar: Bar, band: Path, progr
 
 
 @pytest.mark.proves("S1.18")
+@pytest.mark.full
 def test_a_rolled_back_wristband_is_declined_naming_where_it_was_spent(bar: Bar, band: Path) -> None:
     reader = bar.reader()
     reader.type("topup 20.00")
@@ -251,12 +256,14 @@ def test_reader_says_what_it_holds_and_who_is_linked_when_asked(bar: Bar, band: 
     assert after["links"] == []
 
 
+@pytest.mark.full
 def test_one_device_runs_once(bar: Bar) -> None:
     bar.reader()
     other = run(READER, "run", "--dir", bar.directory, "--device", "udp:127.0.0.1:1", "--no-mdns")
     assert other.returncode == 2 and "Error:" in other.stderr
 
 
+@pytest.mark.full
 def test_a_reader_without_a_device_or_an_enrolment_says_what_to_do(bar: Bar, tmp_path: Path) -> None:
     missing = run(READER, "run", "--dir", bar.directory, "--device", "usb:ffff:ffff")
     assert missing.returncode == 2 and "no NFC reader" in missing.stderr
@@ -265,6 +272,7 @@ def test_a_reader_without_a_device_or_an_enrolment_says_what_to_do(bar: Bar, tmp
 
 
 @pytest.mark.proves("S1.17", "B5")
+@pytest.mark.full
 def test_small_wristband_is_paid_with_torn_and_rolled_back_like_any_other(bar: Bar, band: Path) -> None:
     reader = bar.reader()
     reader.type("topup 20.00")

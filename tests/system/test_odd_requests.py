@@ -125,6 +125,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
         yield made
 
 
+@pytest.mark.full
 def test_whatever_is_said_at_any_port_ends_that_connection_and_no_program(place: Place) -> None:
     device = client_context(load_identity(place.gate))
     ways: dict[str, Connect] = {

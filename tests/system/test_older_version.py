@@ -40,6 +40,7 @@ class Bar:
 @pytest.mark.proves("C11")
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("older_service", [False, True], ids=["older gateway", "older settlement service"])
+@pytest.mark.full
 def test_both_versions_sell_replicate_and_settle_in_one_venue(
     tmp_path: Path, release: str, *, older_service: bool
 ) -> None:

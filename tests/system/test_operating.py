@@ -277,6 +277,7 @@ def place(ip: str, directory: Path) -> Iterator[Place]:
 
 @pytest.mark.long
 @pytest.mark.proves("M1", "M6", "S2.6")
+@pytest.mark.full
 def test_night_goes_as_the_page_says_from_unpacking_to_closing(
     tmp_path: Path, require_program: Callable[[str], str], require_system: Callable[[bool, str], None]
 ) -> None:

@@ -12,6 +12,8 @@ import pytest
 from tests.programs import TREE
 from tools.version import source_version
 
+pytestmark = pytest.mark.full
+
 PACKAGES = ("mesh", "reader", "gateway")
 # Runs the install script twice on throwaway overlays, in a private mount namespace that hides the service manager.
 INSTALL_IN_OVERLAYS = """

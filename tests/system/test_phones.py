@@ -131,6 +131,7 @@ def test_clone_is_declined_in_the_next_zone_because_somebody_walked(
     assert page.run("one('#say').textContent").count("bar north")
 
 
+@pytest.mark.full
 def test_idle_bar_records_the_phone_that_took_its_sales(bars, phone):
     north, _ = bars
     north.hold(north.own_wristband)
@@ -142,6 +143,7 @@ def test_idle_bar_records_the_phone_that_took_its_sales(bars, phone):
     assert north.running.until("carried")["bars"] == ["bar north"]
 
 
+@pytest.mark.full
 def test_damaged_and_foreign_parcels_are_refused_in_words_and_harm_nothing(bars: list[Bar], phone: Phone) -> None:
     north, south = bars
     north.hold(north.own_wristband)

@@ -167,6 +167,7 @@ def outcome(reader: Program) -> Line:
 
 
 @pytest.mark.proves("S1.3", "S1.11")
+@pytest.mark.full
 def test_reader_sells_with_a_key_that_is_in_a_token_alone(bar: Bar) -> None:
     assert not (bar.directory / "log.key").exists()
     reader = bar.reader()
@@ -255,6 +256,7 @@ def test_threads_and_several_signers_of_one_process_share_the_token(bar: Bar) ->
     assert signed.stdout == "200 good\n", signed.stderr
 
 
+@pytest.mark.full
 def test_device_with_its_key_in_a_token_joins_by_code(office: Office, hsm: Hsm, tmp_path: Path) -> None:
     directory, here = tmp_path / "bar", ("--interface", "127.0.0.1")
     (tmp_path / "readers.csv").write_text("name,roles,zone\nBar J,reader,north\n", encoding="utf-8")
@@ -274,6 +276,7 @@ def test_device_with_its_key_in_a_token_joins_by_code(office: Office, hsm: Hsm, 
 
 
 @pytest.mark.proves("S1.3")
+@pytest.mark.full
 def test_tap_is_refused_before_the_card_is_written_when_the_token_is_gone(bar: Bar) -> None:
     reader = bar.reader()
     reader.type("topup 20.00")
@@ -368,6 +371,7 @@ def test_request_for_a_key_that_cannot_be_is_refused_before_anything_is_made(
     assert PIN not in refused.stderr and not (tmp_path / "bar").exists()
 
 
+@pytest.mark.full
 def test_device_that_joins_by_code_makes_its_key_in_the_token(tmp_path: Path, hsm: Hsm) -> None:
     event, device, plain = tmp_path / "event", tmp_path / "bar", tmp_path / "plain"
     must(VENUE, "init", event, "--name", "Test", "--zone", "north", "--per-tap-cap", "50")

@@ -29,6 +29,7 @@ async def _cap(directory: Path) -> int:
 
 
 @pytest.mark.proves("M7", "C4")
+@pytest.mark.full
 def test_office_put_back_from_a_copy_publishes_learns_and_revokes_a_stolen_device(tmp_path: Path) -> None:
     event, copy = tmp_path / "event", tmp_path / "tuesday"
     _office("init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
@@ -47,6 +48,7 @@ def test_office_put_back_from_a_copy_publishes_learns_and_revokes_a_stolen_devic
     assert trio.run(_cap, tmp_path / "stolen") == 3000
 
 
+@pytest.mark.full
 def test_office_that_reaches_no_device_says_that_nothing_was_published(tmp_path: Path) -> None:
     event = tmp_path / "event"
     _office("init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")

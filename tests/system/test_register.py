@@ -96,6 +96,7 @@ def test_a_night_in_cash_ties_out_whatever_happened_to_the_power(register: Regis
 
 
 @pytest.mark.proves("S3.13")
+@pytest.mark.full
 def test_who_sells_signs_in_and_every_sale_says_so(venue: Path, register: Register, tmp_path: Path) -> None:
     people = tmp_path / "staff.csv"
     people.write_text("name,pin\nAnna,4711\nBen,4712\n", encoding="utf-8")
@@ -120,6 +121,7 @@ def test_who_sells_signs_in_and_every_sale_says_so(venue: Path, register: Regist
 
 
 @pytest.mark.proves("S3.2", "S3.15")
+@pytest.mark.full
 def test_a_card_whose_terminal_loses_the_line_is_charged_once(register: Register) -> None:
     with Program("reader.simulated_terminal:simulated_terminal", "--port", "0", "--json") as terminal:
         port = terminal.until("listening")["port"]
@@ -143,6 +145,7 @@ def test_a_card_whose_terminal_loses_the_line_is_charged_once(register: Register
         assert terminal.until("taken")["amounts_minor"] == [435, 850], "and it was not asked again"
 
 
+@pytest.mark.full
 def test_vouchers_that_the_office_printed_pay_once_and_stand_in_the_report(
     venue: Path, register: Register, tmp_path: Path
 ) -> None:

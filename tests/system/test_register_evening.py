@@ -372,6 +372,7 @@ def play(directory: Path, orders: int, seed: int) -> None:
 
 
 @pytest.mark.proves("S3.6", "S3.7", "S3.8", "S3.16")
+@pytest.mark.full
 def test_everything_agrees_at_the_end_of_an_evening(tmp_path: Path) -> None:
     play(tmp_path, orders=15, seed=1)
 

@@ -10,6 +10,7 @@ from mesh.views.automerge_document import DocumentFields, first_document
 from tests.programs import Program
 from tests.released import RELEASES, unpack
 from tests.system import document_replica
+from tests.tiers import first_is_quick
 
 ZONES = ("north", "south", "east", "west")
 FIELDS = DocumentFields("Fête", "EUR", 2, ("gate", "north", "south"), 5000, b"2031", bytes(16))
@@ -43,7 +44,7 @@ def edit_concurrently(seed, released):
     assert len(set.union(*replicas.values())) > 10
 
 
-@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 40), marks=pytest.mark.full)], ids=str)
+@pytest.mark.parametrize("seeds", first_is_quick([range(3), range(3, 40)]), ids=str)
 @pytest.mark.parametrize("release", RELEASES)
 def test_concurrent_edits_by_both_versions_merge_to_the_same_document(release, seeds, tmp_path):
     shutil.copy(document_replica.__file__, unpack(release, tmp_path))

@@ -108,6 +108,7 @@ def test_reader_revoked_while_linked_is_out_at_once_and_its_bar_is_paid(tmp_path
 
 
 @pytest.mark.proves("M7")
+@pytest.mark.full
 def test_revocation_heard_from_a_file_survives_the_loss_of_everything_that_peers_gave(tmp_path: Path) -> None:
     night = Night(tmp_path)
     night.revoke("--out", tmp_path / "out.starter")
@@ -127,6 +128,7 @@ def test_revocation_heard_from_a_file_survives_the_loss_of_everything_that_peers
 
 
 @pytest.mark.proves("M7")
+@pytest.mark.full
 def test_device_that_heard_of_its_own_revocation_says_so(tmp_path: Path) -> None:
     night = Night(tmp_path)
     night.revoke("--cut", "none", "--out", tmp_path / "out.starter")
@@ -142,6 +144,7 @@ def test_device_that_heard_of_its_own_revocation_says_so(tmp_path: Path) -> None
 
 
 @pytest.mark.proves("M7")
+@pytest.mark.full
 def test_settlement_answers_a_revoked_gateway_no_more_and_says_why(tmp_path: Path) -> None:
     night = Night(tmp_path)
     with ExitStack() as stack:

@@ -150,6 +150,7 @@ def sign_in_and_top_up(staff: Fingers, air: Air, selling: Program) -> None:
 
 
 @pytest.mark.proves("S2.17", "S3.1")
+@pytest.mark.full
 def test_a_register_sells_a_whole_evening_with_its_page_alone(register: Path, air: Air, browser: Chromium) -> None:
     with reader(register, air.port, 0, "--tablets", "127.0.0.1:0") as selling:
         selling.until("screen")
@@ -237,6 +238,7 @@ def test_bar_without_a_price_list_types_amounts_and_what_went_green_is_on_the_di
         assert again.wait() == 0, "a page that is open holds nobody up"
 
 
+@pytest.mark.full
 def test_till_without_a_keyboard_does_with_its_page_all_that_can_be_typed(
     device: Path, air: Air, browser: Chromium
 ) -> None:
@@ -286,6 +288,7 @@ def test_till_without_a_keyboard_does_with_its_page_all_that_can_be_typed(
 
 
 @pytest.mark.proves("S1.22")
+@pytest.mark.full
 def test_reader_without_any_peer_shows_what_one_with_peers_shows(device: Path, air: Air, tmp_path: Path) -> None:
     first, second, other = (tmp_path / name for name in ("first", "second", "other"))
     for made in (first, second, other):
@@ -346,6 +349,7 @@ def test_page_speaks_the_venues_language_and_standard_output_english(device: Pat
         assert selling.until("amber")["staff"].startswith("There is no order to cancel.")
 
 
+@pytest.mark.full
 def test_browser_that_allows_no_sound_says_so_and_one_touch_anywhere_is_enough(
     device: Path, air: Air, require_program: Callable[[str], str], tmp_path: Path
 ) -> None:
@@ -356,6 +360,7 @@ def test_browser_that_allows_no_sound_says_so_and_one_touch_anywhere_is_enough(
         staff.page.until("!document.body.innerText.includes('Touch for sound')")
 
 
+@pytest.mark.full
 def test_terminal_is_filled_with_the_same_words_and_given_back(device: Path, air: Air) -> None:
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))

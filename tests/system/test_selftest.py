@@ -198,6 +198,7 @@ def place(tmp_path: Path) -> Iterator[Place]:
 
 
 @pytest.mark.proves("S3.15", "S3.16", "S3.17", "S3.18")
+@pytest.mark.full
 def test_register_without_a_connection_keeps_every_sale_and_sells_no_unit_twice_unnamed(place: Place) -> None:
     assert place.open_register()["test_event"] is True
     place.types("float 100", "drawer")

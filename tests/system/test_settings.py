@@ -51,6 +51,7 @@ def device(tmp_path: Path) -> Path:
     return Enrolled(own_venue(), tmp_path, "bar A", Role.READER).directory
 
 
+@pytest.mark.full
 def test_flag_beats_environment_beats_the_devices_file_beats_the_machines(device: Path, tmp_path: Path) -> None:
     machine = tmp_path / "machine.toml"
     machine.write_text('zone = "machine"\njson = true\n', encoding="utf-8")
@@ -75,6 +76,7 @@ def test_device_can_be_named_by_the_environment(device: Path) -> None:
     assert "bar A" in done.stdout
 
 
+@pytest.mark.full
 def test_settings_are_shown_with_where_they_are_from(device: Path, tmp_path: Path) -> None:
     machine = tmp_path / "machine.toml"
     machine.write_text('peer = ["192.0.2.7:7400"]\n', encoding="utf-8")
@@ -104,6 +106,7 @@ def test_settings_are_shown_with_where_they_are_from(device: Path, tmp_path: Pat
         ('colour = "blue"\n', "there are zone, listen"),
     ],
 )
+@pytest.mark.full
 def test_setting_that_cannot_be_meant_starts_nothing(device: Path, text: str, said: str) -> None:
     (device / "device.toml").write_text(text, encoding="utf-8")
     done = _tapmesh("node", "run", "--dir", device, "--until-eof", *LOOPBACK)
@@ -179,6 +182,7 @@ def test_completion_is_printed_for_each_shell(shell: str, word: str) -> None:
     assert "_TAPMESH_COMPLETE" in done.stdout
 
 
+@pytest.mark.full
 def test_bash_completes_commands_and_options(require_program: Callable[[str], str], tmp_path: Path) -> None:
     bash = require_program("bash")
     command = tmp_path / "tapmesh"

@@ -434,6 +434,7 @@ async def behind(directory: Path) -> list[str]:
         return [one.name for one in device.views.rules.behind(device.devices.all(), NEWEST)]
 
 
+@pytest.mark.full
 def test_restored_backup_gets_from_the_gateways_what_came_after_it(world: World) -> None:
     gate, settlement = Enrolled(world.venue, world.directory, "gate", Role.GATEWAY), world.directory / "settlement"
     gate.append(*aborts(8))

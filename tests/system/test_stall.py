@@ -144,6 +144,7 @@ def place(tmp_path: Path) -> Iterator[Place]:
 
 @pytest.mark.long
 @pytest.mark.proves("S3.1", "S3.3", "S3.12")
+@pytest.mark.full
 def test_a_stall_sells_as_the_page_says(place: Place) -> None:
     for match in _FENCE.finditer(PAGE.read_text(encoding="utf-8")):
         place.carry_out(match["words"], match["text"])
@@ -199,6 +200,7 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
         (("prices", "prices.csv", "new"), "there is no stall in"),
     ],
 )
+@pytest.mark.full
 def test_what_cannot_be_meant_is_named_and_changes_nothing(
     stall: Path, monkeypatch: pytest.MonkeyPatch, arguments: tuple[str, ...], said: str
 ) -> None:
@@ -212,6 +214,7 @@ def test_what_cannot_be_meant_is_named_and_changes_nothing(
     assert sorted(stall.parent.iterdir()) == before
 
 
+@pytest.mark.full
 def test_a_full_disk_leaves_no_half_a_stall(tmp_path: Path, require_program: Callable[[str], str]) -> None:
     # No file may grow beyond this: what a full disk is to a program.
     full = (require_program("prlimit"), "--fsize=20000", "--")
@@ -231,6 +234,7 @@ def reported(directory: Path, *options: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.proves("S3.12", "S3.14")
+@pytest.mark.full
 def test_a_register_reports_the_same_offline_and_where_its_log_was_merged(tmp_path: Path) -> None:
     office, bars = tmp_path / "office", (tmp_path / "bar-a", tmp_path / "bar-b")
     assert run(VENUE, "init", office, "--name", "Field", "--zone", "field", "--per-tap-cap", "50").returncode == 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
@@ -57,6 +58,8 @@ def test_anybody_at_the_bar_can_ask_at_any_moment_what_money_is_on_that_device_o
         port = selling.until("ready")["port"]
         code, document = ask(bar)
         assert (code, here_only(document), document["peers"], document["zone"]) == (0, 3, [], "north")
+        assert document["tapmesh_version"] == version("tapmesh")
+        assert f"tapmesh {version('tapmesh')}" in run(STATUS, bar.directory).stdout.splitlines()
         assert [one["amount_minor"] for one in document["own"]["here_only"]["sums"]] == [5000, 1450]
         with courier.courier("--peer", f"127.0.0.1:{port}", "--no-mdns") as carrying:
             document = until_kept(bar)
@@ -73,6 +76,7 @@ def test_anybody_at_the_bar_can_ask_at_any_moment_what_money_is_on_that_device_o
     assert ask(courier)[1]["held"]["entries"] == 4
 
 
+@pytest.mark.full
 def test_status_is_followed_until_it_is_interrupted(tmp_path: Path) -> None:
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     with bar.node("--no-mdns") as selling:

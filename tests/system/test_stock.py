@@ -107,6 +107,7 @@ class Shop:
         return self.ask("PUT", order, json.dumps({"bar": "Bar A", "product": "Beer", "number": beers}))
 
 
+@pytest.mark.full
 def test_list_given_twice_is_recorded_once_unless_the_same_came_again(tmp_path: Path) -> None:
     event = Event(tmp_path)
     assert "Recorded 2 lines, for bar a." in event.deliver()
@@ -118,6 +119,7 @@ def test_list_given_twice_is_recorded_once_unless_the_same_came_again(tmp_path: 
 
 
 @pytest.mark.proves("S3.9", "S3.17")
+@pytest.mark.full
 def test_last_beer_sold_at_the_bar_and_online_is_oversold_by_one_by_name(tmp_path: Path) -> None:
     event = Event(tmp_path)
     event.deliver()

@@ -19,6 +19,7 @@ from tests.unit.test_till_help import copied, refused
 
 
 @pytest.mark.proves("C3")
+@pytest.mark.full
 def test_one_touch_says_which_purchases_are_not_the_guests(
     require_program: Callable[[str], str], tmp_path: Path
 ) -> None:

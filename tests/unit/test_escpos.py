@@ -76,6 +76,7 @@ def test_letter_that_the_printer_lacks_is_written_with_others_or_marked(name: st
 
 
 @given(st.text(max_size=60), st.sampled_from((32, 42)))
+@pytest.mark.full
 def test_no_name_becomes_a_command_or_moves_an_amount(name: str, width: int) -> None:
     text = COMMANDS.sub(b"", printed(receipt_for(name), width))
     assert not re.search(rb"[\x00-\x09\x0b-\x1f\x7f]", text)

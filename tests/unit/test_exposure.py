@@ -111,6 +111,7 @@ def at_risk_minor(world: World) -> int:
 
 
 @pytest.mark.proves("S1.9")
+@pytest.mark.full
 def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound() -> None:
     stolen = []
 

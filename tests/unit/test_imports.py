@@ -222,6 +222,7 @@ def module_name(path: Path) -> str:
 SOURCES: Final = {module_name(path): path for package in PACKAGES for path in sorted((TREE / package).rglob("*.py"))}
 
 
+@pytest.mark.full
 def test_every_import_in_the_tree_goes_the_allowed_way() -> None:
     known = frozenset(SOURCES)
     found = [

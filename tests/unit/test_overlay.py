@@ -293,6 +293,7 @@ def test_dials_that_hang_do_not_pile_up() -> None:
     assert len(gateway.dials) == DIALS_MAX
 
 
+@pytest.mark.full
 def test_names_beyond_the_bound_are_not_followed() -> None:
     one = One()
     one.refuse = {name(number) for number in range(DISCOVERED_NAMES_MAX + 10)}

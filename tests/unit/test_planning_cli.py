@@ -88,6 +88,7 @@ def test_same_venue_by_options_gives_the_same_figures(example: Path) -> None:
         ("--blackout", "gate=5m/30m"),
     ],
 )
+@pytest.mark.full
 def test_option_overrides_the_file(example: Path, options: tuple[str, str]) -> None:
     assert figures(str(example), *options) != figures(str(example))
 
@@ -263,6 +264,7 @@ def test_page_states_the_constants_of_the_model() -> None:
     assert f"{MEETING_S:g} s from being in reach" in text
 
 
+@pytest.mark.full
 def test_page_shows_what_the_example_prints_and_knows_every_option(example: Path) -> None:
     text = PAGE.read_text(encoding="utf-8")
     shown = re.search(r"```text\n(.*?)```", text, re.DOTALL)

@@ -165,6 +165,7 @@ _DIGEST: Final = "8f165a3b0399771682fc64ddc6f589fd956c34fd007e218f882a629f199967
 
 
 @pytest.mark.parametrize("hash_seed", ["0", "4242"])
+@pytest.mark.full
 def test_same_seed_gives_the_same_figures_in_every_process(hash_seed: str) -> None:
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(TREE)}
     done = subprocess.run(

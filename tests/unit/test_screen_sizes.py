@@ -73,6 +73,7 @@ def faults(still: StillPage, many: int) -> Iterator[str]:
 @pytest.mark.parametrize(
     "many", [0, 300, pytest.param(8, marks=pytest.mark.soak), pytest.param(60, marks=pytest.mark.soak)]
 )
+@pytest.mark.full
 def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser: Chromium, many: int) -> None:
     found = []
     with still_page(browser, products(many) if many else (), often=OFTEN) as still:
@@ -84,6 +85,7 @@ def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser: Chromium
 
 
 @pytest.mark.parametrize("many", [0, 8])
+@pytest.mark.full
 def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
     german = read_texts("german.toml", GERMAN)
     about = About("Forest bar", 22 * 60 + 47, False, 41250, "Anna", False, (*SELLS, Choice.ISSUE), WAYS[:2])
@@ -107,6 +109,7 @@ def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
     assert not found, "\n".join(found)
 
 
+@pytest.mark.full
 def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium) -> None:
     left = {1: 10, 2: 0, 4: 3}
     about = About("Bar 1", 22 * 60 + 47, True, 0, "", False, SELLS, (), list="01" * 8, is_test=True, left=left)
@@ -124,6 +127,7 @@ def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium)
         assert not wrong(still.page)
 
 
+@pytest.mark.full
 def test_until_when_a_courier_must_come_is_said_during_a_sale_too(browser: Chromium) -> None:
     about = About("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], courier_by="05:54")
     found = []
@@ -148,6 +152,7 @@ def test_a_touch_is_answered_without_asking_the_reader(browser: Chromium) -> Non
         assert answered == "1" and still.said == []
 
 
+@pytest.mark.full
 def test_an_order_that_came_too_late_is_said_again_and_one_that_was_refused_is_back_on_the_keys(
     browser: Chromium,
 ) -> None:
@@ -165,6 +170,7 @@ def test_an_order_that_came_too_late_is_said_again_and_one_that_was_refused_is_b
         assert not staff.text(".sell .go span:last-child"), "the reader has it"
 
 
+@pytest.mark.full
 def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser: Chromium) -> None:
     with still_page(browser, products(8)) as still:
         staff = Fingers(still.page)
@@ -179,6 +185,7 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser: C
         assert still.said == ["topup 20.00"]
 
 
+@pytest.mark.full
 def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser: Chromium) -> None:
     number, asks = "6500-0482-9301-6529-5926", (Choice.VOUCHER, Choice.CASH, Choice.CANCEL)
     for many in (0, 8):

@@ -39,6 +39,7 @@ def invited(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return said
 
 
+@pytest.mark.full
 async def test_a_tablet_is_let_in_once_sells_and_is_thrown_out(
     tmp_path: Path, invited: list[str], require_program: Callable[[str], str], nursery: trio.Nursery
 ) -> None:

@@ -186,6 +186,7 @@ def test_the_night_has_in_it_what_makes_order_matter() -> None:
 @pytest.mark.proves("S1.12")
 @settings(max_examples=40)
 @given(st.data())
+@pytest.mark.full
 def test_any_order_partition_and_repetition_of_batches_gives_the_same_books(data: st.DataObject) -> None:
     runs = pieces()
     order = data.draw(st.lists(st.sampled_from(range(len(runs))), max_size=len(runs)))

@@ -422,6 +422,7 @@ def importers(names: set[str]) -> Iterator[str]:
                     yield path.relative_to(TREE).as_posix()
 
 
+@pytest.mark.full
 def test_nothing_in_the_product_signs_entries_but_the_signer() -> None:
     assert {path for path in importers(ENTRY_SIGNING) if not path.startswith(GENERATED)} <= MAY_SIGN
     assert ENTRY_VERSION == 1, "a new version of the entry needs its domain here too"

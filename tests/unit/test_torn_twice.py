@@ -27,6 +27,7 @@ def require_in_order(bar: Counter, chip: Chip, kind: type[Blank | Shown], torn_a
 
 
 @pytest.mark.parametrize("before", FIRST_TEARS)
+@pytest.mark.full
 def test_wristband_torn_at_two_bars_is_served_at_the_next(before: int) -> None:
     world = World()
     one, other, third = (world.counter(name) for name in ("bar A", "bar B", "bar C"))
@@ -43,6 +44,7 @@ def test_wristband_torn_at_two_bars_is_served_at_the_next(before: int) -> None:
 
 
 @pytest.mark.parametrize("before", FIRST_TEARS)
+@pytest.mark.full
 def test_new_wristband_torn_at_two_tills_is_filled_at_the_next(before: int) -> None:
     world = World()
     one, other, third = (world.counter(name) for name in ("till A", "till B", "till C"))

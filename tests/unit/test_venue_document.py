@@ -236,6 +236,7 @@ def test_handmade_change_is_otherwise_one_the_library_takes() -> None:
     assert view.problem() is not None
 
 
+@pytest.mark.full
 def test_no_corrupted_change_blocks_the_next_edit():
     edit = Edit(zones_added=("Süd", "x"), zones_removed=("north",), per_tap_cap_minor=77)
     raw = make_change([FIRST], LOG_B, edit)
