@@ -1,6 +1,7 @@
 """How long a tap takes at a reader that takes in the whole venue meanwhile; prints JSON. See README.md.
 
     run.py [TAPS]      default 20,000; half an hour on a quiet machine
+    run.py --chips     a shorter run with each chip; `--chip-table FILE` prints its table
 
 With `--table FILE SCREEN` it reads such a result, and one of experiment 015, and prints the table of docs/LATENCY.md.
 """
@@ -23,6 +24,9 @@ RUNS: Final = {
 SHORT_TAPS_MAX: Final = 1_000
 SHORT: Final = ("--held", "5000", "--arriving", "60000")
 """For a try: signing what arrives takes longer than so few taps."""
+CHIPS: Final = {"ntag213": "NTAG213", "ntag424": "NTAG 424 DNA"}
+CHIP_TAPS: Final = 5_000
+CHIP_SCALE: Final = ("--held", "20000", "--arriving", "100000")
 BOUNDS: Final = (
     # Run, figure, quantile, milliseconds.
     ("this_disk", "own_ms", "p50", 2),
@@ -82,7 +86,24 @@ def table(result: dict[str, Any], screen: dict[str, Any]) -> str:
     return "\n".join(lines)
 
 
+def chip_table(runs: dict[str, Any]) -> str:
+    """Format the result of `--chips` as Markdown."""
+    lines = ["| ms | air time, modelled | whole tap, p50 | p99 | p99.9 | our share, p50 | p99.9 |", "|---" * 7 + "|"]
+    for chip, name in CHIPS.items():
+        total, own, air = runs[chip]["total_ms"], runs[chip]["own_ms"], runs[chip]["stages"]["air"]
+        figures = (air["p50"], total["p50"], total["p99"], total["p99_9"], own["p50"], own["p99_9"])
+        lines.append(f"| {name} | " + " | ".join(f"{figure:.1f}" for figure in figures) + " |")
+    taps, machine = runs["ntag213"]["taps"], runs["ntag213"]["machine"]
+    return "\n".join([*lines, "", f"{taps:,} taps per chip; {machine['cpu']}, {machine['cores']} cores."])
+
+
 def main(arguments: list[str]) -> None:
+    if arguments == ["--chips"]:
+        print(json.dumps({chip: bench(CHIP_TAPS, "--chip", chip, *CHIP_SCALE) for chip in CHIPS}, indent=1))
+        return
+    if arguments[:1] == ["--chip-table"]:
+        print(chip_table(json.loads(Path(arguments[1]).read_text(encoding="utf-8"))))
+        return
     if arguments[:1] == ["--table"]:
         result, screen = (json.loads(Path(name).read_text(encoding="utf-8")) for name in arguments[1:])
         print(table(result, screen))
