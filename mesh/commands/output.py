@@ -12,6 +12,7 @@
 
 from __future__ import annotations
 
+import sys
 import textwrap
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -63,7 +64,8 @@ def say(text: str) -> None:
 
 
 def _end(error: TapmeshError) -> NoReturn:
-    paragraph = textwrap.fill(str(error), LINE_CHARS, break_long_words=False, break_on_hyphens=False)
+    width = LINE_CHARS if sys.stderr.isatty() else sys.maxsize  # One line in logs and pipes, where it is searched.
+    paragraph = textwrap.fill(str(error), width, break_long_words=False, break_on_hyphens=False)
     click.echo(f"Error: {paragraph}", err=True)
     raise click.exceptions.Exit(exit_code(error)) from error
 
