@@ -55,6 +55,7 @@ class Wire:
     room: Room
     own: DeviceCertificate
     hears: Sequence[DeviceCertificate]
+    can_dial: bool = True
 
     async def listen(self, host: str, port: int) -> Listening:
         await trio.lowlevel.checkpoint()
@@ -63,7 +64,7 @@ class Wire:
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
         await trio.lowlevel.checkpoint()
-        if host not in self.room.doors:
+        if not self.can_dial or host not in self.room.doors:
             raise ConnectionRefusedError(f"nobody is at {host}")
         here, there = trio.testing.memory_stream_pair()
         self.room.peers[here], self.room.peers[there] = self.room.certificates[host], self.own
@@ -107,7 +108,7 @@ async def _run(
 
 
 async def test_peer_for_whom_there_is_no_room_is_told_so_blamed_for_nothing_and_let_in_when_there_is(
-    tmp_path: Path,
+    tmp_path: Path, mock_clock
 ) -> None:
     venue, room = Venue(), Room()
     hub, *bars = (venue.device(f"bar {number}", Role.READER) for number in range(MOST + 2))
@@ -120,18 +121,24 @@ async def test_peer_for_whom_there_is_no_room_is_told_so_blamed_for_nothing_and_
         known = network._company.overlay._candidates.get(hub.certificate.node)
         return 0 if known is None else known.failures
 
+    async def step():
+        """Advance time with the scheduler, so that a stalled process cannot miss the deadline for a goodbye."""
+        mock_clock.jump(0.001)
+        await trio.lowlevel.checkpoint()
+
     with trio.fail_after(PATIENCE_S):
         async with trio.open_nursery() as nursery:
             for device in (hub, *bars):
                 directory = device.write_directory(tmp_path / device.certificate.name)
                 hears = [bar.certificate for bar in bars] if device is hub else [hub.certificate]
-                carrier = Wire(room, device.certificate, hears)
+                # If both ends dialled at once, one link would be dropped as a duplicate and not for lack of room.
+                carrier = Wire(room, device.certificate, hears, can_dial=device is not hub)
                 running.append(await nursery.start(_run, directory, carrier, said))
                 await trio.testing.wait_all_tasks_blocked()
             middle, *others = (one.network for one in running)
             while not any(failures(network) > 1 for network in others if not network.links):
                 assert len(middle.links) <= MOST
-                await trio.lowlevel.checkpoint()
+                await step()
             assert len(middle.links) == MOST
             assert sum(not network.links for network in others) == 1
             assert not said
@@ -140,6 +147,6 @@ async def test_peer_for_whom_there_is_no_room_is_told_so_blamed_for_nothing_and_
             outside = next(network for network in others if not network.links)
             next(one for one in running[1:] if one.network.links).stop.cancel()
             while not outside.links:
-                await trio.lowlevel.checkpoint()
+                await step()
             assert not any(one.network.refused for one in running)
             nursery.cancel_scope.cancel()
