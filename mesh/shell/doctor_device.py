@@ -19,6 +19,7 @@ from typing import Final
 import apsw
 
 from mesh.core.kinds import Role
+from mesh.core.printable import printable
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.shell.damage import MARK_SUFFIX, own_damage_explained, replica_damage_explained
 from mesh.shell.doctor import Check, Held, Outcome, Patient, from_error
@@ -28,6 +29,7 @@ from mesh.shell.notice_lines import roles, roles_text
 from mesh.shell.output import Json
 from mesh.shell.program import clock_remark
 from mesh.shell.settings import SETTINGS_FILE
+from mesh.shell.status_socket import NoAnswer, NotRunning, asking
 from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
 from mesh.version import VERSION
 
@@ -39,6 +41,7 @@ FSYNC_MS_GOOD: Final = 15.0
 FSYNC_MS_MAX: Final = 75.0
 """With a slower disk the median tap cannot stay under 200 ms."""
 BEHIND_S_MAX: Final = 120.0
+_STATUS_TIMEOUT_S: Final = 10.0
 _FSYNC_TRIES: Final = 32
 _FSYNC_BYTES: Final = 4096
 _OFFLINE_ROLES: Final = (Role.READER, Role.TILL)
@@ -251,10 +254,25 @@ def versions(patient: Patient) -> list[Check]:
 
 
 def running(patient: Patient) -> list[Check]:
-    """Whether a program has the device open now."""
+    """Whether a program has the device open now, and the warnings that it reports."""
     process = patient.running
     text = "no program has this device open" if process is None else f"process {process} runs with this device"
-    return [Check("running", Outcome.GOOD, text, facts={"process": process})]
+    check = Check("running", Outcome.GOOD, text, facts={"process": process})
+    return [check] if process is None else [check, *_program_warnings(patient.directory)]
+
+
+def _program_warnings(directory: Path) -> list[Check]:
+    try:
+        with asking(directory, _STATUS_TIMEOUT_S) as program:
+            warnings = program.ask().get("warnings", ())
+    except NotRunning:  # The program is still starting, or is a command without a status socket.
+        return []
+    except NoAnswer as error:
+        return [Check("warnings", Outcome.REMARK, str(error))]
+    return [
+        Check(one["code"], Outcome.BAD if one["blocking"] else Outcome.REMARK, printable(one["text"]), one["todo"])
+        for one in warnings
+    ]
 
 
 def _span(seconds: float) -> str:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias
+
+from mesh.core.printable import printable
 
 Document: TypeAlias = "dict[str, Any]"
 """As mesh.shell.status makes it, read from JSON."""
@@ -55,6 +58,18 @@ def _lines(status: Document) -> Iterator[str]:
     yield from _here_only(status["own"], running=status["running"])
     if "fiscal" in status:
         yield _fiscal(status["fiscal"])
+    yield from _warnings(status.get("warnings", ()))
+
+
+def _warnings(warnings: Sequence[Document]) -> Iterator[str]:
+    for warning in warnings:
+        yield from _wrapped("WARNING: ", warning["text"])
+        if warning["todo"]:
+            yield from _wrapped("  -> ", warning["todo"])
+
+
+def _wrapped(prefix: str, text: str) -> list[str]:
+    return textwrap.wrap(prefix + printable(text), LINE_CHARS, subsequent_indent="  ", break_on_hyphens=False)
 
 
 def _peers(peers: Sequence[Document]) -> Iterator[str]:
