@@ -51,6 +51,7 @@ from mesh.core.node import Node
 from mesh.core.revocation import Statement
 from mesh.device.writing import heights, writing
 from mesh.ports import Links, Standing, Store
+from mesh.shell.alerts import Alerts
 from mesh.shell.damage import open_own, replica_damage_explained
 from mesh.shell.keys import Identity, load_identity
 from mesh.shell.loading import load
@@ -175,6 +176,8 @@ class Device:
         )
         self.verifier.give_way = self.precedence.give_way
         self.links: Links | None = None
+        self.alerts = Alerts()
+        """Sources of the warnings that `status` and `doctor` show."""
         self.heard: Callable[[Run], None] = lambda run: None
         """Told of every run of others' entries as it comes over a link; not of what the disk held at the start."""
         self.upstreams: Callable[[], Awaitable[Sequence[Standing]]] | None = None
