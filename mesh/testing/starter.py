@@ -1,4 +1,4 @@
-"""What every device gets at its enrolment: the venue document, and the certificates whose seals it will meet."""
+"""What every device gets at its enrolment: the venue document, all certificates, and the first bundle key."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from mesh.core.allowance import StatedLimits
+from mesh.core.bundle_key import KeyName, encode_sealed_keys, key_id, may_hold_bundle_key, seal_for
 from mesh.core.chain import NONCE_BYTES, Run, check_run, encode_genesis
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.device.writing import write_runs
-from mesh.limits import RUN_ENTRIES_MAX
+from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, RUN_ENTRIES_MAX
 from mesh.testing.device import Device
 from mesh.testing.process import DOORS_MS
 from mesh.testing.scenario import Scenario
@@ -35,8 +36,18 @@ class Starter:
         self._append(Kind.VENUE_CHANGE, first_document(self.log_id, fields_of(office, scenario)))
         for device in (*devices, settlement):
             self._append(Kind.DEVICE, device.certificate.der)
+        if scenario.phones.count:
+            self._append_bundle_key((*devices, settlement))
         at = range(0, len(self.entries), RUN_ENTRIES_MAX)
         self.runs: list[Run] = [check_run(self.log_id, self.entries[i : i + RUN_ENTRIES_MAX]) for i in at]
+
+    def _append_bundle_key(self, devices: Sequence[VenueDevice]) -> None:
+        key = seed_of(self._office.venue.name, "bundle key")
+        holders = [device.certificate for device in devices if may_hold_bundle_key(device.certificate.roles)]
+        boxes = [(one.serial, seal_for(key, one.link_key, seed_of(key, one.serial))) for one in holders]
+        for at in range(0, len(boxes), BUNDLE_BOXES_PER_ENTRY_MAX):
+            part = dict(boxes[at : at + BUNDLE_BOXES_PER_ENTRY_MAX])
+            self._append(Kind.BUNDLE_KEY, encode_sealed_keys(KeyName(1, key_id(key)), part))
 
     def _append(self, kind: Kind, body: bytes) -> bytes:
         entry = sign_entry(
