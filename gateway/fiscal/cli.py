@@ -33,6 +33,7 @@ from mesh.errors import LocalError
 from mesh.shell.files import read_file, require_absent, write_new_file
 from mesh.shell.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.output import Output
+from mesh.shell.standard_output import queue_standard_output
 from mesh.shell.surroundings import REAL
 
 COMPANY: Final = "company"
@@ -140,6 +141,7 @@ async def _set_up(
 @_JSON
 def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) -> None:
     """Send every sale until stopped (Ctrl-C). What the network holds up is sent when it is back."""
+    queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
     def tell(news: News) -> None:

@@ -28,11 +28,13 @@ from mesh.core.node import Node
 from mesh.core.progress import Amount, Missing, NodeStatus, PeerProgress
 from mesh.errors import PeerError
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
+from mesh.shell.alerts import alerts_json
 from mesh.shell.device import Device
 from mesh.shell.keys import CERTIFICATE_FILE, ROOT_FILE, NotEnrolled, read_certificate
 from mesh.shell.loading import check_log
 from mesh.shell.notice_lines import author_name, roles
 from mesh.shell.output import Json
+from mesh.shell.standard_output import output_alerts
 from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore, StoredLog
 from mesh.version import VERSION
 from mesh.views.alone import Alone, alone_of
@@ -84,6 +86,7 @@ class Reporter:
             "carried": _carried(device.views),
             "upstreams": await self._upstreams(),
             "own": own,
+            "warnings": alerts_json([*device.alerts.current(), *output_alerts()]),
             **({} if fiscal is None else {"fiscal": fiscal}),
         }
 
@@ -356,6 +359,7 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         "carried": _carried(seen.views),
         "open": _open(seen.views, {certificate.serial}, (), now_ms),
         "own": own,
+        "warnings": [],
     }
 
 

@@ -18,6 +18,7 @@ from rich.segment import Segment, Segments
 from rich.text import Text
 
 from mesh.errors import LocalError
+from mesh.shell.standard_output import drain_standard_output
 from reader.screen.live import Live
 from reader.screen.panel_parts import Light, Shown, Sound, typed
 
@@ -138,6 +139,7 @@ class TerminalView:
 
     async def run(self) -> None:
         heard = self._live.number
+        await trio.to_thread.run_sync(drain_standard_output, abandon_on_cancel=True)
         try:
             async with aclosing(self._live.follow()) as states:
                 async for shown in states:
@@ -150,7 +152,10 @@ class TerminalView:
                 await _write(_LEAVE)
 
     def _frame(self, shown: Shown) -> str:
-        size = os.get_terminal_size(sys.stdout.fileno())
+        try:
+            size = os.get_terminal_size(sys.stdout.fileno())
+        except OSError:  # The terminal was closed; the reader keeps selling.
+            return ""
         height = max(ROWS_MIN, size.lines - TYPING_ROWS)
         begin = ""
         if size != self._size:
