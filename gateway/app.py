@@ -9,6 +9,7 @@ from random import Random
 
 import trio
 
+from gateway.epochs import EpochTracker
 from gateway.forward import LocalHead
 from gateway.marks import Marks
 from gateway.sender import Reached, Sender, SenderNotice
@@ -65,10 +66,8 @@ class DeviceLogs:
 
     def _is_known(self, data: bytes) -> bool:
         """Whether another device brought this receipt, or a later one, into the mesh already."""
-        receipt, receipts = decode_receipt(data), self._device.views.receipts
         with self._device.views.changing:
-            receipts.verify(receipt.log_id)
-        return receipts.covers(receipt.log_id, receipt.head_seq)
+            return self._device.views.receipts.is_redundant(decode_receipt(data))
 
     def holds_answer(self, answer: bytes) -> bool:
         return self._device.views.checks.holds(answer)
@@ -97,8 +96,11 @@ async def forwarding(
                 reached.send_nowait(None)
         notify(notice)
 
+    publish = partial(device.append, Lane.CONTROL, Kind.SUCCESSION)
+    epochs = EpochTracker(device.views, device.root, client.succession, publish, trio.current_time)
+    marks = Marks(device, client, notify)
     # Jitter between retries is all that this randomness decides.
-    sender = Sender(DeviceLogs(device), client, device.root, Random(), told, besides=Marks(device, client, notify).look)
+    sender = Sender(DeviceLogs(device), client, device.root, Random(), told, besides=marks.look, epochs=epochs)
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sender.run)

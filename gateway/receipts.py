@@ -60,4 +60,4 @@ class ReceiptsToPublish:
 
 
 def _content(receipt: Receipt) -> tuple[object, ...]:
-    return (receipt.store_epoch, receipt.count, receipt.verified_up_to, receipt.set_aside_count)
+    return (receipt.certificate, receipt.store_epoch, receipt.count, receipt.verified_up_to, receipt.set_aside_count)

@@ -12,13 +12,14 @@ from typing import Protocol
 
 import trio
 
+from gateway.epochs import EpochTracker
 from gateway.forward import Batch, Forwarder, LocalHead, Missing, Sent
 from gateway.receipts import ReceiptsToPublish
 from gateway.settlement_api import HeadsAnswer, OfferedRun, ReceiptsAnswer, RunsAnswer
 from mesh.core.certificate import VenueRoot
 from mesh.core.check import verify_check_answer
 from mesh.core.kinds import Lane
-from mesh.core.receipt import verify_receipt
+from mesh.core.receipt import VerifiedReceipt, decode_receipt, verify_receipt
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
 
@@ -150,10 +151,14 @@ class Sender:
     """Seconds on a monotonic clock."""
     besides: Callable[[], Awaitable[None]] | None = None
     """What else is asked of the service, at the end of each round."""
+    epochs: EpochTracker | None = None
+    """None for an upstream that signs no receipts."""
     tally: Tally = field(default_factory=Tally)
     reached: bool = False
     _forwarder: Forwarder = field(init=False)
     _receipts: ReceiptsToPublish = field(default_factory=ReceiptsToPublish)
+    _early: dict[bytes, VerifiedReceipt] = field(default_factory=dict)
+    """Receipts that arrived before their log. The service does not repeat them unless the log grows."""
     _since: int = 0
     _checks_since: int = 0
     _resend: bool = False
@@ -207,14 +212,20 @@ class Sender:
             await self._send_again(heads)
         await self._fetch_answers()
         await self._fetch_receipts()
+        if self.epochs is not None:
+            await self.epochs.reconcile(drained=True)
         if self.besides is not None:
             await self.besides()
 
     async def _compare(self) -> None:
         answer = await self.upstream.heads()
-        if self._forwarder.epoch != answer.epoch:
+        is_new_epoch = self._forwarder.epoch != answer.epoch
+        if self._forwarder.compared(answer) or is_new_epoch:
+            # A ledger that was rolled back numbers its changes from an earlier point, whatever its epoch.
             self._since = self._checks_since = 0
-        self._forwarder.compared(answer)
+            self._early.clear()
+        if self.epochs is not None:
+            self.epochs.connected(answer)
         self.reached, self._last_trouble = True, ""
         self.notify(Reached(answer.epoch))
 
@@ -229,6 +240,8 @@ class Sender:
                 break
             # A guest stands at a bar and waits for these; the rest of the backlog may take an hour.
             await self._fetch_answers()
+            if self.epochs is not None:
+                await self.epochs.reconcile(drained=False)
         return heads
 
     async def _batch(self, missing: list[Missing]) -> Batch:
@@ -296,13 +309,22 @@ class Sender:
 
     async def _take_receipts(self, receipts: tuple[bytes, ...]) -> None:
         now = self.now()
+        for log_id in [log_id for log_id in self._early if self.local.lane(log_id) is not None]:
+            self._receipts.offer(self._early.pop(log_id), self.local.lane(log_id), now)
         for data in receipts:
             verified = verify_receipt(data, self.root)
-            self._receipts.offer(verified, self.local.lane(verified.receipt.log_id), now)
+            lane = self.local.lane(verified.receipt.log_id)
+            if lane is None:
+                self._early[verified.receipt.log_id] = verified
+            self._receipts.offer(verified, lane, now)
+            if self.epochs is not None:
+                self.epochs.received(verified)
         due = self._receipts.due(now)
         for data in due:
             await self.local.publish(data)
         if due:
+            if self.epochs is not None:
+                self.epochs.published(decode_receipt(due[-1]))
             self.tally.published += len(due)
             self.notify(Published(len(due)))
 

@@ -8,6 +8,7 @@
     heads    = [epoch, [[log_id, [[seq, id], ...]], ...]]            GET /v1/heads
     receipts = [epoch, next, more, [receipt, ...]]                   GET /v1/receipts?since=N
     checks   = [epoch, next, more, [answer, ...]]                    GET /v1/checks?since=N
+    request  = [[epoch, ...], [succession, ...], [receipt, ...]]     POST /v1/succession
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
@@ -25,12 +27,19 @@ from mesh.limits import (
     BRANCHES_PER_LOG_MAX,
     ENTRY_SEQ_MAX,
     LOGS_MAX,
+    RECEIPT_BYTES_MAX,
     RECEIPTS_PER_ANSWER_MAX,
     RUN_ENTRIES_MAX,
     SENTENCE_CHARS_MAX,
+    STORE_EPOCHS_MAX,
     UPSTREAM_BATCH_BYTES_MAX,
     UPSTREAM_RUNS_PER_BATCH_MAX,
 )
+
+EPOCHS_PER_REQUEST_MAX: Final = STORE_EPOCHS_MAX - 1
+"""The succession must have room for the service's current epoch too."""
+EVIDENCE_PER_REQUEST_MAX: Final = 4
+"""Signed statements of each kind in a succession request."""
 
 
 class BadSettlementMessage(PeerError):
@@ -108,6 +117,35 @@ class ReceiptsAnswer:
     next_since: int
     more: bool
     receipts: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SuccessionRequest:
+    """What the mesh remembers of a service and its ledger may have forgotten."""
+
+    epochs: tuple[bytes, ...] = ()
+    """Other epochs of this service that the mesh considers live."""
+    successions: tuple[bytes, ...] = ()
+    """Evidence that the current epoch was superseded."""
+    receipts: tuple[bytes, ...] = ()
+    """Evidence that the current epoch acknowledged entries which the ledger lacks."""
+
+
+def encode_succession_request(request: SuccessionRequest) -> bytes:
+    return encode([list(request.epochs), list(request.successions), list(request.receipts)])
+
+
+def decode_succession_request(body: bytes) -> SuccessionRequest:
+    """Parse a request, or raise a `PeerError`. The evidence is not verified."""
+    match decode_array(body, bytes_max=(2 * EVIDENCE_PER_REQUEST_MAX + 1) * RECEIPT_BYTES_MAX):
+        case [list(epochs), list(successions), list(receipts)]:
+            return SuccessionRequest(
+                tuple(map(_epoch, _byte_strings(epochs, EPOCHS_PER_REQUEST_MAX, "epochs"))),
+                _byte_strings(successions, EVIDENCE_PER_REQUEST_MAX, "successions"),
+                _byte_strings(receipts, EVIDENCE_PER_REQUEST_MAX, "receipts"),
+            )
+        case _:
+            raise BadSettlementMessage("a succession request is [epochs, successions, receipts]")
 
 
 def encode_runs(runs: Sequence[OfferedRun]) -> bytes:
@@ -206,10 +244,14 @@ def decode_receipts(body: bytes) -> ReceiptsAnswer:
 
 
 def _receipts(items: Sequence[object]) -> tuple[bytes, ...]:
-    receipts = tuple(item for item in items if isinstance(item, bytes))
-    if len(receipts) != len(items) or len(items) > RECEIPTS_PER_ANSWER_MAX + BRANCHES_PER_LOG_MAX:
-        raise BadSettlementMessage("receipts are byte strings, and not too many of them")
-    return receipts
+    return _byte_strings(items, RECEIPTS_PER_ANSWER_MAX + BRANCHES_PER_LOG_MAX, "receipts")
+
+
+def _byte_strings(items: Sequence[object], most: int, what: str) -> tuple[bytes, ...]:
+    strings = tuple(item for item in items if isinstance(item, bytes))
+    if len(strings) != len(items) or len(items) > most:
+        raise BadSettlementMessage(f"{what} are byte strings, at most {most}")
+    return strings
 
 
 def _epoch(value: bytes) -> bytes:

@@ -148,3 +148,13 @@ class Standing(Protocol):
 
     @property
     def trouble(self) -> str: ...
+
+
+class Uplink(Protocol):
+    """A device's own connection to a settlement service."""
+
+    reached: bool
+
+    def remaining(self) -> int:
+        """Return how many local entries the service is not known to store."""
+        ...

@@ -36,6 +36,7 @@ from mesh.shell.keys import load_identity
 from mesh.shell.network import Endpoint
 from mesh.shell.output import Output
 from mesh.shell.program import EndpointType
+from mesh.shell.standard_output import queue_standard_output
 from mesh.shell.status_lines import TEST_EVENT
 from mesh.shell.surroundings import REAL
 
@@ -81,6 +82,7 @@ def settlement() -> None:
 @_JSON
 def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore: bool, as_json: bool) -> None:
     """Take entries from gateways until stopped (Ctrl-C)."""
+    queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
     def taken(batch: BatchTaken) -> None:

@@ -107,9 +107,16 @@ def open_database(
             _require_ours(db, path, venue_id)
         _prepare(db, path, venue_id, random_bytes(STORE_EPOCH_BYTES))
         if new_epoch or db.execute("SELECT epoch FROM store").fetchall() == [(UNNAMED_EPOCH,)]:
-            with transaction(db):
-                db.execute("UPDATE store SET epoch = ?", (random_bytes(STORE_EPOCH_BYTES),))
+            begin_epoch(db, random_bytes)
         return db
+
+
+def begin_epoch(db: apsw.Connection, random_bytes: Callable[[int], bytes]) -> bytes:
+    """Commit a new random epoch, and return it."""
+    epoch = random_bytes(STORE_EPOCH_BYTES)
+    with transaction(db):
+        db.execute("UPDATE store SET epoch = ?", (epoch,))
+    return epoch
 
 
 def open_read_only(path: Path, venue_id: bytes) -> apsw.Connection:

@@ -87,6 +87,8 @@ class Questions:
 
     def answered(self, since: int, limit: int) -> AnsweredQuestions:
         """Answers given or changed after `since`, oldest first."""
+        if since > self._newest():
+            since = 0  # The cursor is from before a rollback that kept the epoch.
         newer = list(takewhile(lambda row: row.changed > since, reversed(self._answered.values())))[::-1]
         page = newer[:limit]
         return AnsweredQuestions(page, page[-1].changed if page else since, len(newer) > limit)

@@ -3,6 +3,7 @@
 | endpoint | who | answer |
 |---|---|---|
 | ``POST /v1/runs`` | gateway, reader | CBOR: what became of each run, and signed receipts; sent after the commit |
+| ``POST /v1/succession`` | gateway, reader | the signed statement of which epochs have ended |
 | ``GET /v1/heads`` | any device of the venue | CBOR: every head of every log |
 | ``GET /v1/receipts?since=N`` | any device of the venue | CBOR: receipts of logs that changed since |
 | ``GET /v1/checks?since=N`` | any device of the venue | CBOR: signed answers to readers' questions |
@@ -26,11 +27,12 @@ import trio
 
 from gateway.settlement.answers import HeadState, Unverified
 from gateway.settlement.checks import Question
+from gateway.settlement.epochs import DuplicateService, EpochKeeper
 from gateway.settlement.fiscal_marks import FiscalMarks
 from gateway.settlement.report import ledger_report, status_report
 from gateway.settlement.rows import OrderRow
+from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock import Wanted
-from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import (
     HeadsAnswer,
     Outcome,
@@ -38,6 +40,7 @@ from gateway.settlement_api import (
     ReceiptsAnswer,
     RunsAnswer,
     decode_runs,
+    decode_succession_request,
     encode_answer,
     encode_heads,
     encode_receipts,
@@ -49,6 +52,7 @@ from mesh.core.fiscal_mark import sign_mark
 from mesh.core.kinds import Role
 from mesh.core.receipt import Receipt, sign_receipt
 from mesh.core.signing import SignStatement
+from mesh.core.succession import sign_succession
 from mesh.errors import PeerError, StorageError
 from mesh.limits import RECEIPT_SET_ASIDE_IDS_MAX, RECEIPTS_PER_ANSWER_MAX, VERIFY_ENTRIES_PER_STEP_MAX
 from mesh.ports import StatementSigner
@@ -78,7 +82,7 @@ class SettlementService:
 
     def __init__(
         self,
-        store: VenueLedger,
+        store: SqliteLedger,
         certificate: DeviceCertificate,
         signer: StatementSigner,
         *,
@@ -90,6 +94,7 @@ class SettlementService:
         self._store = store
         self._certificate = certificate
         self._signer = signer
+        self._epochs = EpochKeeper(store, certificate)
         self._one_thread = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
         self._taken = taken
@@ -103,8 +108,8 @@ class SettlementService:
         if peer.serial in self.revoked:
             return refusal(HTTPStatus.FORBIDDEN, revoked_text(peer))
         match request.method, request.path:
-            case "POST", "/v1/runs":
-                return await self._post_runs(request, peer)
+            case "POST", "/v1/runs" | "/v1/succession":
+                return await self._post(request, peer)
             case "GET", "/v1/heads":
                 heads = await self._in_thread(self._store.heads)
                 return Response(HTTPStatus.OK, CBOR, encode_heads(HeadsAnswer(self._store.epoch, tuple(heads))))
@@ -116,7 +121,7 @@ class SettlementService:
                 return await self._get_marks(request, self._marks)
             case "GET", "/v1/ledger" | "/v1/status":
                 return await self._report(request.path)
-            case _, "/v1/runs":
+            case _, "/v1/runs" | "/v1/succession":
                 return not_allowed(request, "POST")
             case _, "/v1/heads" | "/v1/receipts" | "/v1/checks" | "/v1/marks" | "/v1/ledger" | "/v1/status":
                 return not_allowed(request, "GET, HEAD")
@@ -134,6 +139,10 @@ class SettlementService:
             else:
                 await self._verify(work)
 
+    async def read(self, query: Callable[[SqliteLedger], _Result]) -> _Result:
+        """Run `query` in the ledger's thread, in turn with the requests of devices."""
+        return await self._in_thread(lambda: query(self._store))
+
     async def order(self, wanted: Wanted) -> OrderRow:
         """For the online shop: see :meth:`gateway.settlement.venue_ledger.VenueLedger.order`."""
         return await self._in_thread(lambda: self._store.order(wanted))
@@ -147,13 +156,18 @@ class SettlementService:
         bad = await trio.to_thread.run_sync(bad_signatures, work.first_seq, work.entries, work.log_key)
         await self._in_thread(lambda: self._store.mark_verified(work, bad))
 
-    async def _post_runs(self, request: Request, peer: DeviceCertificate) -> Response:
+    async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
         if not peer.roles & FORWARDING_ROLES:
             return refusal(
                 HTTPStatus.FORBIDDEN,
                 f"{peer.name!r} may not post entries here: its certificate says neither gateway nor reader. Nothing "
                 f"was stored; a gateway has to forward what it carries",
             )
+        if request.path == "/v1/succession":
+            return await self._post_succession(request)
+        return await self._post_runs(request, peer)
+
+    async def _post_runs(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
             runs = decode_runs(request.body)
         except PeerError as error:
@@ -168,6 +182,18 @@ class SettlementService:
         states = await self._in_thread(lambda: self._store.head_states(accepted[:RECEIPTS_PER_ANSWER_MAX]))
         receipts = self._sign(states[:RECEIPTS_PER_ANSWER_MAX])
         return Response(HTTPStatus.OK, CBOR, encode_answer(RunsAnswer(self._store.epoch, tuple(outcomes), receipts)))
+
+    async def _post_succession(self, request: Request) -> Response:
+        try:
+            asked = decode_succession_request(request.body)
+        except PeerError as error:
+            return refusal(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
+        try:
+            epoch, superseded = await self._in_thread(lambda: self._epochs.decide(asked))
+        except DuplicateService as error:
+            return refusal(HTTPStatus.CONFLICT, str(error))
+        signed = sign_succession(self._signer.sign, epoch, superseded, self._certificate.der)
+        return Response(HTTPStatus.OK, "application/octet-stream", signed)
 
     async def _get_receipts(self, request: Request) -> Response:
         since = _since(request)

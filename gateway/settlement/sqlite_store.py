@@ -14,6 +14,7 @@ from gateway.settlement import rows
 from gateway.settlement.checks import Question
 from gateway.settlement.database import (
     SCHEMA_VERSION,
+    begin_epoch,
     close,
     open_database,
     open_read_only,
@@ -243,6 +244,7 @@ class SqliteLedger(VenueLedger):
             self._db = open_read_only(path, root.venue_id)
         else:
             self._db = open_database(path, root.venue_id, vfs=vfs, new_epoch=new_epoch, random_bytes=random_bytes)
+        self.root, self._random_bytes = root, random_bytes
         try:
             make_later_tables(self._db, read_only=read_only)
             super().__init__(SqliteRows(self._db), root)
@@ -252,6 +254,10 @@ class SqliteLedger(VenueLedger):
             raise StorageError(f"{path} cannot be read ({error}); it was left as it is") from error
         if not read_only and not (self.is_up_to_date and has_todays_tables):
             self.book_anew(progress)
+
+    def begin_epoch(self) -> None:
+        """Durably begin a new epoch, keeping every entry."""
+        self.epoch = begin_epoch(self._db, self._random_bytes)
 
     def close(self) -> None:
         close(self._db)

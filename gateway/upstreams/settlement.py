@@ -16,15 +16,18 @@ from urllib.parse import urlsplit
 import h11
 import trio
 
+from gateway.epochs import SuccessionRefused
 from gateway.settlement_api import (
     HeadsAnswer,
     OfferedRun,
     ReceiptsAnswer,
     RunsAnswer,
+    SuccessionRequest,
     decode_answer,
     decode_heads,
     decode_receipts,
     encode_runs,
+    encode_succession_request,
 )
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -114,6 +117,19 @@ class SettlementClient:
         """Fiscal marks that changed after `since`; `UpstreamRefused` by a service of an earlier version."""
         return decode_receipts((await self._request("GET", f"/v1/marks?since={since}")).body)
 
+    async def succession(self, request: SuccessionRequest) -> bytes:
+        """Return the service's signed epoch succession, or raise `SuccessionRefused`."""
+        response = await self._exchange("POST", "/v1/succession", encode_succession_request(request))
+        if response.status == HTTPStatus.NOT_FOUND:
+            raise SuccessionRefused(
+                f"the ledger at {self.address} was restored, and its service is too old to announce that. Sales are "
+                f"booked, but offline limits may not renew: upgrade the settlement service"
+            )
+        try:
+            return self._successful(response).body
+        except UpstreamRefused as error:
+            raise SuccessionRefused(str(error)) from error
+
     async def report(self, path: str) -> dict[str, object]:
         """One of the JSON reports: ``/v1/ledger`` or ``/v1/status``."""
         body = (await self._request("GET", path)).body
@@ -133,6 +149,9 @@ class SettlementClient:
                 await stream.aclose()
 
     async def _request(self, method: str, target: str, body: bytes = b"") -> Response:
+        return self._successful(await self._exchange(method, target, body))
+
+    async def _exchange(self, method: str, target: str, body: bytes) -> Response:
         try:
             stream, connection = await self._connected()
             response = await exchange(
@@ -156,7 +175,7 @@ class SettlementClient:
             connection.start_next_cycle()
         else:
             await self.close()
-        return self._successful(response)
+        return response
 
     def _successful(self, response: Response) -> Response:
         if response.status == HTTPStatus.OK:

@@ -31,6 +31,8 @@ class Kind(IntEnum):
     """Who sells: names, and what their PINs are known by."""
     FISCAL_MARK = 11
     """The settlement service's signed word for which sales of a register the fiscal API has; in a control log."""
+    SUCCESSION = 12
+    """The settlement service's signed statement that earlier epochs of its ledger have ended; in a control log."""
     TAP = 16
     ABORT = 17
     CHECK_REQUEST = 18

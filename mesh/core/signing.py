@@ -42,6 +42,7 @@ class Domain(Enum):
     REQUEST = b"tapmesh/request/1"
     CHECK = b"tapmesh/check/1"
     FISCAL_MARK = b"tapmesh/fiscal-mark/1"
+    SUCCESSION = b"tapmesh/succession/1"
 
 
 RawSign: TypeAlias = Callable[[bytes], bytes]

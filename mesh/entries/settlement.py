@@ -1,6 +1,6 @@
-"""What readers ask the settlement service, and what it says: RECEIPT, CHECK_REQUEST, CHECK_ANSWER and FISCAL_MARK.
+"""Entries exchanged with the settlement service: RECEIPT, SUCCESSION, CHECK_REQUEST, CHECK_ANSWER and FISCAL_MARK.
 
-Receipts, answers and marks are signed by the service; whoever publishes them vouches for nothing.
+The service signs all but the request, so the device that publishes them need not be trusted.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from mesh.core.check import CheckRequest, VerifiedAnswer, decode_check_request, 
 from mesh.core.fiscal_mark import VerifiedMark, verify_mark
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.receipt import VerifiedReceipt, verify_receipt
+from mesh.core.succession import Succession, verify_succession
 from mesh.entries.meaning import Meaning, Shown
 
 
@@ -24,6 +25,14 @@ def _receipt(verified: VerifiedReceipt) -> dict[str, Shown]:
         "sum_minor": receipt.sum_minor,
         "verified_up_to": receipt.verified_up_to,
         "set_aside": receipt.set_aside_count,
+    }
+
+
+def _succession(succession: Succession) -> dict[str, Shown]:
+    return {
+        "service": succession.signer.name,
+        "epoch": succession.epoch.hex(),
+        "superseded": [epoch.hex() for epoch in succession.superseded],
     }
 
 
@@ -62,6 +71,7 @@ def _mark(verified: VerifiedMark) -> dict[str, Shown]:
 
 
 RECEIPT: Final = Meaning(Kind.RECEIPT, Lane.CONTROL, verify_receipt, _receipt)
+SUCCESSION: Final = Meaning(Kind.SUCCESSION, Lane.CONTROL, verify_succession, _succession)
 CHECK_REQUEST: Final = Meaning(
     Kind.CHECK_REQUEST, Lane.CONTROL, lambda body, root: decode_check_request(body), _request, SELLING
 )

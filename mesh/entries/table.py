@@ -25,7 +25,7 @@ from mesh.entries.meaning import CountsForNothing, Meaning, Shown, device_shown,
 from mesh.entries.revocation import REVOCATION
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
-from mesh.entries.settlement import CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT
+from mesh.entries.settlement import CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
 from mesh.entries.staff import STAFF
 from mesh.entries.stock import STOCK
 from mesh.entries.tap import TAP
@@ -34,7 +34,7 @@ from mesh.errors import PeerError
 
 _ROWS: Final[tuple[Meaning[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
-    *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK),
+    *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION),
     *(TAP, ABORT, BORNE, SALE, TILL),
     LATENCY,
 )

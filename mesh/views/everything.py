@@ -60,6 +60,14 @@ class Views:
         self.vouchers = VouchersView(self.trust)
         self.open_bars = OpenBarsView()
         self.rules = RulesView()
+        self._published_by_managers: dict[int, Callable[[bytes, int, bytes, frozenset[Role], bytes], object]] = {
+            Kind.VENUE_CHANGE: self.venue.fold,
+            Kind.CATALOGUE: self.catalogue.fold,
+            Kind.STAFF: self.staff.fold,
+            Kind.STOCK: self.stock.fold,
+            Kind.BUNDLE_KEY: self.bundle_keys.fold,
+            Kind.CARD_KEY: self.card_keys.fold,
+        }
         self.cards.rules = self.money_rules
         self.cards.judged = self.cash.fold
         self.changing: AbstractContextManager[object] = nullcontext()
@@ -102,10 +110,12 @@ class Views:
             body = fields[6]
             assert isinstance(body, bytes)
             match fields[5]:
-                case Kind.VENUE_CHANGE:
-                    self.venue.fold(run.log_id, seq, identifier, genesis.certificate.roles, body)
+                case int(kind) if kind in self._published_by_managers:
+                    self._published_by_managers[kind](run.log_id, seq, identifier, genesis.certificate.roles, body)
                 case Kind.RECEIPT:
                     self.receipts.fold(body, carrier=run.log_id)
+                case Kind.SUCCESSION:
+                    self.receipts.fold_succession(body)
                 case Kind.CHECK_ANSWER:
                     self.checks.fold(body)
                 case Kind.FISCAL_MARK:
@@ -114,19 +124,9 @@ class Views:
                     self.ends.fold(run.log_id, seq, identifier, genesis.certificate, body)
                 case Kind.RULES if genesis.certificate.roles & SPEAKERS:
                     self.rules.fold(genesis.certificate, body)
-                case Kind.CATALOGUE:
-                    self.catalogue.fold(run.log_id, seq, identifier, genesis.certificate.roles, body)
-                case Kind.STAFF:
-                    self.staff.fold(run.log_id, seq, identifier, genesis.certificate.roles, body)
-                case Kind.STOCK:
-                    self.stock.fold(run.log_id, seq, identifier, genesis.certificate.roles, body)
                 case Kind.CARRIED:
                     time_ms = fields[4]
                     assert isinstance(time_ms, int)
                     self.carried.fold(body, time_ms)
-                case Kind.BUNDLE_KEY:
-                    self.bundle_keys.fold(run.log_id, seq, identifier, genesis.certificate.roles, body)
-                case Kind.CARD_KEY:
-                    self.card_keys.fold(run.log_id, seq, identifier, genesis.certificate.roles, body)
                 case Kind.DEVICE if Role.MANAGER in genesis.certificate.roles:
                     self.devices.fold(body)

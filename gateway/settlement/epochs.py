@@ -1,0 +1,61 @@
+"""The settlement service's side of epoch succession: which epochs to supersede, and when to begin a new one.
+
+The ledger cannot know that it was rolled back, so gateways show it evidence. Only the service's own signatures count
+as evidence: no other device can make it abandon an epoch.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement_api import SuccessionRequest
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.receipt import verify_receipt
+from mesh.core.succession import verify_succession
+from mesh.errors import PeerError
+
+
+class DuplicateService(PeerError):
+    """Another running service has this one's identity."""
+
+
+class EpochKeeper:
+    """Decides succession requests for one run of a service. Call it in the ledger's thread."""
+
+    def __init__(self, ledger: SqliteLedger, certificate: DeviceCertificate) -> None:
+        self._ledger = ledger
+        self._certificate = certificate
+        self._began_epoch = False
+
+    def decide(self, request: SuccessionRequest) -> tuple[bytes, frozenset[bytes]]:
+        """Return the current epoch and the epochs that it supersedes, after beginning a new one if necessary."""
+        previous = self._ledger.epoch
+        is_superseded = any(map(self._supersedes_current, request.successions))
+        if is_superseded and self._began_epoch:
+            # Only a concurrent process can have seen this epoch. The two would supersede each other for ever.
+            raise DuplicateService(
+                f"two machines run the settlement service {self._certificate.name!r} with one identity. Sales are "
+                f"booked, but do not count as settled at the bars. Stop one of them, then restart the other"
+            )
+        if is_superseded or any(map(self._proves_loss, request.receipts)):
+            self._ledger.begin_epoch()
+            self._began_epoch = True
+        current = self._ledger.epoch
+        return current, frozenset({*request.epochs, previous} - {current})
+
+    def _supersedes_current(self, data: bytes) -> bool:
+        with suppress(PeerError):
+            succession = verify_succession(data, self._ledger.root)
+            return succession.signer.der == self._certificate.der and self._ledger.epoch in succession.superseded
+        return False
+
+    def _proves_loss(self, data: bytes) -> bool:
+        with suppress(PeerError):
+            receipt = verify_receipt(data, self._ledger.root).receipt
+            if (receipt.certificate, receipt.store_epoch) == (self._certificate.der, self._ledger.epoch):
+                stored = [
+                    head.seq for log in self._ledger.heads() if log.log_id == receipt.log_id for head in log.heads
+                ]
+                return receipt.head_seq > max(stored, default=-1)
+        return False
