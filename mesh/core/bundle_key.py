@@ -16,7 +16,8 @@ one key, so that no manager can give two devices different ones unnoticed. Couri
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -106,6 +107,15 @@ def open_box(name: KeyName, box: bytes, link_seed: bytes) -> bytes:
     if key_id(key) != name.key_id:
         raise BoxDoesNotOpen("the box holds another key than the others of its generation")
     return key
+
+
+def open_boxes(boxes: Iterable[tuple[KeyName, bytes]], link_seed: bytes) -> dict[KeyName, bytes]:
+    """Open a device's boxes. Invalid ones are skipped: another entry may hold a valid box of the same key."""
+    keys: dict[KeyName, bytes] = {}
+    for name, box in boxes:
+        with suppress(BoxDoesNotOpen):
+            keys[name] = open_box(name, box, link_seed)
+    return keys
 
 
 def encode_sealed_keys(name: KeyName, boxes: Mapping[int, bytes]) -> bytes:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 from mesh.core.bundle_key import (
     KEY_BYTES,
@@ -12,6 +13,7 @@ from mesh.core.bundle_key import (
     KeyName,
     encode_sealed_keys,
     key_id,
+    open_boxes,
     seal_for,
 )
 from mesh.core.certificate import DeviceCertificate
@@ -19,8 +21,21 @@ from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError, PeerError
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX
 from mesh.shell.device import Device
-from mesh.shell.sealed_keys import CARD_KEY_GENERATION, open_keys
+from mesh.shell.sealed_keys import CARD_KEY_GENERATION, load_link_seed
 from mesh.views.bundle_keys import BundleKeysView
+from mesh.views.everything import Views
+
+
+class Manager(Protocol):
+    """A manager's device, real or simulated."""
+
+    @property
+    def certificate(self) -> DeviceCertificate: ...
+
+    @property
+    def views(self) -> Views: ...
+
+    async def append(self, lane: Lane, kind: Kind, body: bytes, /) -> object: ...
 
 
 class GenerationsUsedUp(LocalError):
@@ -36,55 +51,67 @@ class Rotated:
     left_out: tuple[str, ...]
 
 
-async def rotate(device: Device) -> Rotated:
+async def rotate(device: Manager, random_bytes: Callable[[int], bytes] = os.urandom) -> Rotated:
     """Draw a new key, and publish a box of it for each live device as this manager."""
-    generation = device.bundle_keys.generation() + 1
+    generation = device.views.bundle_keys.generation() + 1
     if generation > BUNDLE_GENERATION_MAX:
         raise GenerationsUsedUp(
             "the bundle key cannot be rotated again: a manager used up its numbers. Revoke that manager with a cut "
             "before it did so ('tapmesh venue revoke'), then rotate"
         )
-    key = os.urandom(KEY_BYTES)
+    key = random_bytes(KEY_BYTES)
     name = KeyName(generation, key_id(key))
-    devices = device.bundle_keys.entitled(device.devices.all())
-    left_out = await _publish(device, Kind.BUNDLE_KEY, name, key, devices)
+    devices = device.views.bundle_keys.entitled(device.views.devices.all())
+    left_out = await _publish(device, Kind.BUNDLE_KEY, name, key, devices, random_bytes)
     holders = sorted(certificate.name for certificate in devices if certificate.name not in left_out)
     return Rotated(name, tuple(holders), left_out)
 
 
 async def publish_card_key(device: Device, key: bytes) -> None:
     """Seal the key for small chips, whose name is in the venue document, for this manager to hand on."""
-    await _publish(device, Kind.CARD_KEY, KeyName(CARD_KEY_GENERATION, key_id(key)), key, [device.certificate])
+    await _publish(
+        device, Kind.CARD_KEY, KeyName(CARD_KEY_GENERATION, key_id(key)), key, [device.certificate], os.urandom
+    )
 
 
 async def complete(device: Device) -> None:
+    """Run :func:`distribute_keys` with the device's link key file."""
+    await distribute_keys(device, load_link_seed(device.identity))
+
+
+async def distribute_keys(device: Manager, link_seed: bytes, random_bytes: Callable[[int], bytes] = os.urandom) -> None:
     """Seal the keys in use for devices that were enrolled since; draw the bundle key where there is none to use."""
-    document, bundle_key = device.venue.document(), device.bundle_keys.current()
-    if bundle_key is None:
-        await rotate(device)
+    views = device.views
+
+    async def share(kind: Kind, view: BundleKeysView, name: KeyName) -> None:
+        lacking = view.without_box(name, views.devices.all())
+        boxes = [box for box in view.boxes_for(device.certificate.serial) if box[0] == name]
+        if lacking and (key := open_boxes(boxes, link_seed).get(name)):
+            await _publish(device, kind, name, key, lacking, random_bytes)
+
+    document, current = views.venue.document(), views.bundle_keys.current()
+    if current is None:
+        await rotate(device, random_bytes)
     else:
-        await _complete(device, Kind.BUNDLE_KEY, device.bundle_keys, bundle_key)
+        await share(Kind.BUNDLE_KEY, views.bundle_keys, current)
     if document is not None and document.card_key_id is not None:
-        name = KeyName(CARD_KEY_GENERATION, document.card_key_id)
-        await _complete(device, Kind.CARD_KEY, device.views.card_keys, name)
-
-
-async def _complete(device: Device, kind: Kind, view: BundleKeysView, name: KeyName) -> None:
-    lacking = view.without_box(name, device.devices.all())
-    key = open_keys(device.identity, view).get(name) if lacking else None
-    if key is not None:
-        await _publish(device, kind, name, key, lacking)
+        await share(Kind.CARD_KEY, views.card_keys, KeyName(CARD_KEY_GENERATION, document.card_key_id))
 
 
 async def _publish(
-    device: Device, kind: Kind, name: KeyName, key: bytes, devices: Sequence[DeviceCertificate]
+    device: Manager,
+    kind: Kind,
+    name: KeyName,
+    key: bytes,
+    devices: Sequence[DeviceCertificate],
+    random_bytes: Callable[[int], bytes],
 ) -> tuple[str, ...]:
     """Returns the names of devices for which nothing could be sealed."""
     boxes: dict[int, bytes] = {}
     left_out: list[str] = []
     for certificate in devices:
         try:
-            boxes[certificate.serial] = seal_for(key, certificate.link_key, os.urandom(SEED_BYTES))
+            boxes[certificate.serial] = seal_for(key, certificate.link_key, random_bytes(SEED_BYTES))
         except PeerError:
             left_out.append(certificate.name)
     serials = sorted(boxes)

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.bundle_key import KeyName, open_box
-from mesh.errors import PeerError
+from mesh.core.bundle_key import KeyName, open_boxes
 from mesh.shell.keys import LINK_KEY_FILE, Identity, load_private_key
 from mesh.views.bundle_keys import BundleKeysView
 from mesh.views.everything import Views
@@ -22,17 +21,12 @@ CARD_KEY_GENERATION: Final = 1
 def open_keys(identity: Identity, view: BundleKeysView) -> dict[KeyName, bytes]:
     """Every generation of a key that this device has a good box of."""
     boxes = view.boxes_for(identity.certificate.serial)
-    if not boxes:
-        return {}
-    seed = load_private_key(identity.directory / LINK_KEY_FILE).private_bytes_raw()
-    keys: dict[KeyName, bytes] = {}
-    for name, box in boxes:
-        try:
-            keys[name] = open_box(name, box, seed)
-        except PeerError:
-            # Made by a manager who did not mean us well; another entry may hold a good box of the same key.
-            continue
-    return keys
+    return open_boxes(boxes, load_link_seed(identity)) if boxes else {}
+
+
+def load_link_seed(identity: Identity) -> bytes:
+    """Read the private seed of the device's link key, which opens its boxes."""
+    return load_private_key(identity.directory / LINK_KEY_FILE).private_bytes_raw()
 
 
 def card_mac_key(identity: Identity, views: Views, document: VenueDocument) -> bytes | None:

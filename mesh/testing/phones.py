@@ -5,7 +5,7 @@ that runs there answers it, by the product's own rules for what to hand over, to
 (:mod:`mesh.courier.shelf`). Pieces go one after the other over a line with a rate. A phone may leave in the middle of
 one, its browser may be killed, and the browser's store may be emptied: a piece that broke off is begun again elsewhere.
 
-What is not played: HTTP, bundle keys that change, and what a device writes down about who carries what.
+What is not played: HTTP, and what a device writes down about who carries what.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from mesh.core.bundle_key import key_id
+from mesh.core.bundle_key import open_boxes
 from mesh.core.chain import encode_run
 from mesh.core.entry import entry_id, verify_signature
-from mesh.courier.parcels import NONCE_BYTES, TIP_BYTES, Name, seal, unseal
+from mesh.courier.parcels import NONCE_BYTES, TIP_BYTES, Name, UnknownKey, seal, unseal
 from mesh.courier.shelf import Piece, Shelf, outdated, to_take
 from mesh.errors import PeerError
 from mesh.limits import PARCELS_PER_PHONE_MAX
@@ -30,8 +30,6 @@ from mesh.testing.process import Process
 if TYPE_CHECKING:
     from mesh.testing.world import World
 
-KEY: Final = bytes(range(32))
-"""The bundle key of every simulated venue; all its devices have it."""
 NEAR_S: Final = 1.0
 """How often a phone asks whether there is news."""
 AWAY_S: Final = 0.5
@@ -97,8 +95,16 @@ class Place:
                 self._shelf.took(name)
         return self._shelf.knows(name)
 
+    def _keys(self) -> dict[bytes, bytes]:
+        enrolled = self.process.enrolled
+        boxes = self.process.views.bundle_keys.boxes_for(enrolled.certificate.serial)
+        return {name.key_id: key for name, key in open_boxes(boxes, enrolled.link_key.private_bytes_raw()).items()}
+
     def give(self, name: Name) -> bytes | None:
         """The parcel; None where there is no such piece any more."""
+        current = self.process.views.bundle_keys.current()
+        if current is None or (key := self._keys().get(current.key_id)) is None:
+            return None
         log, store = self.process.node.frontier.logs[name.log_id], self.process.store_of(name.log_id)
         nonce, venue_id = self._random.randbytes(NONCE_BYTES), self.process.root.venue_id
         for path in self._shelf.paths(log, name):
@@ -107,13 +113,13 @@ class Place:
                 with suppress(PeerError):
                     verify_signature(entries[-1], log.genesis.certificate.log_key)
                     run = encode_run(entries)
-                    return seal(name, log.genesis.entry, len(entries), run, key=KEY, nonce=nonce, venue_id=venue_id)
+                    return seal(name, log.genesis.entry, len(entries), run, key=key, nonce=nonce, venue_id=venue_id)
         return None
 
     def take(self, name: Name, parcel: bytes) -> None:
         """A phone hands a parcel over; a `PeerError` where it is worth nothing."""
         if not self._holds(name):
-            self.process.post(unseal(name, parcel, {key_id(KEY): KEY}, self.process.root))
+            self.process.post(unseal(name, parcel, self._keys(), self.process.root))
             self._shelf.took(name)
 
 
@@ -206,7 +212,7 @@ class Phone:
             self._clock.after(self._trip_s(), partial(self._follow, opened, self._place))
 
     def _reaches(self, place: Place) -> bool:
-        is_here = place.process.alive and place.process.node.zone == self._zone
+        is_here = place.process.alive and self._world.devices[place.process.name].zone == self._zone
         return is_here and self._zone not in self._world.network.zones_down
 
     def _somebody(self) -> Place | None:
@@ -265,6 +271,8 @@ class Phone:
             name = self._to_give.popleft()
             try:
                 place.take(name, self._held[name].parcel)
+            except UnknownKey:
+                pass  # Another device may have the key.
             except PeerError:
                 del self._held[name]  # It is taken again wherever somebody has it.
         else:
