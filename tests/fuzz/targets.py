@@ -22,14 +22,17 @@ from gateway.settlement_api import (
     OutcomeCode,
     ReceiptsAnswer,
     RunsAnswer,
+    SuccessionRequest,
     decode_answer,
     decode_heads,
     decode_receipts,
     decode_runs,
+    decode_succession_request,
     encode_answer,
     encode_heads,
     encode_receipts,
     encode_runs,
+    encode_succession_request,
 )
 from mesh.core.allowance import Limit
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
@@ -51,6 +54,7 @@ from mesh.core.frontier import Position
 from mesh.core.kinds import Operation, Role
 from mesh.core.messages import decode_message, encode_message
 from mesh.core.receipt import Receipt, decode_receipt, sign_receipt
+from mesh.core.succession import sign_succession, verify_succession
 from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind, decode_sale, open_line
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX
@@ -80,6 +84,7 @@ FISCAL_MARK: Final = sign_mark(
     replace(mark_about(BAR_A), state=FiscalState.OUTAGE, begun=Begun(RECORD, 6), outage=OUTAGE),
     SETTLEMENT.certificate.der,
 )
+SUCCESSION: Final = sign_succession(SETTLEMENT.sign, b"c" * 16, [b"a" * 16, b"b" * 16], SETTLEMENT.certificate.der)
 REQUEST: Final = make_request(
     "bar A",
     BAR_A.certificate.link_key,
@@ -167,6 +172,11 @@ def reread_fiscal_mark(data: bytes) -> bytes:
     return sign_mark(lambda *_: data[-SIGNATURE_BYTES:], mark, certificate)
 
 
+def reread_succession(data):
+    found = verify_succession(data, VENUE.root)
+    return sign_succession(SETTLEMENT.sign, found.epoch, found.superseded, found.signer.der)
+
+
 def reread_request(data: bytes) -> bytes:
     request = parse_request(data)
     proofs = decode(data, bytes_max=len(data))
@@ -248,6 +258,11 @@ PLAIN: Final = {
     ),
     "check answer": Target(reread_check_answer, (CHECK_ANSWER,)),
     "fiscal mark": Target(reread_fiscal_mark, (FISCAL_MARK,)),
+    "succession": Target(reread_succession, (SUCCESSION,)),
+    "succession request": Target(
+        lambda data: encode_succession_request(decode_succession_request(data)),
+        (encode_succession_request(SuccessionRequest((bytes(16),), (SUCCESSION,), (RECEIPT,))),),
+    ),
     "case": Target(reread_case, (CASE,)),
     "card terminal": Target(
         reread_card_terminal,

@@ -96,15 +96,6 @@ def safe_after(*bodies: bytes) -> int:
     return view.safe_seq(LOG.log_id)
 
 
-@pytest.mark.proves("B4")
-@given(st.lists(st.tuples(st.integers(0, 8), st.integers(0, 2)), max_size=8))
-def test_own_log_is_safe_as_far_as_every_life_of_the_service_says(receipts: list[tuple[int, int]]) -> None:
-    best: dict[int, int] = {}
-    for head_seq, epoch in receipts:
-        best[epoch] = max(head_seq, best.get(epoch, -1))
-    assert safe_after(*(receipt(*one) for one in receipts)) == min(best.values(), default=-1)
-
-
 def test_receipt_of_somebody_who_may_not_sign_any_makes_nothing_safe_and_nothing_less_safe() -> None:
     assert safe_after(receipt(8, signer="crook")) == -1
     assert safe_after(receipt(5), receipt(8, signer="crook"), receipt(8, 1, signer="crook")) == 5

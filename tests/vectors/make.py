@@ -43,6 +43,7 @@ from tests.vectors.checks import check_vectors
 from tests.vectors.fiscal_marks import fiscal_mark_vectors
 from tests.vectors.parcels import parcel_vectors
 from tests.vectors.revocations import revocation_vectors
+from tests.vectors.successions import succession_vectors
 from tests.vectors.taps import tap_vectors
 
 DIRECTORY: Final = Path(__file__).parent
@@ -499,6 +500,7 @@ def make() -> dict[str, str]:
         "tap.json": tap_vectors(VENUE, TILL, BAR_A),
         "check.json": check_vectors(SETTLEMENT, BAR_A),
         "fiscal_mark.json": fiscal_mark_vectors(SETTLEMENT, BAR_A),
+        "succession.json": succession_vectors(SETTLEMENT, BAR_A),
         "parcel.json": parcel_vectors(VENUE, STRANGERS, World().bar_a, World().bar_b),
     }
     return {name: json.dumps(vectors, indent=1) + "\n" for name, vectors in made.items()}

@@ -22,6 +22,7 @@ import mesh.core.fork
 import mesh.core.messages
 import mesh.core.revocation
 import mesh.core.settlement_word
+import mesh.core.succession
 import mesh.courier.parcels
 import mesh.errors
 import mesh.views.evidence
@@ -34,6 +35,7 @@ from mesh.core.fiscal_mark import verify_mark
 from mesh.core.fork import check_fork_proof
 from mesh.core.messages import decode_message, encode_message
 from mesh.core.revocation import parse_statement
+from mesh.core.succession import verify_succession
 from mesh.courier.parcels import parse_name, seal, unseal
 from mesh.errors import PeerError
 from mesh.views.cards import CardsView
@@ -52,6 +54,7 @@ FILES: Final = (
     "tap.json",
     "check.json",
     "fiscal_mark.json",
+    "succession.json",
     "parcel.json",
 )
 CHECKER: Final = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
@@ -72,6 +75,7 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
         mesh.core.revocation,
         mesh.core.settlement_word,
         mesh.courier.parcels,
+        mesh.core.succession,
         mesh.errors,
         mesh.views.evidence,
     )
@@ -303,6 +307,21 @@ def test_fiscal_mark_is_refused(vector: dict[str, Any]) -> None:
     root = parse_venue_root(bytes.fromhex(VECTORS["fiscal_mark.json"]["root"]))
     with refused(vector):
         verify_mark(bytes.fromhex(vector["mark"]), root)
+
+
+@pytest.mark.parametrize("vector", VECTORS["succession.json"]["valid"], ids=lambda vector: vector["name"])
+def test_succession_matches_its_vector(vector):
+    root = parse_venue_root(bytes.fromhex(VECTORS["succession.json"]["root"]))
+    succession = verify_succession(bytes.fromhex(vector["succession"]), root)
+    assert succession.epoch.hex() == vector["epoch"]
+    assert [epoch.hex() for epoch in succession.superseded] == vector["superseded"]
+
+
+@rejects("succession.json")
+def test_succession_is_refused(vector):
+    root = parse_venue_root(bytes.fromhex(VECTORS["succession.json"]["root"]))
+    with refused(vector):
+        verify_succession(bytes.fromhex(vector["succession"]), root)
 
 
 def _unseal(name: str, parcel: str) -> mesh.core.events.Brought:

@@ -1,0 +1,92 @@
+"""Settlement across ledger epochs: the view against a plain model, in every arrival order."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.core.kinds import Role
+from mesh.core.receipt import Receipt, decode_receipt, sign_receipt
+from mesh.core.revocation import parse_statement
+from mesh.core.succession import sign_succession
+from mesh.limits import STORE_EPOCHS_MAX
+from mesh.views.receipts import ReceiptsView
+from mesh.views.trust import TrustView
+from tests.factory import Venue
+
+VENUE = Venue()
+SERVICES = [VENUE.device(name, Role.SETTLEMENT) for name in ("first", "second")]
+GATEWAY = VENUE.device("gateway", Role.GATEWAY)
+OWN, OTHER = b"o" * 16, b"x" * 16
+
+
+def epoch(number):
+    return number.to_bytes(16)
+
+
+def receipt(signer, number, log_id, seq):
+    fields = (log_id, seq, bytes(32), seq + 1, 0, seq + 1, 0, (), epoch(number), signer.certificate.der)
+    return sign_receipt(signer.sign, Receipt(*fields))
+
+
+def succession(signer, number, superseded):
+    return sign_succession(signer.sign, epoch(number), [epoch(one) for one in superseded], signer.certificate.der)
+
+
+service_numbers, epoch_numbers = st.sampled_from([0, 0, 1]), st.integers(0, 2)
+
+
+@pytest.mark.proves("B4")
+@given(
+    receipts=st.lists(st.tuples(service_numbers, epoch_numbers, st.integers(0, 8)), max_size=10),
+    successions=st.lists(st.tuples(service_numbers, epoch_numbers, st.sets(epoch_numbers)), max_size=3),
+    revoked=st.sets(service_numbers, max_size=1),
+    data=st.data(),
+)
+def test_log_is_settled_as_far_as_every_live_epoch_acknowledged_it(receipts, successions, revoked, data):
+    trust = TrustView()
+    view = ReceiptsView(VENUE.root, {OWN}, trust)
+    events = [
+        *((view.fold, receipt(SERVICES[s], e, log, seq)) for s, e, seq in receipts for log in (OWN, OTHER)),
+        *((view.fold_succession, succession(SERVICES[s], e, old - {e})) for s, e, old in successions),
+        *((trust.revoke, parse_statement(VENUE.revocation(SERVICES[s]), VENUE.root)) for s in revoked),
+        (view.verify, OTHER),
+    ]
+    for apply, argument in data.draw(st.permutations(events)):
+        progress = view.own_progress
+        apply(argument)
+        assert view.own_progress >= progress
+    view.verify(OTHER)
+
+    known = {(s, e) for s, e, _ in receipts + successions if s not in revoked}
+    live = known - {(s, dead) for s, e, old in successions for dead in old - {e}}
+    expected = min((max((seq for s, e, seq in receipts if (s, e) == one), default=-1) for one in live), default=-1)
+    if {s for s, _ in known} != {s for s, _ in live}:
+        expected = -1
+    assert view.safe_seq(OWN) == view.safe_seq(OTHER) == expected
+
+
+@pytest.mark.parametrize("signer", [SERVICES[1], GATEWAY], ids=["another service", "a gateway"])
+def test_only_its_own_service_supersedes_an_epoch(signer):
+    view = ReceiptsView(VENUE.root, {OWN})
+    view.fold(receipt(SERVICES[0], 0, OWN, 3))
+    view.fold(receipt(signer, 1, OWN, 8))
+    view.fold_succession(succession(signer, 1, [0]))
+    assert view.safe_seq(OWN) == 3
+
+
+def test_stolen_service_cannot_use_up_the_epochs_of_its_replacement():
+    trust = TrustView()
+    view = ReceiptsView(VENUE.root, {OWN}, trust)
+    for number in range(2 * STORE_EPOCHS_MAX):
+        view.fold(receipt(SERVICES[0], number, OWN, 99))
+    view.fold(receipt(SERVICES[1], 999, OWN, 5))
+    trust.revoke(parse_statement(VENUE.revocation(SERVICES[0]), VENUE.root))
+    assert view.safe_seq(OWN) == 5
+
+
+def test_receipt_of_a_new_epoch_is_not_redundant():
+    view = ReceiptsView(VENUE.root, {OWN})
+    view.fold(receipt(SERVICES[0], 0, OWN, 8))
+    assert view.is_redundant(decode_receipt(receipt(SERVICES[0], 0, OWN, 3)))
+    assert not view.is_redundant(decode_receipt(receipt(SERVICES[0], 1, OWN, 3)))
+    assert not view.is_redundant(decode_receipt(receipt(SERVICES[1], 0, OWN, 3)))
