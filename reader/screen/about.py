@@ -92,7 +92,7 @@ class Besides:
             self._asked = trio.Event()
             await self._device.precedence.give_way()
             alone = await self._reporter.here_only()
-            self._here_only_minor = sum(one.amount_minor for _, one in alone.sums)
+            self._here_only_minor = alone.amount_minor
             await self._device.precedence.give_way()
             await self._look_at_stock()
             await trio.sleep(LOOK_S)
