@@ -99,6 +99,8 @@ class Network:
     links: dict[int, Link] = field(default_factory=dict)
     refused: int = 0
     port: int = 0
+    on_found: Callable[[PeerFound], None] = field(default=lambda peer: None)
+    """Called for every device that discovery reports, in any zone."""
     _numbers: int = 0
     _place: trio.CancelScope | None = None
     """Everything that happens where the device is now; cancelled when it is carried to another place."""
@@ -379,6 +381,7 @@ class Network:
                 match notice:
                     case PeerFound():
                         company.found(notice)
+                        self.on_found(notice)
                     case PeerLost(name):
                         company.lost(name)
                     case NoNetwork(reason):

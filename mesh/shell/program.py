@@ -43,6 +43,7 @@ from mesh.shell.network import Endpoint, Network, Settings
 from mesh.shell.notice_lines import roles, roles_text, tell
 from mesh.shell.output import Json, Output
 from mesh.shell.standard_input import input_lines
+from mesh.shell.standard_output import queue_standard_output
 from mesh.shell.status import Reporter
 from mesh.shell.status_lines import TEST_EVENT
 from mesh.shell.status_socket import NoSocket, answering
@@ -197,14 +198,17 @@ def run_program(
     tells_ready: bool = True,
     prepare: Prepare = _nothing_to_prepare,
     output: Output | None = None,
+    one_shot: bool = False,
 ) -> None:
     """Run a device with its network until `body` returns or a signal ends it; errors of ours come out.
 
     `role` is what the device must be enrolled as; `zone_bound` is for devices that are in one place at a time. A body
     that has more to prepare says :meth:`Program.tell_ready` itself: then `tells_ready` is False. `prepare` is for what
     should be done before anybody is near: the device is open, and there is no network yet. `output` is for programs
-    that speak in other words.
+    that speak in other words. A `one_shot` command waits for its output to be written; all others queue it.
     """
+    if not one_shot:
+        queue_standard_output(as_json=options.as_json)
     said = output or Output(options.as_json)
     trio.run(partial(_run, options, body, said, role=role, zone_bound=zone_bound, ready=tells_ready, prepare=prepare))
 
