@@ -20,9 +20,13 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
+from mesh.limits import LINK_SILENCE_S_MAX
+
 COMPARE_PAUSE_S: Final = 1.0
 COMPARE_PAUSE_S_MAX: Final = 8.0
 """Differing digests start at most one comparison a link in this time, which doubles from one comparison to the next."""
+SLOW_COMPARE_PAUSE_S: Final = 120.0
+"""The pause on a slow link, where comparing hundreds of logs every few seconds would leave no bandwidth for entries."""
 TELL_PAUSE_S: Final = 0.05
 TELL_PAUSE_S_MAX: Final = 1.0
 """Each end tells a new digest at most this often while it is not the peer's; the pause doubles each time."""
@@ -48,6 +52,7 @@ class _Link:
     theirs: bytes = b""
     compared_at: float = -math.inf
     compare_pause_s: float = 0.0
+    slow_until: float = -math.inf
     fresh: bool = True
     """Something was heard since the link was looked at."""
     due: bool = False
@@ -68,6 +73,10 @@ class CatchingUp:
     def link_down(self, link: int) -> None:
         self._links.pop(link, None)
         self._open.discard(link)
+
+    def link_slow(self, link: int, now: float) -> None:
+        """Compare rarely for as long as the link is reported slow."""
+        self._links[link].slow_until = now + LINK_SILENCE_S_MAX
 
     def met(self, link: int) -> None:
         """The peer's hello was accepted."""
@@ -119,7 +128,9 @@ class CatchingUp:
 
     @staticmethod
     def _begin_comparison(state: _Link, now: float) -> bool:
-        if not state.leads or not state.due or now - state.compared_at < state.compare_pause_s:
+        is_throttled = state.compare_pause_s > 0 and now < state.slow_until
+        pause_s = SLOW_COMPARE_PAUSE_S if is_throttled else state.compare_pause_s
+        if not state.leads or not state.due or now - state.compared_at < pause_s:
             return False
         state.compare_pause_s = min(COMPARE_PAUSE_S_MAX, max(COMPARE_PAUSE_S, 2 * state.compare_pause_s))
         state.due, state.compared_at = False, now

@@ -35,6 +35,13 @@ class Received:
 
 
 @dataclass(frozen=True, slots=True)
+class LinkSlow:
+    """The transport measures long delays on a link. Repeated for as long as that lasts."""
+
+    link: int
+
+
+@dataclass(frozen=True, slots=True)
 class LinkDown:
     """A connection ended, for whatever reason."""
 
@@ -105,7 +112,18 @@ class Moved:
 
 
 Event: TypeAlias = (
-    LinkUp | Received | LinkDown | OwnAppended | Located | Compared | SignatureFailed | Stored | Brought | Tick | Moved
+    LinkUp
+    | Received
+    | LinkSlow
+    | LinkDown
+    | OwnAppended
+    | Located
+    | Compared
+    | SignatureFailed
+    | Stored
+    | Brought
+    | Tick
+    | Moved
 )
 
 # -- Effects -------------------------------------------------------------------------------------------------------

@@ -14,11 +14,13 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.frontier import Position
-from mesh.limits import BRANCHES_PER_LOG_MAX, WANT_RETRY_S
+from mesh.limits import BRANCHES_PER_LOG_MAX, LINK_SILENCE_S_MAX, WANT_RETRY_S
 
 WANTS_IN_FLIGHT_PER_LINK: Final = 256
 ROOM_AGAIN_AT: Final = WANTS_IN_FLIGHT_PER_LINK * 3 // 4
 """A full link is asked for more once so few wants are left: not after each, which would look through all that wait."""
+SLOW_WANT_RETRY_S: Final = 120.0
+"""The timeout of a want on a slow link, if no other neighbour offers the log."""
 
 LinkId = int
 
@@ -52,6 +54,7 @@ class Wants:
         """Those that are asked for nowhere now."""
         self._open: dict[LinkId, int] = {}
         self._progress: dict[LinkId, float] = {}
+        self._slow_until: dict[LinkId, float] = {}
         self.may_ask = False
         """Whether :meth:`next` may have something to say: asked at every event."""
 
@@ -88,6 +91,10 @@ class Wants:
         if wanted is not None:
             self._drop_held(log_id, wanted)
 
+    def link_slow(self, link: LinkId, now: float) -> None:
+        """Extend the link's timeouts: repeating a want there would only queue the same response twice."""
+        self._slow_until[link] = now + LINK_SILENCE_S_MAX
+
     def failed(self, link: LinkId, log_id: bytes, target: Position) -> None:
         """The neighbour cannot serve it after all."""
         wanted = self._logs.get(log_id)
@@ -107,6 +114,7 @@ class Wants:
             self._drop_held(log_id, wanted)
         self._open.pop(link, None)
         self._progress.pop(link, None)
+        self._slow_until.pop(link, None)
 
     def expire(self, now: float) -> float:
         """Take back the wants whose time is over; an announcer that did not serve loses its place.
@@ -117,7 +125,7 @@ class Wants:
         for log_id, wanted in list(self._logs.items()):
             if wanted.asked is None:
                 continue
-            over_at = max(wanted.asked_at, self._progress.get(wanted.asked[0], 0.0)) + WANT_RETRY_S
+            over_at = self._expires_at(wanted, wanted.asked[0])
             if now < over_at:
                 earliest = min(earliest, over_at)
                 continue
@@ -150,6 +158,12 @@ class Wants:
     def pending_logs(self) -> int:
         """Logs of which something is known to exist and is not held."""
         return len(self._logs)
+
+    def _expires_at(self, wanted: _Wanted, link: LinkId) -> float:
+        since = max(wanted.asked_at, self._progress.get(link, 0.0))
+        if link in self._slow_until and all(other == link for other, _ in wanted.offers):
+            return max(since + WANT_RETRY_S, min(self._slow_until[link], since + SLOW_WANT_RETRY_S))
+        return since + WANT_RETRY_S
 
     def _drop_held(self, log_id: bytes, wanted: _Wanted) -> None:
         for offer in [offer for offer, piece in wanted.offers.items() if self._holds(log_id, offer[1], piece)]:
