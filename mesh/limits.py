@@ -44,11 +44,40 @@ ASIDE_BYTES_PER_LOG_MAX: Final = 1024 * 1024
 taps. More is named and stays where it was received; if a ruling lets it count, it is taken in."""
 WANTS_IN_FLIGHT_PER_LINK_MAX: Final = 4096
 LOGS_MAX: Final = 65_536
-"""Logs a node holds: 300 devices, three lanes, seventy restarts each."""
+"""Logs in one heads response, and that a peer may name beyond those held here. Released versions hold no more."""
 NAME_CHARS_MAX: Final = 64
 NAME_BYTES_MAX: Final = 64
 """Of UTF-8: what the X.509 library takes as a common name."""
 ZONE_CHARS_MAX: Final = 32
+
+# --- Per-device quotas (protocol; docs/spec/quota.md) -----------------------------------------------------------
+QUOTA_MONEY_LOGS_MAX: Final = 500
+"""Starts with sales. Below `REVOCATION_CUT_LOGS_MAX`, so that one revocation can name them all."""
+QUOTA_MONEY_BYTES_MAX: Final = 128 * 1024 * 1024
+QUOTA_TELEMETRY_LOGS_MAX: Final = 500
+QUOTA_TELEMETRY_BYTES_MAX: Final = 16 * 1024 * 1024
+QUOTA_CONTROL_LOGS_MAX: Final = 1000
+QUOTA_CONTROL_BYTES_MAX: Final = 128 * 1024 * 1024
+QUOTA_OFFICE_LOGS_MAX: Final = 2500
+"""Control logs of a manager or gateway. Each office command that publishes something opens one."""
+QUOTA_FORWARDER_BYTES_MAX: Final = 2 * 1024 * 1024 * 1024
+"""Control bytes of a role that may publish the whole venue's acknowledgements: 375 MB for 400,000 sales."""
+QUOTA_WARN_SHARE: Final = 0.75
+QUOTA_STOP_SHARE: Final = 0.95
+"""A device starts no new work from here. The rest is for open orders, closing the drawer, and revocations."""
+QUOTA_PAYMENT_SHARE: Final = 0.99
+"""A reader starts no payment from here, even for an open order."""
+REOPENING_LOGS_MAX: Final = 100
+"""A reader with this many control logs no longer announces that it has reopened, until it sells."""
+REFUSALS_REMEMBERED_MAX: Final = 65_536
+"""Refused logs and heads that a node does not request again."""
+PROOF_BYTES_PER_DEVICE_MAX: Final = 1024 * 1024
+"""Fork proofs that one process publishes about one device. They count against the publisher's quota."""
+CHECKS_PER_DEVICE_MAX: Final = 32_768
+"""Online authorisations that the service answers for one device. Answers count against the gateway's quota."""
+RECEIPT_BURST_BYTES_MAX: Final = 8 * 1024 * 1024
+RECEIPT_BYTES_PER_S_MAX: Final = 1024
+"""Acknowledgements that a gateway publishes for one device, after the burst. A normal one has 700 bytes."""
 
 # --- Links ------------------------------------------------------------------------------------------------------
 LINKS_MAX: Final = 64
@@ -153,7 +182,7 @@ RECEIPT_BYTES_MAX: Final = 16 * 1024
 RECEIPT_SET_ASIDE_IDS_MAX: Final = 256
 """Entries set aside that one receipt names; it counts them all."""
 STORE_EPOCHS_MAX: Final = 64
-"""Lives of the service's database that a device remembers; a backup is not restored that often in one event."""
+"""Epochs that one succession supersedes; more take several statements."""
 RECEIPTS_PER_ANSWER_MAX: Final = 256
 """Receipts in one answer; 256 of the largest still fit into a batch."""
 SETTLEMENT_CONNECTIONS_MAX: Final = 64
@@ -214,7 +243,7 @@ ENROLMENT_BYTES_MAX: Final = 64 * 1024 * 1024
 # --- Venue document -----------------------------------------------------------------------------------------------
 DOCUMENT_CHANGES_MAX: Final = 4096
 DOCUMENT_OPERATIONS_MAX: Final = 16_384
-"""Operations in all changes that count: the library's time grows with their square when all set one key."""
+"""Both limits are per manager: the library's time grows with the square of the operations on one key."""
 DOCUMENT_CHANGE_OPERATIONS_MAX: Final = 2048
 """Operations in one change. Run-length coding lets 20 bytes claim billions, so they are counted before any is read."""
 DOCUMENT_KEY_BYTES_MAX: Final = 256

@@ -14,7 +14,15 @@ from mesh.limits import ENTRY_SEQ_MAX
 from mesh.views.card_account import Branches, TapFact
 from mesh.views.stock import Taken
 
-KEY_FIELDS = {rows.LogRow: 1, rows.HeadRow: 2, rows.ForkedRow: 1, rows.RefusedForkRow: 1, Question: 2, rows.RulesRow: 0}
+KEY_FIELDS = {
+    rows.LogRow: 1,
+    rows.LogSizeRow: 1,
+    rows.HeadRow: 2,
+    rows.ForkedRow: 1,
+    rows.RefusedForkRow: 1,
+    Question: 2,
+    rows.RulesRow: 0,
+}
 """How many fields at the beginning name a row; rows of other kinds never change."""
 
 

@@ -36,6 +36,14 @@ class LogRow(NamedTuple):
     changed: int
 
 
+class LogSizeRow(NamedTuple):
+    """The cached size of a log, by `log`. Valid while the log has this many `entries`."""
+
+    log: int
+    entries: int
+    size_bytes: int
+
+
 class HeadRow(NamedTuple):
     """One head of a log, by `log` and `branch`."""
 
@@ -113,10 +121,22 @@ class SetAsideRow(NamedTuple):
 
 
 Held = TypeVar(
-    "Held", LogRow, HeadRow, RevocationRow, ForkedRow, RefusedForkRow, Abort, ClaimRow, Question, RulesRow, OrderRow
+    "Held",
+    LogRow,
+    LogSizeRow,
+    HeadRow,
+    RevocationRow,
+    ForkedRow,
+    RefusedForkRow,
+    Abort,
+    ClaimRow,
+    Question,
+    RulesRow,
+    OrderRow,
 )
 Kept: TypeAlias = (
     LogRow
+    | LogSizeRow
     | HeadRow
     | RevocationRow
     | ForkedRow

@@ -16,6 +16,7 @@ _TABLES: Final = {
     "entry_id BLOB PRIMARY KEY, log INTEGER NOT NULL, seq INTEGER NOT NULL) WITHOUT ROWID",
     "sums": "(card BLOB PRIMARY KEY, card_liability INTEGER NOT NULL, venue_sales INTEGER NOT NULL, "
     "top_up_cash INTEGER NOT NULL, moved INTEGER NOT NULL, seen BLOB) WITHOUT ROWID",
+    "log_size": "(log INTEGER PRIMARY KEY, entries INTEGER NOT NULL, size_bytes INTEGER NOT NULL)",
     "rules": "(number INTEGER NOT NULL, changed INTEGER NOT NULL)",
     "taken": "(bar TEXT NOT NULL, product INTEGER NOT NULL, nonce BLOB NOT NULL, receipt INTEGER NOT NULL, "
     "quantity INTEGER NOT NULL, about BLOB NOT NULL, PRIMARY KEY (bar, product, nonce)) WITHOUT ROWID",

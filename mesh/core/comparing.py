@@ -21,10 +21,12 @@ from mesh.core.messages import Announce, BucketLogs, Buckets, Digest, FrontierPa
 from mesh.core.neighbour import Neighbour
 from mesh.core.progress import Progress
 from mesh.errors import PeerError
-from mesh.limits import BUCKETS_COUNT, LOGS_MAX
+from mesh.limits import BUCKETS_COUNT, FRONTIER_LOGS_PER_FRAME_MAX, LOGS_MAX
 
 ASIDE_PAUSE_S: Final = 5.0
 """Logs that are set aside are compared at most this often on a link."""
+ASIDE_PAUSE_S_MAX: Final = 600.0
+"""While a quota keeps replicas from holding the same logs, the pause doubles up to this. News is still announced."""
 CATCH_UP_PAUSE_S: Final = 0.25
 """How often a link that is catching up is looked at, besides whenever something happens."""
 LOGS_PER_FRAME: Final = 1024
@@ -48,9 +50,14 @@ class Comparing:
         self._progress = progress
         self._catching_up = CatchingUp()
         self.link_up = self._catching_up.link_up
-        self.link_down = self._catching_up.link_down
+        self._aside_pauses: dict[int, tuple[int, float]] = {}
+        """By link: the admission version at the last comparison of logs that are set aside, and the next pause."""
         self.due_at = math.inf
         """When links that are catching up are to be looked at again."""
+
+    def link_down(self, number: int) -> None:
+        self._catching_up.link_down(number)
+        self._aside_pauses.pop(number, None)
 
     # -- Digests ---------------------------------------------------------------------------------------------------
 
@@ -64,9 +71,19 @@ class Comparing:
         self._progress.heard_digest(number, digest)
         if self._catching_up.heard(number, digest, self._frontier.main_digest(), now):
             self._compare(number, effects)
-        link = self._links[number]
-        if aside != self._frontier.aside_digest() and now - link.aside_told_at >= ASIDE_PAUSE_S:
+        if aside == self._frontier.aside_digest():
+            self._aside_pauses.pop(number, None)
+        else:
+            self._compare_aside(number, now, effects)
+
+    def _compare_aside(self, number: int, now: float, effects: list[Effect]) -> None:
+        link, admission = self._links[number], self._intake.admission
+        version, pause_s = self._aside_pauses.get(number, (admission.version, ASIDE_PAUSE_S))
+        if version != admission.version or not admission.has_surplus:
+            pause_s = ASIDE_PAUSE_S
+        if now - link.aside_told_at >= pause_s:
             link.aside_told_at = now
+            self._aside_pauses[number] = admission.version, min(2 * pause_s, ASIDE_PAUSE_S_MAX)
             self._send_frontier(number, self._frontier.aside_summaries(), effects)
 
     def tell(self, number: int, now: float, effects: list[Effect]) -> None:
@@ -146,13 +163,13 @@ class Comparing:
         return log is not None and len(log.branches) == 1 and head.seq < log.branches[min(log.branches)].head.seq
 
     def _offer(self, number: int, log_id: bytes, target: Position, *, piece: bool = False) -> None:
-        if not self._intake.overflows(log_id, target.seq):
+        if not self._intake.overflows(log_id, target.seq) or self._intake.is_below_cutoff(log_id):
             self._wants.offer(number, log_id, target, piece=piece)
 
     def _heard_of(self, number: int, log_id: bytes, head: Position) -> None:
         has = self._links[number].has
         has[log_id] = head
-        if len(has) > LOGS_MAX:
+        if len(has) > LOGS_MAX + len(self._frontier.logs):
             raise TooMuchTalk(f"the peer speaks of more than {LOGS_MAX} logs")
 
 
@@ -181,6 +198,10 @@ def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[BucketL
             buckets, digests = set(), []
         buckets.add(index)
         digests += logs
+        while len(digests) > FRONTIER_LOGS_PER_FRAME_MAX:
+            # Authors can choose their logs' bucket. A partial list only makes the peer send more summaries.
+            yield BucketLogs(frozenset(buckets), tuple(digests[:FRONTIER_LOGS_PER_FRAME_MAX]))
+            del digests[:FRONTIER_LOGS_PER_FRAME_MAX]
     if buckets:
         yield BucketLogs(frozenset(buckets), tuple(digests))
 

@@ -21,7 +21,7 @@ from typing import Final, TypeAlias
 
 from mesh.core.chain import Genesis, Run
 from mesh.errors import PeerError
-from mesh.limits import BRANCHES_PER_LOG_MAX, BUCKETS_COUNT, LOCATOR_IDS_MAX, LOGS_MAX
+from mesh.limits import BRANCHES_PER_LOG_MAX, BUCKETS_COUNT, LOCATOR_IDS_MAX
 
 DIGEST_BYTES: Final = 16
 """Of a bucket, of what is set aside, and of one log where buckets differ."""
@@ -34,7 +34,7 @@ class TooManyBranches(PeerError):
 
 
 class TooManyLogs(PeerError):
-    """The venue shows more logs than a node holds."""
+    """A device has more logs, or larger ones, than its quota allows."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -130,6 +130,10 @@ class LogState:
         return sorted((Island(b.from_seq, b.head) for b in held), key=lambda island: island.tip)
 
     def summary(self) -> LogSummary:
+        if len(self.branches) > BRANCHES_PER_LOG_MAX:
+            # The wire format has no room for more. The newest branches were admitted for a revocation's cutoff.
+            newest = sorted(self.branches.items())[-BRANCHES_PER_LOG_MAX:]
+            return LogState(self.log_id, self.genesis, dict(newest)).summary()
         return LogSummary(self.log_id, tuple(self.heads()), tuple(self.islands()))
 
     def leaves_head(self, run: Run) -> bool:
@@ -310,8 +314,6 @@ class Frontier:
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> LogState:
         """Begin to hold a log whose genesis has been checked; its first branch is added by the first run."""
-        if len(self.logs) >= LOGS_MAX:
-            raise TooManyLogs(f"more than {LOGS_MAX} logs at one venue")
         log = self.logs[log_id] = LogState(log_id, genesis, {})
         insort(self._buckets[log_id[0] % BUCKETS_COUNT], log_id)
         self._changed(log_id)
@@ -383,10 +385,12 @@ class Frontier:
         island.attached, island.parent = True, parent.number
         self._changed(log_id)
 
-    def add_branch(self, run: Run, parent: Branch | None, *, attached: bool) -> Branch:
+    def add_branch(
+        self, run: Run, parent: Branch | None, *, attached: bool, branches_max: int = BRANCHES_PER_LOG_MAX
+    ) -> Branch:
         """Hold a run as a branch of its own: the first piece of a log, a fork (with its parent), or an island."""
         log = self.logs[run.log_id]
-        if len(log.branches) >= BRANCHES_PER_LOG_MAX:
+        if len(log.branches) >= branches_max:
             raise TooManyBranches(f"log {run.log_id.hex()} has more than {BRANCHES_PER_LOG_MAX} branches")
         number = max(log.branches, default=-1) + 1
         head = Position(run.last_seq, run.tip_id)

@@ -11,12 +11,14 @@ A fork never stalls another log and never blames who relays it.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.admission import Admission
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import Run, first_bad_signature, parse_genesis
+from mesh.core.chain import Genesis, Run, check_run, first_bad_signature, parse_genesis
 from mesh.core.entry import entry_id
 from mesh.core.events import Accepted, AppendProof, Attached, Contested, Effect, Note, ReadBack, Relabel, Revoked
 from mesh.core.fork import check_fork_proof, prove_fork
@@ -36,9 +38,16 @@ from mesh.core.frontier import (
     place_compared,
 )
 from mesh.core.kinds import Kind, Lane
+from mesh.core.quota import branches_allowed
 from mesh.core.revocation import Revocations, Statement, parse_statement
 from mesh.errors import PeerError
-from mesh.limits import ASIDE_BYTES_PER_LOG_MAX, BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
+from mesh.limits import (
+    ASIDE_BYTES_PER_LOG_MAX,
+    BRANCHES_PER_LOG_MAX,
+    ENTRY_SEQ_MAX,
+    LOGS_MAX,
+    PROOF_BYTES_PER_DEVICE_MAX,
+)
 
 OWN_BRANCH: Final = 0
 """In a log of this device's own, the branch that this device writes; what others sign with its key is another."""
@@ -83,16 +92,32 @@ class Intake:
         """This device's own logs."""
         self.contested_from: dict[bytes, int] = {}
         self.revocations = Revocations()
+        self.admission = Admission(frontier, self.revocations)
         self.new_heads: dict[bytes, Position] = {}
         self.frontier = frontier
         self._root = root
         self._proven: dict[bytes, int] = {}
         """The lowest seq at which a fork of a log is proven in somebody's control log."""
+        self._proof_bytes: Counter[int] = Counter()
+        """Size of the fork proofs published by this process, by the serial of the device that forked."""
         self._aside_bytes: dict[bytes, int] = {}
         """By log that is set aside: what was taken in of it that counts for nothing."""
         self._overflowing: set[bytes] = set()
         self._comparing: dict[int, _Comparing | _Hanging | _Rivals] = {}
         self._tokens = 0
+
+    def offer(self, genesis: Genesis, run: Run, effects: list[Effect]) -> bool:
+        """Take in a verified run, opening its log if needed. Returns False if its author's quota has no room."""
+        if not self.admission.admit(genesis, run):
+            return False
+        if run.log_id not in self.frontier.logs:
+            self.opened(self.frontier.open_log(run.log_id, genesis))
+            if len(self.frontier.logs) == LOGS_MAX + 1:
+                effects.append(Note(f"this venue has more than {LOGS_MAX} logs: upgrade devices that refuse new ones"))
+            if run.first_seq:
+                self.take_in(check_run(run.log_id, [genesis.entry]), effects)
+        self.take_in(run, effects)
+        return True
 
     def take_in(self, run: Run, effects: list[Effect]) -> None:
         """Place a run that passed every rule, piece by piece where islands begin inside it."""
@@ -122,6 +147,12 @@ class Intake:
         if log_id not in self.frontier.aside or self._aside_bytes.get(log_id, 0) < ASIDE_BYTES_PER_LOG_MAX:
             return False
         return seq >= self._counts_to(log_id)
+
+    def is_below_cutoff(self, log_id: bytes) -> bool:
+        """Whether a revocation names an entry beyond every head of this held log."""
+        log = self.frontier.logs[log_id]
+        height = max((head.seq for head in log.heads()), default=-1)
+        return any(cutoff.seq > height for cutoff in self.admission.quotas.cutoffs(log.genesis.certificate, log_id))
 
     def _room(self, run: Run, effects: list[Effect]) -> Run | None:
         """The run, or what there is room for of a log that is set aside: all that may count, and so much besides."""
@@ -178,11 +209,15 @@ class Intake:
 
     def _add_branch(self, log: LogState, run: Run, parent: Branch | None, effects: list[Effect]) -> None:
         """Hold a fork, or an island where there is no parent."""
+        cutoffs = self.admission.quotas.cutoffs(log.genesis.certificate, log.log_id)
+        allowed = branches_allowed(run, len(log.branches), (one for one in cutoffs if log.branch_of(one) is None))
         try:
-            branch = self.frontier.add_branch(run, parent, attached=parent is not None)
+            branch = self.frontier.add_branch(run, parent, attached=parent is not None, branches_max=allowed)
         except TooManyBranches as error:
             # Its author's doing; whoever relays it is blameless. It stays where it was received.
             effects.append(Note(str(error)))
+            if parent is not None and not log.islands():  # Otherwise there may be room once a gap is filled.
+                self.admission.refuse_tip(run)
             return
         self.accept(log, branch, run, effects, verified=parent is None)
         if len(log.branches) == BRANCHES_PER_LOG_MAX:
@@ -247,6 +282,7 @@ class Intake:
         effects.append(
             Accepted(run, branch.number, log.genesis, on_disk, branch.attached, branch.parent, verified or on_disk)
         )
+        self.admission.charge(log.genesis, run, effects)
         if log.log_id in self.frontier.aside:
             beyond = max(0, self._counts_to(log.log_id) - run.first_seq)
             size = sum(map(len, run.entries[beyond:]))
@@ -330,6 +366,7 @@ class Intake:
             effects.append(Note(f"log {log.log_id.hex()} forks at seq {seq}, without proof for others: {error}"))
             return
         if proof is not None:
+            self._proof_bytes[log.genesis.certificate.serial] += len(proof.body)
             self._proven[log.log_id] = seq
             self.frontier.set_aside(log.log_id)
             effects.append(AppendProof(log.log_id, proof.body))
@@ -337,6 +374,8 @@ class Intake:
     def _needs_proof(self, log: LogState, seq: int) -> bool:
         """One proof convicts a log; its branches tell everybody of lower forks. Where no more branches of it are kept,
         this one may reach nobody else, and what counts of the log would not be the same everywhere."""
+        if self._proof_bytes[log.genesis.certificate.serial] >= PROOF_BYTES_PER_DEVICE_MAX:
+            return False
         proven = self._proven.get(log.log_id)
         return proven is None or (seq < proven and len(log.branches) >= BRANCHES_PER_LOG_MAX)
 
@@ -371,6 +410,7 @@ class Intake:
     def revoke(self, statement: Statement, effects: list[Effect]) -> None:
         """Take in a checked statement of the authority, whoever carried it."""
         if self.revocations.add(statement):
+            self.admission.reconsider()
             for log in self.frontier.logs.values():
                 self.opened(log)
             effects.append(Revoked(statement))

@@ -4,8 +4,9 @@ What happens to an entry from elsewhere, and what can go wrong at each step:
 
 1. It arrives in a run, against a want or pushed by its author. Otherwise: the peer's fault, the link closes.
 2. The run passes the rules of :mod:`mesh.core.chain`. Otherwise: the peer's fault, the link closes, nothing is kept.
-3. It is placed (:mod:`mesh.core.intake`): it extends a branch, is a duplicate, is a fork, or is an island.
-4. `Accepted` tells the shell to store and fold it; other links get it or hear of it.
+3. Its author has quota left (:mod:`mesh.core.admission`). Otherwise it is dropped, and the link stays.
+4. It is placed (:mod:`mesh.core.intake`): it extends a branch, is a duplicate, is a fork, or is an island.
+5. `Accepted` tells the shell to store and fold it; other links get it or hear of it.
 
 How news travels (:mod:`mesh.core.spreading`): a want asks for a log up to a position *and for what will follow*: each
 node is *fed* a log by one neighbour, and feeds those that wanted it. Neighbours that are not fed are reminded of new
@@ -35,7 +36,6 @@ from mesh.core.events import (
     Located,
     Met,
     Moved,
-    Note,
     OwnAppended,
     PeerPlan,
     ReadBack,
@@ -48,7 +48,7 @@ from mesh.core.events import (
     Tick,
 )
 from mesh.core.feeding import Feeders
-from mesh.core.frontier import Branch, Frontier, LogState, Position, TooManyLogs
+from mesh.core.frontier import Branch, Frontier, LogState, Position
 from mesh.core.gossip import Wants
 from mesh.core.intake import Intake
 from mesh.core.kinds import Role
@@ -74,6 +74,7 @@ from mesh.core.neighbour import Neighbour
 from mesh.core.news import News
 from mesh.core.printable import printable
 from mesh.core.progress import Linked, NodeStatus, Offer, Progress
+from mesh.core.quota import Quotas
 from mesh.core.revocation import Revocations, parse_statement
 from mesh.core.session import Session
 from mesh.core.spreading import Spreading
@@ -111,13 +112,14 @@ class Node:
     def __init__(self, identity: DeviceCertificate, root: VenueRoot, zone: str) -> None:
         self.frontier = Frontier()
         self._intake = Intake(self.frontier, root)
+        self._admission = self._intake.admission
         self._identity = identity
         self._root = root
         self.zone = zone
         self.zone_bound = False
         """Whether a role that bridges zones is not used: a courier on foot is in one zone at a time."""
         self._links: dict[int, Neighbour] = {}
-        self._wants = Wants(self.frontier.holds)
+        self._wants = Wants(self._needs_no_request)
         self._feeders = Feeders(self._intake.own)
         self._news = News(self.frontier, self._intake.own, identity.serial, self._feeders.hops)
         self._spreading = Spreading(self.frontier, self._links, self._intake.own, self._feeders, self._news)
@@ -183,6 +185,12 @@ class Node:
         self._intake.restored(log, effects)
         return effects
 
+    def restore_usage(self, genesis: Genesis, run: Run) -> list[Effect]:
+        """Count a restored run against its author's quota. Stored runs are never refused."""
+        effects: list[Effect] = []
+        self._admission.charge(genesis, run, effects)
+        return effects
+
     def restore_control(self, run: Run) -> list[Effect]:
         """Look through a restored run of a control log for fork proofs and revocations."""
         effects: list[Effect] = []
@@ -198,10 +206,7 @@ class Node:
     def restore_evidence(self, log_id: bytes, genesis: Genesis, entry: bytes) -> list[Effect]:
         """Put an entry back into its log that is left in a stored case only: perhaps nobody else has it any more."""
         effects: list[Effect] = []
-        if log_id not in self.frontier.logs:
-            self._take_without_link(genesis, check_run(log_id, [genesis.entry]), effects)
-        if log_id in self.frontier.logs:
-            self._intake.take_in(check_run(log_id, [entry]), effects)
+        self._intake.offer(genesis, check_run(log_id, [entry]), effects)
         return effects
 
     def _take_from_here(self, event: OwnAppended | Brought | Compared | SignatureFailed, effects: list[Effect]) -> None:
@@ -210,21 +215,19 @@ class Node:
             case OwnAppended(run):
                 self._intake.own_appended(run, effects)
             case Brought(genesis, run):
-                self._take_without_link(genesis, run, effects)
+                self._intake.offer(genesis, run, effects)
             case Compared(token, entries):
                 self._intake.compared(token, entries, effects)
             case SignatureFailed(log_id, seq):
                 self._intake.contest(log_id, seq, effects)
 
-    def _take_without_link(self, genesis: Genesis, run: Run, effects: list[Effect]) -> None:
-        """Place a run that no peer sent; of more logs than are kept it is left where it was."""
-        if run.log_id not in self.frontier.logs:
-            try:
-                self._intake.opened(self.frontier.open_log(run.log_id, genesis))
-            except TooManyLogs as error:
-                effects.append(Note(f"{error}: {run.log_id.hex()} of {genesis.certificate.name} is no log here"))
-                return
-        self._intake.take_in(run, effects)
+    def _needs_no_request(self, log_id: bytes, target: Position, piece: bool) -> bool:
+        return self.frontier.holds(log_id, target, piece) or self._admission.would_refuse(log_id, target)
+
+    @property
+    def quotas(self) -> Quotas:
+        """Each device's quota usage at this node."""
+        return self._admission.quotas
 
     @property
     def revocations(self) -> Revocations:
@@ -387,32 +390,39 @@ class Node:
         entries = split_run(message.count, message.blob)
         log = self.frontier.logs.get(log_id)
         genesis = log.genesis if log is not None else self._genesis_of(log_id, entries)
+        if genesis is None:
+            # The start of this log was refused. If that was only because it was empty, request it again.
+            run = check_run(log_id, entries, message.blob)
+            self._wants.offer(number, log_id, Position(run.last_seq, run.tip_id))
+            return
         if log_id not in link.asked and genesis.certificate.log_key != link.peer.log_key:
             raise UnwantedRun("a run that was neither asked for nor is its author's own")
         run = check_run(log_id, entries, message.blob)
         verify_tip(run, genesis.certificate.log_key)
-        self._spreading.verified(run)
-        tip = Position(run.last_seq, run.tip_id)
-        link.has[log_id] = max(tip, link.has.get(log_id, tip))
         self._progress.arrived(number, log_id, message.count, len(message.blob), now)
         if log is None:
-            verify_signature(entries[0], genesis.certificate.log_key)
-            try:
-                self._intake.opened(self.frontier.open_log(log_id, genesis))
-            except TooManyLogs as error:
-                # Whoever relays it is blameless; it stays where it was received.
-                effects.append(Note(f"{error}: {log_id.hex()} of {genesis.certificate.name} is not kept"))
-                return
+            verify_signature(genesis.entry, genesis.certificate.log_key)
         elif not self._feeders.is_fed(log_id):
             self._newly_fed.add(log_id)
         before = len(effects)
-        self._intake.take_in(run, effects)
+        if not self._intake.offer(genesis, run, effects):
+            self._wants.progress(number, log_id, now)
+            if run.last_seq and log_id in link.asked and log_id not in link.quieted:
+                link.quieted.add(log_id)
+                effects.append(Send(number, encode_message(Quiet(log_id))))
+            return
+        self._spreading.verified(run)
+        tip = Position(run.last_seq, run.tip_id)
+        link.has[log_id] = max(tip, link.has.get(log_id, tip))
         is_new = any(isinstance(effect, Accepted | ReadBack) for effect in effects[before:])
         self._wants.progress(number, log_id, now)
         self._spreading.arrived(number, run, message.hops, effects, is_new=is_new)
 
-    def _genesis_of(self, log_id: bytes, entries: list[bytes]) -> Genesis:
+    def _genesis_of(self, log_id: bytes, entries: list[bytes]) -> Genesis | None:
+        """Return the genesis of a log that is not held, or None if it was refused and is no longer in memory."""
         if entry_id(entries[0])[:LOG_ID_BYTES] != log_id:
+            if self._admission.was_refused(log_id):
+                return self.quotas.deferred(log_id)
             raise UnknownLogPiece("a piece of a log whose beginning is not held here")
         return parse_genesis(entries[0], self._root)
 

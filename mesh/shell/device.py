@@ -15,7 +15,7 @@ from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, c
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 import trio
 
@@ -48,9 +48,12 @@ from mesh.core.events import (
 from mesh.core.frontier import Segment, entry_count
 from mesh.core.kinds import Kind, Lane
 from mesh.core.node import Node
+from mesh.core.quota import Usage
 from mesh.core.revocation import Statement
 from mesh.device.writing import heights, writing
-from mesh.ports import Links, Standing, Store
+from mesh.errors import LocalError
+from mesh.limits import QUOTA_STOP_SHARE
+from mesh.ports import Links, Standing, Store, Uplink
 from mesh.shell.alerts import Alerts
 from mesh.shell.damage import open_own, replica_damage_explained
 from mesh.shell.keys import Identity, load_identity
@@ -60,6 +63,7 @@ from mesh.shell.output import Json
 from mesh.shell.own_logs import Appended, OwnLogs, Pen
 from mesh.shell.precedence import Precedence
 from mesh.shell.prover import Prover
+from mesh.shell.quota_alerts import quota_alerts
 from mesh.shell.replica import Replica
 from mesh.shell.sealed_keys import card_mac_key
 from mesh.shell.starter import begin_replica
@@ -71,6 +75,11 @@ from mesh.views.everything import Views
 from mesh.views.evidence import Case
 
 _Result = TypeVar("_Result")
+_OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK})
+
+
+class QuotaUsedUp(LocalError):
+    """An edit was refused because the rest of the manager's quota is reserved; nothing was written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,10 +187,13 @@ class Device:
         self.links: Links | None = None
         self.alerts = Alerts()
         """Sources of the warnings that `status` and `doctor` show."""
+        self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
         self.heard: Callable[[Run], None] = lambda run: None
         """Told of every run of others' entries as it comes over a link; not of what the disk held at the start."""
         self.upstreams: Callable[[], Awaitable[Sequence[Standing]]] | None = None
         """How it stands with those to whom this device forwards; set by what does it."""
+        self.uplinks: list[Uplink] = []
+        """This device's own connections to settlement services."""
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
         """How it stands with the fiscal API, for the status; set by a register, and None where the venue has none."""
         self._met: dict[int, tuple[DeviceCertificate, float]] = {}
@@ -209,13 +221,23 @@ class Device:
     def root(self) -> VenueRoot:
         return self.identity.root
 
+    def usage(self, lane: Lane) -> Usage:
+        """Return this device's live quota usage in a lane."""
+        return self.node.quotas.usage(self.certificate, lane)
+
     async def append(
         self, lane: Lane, kind: Kind, body: bytes, *, also: Callable[[RunStore], None] | None = None
     ) -> Appended:
         """Sign and store an entry of this device; returns after the fsync, when it is also visible to peers.
 
         `also` writes to own.db in the same transaction, for what must become durable together with the entry.
+        Raises :class:`QuotaUsedUp` for an office edit when the quota is nearly used.
         """
+        if kind in _OFFICE_EDITS and (usage := self.usage(lane)).share >= QUOTA_STOP_SHARE:
+            raise QuotaUsedUp(
+                f"{self.certificate.name} has nearly used up its quota ({usage.figures()}); nothing was changed. The "
+                f"rest is reserved for enrolling and revoking devices. Make further edits with another manager"
+            )
         return await self.with_pen(lambda pen: pen.append(lane, kind, body, also=also))
 
     async def open_lane(self, lane: Lane) -> bytes:

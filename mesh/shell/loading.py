@@ -118,6 +118,7 @@ def _load_log(device: Loading, store: LoadedStore, log: StoredLog, *, is_own: bo
         effects += device.node.restore(log.log_id, genesis, log.branches, own=is_own)
         for run in runs:
             device.fold(run, genesis)
+            effects += device.node.restore_usage(genesis, run)
             if genesis.lane is Lane.CONTROL:
                 effects += device.node.restore_control(run)
     except PeerError as error:

@@ -24,7 +24,7 @@ from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, entry_id
-from mesh.core.frontier import Position
+from mesh.core.frontier import LogState, Position
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import Revocations, Statement, parse_statement, sign_statement
 from mesh.errors import LocalError, StorageError
@@ -148,19 +148,22 @@ async def _revoke(authority: Authority, device: Device, certificate: DeviceCerti
     office = open_office(authority.directory.parent)
     said = await _publish_register(authority, device)
     holding = said.holding(certificate.serial)
+    rotated = None
     if holding:
         office.free_name(certificate)
+        if device.bundle_keys.current() is None:  # An earlier command was interrupted before it rotated the key.
+            rotated = await rotate(device)
     if holding and wish is None:
-        return Outcome(certificate, holding[0], False, (), (), 0, None)
+        return Outcome(certificate, holding[0], False, (), (), 0, rotated)
     cut, left_out = await _cut(device, certificate, wish, holding)
     if len(holding) == 1 and dict(holding[0].cut) == cut:
-        return Outcome(certificate, holding[0], False, (), (), left_out, None)
+        return Outcome(certificate, holding[0], False, (), (), left_out, rotated)
     before = device.cards.counted()
     statement = _sign(authority, certificate.serial, said.number(certificate.serial), cut)
     await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
     office.free_name(certificate)
     after = device.cards.counted()
-    rotated = None if holding else await rotate(device)
+    rotated = rotated if holding else await rotate(device)
     return Outcome(certificate, statement, True, _ordered(before - after), _ordered(after - before), left_out, rotated)
 
 
@@ -242,7 +245,7 @@ async def _cut(
         case Wish.NONE:
             return {}, 0
         case None | Wish.HELD:
-            return await _held(device, certificate.serial)
+            return await held_cut(device, certificate.serial)
         case places:
             cut = dict(holding[0].cut) if len(holding) == 1 else {}
             cut.update([await _resolve(device, certificate, place) for place in places])
@@ -251,14 +254,10 @@ async def _cut(
             return cut, 0
 
 
-async def _held(device: Device, serial: int) -> tuple[dict[bytes, Position], int]:
-    """Where each log of the device stops counting here; of too many, those with money come first."""
+async def held_cut(device: Device, serial: int) -> tuple[dict[bytes, Position], int]:
+    """Where each log of the device stops counting here; and how many logs with entries had no room."""
     logs = device.node.frontier.logs
-    order = {Lane.MONEY: 0, Lane.CONTROL: 1, Lane.TELEMETRY: 2}
-    held = sorted(
-        (log_id for log_id in device.trust.logs_of(serial) if log_id in logs),
-        key=lambda log_id: (order[logs[log_id].genesis.lane], log_id),
-    )
+    held = sorted(logs.keys() & device.trust.logs_of(serial), key=lambda log_id: _priority(logs[log_id]))
     cut: dict[bytes, Position] = {}
     for log_id in held[:REVOCATION_CUT_LOGS_MAX]:
         contested_from = device.trust.contested_from(log_id)
@@ -270,7 +269,17 @@ async def _held(device: Device, serial: int) -> tuple[dict[bytes, Position], int
             if others:
                 raise StorageError(f"log {log_id.hex()} forks before the place where it is known to; check the store")
             cut[log_id] = Position(contested_from - 1, entry_id(data))
-    return cut, max(0, len(held) - REVOCATION_CUT_LOGS_MAX)
+    return cut, sum(bool(logs[log_id].height) for log_id in held[REVOCATION_CUT_LOGS_MAX:])
+
+
+def _priority(log: LogState) -> tuple[int, int, bytes]:
+    """Sort key for a place in the cutoff: money logs by length, control logs by age, telemetry, then empty logs."""
+    if not log.height:
+        return 3, 0, log.log_id
+    if log.genesis.lane is Lane.MONEY:
+        return 0, -log.height, log.log_id
+    # Oldest first, because changes to the venue document depend on earlier ones.
+    return (1 if log.genesis.lane is Lane.CONTROL else 2), len(log.genesis.known_heads), log.log_id
 
 
 async def _resolve(device: Device, certificate: DeviceCertificate, place: Place) -> tuple[bytes, Position]:

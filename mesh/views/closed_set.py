@@ -5,7 +5,7 @@ A change counts when all of these hold:
 * no other change claims the same place (actor and seq): where an author wrote two, neither counts,
 * every change it depends on counts, and the one before it by the same author is among its ancestors,
 * its operations begin right after the highest operation it knew, so that no author can use up the numbers,
-* the document stays within `DOCUMENT_CHANGES_MAX` changes and `DOCUMENT_OPERATIONS_MAX` operations.
+* its device stays within `DOCUMENT_CHANGES_MAX` changes and `DOCUMENT_OPERATIONS_MAX` operations.
 
 Changes are taken in one order that all devices agree on: ancestors first, then by hash. What is left is *stranded*:
 kept, shown, and counted as soon as what it lacks arrives.
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from enum import Enum
 
@@ -30,7 +30,7 @@ class Why(Enum):
     FOLLOWS = "it builds on a change that does not count"
     CONTESTED = "its author signed another change for the same place"
     OUT_OF_ORDER = "its author left out a change or a number"
-    FULL = "the venue document has reached its size limit"
+    FULL = "its author has reached the size limit of the venue document"
     UNREADABLE = "its operations cannot be applied"
     REVOKED = "its author was revoked, and it is outside the cut"
 
@@ -53,9 +53,15 @@ class _Known:
 
 
 def closed_set(
-    changes: Mapping[bytes, Change], unreadable: Collection[bytes] = (), cut_off: Collection[bytes] = ()
+    changes: Mapping[bytes, Change],
+    unreadable: Collection[bytes] = (),
+    cut_off: Collection[bytes] = (),
+    device_of: Callable[[bytes], int | None] = lambda actor: None,
 ) -> ClosedSet:
-    """Evaluate the rules above over changes by hash; `unreadable` and `cut_off` ones count for nothing."""
+    """Evaluate the rules above over changes by hash; `unreadable` and `cut_off` ones count for nothing.
+
+    `device_of` maps an actor to its device's serial. Actors of unknown devices share one size limit.
+    """
     stranded = _excluded(changes, unreadable, cut_off)
     waiting = {digest: len(set(change.dependencies)) for digest, change in changes.items()}
     followers: dict[bytes, list[bytes]] = {}
@@ -66,17 +72,20 @@ def closed_set(
     heapq.heapify(ready)
     order: list[Change] = []
     known: dict[bytes, _Known] = {}
-    operations = 0
+    counts: Counter[int | None] = Counter()
+    operations: Counter[int | None] = Counter()
     while ready:
         change = changes[heapq.heappop(ready)]
         before = _knowledge(change, known)
-        why = stranded.get(change.hash) or _broken_rule(change, before, len(order), operations)
+        device = device_of(change.actor)
+        why = stranded.get(change.hash) or _broken_rule(change, before, counts[device], operations[device])
         if why is not None:
             stranded[change.hash] = why
             continue
         known[change.hash] = _Known({**before.clock, change.actor: change.seq}, max(before.max_op, change.max_op))
         order.append(change)
-        operations += change.operations
+        counts[device] += 1
+        operations[device] += change.operations
         for follower in followers.get(change.hash, ()):
             waiting[follower] -= 1
             if waiting[follower] == 0:

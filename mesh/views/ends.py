@@ -119,15 +119,19 @@ class EndsView:
 
     def ended(self, counts: Callable[[bytes, int, bytes], bool]) -> list[Ended]:
         """Each reader that has stopped, by name; `counts` is asked with log, seq and id."""
-        found = []
+        found, named = [], self._named_heads()
         for log_id, by_seq in self._ends.items():
             said = [by_seq[seq] for seq in sorted(by_seq) if counts(log_id, seq, by_seq[seq][0])]
-            if said and not self._started_since(said[0][1].serial, log_id, max(by_seq)):
+            if said and named.get((said[0][1].serial, log_id), -1) < max(by_seq):
                 unfinished = tuple(tap for _, _, end in said for tap in end.unfinished)
                 found.append(Ended(said[-1][1], said[-1][2].money, unfinished))
         return sorted(found, key=lambda one: (one.device.name, one.device.serial))
 
-    def _started_since(self, serial: int, log_id: bytes, seq: int) -> bool:
-        """Whether a log of this device was opened that knows the end of that one."""
-        heads = (head for genesis in self._starts.get(serial, {}).values() for head in genesis.known_heads)
-        return any(head.log_id == log_id and head.seq >= seq for head in heads)
+    def _named_heads(self) -> dict[tuple[int, bytes], int]:
+        """By serial and log with an END: the highest seq that a genesis of that device names."""
+        named: dict[tuple[int, bytes], int] = {}
+        for serial, geneses in self._starts.items():
+            for head in (head for genesis in geneses.values() for head in genesis.known_heads):
+                if head.log_id in self._ends:
+                    named[serial, head.log_id] = max(head.seq, named.get((serial, head.log_id), 0))
+        return named
