@@ -19,6 +19,7 @@ from mesh.views.till_day import money_logs
 from reader.counter import Keep
 from reader.intent import OpenIntent, Sold, decode_open_intents
 from reader.open_order import OpenOrder, split
+from reader.quota import SalesQuota
 from reader.rung import Part, Rung
 from reader.storage import Storage
 from reader.tap_events import IntentDurable
@@ -34,9 +35,12 @@ class OwnJournal:
     def __init__(self, device: Device, open_intents: Sequence[OpenIntent], sold: Sold) -> None:
         self._device, self.open_intents, self.sold = device, open_intents, sold
         self.storage = Storage(device.surroundings.monotonic_us)
-        self.cannot_save = self.storage.obstacle
+        self.quota = SalesQuota(device)
         self.receipt = sold.receipt
         """The number of this register's last sale."""
+
+    def cannot_save(self) -> str | None:
+        return self.storage.obstacle() or self.quota.payment_obstacle()
 
     def keep(self, work: Keep) -> None:
         timed = self.storage.timed() if isinstance(work.then, IntentDurable) else nullcontext()

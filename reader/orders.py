@@ -14,11 +14,12 @@ from mesh.errors import LocalError
 from mesh.shell.device import Device
 from reader.displays import Displays, Lines
 from reader.fiscal import CLOCK_WAS_WRONG, Fiscal
+from reader.quota import SalesQuota
 from reader.register import Register, Told, minute_now
 from reader.reissue import looked_up
 from reader.screen.panel_parts import Choice
-from reader.tap_events import Misunderstood, PayCard, PayCash
-from reader.terminal import Command, Mark, Ring, TakeBack
+from reader.tap_events import Misunderstood, PayCard, PayCash, PayVoucher
+from reader.terminal import Command, Mark, Ring, TakeBack, TakeBackLast
 from reader.typed import parse_command, plain
 
 SAME_AGAIN: Final = "same"
@@ -42,6 +43,7 @@ class Orders:
         self._device, self._register, self._lines, self._displays = device, register, lines, displays
         self._counter, self._takes = counter, takes
         self._fiscal = fiscal
+        self._quota = SalesQuota(device)
         self._last_order = ""
 
     async def take(self, line: str) -> None:
@@ -63,7 +65,7 @@ class Orders:
             self._displays.told(done)
             return
         command = done or await self._read(line)
-        if (why := self._not_now(command)) is not None:
+        if (why := self._quota_obstacle(command) or self._not_now(command)) is not None:
             self._displays.refused(why)
             return
         if isinstance(command, Ring):
@@ -91,6 +93,15 @@ class Orders:
             )
         except LocalError as error:
             return Misunderstood(str(error))
+
+    def _quota_obstacle(self, command: Command) -> str | None:
+        match command:
+            case Ring() | TakeBack() | TakeBackLast():
+                return self._quota.order_obstacle()
+            case PayCash() | PayCard() | PayVoucher():
+                return self._quota.payment_obstacle()
+            case _:
+                return None
 
     def _not_now(self, command: Command) -> str | None:
         """Why this cannot be done before something else was."""

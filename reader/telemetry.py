@@ -8,7 +8,7 @@ import trio
 
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import StorageError
-from mesh.limits import LATENCY_ENTRY_S_MAX, LATENCY_ENTRY_S_MIN, LATENCY_TAPS_PER_ENTRY
+from mesh.limits import LATENCY_ENTRY_S_MAX, LATENCY_ENTRY_S_MIN, LATENCY_TAPS_PER_ENTRY, QUOTA_STOP_SHARE
 from mesh.shell.device import Device
 from mesh.views.latency_body import summed_up
 from reader.recorder import Recorder
@@ -42,6 +42,6 @@ async def tell_of_taps(recorder: Recorder, device: Device) -> None:
 
 async def _append(recorder: Recorder, device: Device) -> None:
     taps = recorder.take()
-    if taps:
+    if taps and device.usage(Lane.TELEMETRY).share < QUOTA_STOP_SHARE:
         with trio.CancelScope(shield=True):
             await device.append(Lane.TELEMETRY, Kind.LATENCY, summed_up(taps).encode())

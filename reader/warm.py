@@ -69,9 +69,8 @@ async def warm(device: Device, venue: Venue, identity: Identity, antenna: Antenn
         return f"{document}, {len(device.devices.all())} devices' keys, {cards} wristbands"
 
     async def store() -> str:
-        for lane in (Lane.MONEY, Lane.TELEMETRY):
-            await device.open_lane(lane)
-        return "the logs of this start are open and signed"
+        await device.with_pen(lambda pen: pen.prepare(Lane.MONEY))
+        return "the log for this start is signed, and will be stored with the first sale"
 
     async def look() -> str:
         assert antenna is not None

@@ -24,7 +24,7 @@ MODULES: Final = (
     *(f"reader/{name}.py" for name in ("operations", "risk", "risk_words", "card", "tender_lines", "money_lines")),
     *(f"reader/{name}.py" for name in ("till_help", "order", "orders", "typed", "register", "drawer", "reissue")),
     *(f"reader/{name}.py" for name in ("disown", "storage", "closed", "printing", "printer", "displays", "receipt")),
-    *(f"reader/{name}.py" for name in ("tap", "card_life", "card_desk", "card_terminal", "fiscal")),
+    *(f"reader/{name}.py" for name in ("tap", "card_life", "card_desk", "card_terminal", "fiscal", "quota")),
     *(f"reader/chips/{name}.py" for name in ("ntag21x", "iso_dep", "radio", "profile")),
     *("mesh/core/currency.py", "mesh/views/wristband_number.py"),
     "mesh/views/till_report.py",

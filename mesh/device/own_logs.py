@@ -38,6 +38,19 @@ class OpenLogs:
         """Where the log of each lane ends on the disk."""
         self._certificate = certificate
         self._signer = signer
+        self._prepared: dict[Lane, tuple[list[bytes], bytes]] = {}
+        """Geneses that were signed in advance and are not stored, each after the ids of the logs that it names."""
+
+    def prepare(self, lane: Lane, time_ms: int, random_bytes: Callable[[int], bytes]) -> None:
+        """Sign a lane's genesis in advance. It is stored with the first entry, so an unused log costs no quota."""
+        if lane in self.heads:
+            return
+        known = [*self.earlier, *self.heads.values()]
+        names = [head.log_id for head in known]
+        # Sign again if a log was opened since: two logs that do not name each other look like two machines.
+        if lane not in self._prepared or self._prepared[lane][0] != names:
+            body = encode_genesis(self._certificate, random_bytes(NONCE_BYTES), lane, known)
+            self._prepared[lane] = names, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
 
     def sign(self, drafts: Sequence[Draft], time_ms: int, random_bytes: Callable[[int], bytes]) -> dict[Lane, Run]:
         """The entries that are to be committed next, all in one transaction; a new log begins with its genesis.
@@ -51,9 +64,8 @@ class OpenLogs:
             signed = entries.setdefault(draft.lane, [])
             head = heads.get(draft.lane) or self._continued(draft.lane)
             if head is None:
-                known = [*self.earlier, *self.heads.values()]
-                genesis = encode_genesis(self._certificate, random_bytes(NONCE_BYTES), draft.lane, known)
-                signed.append(self._sign(b"", 0, NO_PREV, time_ms, Kind.GENESIS, genesis))
+                self.prepare(draft.lane, time_ms, random_bytes)
+                signed.append(self._prepared.pop(draft.lane)[1])
                 identifier = entry_id(signed[0])
                 head = KnownHead(identifier[:LOG_ID_BYTES], 0, identifier)
             if draft.kind != Kind.GENESIS:

@@ -50,6 +50,10 @@ class OwnLogs:
         with in_turn(self._turn, "store_us"):
             yield Pen(self)
 
+    def prepare(self, lane: Lane) -> None:
+        """For :class:`Pen` alone."""
+        self.open.prepare(lane, self._surroundings.unix_ms(), self._surroundings.random_bytes)
+
     def append(self, drafts: Sequence[Draft], also: Callable[[RunStore], None] | None = None) -> list[Appended]:
         """For :class:`Pen` alone."""
         runs = self.open.sign(drafts, self._surroundings.unix_ms(), self._surroundings.random_bytes)
@@ -87,6 +91,10 @@ class Pen:
         """
         self._logs.append([Draft(lane, Kind.GENESIS, b"")])
         return self._logs.open.heads[lane].log_id
+
+    def prepare(self, lane: Lane) -> None:
+        """Sign a lane's genesis without storing it, so that the first entry needs only its own signature."""
+        self._logs.prepare(lane)
 
     def head(self, lane: Lane) -> KnownHead | None:
         """Where this process's log of a lane ends; `None` while it has none."""
