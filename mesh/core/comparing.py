@@ -50,6 +50,7 @@ class Comparing:
         self._progress = progress
         self._catching_up = CatchingUp()
         self.link_up = self._catching_up.link_up
+        self.link_slow = self._catching_up.link_slow
         self._aside_pauses: dict[int, tuple[int, float]] = {}
         """By link: the admission version at the last comparison of logs that are set aside, and the next pause."""
         self.due_at = math.inf

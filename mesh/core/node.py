@@ -32,6 +32,7 @@ from mesh.core.events import (
     Effect,
     Event,
     LinkDown,
+    LinkSlow,
     LinkUp,
     Located,
     Met,
@@ -145,6 +146,8 @@ class Node:
                 self._take_from_here(event, effects)
             case LinkUp(link, peer):
                 self._link_up(link, peer, now, effects)
+            case LinkSlow(link):
+                self._link_slow(link, now)
             case LinkDown(link):
                 self._forget(link)
             case Located():
@@ -285,6 +288,11 @@ class Node:
             self._drop(number, _revoked(peer), effects)
         else:
             effects.append(Send(number, session.hello(plain_zone(self.zone), digest, self.frontier.aside_digest())))
+
+    def _link_slow(self, number: int, now: float) -> None:
+        if number in self._links:
+            self._wants.link_slow(number, now)
+            self._comparing.link_slow(number, now)
 
     def _drop_revoked(self, effects: list[Effect]) -> None:
         """The revoked set grew: no link to anybody in it is left open, and nothing more is served on it."""
