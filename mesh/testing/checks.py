@@ -50,6 +50,7 @@ class Check(Enum):
     WRISTBANDS_GOOD = "wristbands-good"
     LIMITS_KEPT = "limits-kept"
     REGISTERS_AGREE = "registers-agree"
+    LIVENESS = "liveness"
 
 
 @dataclass(frozen=True, slots=True)
@@ -396,7 +397,7 @@ def _enrolled(world: World) -> dict[bytes, Device]:
 
 def _faults_fired(world: World) -> Iterator[str]:
     """A run in which something that was to go wrong never did proves nothing about it."""
-    for name, count in {**world.scenario.faults, **world.scenario.adversaries}.items():
+    for name, count in {**world.scenario.faults, **world.scenario.adversaries, **world.scenario.actions}.items():
         if count and not world.fired[name]:
             yield f"{name} was to happen {count} times and never did: lengthen the run, or leave it out"
 
@@ -405,6 +406,12 @@ def _in_time(world: World) -> Iterator[str]:
     """Once all was healed, everything came together within the scenario's bound."""
     if world.together_at is None:
         yield f"{world.scenario.settle_s:g} s after healing the venue had not come together: {world.still_open()}"
+
+
+def _liveness(world: World) -> Iterator[str]:
+    """New sales settled and were acknowledged within the bound (:mod:`mesh.testing.liveness`)."""
+    for problem in world.truth.stalled:
+        yield f"after {world.scenario.liveness_s:g} s, {problem}"
 
 
 CHECKS: Final[dict[Check, Callable[[World], Iterator[str]]]] = {
@@ -425,6 +432,7 @@ CHECKS: Final[dict[Check, Callable[[World], Iterator[str]]]] = {
     Check.WRISTBANDS_GOOD: _wristbands_good,
     Check.LIMITS_KEPT: _limits_kept,
     Check.REGISTERS_AGREE: registers_agree,
+    Check.LIVENESS: _liveness,
 }
 
 

@@ -33,7 +33,7 @@ class Company:
         self._across = bridges(device) and not process.node.zone_bound
         self.overlay = Overlay(
             device.certificate.node,
-            device.zone,
+            device.zone_name,
             device.chance.uniform,
             world.clock.now,
             bridges=self._across,
@@ -92,14 +92,14 @@ class Company:
             return
         for name, (zone, _) in list(self._told.items()):
             peer = self._world.devices[name]
-            if peer.zone != zone:
+            if peer.zone_name != zone:
                 del self._told[name]
                 self.handle(Lost(peer.certificate.node))
         for peer in self._world.peers(self._device, across=self._across):
-            says = (peer.zone, peer.lives.boots)
+            says = (peer.zone_name, peer.lives.boots)
             if self._told.get(peer.name) != says:
                 self._told[peer.name] = says
-                self.handle(Found(peer.certificate.node, peer.zone))
+                self.handle(Found(peer.certificate.node, peer.zone_name))
 
     # -- Dialling --------------------------------------------------------------------------------------------------
 
@@ -173,7 +173,7 @@ class Company:
 
 def accepted(one: Device, other: Device) -> bool:
     """Whether both would keep a link to the other, by zones and roles."""
-    return accepts_zone(one.zone, _roles(one), other.zone, _roles(other))
+    return accepts_zone(one.zone_name, _roles(one), other.zone_name, _roles(other))
 
 
 def bridges(device: Device) -> bool:

@@ -85,6 +85,8 @@ class Device:
         self.enrolled = enrolled
         self.name = enrolled.certificate.name if name is None else name
         self.zone = zone
+        self.zone_names: dict[str, str] = {}
+        """New names of renamed zones in this device's settings. `zone` stays the physical location."""
         self.chance = chance
         self.network_quality = quality
         self._accepted = 0
@@ -109,6 +111,11 @@ class Device:
     @property
     def certificate(self) -> DeviceCertificate:
         return self.enrolled.certificate
+
+    @property
+    def zone_name(self) -> str:
+        """The zone that the device announces."""
+        return self.zone_names.get(self.zone, self.zone)
 
     @property
     def accepted(self) -> int:
@@ -165,6 +172,15 @@ class Device:
         self._end_process("crash")
         self._come_back(off_s)
 
+    def restart(self) -> None:
+        """Stop the program and start it again at once. A device that is off stays off."""
+        if self.process is None:
+            return
+        if self.counter is not None:
+            self.counter.power_goes()
+        self._end_process("restart")
+        self.boot()
+
     def _end_process(self, why: str) -> None:
         process, self.process, self.counter, self.company = self.process, None, None, None
         assert process is not None
@@ -196,7 +212,7 @@ class Device:
         if self.process is not None:
             for link in list(self.process.links.values()):
                 self.world.network.reset(link.end.connection)
-            self.process.moved(zone)
+            self.process.moved(self.zone_name)
             self._seek_company(self.process)
 
     def _seek_company(self, process: Process) -> None:

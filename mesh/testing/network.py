@@ -106,6 +106,9 @@ class Host(Protocol):
     def zone(self) -> str: ...
 
     @property
+    def zone_name(self) -> str: ...
+
+    @property
     def network_quality(self) -> Quality | None:
         """Of the device's own link (a phone at the edge of the Wi-Fi); None: that of the network."""
         ...
@@ -173,8 +176,8 @@ class Network:
         """The handshake is over: both ends, each with its peer's certificate."""
         zones = frozenset((one[0].zone, other[0].zone))
         connection = Connection(self._quality(one[0], other[0]), zones)
-        near = End(self._next(), one[0].name, one[1], other[2], other[0].zone, connection)
-        far = End(self._next(), other[0].name, other[1], one[2], one[0].zone, connection)
+        near = End(self._next(), one[0].name, one[1], other[2], other[0].zone_name, connection)
+        far = End(self._next(), other[0].name, other[1], one[2], one[0].zone_name, connection)
         near.other, far.other = far, near
         connection.ends = (near, far)
         self.connections[connection] = None

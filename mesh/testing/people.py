@@ -47,6 +47,8 @@ class Attendee:
     """As last seen on a screen."""
     is_busy: bool = False
     is_thief: bool = False
+    is_probe: bool = False
+    """Buys for the liveness check; staff never voids these sales."""
     torn_at: list[Device] = field(default_factory=list)
     """Counters that asked to hold the wristband again, and did not see it again yet."""
     to_tear_at: list[tuple[int, int]] = field(default_factory=list)
@@ -91,6 +93,7 @@ class Crowd:
         self._tears_due = 0
         """How many of the next guests take their wristband away in mid-tap, or in mid-write."""
         self.closing = False
+        self.last_round_over = False
         self._busiest = max(plan.by_hour, default=1.0)
         self._turns: list[Attendee] = []
         self._errands = Errands(self, plan, self.random, self._was_lost)
@@ -350,7 +353,7 @@ class Crowd:
         if visit.device in attendee.torn_at:
             attendee.torn_at.remove(visit.device)
         self._world.clock.after(0.0, lambda: self._over(visit))
-        if self._errands.after_a_sale(visit):
+        if not attendee.is_probe and self._errands.after_a_sale(visit):
             self._world.clock.after(0.0, lambda: self._take_back(visit))
         if attendee.is_thief:
             self._world.clock.after(self.random.uniform(*self._plan.clone_pace_s), lambda: self._steal(attendee))
@@ -455,6 +458,7 @@ class Crowd:
     def _next_of_last_round(self, waiting: deque[tuple[Device, Attendee]]) -> None:
         clock = self._world.clock
         if not waiting:
+            self.last_round_over = True
             return
         device, attendee = waiting[0]
         if self.is_free(device) and not attendee.is_busy:

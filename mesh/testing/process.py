@@ -128,9 +128,9 @@ class Process:
         self.root: VenueRoot = enrolled.venue.root
         self.storage = storage
         self.chance = chance
-        self.views = Views(self.root, world.sharing)
-        self.node = Node(enrolled.certificate, self.root, zone)
         self.own_logs: set[bytes] = set()
+        self.views = Views(self.root, world.sharing, own_logs=self.own_logs)
+        self.node = Node(enrolled.certificate, self.root, zone)
         self.alive = True
         self.links: dict[int, _Link] = {}
         self.refused_until: dict[int, float] = {}
@@ -191,6 +191,11 @@ class Process:
 
     def fold(self, run: Run, genesis: Genesis) -> list[bytes]:
         return self.views.fold(run, genesis, self.node.contested_from.get(run.log_id))
+
+    def counts_as_settled(self, log_id: bytes, seq: int) -> bool:
+        """Whether a receipt covers this entry, after the verification that a real reader does between taps."""
+        self.views.receipts.verify(log_id)
+        return self.views.receipts.covers(log_id, seq)
 
     def name_of(self, log_id: bytes) -> str:
         log = self.node.frontier.logs.get(log_id)

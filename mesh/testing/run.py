@@ -9,6 +9,8 @@ from typing import Final
 from mesh.testing.adversaries import let_in
 from mesh.testing.checks import Violation, examine, unfinished
 from mesh.testing.faults import Faults
+from mesh.testing.liveness import LivenessProbe
+from mesh.testing.operator_actions import Operator
 from mesh.testing.people import Crowd
 from mesh.testing.scenario import Scenario
 from mesh.testing.world import World
@@ -74,11 +76,16 @@ def play(
         world.switch_on()
         world.clock.at(DOORS_S, crowd.open_doors)
         Faults(world, crowd).schedule()
+        operator = Operator(world, crowd)
+        operator.schedule()
         _advance(world, scenario.duration_s, progress)
+        _advance_until(world, lambda: not operator.pending, scenario.settle_s, progress)
         crowd.close_doors()
         world.heal()
         world.clock.after(LOOKS_EVERY_S, crowd.last_round)
-        _come_together(world, progress)
+        world.together_at = _come_together(world, progress)
+        if scenario.liveness_s:
+            _probe_liveness(world, crowd, progress)
         after(world)
         return outcome_of(world)
 
@@ -88,22 +95,41 @@ def _advance(world: World, until_s: float, progress: Callable[[float, World], No
     while world.clock.now < until_s:
         world.clock.run_until(min(until_s, world.clock.now + max(1.0, whole / 200)))
         if progress is not None:
-            progress(world.clock.now / whole, world)
+            progress(min(1.0, world.clock.now / whole), world)
 
 
-def _come_together(world: World, progress: Callable[[float, World], None] | None) -> None:
-    """Run until all have come together and stayed so for a look, or the scenario's time for that is over."""
+def _advance_until(
+    world: World, is_done: Callable[[], bool], bound_s: float, progress: Callable[[float, World], None] | None
+) -> None:
+    latest = world.clock.now + bound_s
+    while world.clock.now < latest and not is_done():
+        _advance(world, min(latest, world.clock.now + LOOKS_EVERY_S), progress)
+
+
+def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World], None] | None) -> None:
+    """Sell again at every bar, then let the venue converge again so that the other checks cover those sales too."""
+    probe = LivenessProbe(world, crowd)
+    probe.start()
+    _advance_until(world, lambda: not any(probe.problems()), world.scenario.liveness_s, progress)
+    world.truth.stalled = list(probe.problems())
+    probe.stop()
+    if _come_together(world, progress) is None:
+        world.together_at = None
+
+
+def _come_together(world: World, progress: Callable[[float, World], None] | None) -> float | None:
+    """Run until the venue has converged in two consecutive polls; return that time, or None after `settle_s`."""
     latest = world.clock.now + world.scenario.settle_s
     together = False
     while world.clock.now < latest:
         _advance(world, world.clock.now + LOOKS_EVERY_S, progress)
         if world.is_together():
             if together:
-                world.together_at = world.clock.now
-                return
+                return world.clock.now
             together = True
         else:
             together = False
+    return None
 
 
 def outcome_of(world: World) -> Outcome:

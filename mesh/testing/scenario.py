@@ -88,6 +88,35 @@ class Fault(Enum):
     FALSE_RECEIPT = "false_receipt"
 
 
+class Action(Enum):
+    """An operator action from docs/OPERATING.md, by its name in a scenario."""
+
+    REVOKE_DEVICE = "revoke_device"
+    ROTATE_BUNDLE_KEY = "rotate_bundle_key"
+    RESTORE_LEDGER = "restore_ledger"
+    RESTORE_LEDGER_TWICE = "restore_ledger_twice"
+    RESTORE_OLDER_LEDGER = "restore_older_ledger"
+    RESTORE_DISK_COPY = "restore_disk_copy"
+    UNDO_RESTORE = "undo_restore"
+    REPLACE_LEDGER = "replace_ledger"
+    REPLACE_SERVICE = "replace_service"
+    RESTORE_OFFICE = "restore_office"
+    REPLACE_DEVICE = "replace_device"
+    RENAME_ZONE = "rename_zone"
+    EDIT_LIMITS = "edit_limits"
+
+
+LEDGER_ACTIONS: Final = (
+    Action.RESTORE_LEDGER,
+    Action.RESTORE_LEDGER_TWICE,
+    Action.RESTORE_OLDER_LEDGER,
+    Action.RESTORE_DISK_COPY,
+    Action.UNDO_RESTORE,
+    Action.REPLACE_LEDGER,
+    Action.REPLACE_SERVICE,
+)
+
+
 class Adversary(Enum):
     """Who behaves badly for the whole run, by the name in a scenario."""
 
@@ -228,6 +257,10 @@ class Scenario:
     gateway_poll_s: float = 1.0
     copies_max: float = 4.0
     """How often an entry may arrive at a node, on average, in the safety phase of this scenario."""
+    actions: Mapping[str, int] = field(default_factory=dict)
+    """How often the operator performs each :class:`Action`."""
+    liveness_s: float = 0.0
+    """The time bound of the liveness check (:mod:`mesh.testing.liveness`); 0 disables the check."""
 
     @property
     def devices(self) -> int:
@@ -295,6 +328,19 @@ def check(scenario: Scenario) -> None:
         raise BadScenario("somewhere there must be a reader: without one there is no bar to go to")
     _check_phones(scenario.phones, names)
     _check_values(scenario)
+    _check_actions(scenario)
+
+
+def _check_actions(scenario: Scenario) -> None:
+    _check_kinds("action", scenario.actions, [action.value for action in Action])
+    if scenario.liveness_s and not any(zone.gateways for zone in scenario.zones):
+        raise BadScenario("liveness_s needs a gateway in some zone: without one no sale settles")
+    for action in LEDGER_ACTIONS:
+        if scenario.actions.get(action.value) and Fault.SETTLEMENT_POWER_CUT.value in scenario.faults:
+            raise BadScenario(
+                f"{action.value} cannot be combined with settlement_power_cut: the action needs real ledger files, "
+                f"and the fault needs a simulated disk"
+            )
 
 
 def _check_name(what: str, name: str, chars_max: int) -> None:

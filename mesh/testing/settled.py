@@ -19,10 +19,27 @@ def settled_whole(world: World) -> Iterator[str]:
     gateways = [world.devices[name] for name in world.gateways if world.devices[name].is_honest]
     yield from _branches(world, [gateway for gateway in gateways if gateway.is_up])
     yield from _sums(world)
+    yield from _false_acknowledgements(world)
     for gateway in gateways:
         for receipt in _receipts(gateway):
             if hashlib.sha256(receipt).digest() not in world.settlement.signed:
                 yield f"{gateway.name} published a receipt that the service never signed"
+
+
+def _false_acknowledgements(world: World) -> Iterator[str]:
+    """No device counts an entry as settled that the live ledger lacks, whatever an earlier ledger acknowledged."""
+    ledger = world.settlement.ledger
+    if ledger is None:
+        return
+    heights = {log.log_id: max(log.heads).seq for log in ledger.heads() if log.heads}
+    for device in world.honest:
+        if device.process is None:
+            continue
+        for log_id in device.process.node.frontier.logs:
+            seq = heights.get(log_id, -1) + 1
+            if device.process.counts_as_settled(log_id, seq):
+                author = device.process.name_of(log_id)
+                yield f"{device.name} counts entry {seq} of a log of {author} as settled, but the ledger lacks it"
 
 
 def _branches(world: World, gateways: list[Device]) -> Iterator[str]:

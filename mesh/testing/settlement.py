@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import random
+import shutil
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
@@ -18,6 +19,7 @@ from typing import Final
 from gateway.forward import LocalHead
 from gateway.sender import Forwarded, Refused, Sender, SenderNotice, SentAgain
 from gateway.settlement.answers import HeadState
+from gateway.settlement.copies import back_up
 from gateway.settlement.service import bad_signatures, receipt_for, sign_answer
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import HeadsAnswer, OfferedRun, OutcomeCode, ReceiptsAnswer, RunsAnswer
@@ -66,7 +68,7 @@ class Settlement:
         self.power_cuts = 0
         self.power_went: Callable[[], None] = lambda: None
         """Told when it did: asked for is not happened."""
-        self.restores = 0
+        self._backups = 0
         self._random = chance
         self._path = directory / "settlement.db"
         self._open = ExitStack()
@@ -99,6 +101,33 @@ class Settlement:
         if self.ledger is not None:
             self.ledger.close()
         self._open.close()
+
+    def back_up(self) -> Path:
+        """Write a backup of the running ledger, as `tapmesh settlement backup` does."""
+        self._backups += 1
+        backup = self._path.with_name(f"backup-{self._backups}.db")
+        back_up(self._path, self.enrolled.venue.root.venue_id, backup)
+        return backup
+
+    def copy_file(self) -> Path:
+        """Stop the service, copy its file and start it again. Unlike a backup, the copy keeps the ledger's epoch."""
+        self._stop()
+        self._backups += 1
+        copy = shutil.copyfile(self._path, self._path.with_name(f"copy-{self._backups}.db"))
+        self.start()
+        return copy
+
+    def _stop(self) -> None:
+        self._ledger().close()
+        self.ledger = None
+
+    def replace_ledger(self, backup: Path | None) -> None:
+        """Stop the service and replace its ledger with a backup, or with nothing. It stays down until :meth:`start`."""
+        self._stop()
+        for file in list(self._path.parent.glob(f"{self._path.name}*")):
+            file.unlink()
+        if backup is not None:
+            shutil.copyfile(backup, self._path)
 
     def cut_power(self, off_s: float) -> None:
         """The power goes inside one of the next transactions, and comes back later."""
@@ -282,6 +311,8 @@ class Gateway:
         if not self._reaches():
             await Until(lambda resume: self._clock.after(GIVES_UP_S, resume))
             raise Unreachable("the settlement service cannot be reached")
+        if self._settlement.enrolled.certificate.serial in self._process.views.trust.revocations:
+            raise Unreachable("the settlement service is revoked")
         takes_s = self._random.uniform(*TRIP_S)
         await Until(lambda resume: self._clock.after(takes_s, resume))
 

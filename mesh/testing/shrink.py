@@ -93,6 +93,8 @@ def reductions(scenario: Scenario) -> Iterator[Reduction]:
         yield Reduction("no adversaries", lambda now: replace(now, adversaries={}))
     for kinds in _parts(faults):
         yield Reduction(f"no {', '.join(kinds)}", partial(_without_faults, kinds=kinds))
+    for kinds in _parts(list(scenario.actions)):
+        yield Reduction(f"no {', '.join(kinds)}", partial(_without_actions, kinds=kinds))
     for name in adversaries:
         yield Reduction(f"no {name}", partial(_without_adversary, name=name))
     for courier in scenario.couriers:
@@ -135,6 +137,10 @@ def _parts(names: list[str]) -> Iterator[tuple[str, ...]]:
 
 def _without_faults(scenario: Scenario, kinds: Iterable[str]) -> Scenario:
     return replace(scenario, faults=_without(scenario.faults, set(kinds)))
+
+
+def _without_actions(scenario: Scenario, kinds: Iterable[str]) -> Scenario:
+    return replace(scenario, actions=_without(scenario.actions, set(kinds)))
 
 
 def _without_adversary(scenario: Scenario, name: str) -> Scenario:

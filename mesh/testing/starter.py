@@ -36,7 +36,7 @@ class Starter:
         self._append(Kind.VENUE_CHANGE, first_document(self.log_id, fields_of(office, scenario)))
         for device in (*devices, settlement):
             self._append(Kind.DEVICE, device.certificate.der)
-        if scenario.phones.count:
+        if scenario.phones.count or scenario.actions:
             self._append_bundle_key((*devices, settlement))
         at = range(0, len(self.entries), RUN_ENTRIES_MAX)
         self.runs: list[Run] = [check_run(self.log_id, self.entries[i : i + RUN_ENTRIES_MAX]) for i in at]
@@ -67,6 +67,8 @@ class Starter:
         is_office = device.enrolled is self._office
         store = device.storage.own if is_office else device.storage.replica
         store.transact(lambda store: write_runs(store, self.runs))
+        if not is_office:
+            device.storage.starter = store.copy()
 
 
 def fields_of(office: VenueDevice, scenario: Scenario) -> DocumentFields:

@@ -47,6 +47,8 @@ class Storage:
     """Told of each commit, and how long it will take."""
     synced: Callable[[], None] = lambda: None
     """Told when all that was put into replica.db would survive a power cut."""
+    starter: MemoryStore | None = None
+    """The starter that the device keeps in its directory."""
     commits: int = 0
     most_waiting: int = 0
     _waiting: deque[tuple[Work, Callable[[], None]]] = field(default_factory=deque)
@@ -139,6 +141,6 @@ class Storage:
         return landed
 
     def lose_replica(self) -> None:
-        """replica.db is damaged: it is set aside, and rebuilt from peers."""
-        self.replica = MemoryStore(self.pieces)
+        """replica.db is damaged: it is set aside, and rebuilt from the starter and from peers."""
+        self.replica = MemoryStore(self.pieces) if self.starter is None else self.starter.copy()
         self._unsynced.clear()

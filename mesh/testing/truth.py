@@ -54,6 +54,12 @@ class Truth:
     """Who kept a link over which a rule had been broken: (device, liar, what the liar did)."""
     revoked: dict[int, dict[bytes, Position]] = field(default_factory=dict)
     """The authority's words, once they are durable at the office: by serial number, the cut."""
+    zone_names: dict[str, str] = field(default_factory=dict)
+    """The new name of each renamed zone, by its name in the scenario."""
+    edited_limits: defaultdict[str, set[int]] = field(default_factory=lambda: defaultdict(set))
+    """Every value that an office set, by field of `StatedLimits`."""
+    stalled: list[str] = field(default_factory=list)
+    """What the liveness check was still waiting for when its time ran out."""
     bands: list[Wristband] = field(default_factory=list)
     """Everybody's wristbands, as they left the box."""
     forged_slots: set[bytes] = field(default_factory=set)

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator
 from typing import TypeAlias, TypeVar
 
+from mesh.testing.clock import Clock
+
 _Result = TypeVar("_Result")
 
 Subscribe: TypeAlias = Callable[[Callable[[], None]], None]
@@ -23,6 +25,17 @@ class Until:
 
     def __await__(self) -> Generator[Until, None, None]:
         yield self
+
+
+async def sleep(clock: Clock, pause_s: float) -> None:
+    """Wait for `pause_s` seconds of virtual time."""
+    await Until(lambda resume: clock.after(pause_s, resume))
+
+
+async def wait_for(clock: Clock, condition: Callable[[], object], poll_s: float = 0.25) -> None:
+    """Wait until `condition` is true."""
+    while not condition():
+        await sleep(clock, poll_s)
 
 
 def drive(

@@ -174,6 +174,7 @@ class World:
             name=name,
         )
         self.devices[name] = device
+        device.zone_names = dict(self.truth.zone_names)
         device.cards.trouble = self.scenario.people.card_trouble
         self.somebody_moved()
         return device
@@ -197,7 +198,7 @@ class World:
         self._on_boot[name] = then
 
     def make_process(self, device: Device) -> Process:
-        process = device.program(self, device.enrolled, device.storage, device.zone, device.chance)
+        process = device.program(self, device.enrolled, device.storage, device.zone_name, device.chance)
         process.name = device.name
         process.clock_off_ms = device.clock_off_ms
         if Role.COURIER in device.certificate.roles:
