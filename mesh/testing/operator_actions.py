@@ -28,7 +28,6 @@ STARTS_AT: Final = (0.1, 0.8)
 PAUSE: Final = (0.01, 0.15)
 """When an action starts, and the time between its steps, as shares of the safety phase."""
 SERVICE_DOWN_S: Final = (0.0, 3.0)
-"""A gateway does not notice the shortest of these outages."""
 NEXT_DEVICE_S: Final = (0.0, 3.0)
 
 

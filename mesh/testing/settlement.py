@@ -13,21 +13,25 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from gateway.epochs import EpochTracker, SuccessionRefused
 from gateway.forward import LocalHead
 from gateway.sender import Forwarded, Refused, Sender, SenderNotice, SentAgain
 from gateway.settlement.answers import HeadState
 from gateway.settlement.copies import back_up
+from gateway.settlement.epochs import DuplicateService, EpochKeeper
 from gateway.settlement.service import bad_signatures, receipt_for, sign_answer
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import HeadsAnswer, OfferedRun, OutcomeCode, ReceiptsAnswer, RunsAnswer
+from gateway.settlement_api import HeadsAnswer, OfferedRun, OutcomeCode, ReceiptsAnswer, RunsAnswer, SuccessionRequest
 from mesh.core.chain import split_run
 from mesh.core.check import Verdict
 from mesh.core.entry import SIGNATURE_BYTES, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.receipt import decode_receipt, sign_receipt
+from mesh.core.succession import sign_succession
 from mesh.device.pieces import take_piece
 from mesh.errors import PeerError, StorageError
 from mesh.limits import RECEIPTS_PER_ANSWER_MAX, VERIFY_ENTRIES_PER_STEP_MAX
@@ -68,6 +72,7 @@ class Settlement:
         self.power_cuts = 0
         self.power_went: Callable[[], None] = lambda: None
         """Told when it did: asked for is not happened."""
+        self.starts = 0
         self._backups = 0
         self._random = chance
         self._path = directory / "settlement.db"
@@ -94,6 +99,8 @@ class Settlement:
             vfs = None if self._vfs is None else self._vfs.name
             root = self.enrolled.venue.root
             self.ledger = SqliteLedger(self._path, root, vfs=vfs, random_bytes=self._random.randbytes)
+            self.starts += 1
+            self._epochs = EpochKeeper(self.ledger, self.enrolled.certificate)
             self._verify_soon()
 
     def close(self) -> None:
@@ -203,6 +210,17 @@ class Settlement:
         answers = tuple(sign_answer(self.enrolled.sign, one, der) for one in page.questions)
         return ReceiptsAnswer(ledger.epoch, page.next_since, page.more, answers)
 
+    def succession(self, request: SuccessionRequest) -> bytes:
+        self._ledger()
+        try:
+            epoch, superseded = self._epochs.decide(request)
+        except DuplicateService as error:
+            raise SuccessionRefused(str(error)) from error
+        except StorageError as error:
+            self._dies()
+            raise Unreachable("the service lost power") from error
+        return sign_succession(self.enrolled.sign, epoch, superseded, self.enrolled.certificate.der)
+
     def _ledger(self) -> SqliteLedger:
         if self.ledger is None:
             raise Unreachable("the service is down")
@@ -275,9 +293,12 @@ class Gateway:
         self._random = chance
         self._reaches = reaches
         self._poll_s = poll_s
+        self._connected_to = settlement.starts
         self.withholds: Callable[[bytes], bool] | None = None
         """Which logs a dishonest gateway does not forward; None in an honest one."""
-        self.sender = Sender(self, Line(self, settlement), process.root, chance, self._told, lambda: self._clock.now)
+        line, publish = Line(self, settlement), partial(self._append, Kind.SUCCESSION)
+        epochs = EpochTracker(process.views, process.root, line.succession, publish, lambda: self._clock.now)
+        self.sender = Sender(self, line, process.root, chance, self._told, lambda: self._clock.now, epochs=epochs)
         self._round()
 
     def _round(self) -> None:
@@ -315,6 +336,9 @@ class Gateway:
             raise Unreachable("the settlement service is revoked")
         takes_s = self._random.uniform(*TRIP_S)
         await Until(lambda resume: self._clock.after(takes_s, resume))
+        if self._connected_to != self._settlement.starts:
+            self._connected_to = self._settlement.starts
+            raise Unreachable("the settlement service restarted, which closed the connection")
 
     # -- LocalLogs -------------------------------------------------------------------------------------------------
 
@@ -330,9 +354,9 @@ class Gateway:
         log = self._process.node.frontier.logs.get(log_id)
         return None if log is None else log.genesis.lane
 
-    async def read(self, target: LocalHead, first_seq: int) -> OfferedRun:
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int | None = None) -> OfferedRun:
         log = self._process.node.frontier.logs[target.log_id]
-        path = log.path(log.branches[target.branch], first_seq, target.head.seq)
+        path = log.path(log.branches[target.branch], first_seq, target.head.seq if last_seq is None else last_seq)
         store = self._process.store_of(target.log_id)
         log_key = log.genesis.certificate.log_key
         piece = take_piece(store, target.log_id, path, log_key) or store.read_run(target.log_id, path[0])
@@ -340,15 +364,16 @@ class Gateway:
         return OfferedRun(target.log_id, piece.count, piece.blob)
 
     async def publish(self, receipt: bytes) -> None:
-        await Until(lambda resume: self._process.append(Lane.CONTROL, Kind.RECEIPT, receipt, done=lambda run: resume()))
+        await self._append(Kind.RECEIPT, receipt)
 
     def holds_answer(self, answer: bytes) -> bool:
         return self._process.views.checks.holds(answer)
 
     async def publish_answer(self, answer: bytes) -> None:
-        await Until(
-            lambda resume: self._process.append(Lane.CONTROL, Kind.CHECK_ANSWER, answer, done=lambda run: resume())
-        )
+        await self._append(Kind.CHECK_ANSWER, answer)
+
+    async def _append(self, kind: Kind, body: bytes) -> None:
+        await Until(lambda resume: self._process.append(Lane.CONTROL, kind, body, done=lambda run: resume()))
 
 
 class Line:
@@ -368,6 +393,12 @@ class Line:
         await self._gateway.trip()
         answer = self._settlement.post_runs(runs)
         # The answer may be lost: the ledger holds the entries then, and the gateway sends them again.
+        await self._gateway.trip()
+        return answer
+
+    async def succession(self, request: SuccessionRequest) -> bytes:
+        await self._gateway.trip()
+        answer = self._settlement.succession(request)
         await self._gateway.trip()
         return answer
 
