@@ -6,10 +6,11 @@ from functools import partial
 
 import trio
 
-from mesh.core.chain import encode_run
+from mesh.core.chain import Genesis
 from mesh.core.entry import entry_id, verify_signature
 from mesh.core.frontier import Segment
 from mesh.core.kinds import Lane
+from mesh.courier.exchange import spans
 from mesh.courier.parcels import TIP_BYTES, Name
 from mesh.courier.shelf import Chain, Shelf
 from mesh.errors import PeerError
@@ -50,17 +51,14 @@ class Library:
 
     async def holds(self, name: Name) -> bool:
         """Whether a piece is here already, judged by its last entry."""
-        log = self._device.node.frontier.logs.get(name.log_id)
-        if self.shelf.knows(name) or log is None:
-            return self.shelf.knows(name)
-        if any(name.last_seq <= branch.head.seq for branch in log.branches.values()):
+        if not self.shelf.knows(name) and spans(self._device.node.frontier, name):
             entries = await self._device.read_entry(name.log_id, name.last_seq)
             if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in entries):
                 self.shelf.took(name)
         return self.shelf.knows(name)
 
-    async def read(self, name: Name) -> tuple[bytes, int, bytes] | None:
-        """The genesis of its log, how many entries it has, and these as a run; None where there is no such piece."""
+    async def read(self, name: Name) -> tuple[Genesis, list[bytes]] | None:
+        """The genesis of a piece's log, and the piece's entries; None where there is no such piece."""
         log = self._device.node.frontier.logs.get(name.log_id)
         if log is None:
             return None
@@ -74,7 +72,7 @@ class Library:
                 )
             except PeerError:
                 return None  # Only what follows vouches for it; the piece is offered again when that is here.
-            return log.genesis.entry, len(entries), encode_run(entries)
+            return log.genesis, entries
         return None
 
 

@@ -5,7 +5,7 @@ Normative text: docs/spec/bundle.md::
 
     name   = LOG "." FIRST "." LAST "." TIP     log id, seqs, and 8 bytes of its last entry's id, as hex
     parcel = [1, key_id(16), nonce(24), sealed]                                           strict CBOR
-    sealed = XChaCha20-Poly1305 of [genesis, count, entries] under the venue's bundle key;
+    sealed = XChaCha20-Poly1305 of [genesis, count, entries] under the key that mesh.courier.keyring chooses;
              additional data: "tapmesh/parcel/1" || venue_id(32) || name
 """
 
@@ -76,15 +76,20 @@ def seal(name: Name, genesis: bytes, count: int, entries: bytes, *, key: bytes, 
     return encode([PARCEL_VERSION, key_id(key), nonce, sealed])
 
 
-def unseal(name: Name, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot) -> Brought:
-    """What is in a parcel, with every signature in it checked; or a `PeerError`. `keys` are by their ids."""
-    match decode_array(parcel, bytes_max=PARCEL_BYTES_MAX):
+def split_parcel(parcel: bytes, bytes_max: int = PARCEL_BYTES_MAX) -> tuple[bytes, bytes, bytes]:
+    """Return a parcel's key id, nonce and ciphertext, or raise a `PeerError`."""
+    match decode_array(parcel, bytes_max=bytes_max):
         case [1, bytes(key), bytes(nonce), bytes(sealed)] if len(key) == KEY_ID_BYTES and len(nonce) == NONCE_BYTES:
-            pass
+            return key, nonce, sealed
         case _:
             raise BadParcel("a parcel is [1, key id, nonce, sealed]")
+
+
+def unseal(name: Name, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot) -> Brought:
+    """What is in a parcel, with every signature in it checked; or a `PeerError`. `keys` are by their ids."""
+    key, nonce, sealed = split_parcel(parcel)
     if key not in keys:
-        raise UnknownKey("it is sealed under a key that this device was not given: it is from another event, or older")
+        raise UnknownKey("it is sealed under a key that this device has not received")
     try:
         plain = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
             sealed, _about(name, root.venue_id), nonce, keys[key]

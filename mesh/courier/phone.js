@@ -77,7 +77,8 @@ function longest(pieces) {
   }
   return [...found.values()];
 }
-const money = () => longest([...held.values()].filter((piece) => piece.minor));
+const hasMoney = (piece) => Boolean(piece.minor || piece.since); // A drawer count has a time, but no amount.
+const money = () => longest([...held.values()].filter(hasMoney));
 const total = (pieces) => pieces.reduce((sum, piece) => sum + piece.minor, 0);
 
 // --- Asking: what says nothing for a while is gone, however long it took before ----------------------------------------
@@ -132,11 +133,15 @@ const announce = async () => json(await ask("POST", "/carry", JSON.stringify({ p
 
 async function follow(plan) {
   remark = here.can_seal ? "" : "This venue has no key for phones. In the office: tapmesh venue rotate-bundle-key";
-  for (const name of plan.safe) await mark(name, { open: false, safe: true });
+  if (here.key_needs_repair) remark = "The key for phones needs repair. Keep carrying, and ask the office to run: tapmesh venue publish";
+  await markSettled(plan);
   const wanted = new Set(plan.want);
-  if (here.forwards) for (const piece of held.values()) if (!wanted.has(piece.name)) await mark(piece.name, { gate: true });
-  const mine = plan.want.map((name) => held.get(name)).filter(Boolean).sort((a, b) => b.open - a.open || b.minor - a.minor);
-  left = [...mine.map((piece) => ({ ...piece, way: "give" })), ...plan.take.map((piece) => ({ ...piece, way: "take" }))];
+  if (here.forwards) for (const { name } of held.values()) await mark(name, { gate: !wanted.has(name) });
+  const mine = plan.want.map((name) => held.get(name)).filter(Boolean).sort(byUrgency);
+  // A device lacked the key of these parcels. This one has their entries, and seals them again under its current key.
+  const locked = [...held.values()].filter((piece) => piece.locked && !wanted.has(piece.name));
+  const going = (way) => (piece) => ({ ...piece, way });
+  left = [...mine.map(going("give")), ...[...plan.take, ...locked].map(going("take"))];
   while (left.length) {
     show();
     const piece = left[0];
@@ -146,12 +151,26 @@ async function follow(plan) {
       if (error.message === "away") throw error;
       if (error.name === "QuotaExceededError") return full();
       if (piece.way === "give") await refused(piece, error); // a 404 on the way here: it grew meanwhile, and comes again
+      else await mark(piece.name, { locked: false });
     }
     left.shift();
   }
   if (plan.drop.length) {
     await forget(plan.drop);
     plan.drop.forEach((name) => held.delete(name));
+  }
+}
+
+const byUrgency = (a, b) => Boolean(b.urgent) - Boolean(a.urgent) || b.open - a.open || b.minor - a.minor;
+
+// A ledger restore withdraws acknowledgements, so settled money can become open again. A bar can only tell once it has
+// everything on this phone: until then it may just lack the acknowledgement.
+async function markSettled(plan) {
+  const safe = new Set(plan.safe);
+  const isInformed = here.forwards || !plan.want.length;
+  for (const piece of held.values()) {
+    if (safe.has(piece.name)) await mark(piece.name, { open: false, safe: true });
+    else if (isInformed && hasMoney(piece) && !piece.open) await mark(piece.name, { open: true, safe: false, gate: false });
   }
 }
 
@@ -166,12 +185,13 @@ async function give(piece) {
   const parcel = await get("parcels", [venue, piece.name]);
   if (!parcel) return forgotten(piece);
   await ask("POST", `/parcel/${piece.name}`, parcel);
+  if (piece.locked) await mark(piece.name, { locked: false });
   if (here.forwards) await mark(piece.name, { gate: true });
 }
 
-async function take({ name, bar, minor, since, open }) {
+async function take({ name, bar, minor, since, open, urgent }) {
   const parcel = await ask("GET", `/parcel/${name}`);
-  const piece = { venue, name, bar, minor, since, open, gate: here.forwards, taken: Date.now() };
+  const piece = { venue, name, bar, minor, since, open, urgent, gate: here.forwards, taken: Date.now() };
   await keep(piece, parcel);
   held.set(name, piece);
 }
@@ -185,12 +205,14 @@ async function forgotten(piece) {
 async function refused(piece, error) {
   const isDamaged = error.status === 400;
   remark = `${here.place} did not take a piece from ${piece.bar}: ${error.message}`;
+  if (error.status === 409) remark += ". This phone keeps it. If this happens again, ask the office to run: tapmesh venue publish";
   if (isDamaged) remark += ` Go to ${piece.bar} once more: it has all of it.`;
   if (isDamaged) await forgotten(piece);
+  if (error.status === 409) await mark(piece.name, { locked: true });
 }
 
 async function full() {
-  const safe = [...held.values()].filter((piece) => !piece.open).map((piece) => piece.name);
+  const safe = [...held.values()].filter((piece) => !piece.open && !piece.urgent).map((piece) => piece.name);
   remark = "This phone is full. It keeps the money that nobody else has.";
   await forget(safe);
   safe.forEach((name) => held.delete(name));
@@ -237,7 +259,7 @@ function verdict() {
   const taking = left.filter((piece) => piece.way === "take" && piece.open);
   const giving = left.filter((piece) => piece.way === "give" && piece.open);
   const carried = money(), open = carried.filter((piece) => piece.open), bars = [...new Set(open.map((piece) => piece.bar))];
-  const sum = amount(total(open));
+  const sum = total(open) ? amount(total(open)) : "";
   if (taking.length) {
     const coming = total(taking);
     return { word: "Taking: stay here", sum: amount(coming), part: [total(open), coming], say: `from ${list([...new Set(taking.map((piece) => piece.bar))])}.` };

@@ -18,7 +18,6 @@ import json
 import math
 import os
 from dataclasses import dataclass, field
-from functools import partial
 from http import HTTPStatus
 from ipaddress import ip_address
 from typing import Final
@@ -26,9 +25,11 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.courier.exchange import is_deferred, plan_visit, with_genesis
+from mesh.courier.keyring import Keyring
 from mesh.courier.library import Library
-from mesh.courier.parcels import NONCE_BYTES, BadParcel, Name, UnknownKey, parse_name, seal, unseal
-from mesh.courier.shelf import Piece, outdated, to_take
+from mesh.courier.parcels import BadParcel, Name, UnknownKey, parse_name
+from mesh.courier.shelf import Piece
 from mesh.errors import PeerError
 from mesh.limits import (
     CARRIED_LOGS_MAX,
@@ -38,10 +39,11 @@ from mesh.limits import (
     PHONES_CONNECTIONS_MAX,
     PHONES_SAID_S,
 )
+from mesh.shell.alerts import Alert
 from mesh.shell.network import Endpoint
 from mesh.shell.output import Json
 from mesh.shell.program import Program
-from mesh.shell.sealed_keys import open_keys
+from mesh.shell.sealed_keys import load_link_seed
 from mesh.shell.serving import OneConnection
 from mesh.views.carried import PHONE_BYTES, Load, encode_carried
 from mesh.web.crowd import Crowd
@@ -54,6 +56,11 @@ NAME_EVERYWHERE: Final = "carry.internal"
 _LISTEN_AGAIN_S: Final = 5.0
 _PARCEL_PATH: Final = "/parcel/"
 _PARCEL: Final = "application/octet-stream"
+_KEY_ALERT: Final = Alert(
+    "bundle key",
+    "a device has no safe bundle key, so phones may need extra trips and older devices cannot read their parcels",
+    "run 'tapmesh venue publish' in the office, then send a phone round",
+)
 
 
 async def serve_phones(program: Program, at: Endpoint) -> None:
@@ -89,7 +96,11 @@ class Phones:
         """What there is to take."""
         self._files = load_files(__package__, FILES) | load_files("mesh.web", LOOK)
         self._crowd = Crowd(PHONES_CONNECTIONS_MAX)
-        self._keys: dict[bytes, bytes] = {}
+        device = program.device
+        self._keyring = Keyring(
+            device.views, device.root, device.certificate, load_link_seed(device.identity), os.urandom
+        )
+        device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
         self._carriers: dict[bytes, _Carrier] = {}
         self._has_news = trio.Event()
 
@@ -141,75 +152,67 @@ class Phones:
             "place": device.certificate.name,
             "zone": device.node.zone,
             "forwards": Role.GATEWAY in device.certificate.roles,
-            "can_seal": device.bundle_keys.current() is not None,
+            "key_needs_repair": self._keyring.needs_repair,
+            "can_seal": self._keyring.can_seal or device.bundle_keys.current() is not None,
             "state": device.node.frontier.digest().hex()[:16],
         }
 
     async def _carry(self, body: bytes) -> dict[str, Json]:
         phone, held = _parse_ask(body)
         await self.library.catch_up()
-        shelf, is_safe = self.library.shelf, self.library.is_safe
-        can_seal = self._device.bundle_keys.current() is not None
-        take = to_take(shelf.pieces(), held, shelf.forked, is_safe) if can_seal else []
-        want = [name for name in sorted(held) if not await self.library.holds(name)]
+        is_safe = self.library.is_safe
+        missing = [name for name in sorted(held) if not await self.library.holds(name)]
+        plan = plan_visit(self.library.shelf, self._keyring, held, missing, is_safe)
         money = {name for name in held if self.library.lane(name) is Lane.MONEY}
-        if not any(self._is_open(piece) for piece in take):
-            self._note_load(phone, {name for name in money.difference(want) if not is_safe(name)})
-        if money and all(map(is_safe, money)) and self._carrier(phone).arrived != money:
+        unsettled = {name for name in money if not is_safe(name)}
+        if not any(self._is_open(piece) for piece in plan.take):
+            self._note_load(phone, unsettled.difference(missing))
+        if unsettled and phone in self._carriers:
+            self._carriers[phone].arrived = set()  # A ledger restore can withdraw acknowledgements.
+        if money and not unsettled and self._carrier(phone).arrived != money:
             self._carrier(phone).arrived = money
             text = f"all that phone {phone.hex()[:4]} carried has arrived, and it was told so"
             self._program.emit("arrived", text, phone=phone.hex())
         return {
-            "want": [str(name) for name in want],
-            "take": [self._offer(piece) for piece in take[:PARCELS_PER_PHONE_MAX]],
-            "drop": [str(name) for name in outdated(held, shelf.is_on_one_chain)],
+            "want": [str(name) for name in plan.want],
+            "take": [self._offer(piece) for piece in plan.take],
+            "drop": [str(name) for name in plan.drop],
             "safe": [str(name) for name in money if is_safe(name)],
         }
 
     def _is_open(self, piece: Piece) -> bool:
-        return piece.money.taps > 0 and not self.library.is_safe(piece.name)
+        return piece.money.has_money and not self.library.is_safe(piece.name)
 
     def _offer(self, piece: Piece) -> dict[str, Json]:
         return {
             "name": str(piece.name),
             "bytes": piece.size_bytes,
             "bar": self.library.author(piece.name.log_id),
-            "minor": piece.amount_minor,
+            "minor": piece.money.amount_minor,
             "since": piece.money.oldest_ms,
             "open": self._is_open(piece),
+            "urgent": piece.is_urgent,
         }
 
     async def _give(self, name: Name) -> Response:
-        current = self._device.bundle_keys.current()
         found = await self.library.read(name)
-        if found is None or current is None:
+        if found is None:
             return refused(HTTPStatus.NOT_FOUND, "there is no such parcel any more; ask again what there is")
-        if (key := (await self._open_keys(current.key_id)).get(current.key_id)) is None:
+        seal = self._keyring.sealer(name, *found, is_key_piece=self.library.shelf.is_key_piece(name))
+        if seal is None:
             return refused(HTTPStatus.SERVICE_UNAVAILABLE, "this device was not given the key that seals parcels")
-        nonce, venue_id = os.urandom(NONCE_BYTES), self._device.root.venue_id
-        parcel = await self._device.surroundings.in_thread(
-            partial(seal, name, *found, key=key, nonce=nonce, venue_id=venue_id)
-        )
-        return Response(HTTPStatus.OK, _PARCEL, parcel, headers=HEADERS)
+        return Response(HTTPStatus.OK, _PARCEL, await self._device.surroundings.in_thread(seal), headers=HEADERS)
 
     async def _take(self, name: Name, parcel: bytes) -> Response:
         if not await self.library.holds(name):
-            keys = await self._open_keys(None)
-            brought = await self._device.surroundings.in_thread(partial(unseal, name, parcel, keys, self._device.root))
+            brought = await self._device.surroundings.in_thread(self._keyring.opener(name, parcel))
             await self._device.precedence.give_way()
-            self._device.post(brought)
+            for event in with_genesis(brought, self._device.node.frontier):
+                self._device.post(event)
             await self._device.replica.flushed()
-            self.library.shelf.took(name)
+            if not is_deferred(self._device.node.frontier, name):
+                self.library.shelf.took(name)
         return Response(HTTPStatus.NO_CONTENT, _PARCEL, b"", headers=HEADERS)
-
-    async def _open_keys(self, wanted: bytes | None) -> dict[bytes, bytes]:
-        """The venue's bundle keys by their ids, read again where one is missing or any may be asked for."""
-        if wanted not in self._keys:
-            opened = await self._device.surroundings.in_thread(
-                partial(open_keys, self._device.identity, self._device.bundle_keys)
-            )
-            self._keys = {name.key_id: key for name, key in opened.items()}
-        return self._keys
 
     # -- Who carries what --------------------------------------------------------------------------------------------
 

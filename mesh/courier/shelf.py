@@ -2,21 +2,27 @@
 
 A chain is cut where a piece is full, from its beginning on, so every device cuts it at the same places. Only the last
 piece of a log grows; what a phone has of it is replaced by the longer one.
+
+In a manager's control log, each run of entries that distribute keys and trust is also offered as a *key piece*,
+which a device can open without the current bundle key (mesh.courier.keyring).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from mesh.core.entry import entry_id
+from mesh.core.chain import Genesis
+from mesh.core.entry import decode_entry, entry_id
 from mesh.core.frontier import LogState, Segment
-from mesh.core.kinds import Lane
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.parcels import TIP_BYTES, Name
 from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
 from mesh.views.alone import Alone, alone_of
 
+KEY_PIECE_KINDS: Final = frozenset({Kind.REVOCATION, Kind.DEVICE, Kind.BUNDLE_KEY, Kind.CARD_KEY})
+"""Entries that a revoked device may read: the keys in them are boxed for individual devices."""
 _ENTRY_HEAD_BYTES: Final = 8
 """More than the CBOR head of one entry in a run."""
 
@@ -29,11 +35,14 @@ class Piece:
     lane: Lane
     size_bytes: int
     money: Alone
+    key_kinds: frozenset[int] = frozenset()
+    """The kinds of entry in a key piece; empty for an ordinary piece."""
 
     @property
-    def amount_minor(self) -> int:
-        """Of all taps in it: what nobody could account for without it."""
-        return sum(one.amount_minor for _, one in self.money.sums)
+    def is_urgent(self) -> bool:
+        """Whether it goes before money: a key piece with a revocation, or with bundle keys outside an enrolment."""
+        kinds = self.key_kinds
+        return Kind.REVOCATION in kinds or (Kind.BUNDLE_KEY in kinds and Kind.DEVICE not in kinds)
 
 
 @dataclass(slots=True)
@@ -43,6 +52,8 @@ class Chain:
     log_id: bytes
     lane: Lane
     pieces: list[Piece] = field(default_factory=list)
+    key_pieces: list[Piece] = field(default_factory=list)
+    is_manager_log: bool = False
 
     @property
     def next_seq(self) -> int:
@@ -51,6 +62,9 @@ class Chain:
 
     def extend(self, entries: Sequence[bytes]) -> None:
         """Take in the entries from :attr:`next_seq` on."""
+        if self.is_manager_log:
+            for entry in entries:
+                self._extend_key_pieces(entry)
         while entries:
             last = self.pieces[-1] if self.pieces else None
             room = 0 if last is None else _room(last, entries)
@@ -60,6 +74,17 @@ class Chain:
                 room = _room(None, entries)
                 self.pieces.append(self._piece(self.next_seq, None, entries[:room]))
             entries = entries[room:]
+
+    def _extend_key_pieces(self, data: bytes) -> None:
+        entry = decode_entry(data)
+        if entry.kind not in KEY_PIECE_KINDS:
+            return
+        last = self.key_pieces[-1] if self.key_pieces else None
+        if last is not None and last.name.last_seq + 1 == entry.seq and _room(last, [data]):
+            grown = self._piece(last.name.first_seq, last, [data])
+            self.key_pieces[-1] = replace(grown, key_kinds=last.key_kinds | {entry.kind})
+        else:
+            self.key_pieces.append(replace(self._piece(entry.seq, None, [data]), key_kinds=frozenset({entry.kind})))
 
     def _piece(self, first_seq: int, before: Piece | None, entries: Sequence[bytes]) -> Piece:
         last_seq = (first_seq if before is None else before.name.last_seq + 1) + len(entries) - 1
@@ -86,7 +111,9 @@ class Shelf:
         chains = self._chains.setdefault(log.log_id, {})
         heads = set(log.heads())
         for branch in [branch for branch in log.attached() if branch.head in heads]:
-            chain = chains.setdefault(branch.number, Chain(log.log_id, log.genesis.lane))
+            chain = chains.setdefault(
+                branch.number, Chain(log.log_id, log.genesis.lane, is_manager_log=is_manager_log(log.genesis))
+            )
             while chain.next_seq <= branch.head.seq:
                 last_seq = min(branch.head.seq, chain.next_seq + RUN_ENTRIES_MAX - 1)
                 yield chain, log.path(branch, chain.next_seq, last_seq)
@@ -97,12 +124,21 @@ class Shelf:
         self._now = set(found)
         return list(found.values())
 
+    def key_pieces(self) -> list[Piece]:
+        """The key pieces of all managers' logs."""
+        return [piece for log in self._chains.values() for chain in log.values() for piece in chain.key_pieces]
+
+    def is_key_piece(self, name: Name) -> bool:
+        """Whether a name is that of a key piece, which may have grown since."""
+        chains = self._chains.get(name.log_id, {}).values()
+        return any(_begins(piece.name, name) for chain in chains for piece in chain.key_pieces)
+
     def paths(self, log: LogState, name: Name) -> list[list[Segment]]:
         """Where a piece may be read, one path for each chain of its log that is cut there; its tip says which is it."""
         return [
             log.path(log.branches[number], name.first_seq, name.last_seq)
             for number, chain in self._chains.get(name.log_id, {}).items()
-            if number in log.branches and any(_begins(piece.name, name) for piece in chain.pieces)
+            if number in log.branches and any(_begins(piece.name, name) for piece in chain.pieces + chain.key_pieces)
         ]
 
     @property
@@ -121,6 +157,11 @@ class Shelf:
     def took(self, name: Name) -> None:
         """It was found, or handed over: also where the node keeps nothing of it, nobody need bring it again."""
         self._held.add(name)
+
+
+def is_manager_log(genesis: Genesis) -> bool:
+    """Whether a log can distribute keys."""
+    return genesis.lane is Lane.CONTROL and Role.MANAGER in genesis.certificate.roles
 
 
 def _begins(piece: Name, name: Name) -> bool:
@@ -165,8 +206,8 @@ def to_take(
     lacking = [piece for piece in pieces if lacks(piece.name)]
     at_stake: dict[bytes, int] = {}
     for piece in lacking:
-        if piece.money.taps and not is_safe(piece.name):
-            at_stake[piece.name.log_id] = at_stake.get(piece.name.log_id, 0) + piece.amount_minor
+        if piece.money.has_money and not is_safe(piece.name):
+            at_stake[piece.name.log_id] = at_stake.get(piece.name.log_id, 0) + piece.money.amount_minor
 
     def urgency(piece: Piece) -> tuple[bool, int, int, Name]:
         is_open = piece.name.log_id in at_stake and not is_safe(piece.name)

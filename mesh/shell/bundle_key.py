@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -80,22 +80,29 @@ async def complete(device: Device) -> None:
 
 
 async def distribute_keys(device: Manager, link_seed: bytes, random_bytes: Callable[[int], bytes] = os.urandom) -> None:
-    """Seal the keys in use for devices that were enrolled since; draw the bundle key where there is none to use."""
+    """Give every live device the keys that it lacks, and rotate if this manager has no safe bundle key. Idempotent.
+
+    Old bundle keys are included: phones and files may still carry parcels that were sealed under them.
+    """
     views = device.views
 
-    async def share(kind: Kind, view: BundleKeysView, name: KeyName) -> None:
-        lacking = view.without_box(name, views.devices.all())
-        boxes = [box for box in view.boxes_for(device.certificate.serial) if box[0] == name]
-        if lacking and (key := open_boxes(boxes, link_seed).get(name)):
-            await _publish(device, kind, name, key, lacking, random_bytes)
+    async def share(kind: Kind, view: BundleKeysView, names: Sequence[KeyName]) -> Collection[KeyName]:
+        keys = open_boxes(view.boxes_for(device.certificate.serial), link_seed)
+        for name in names:
+            if name in keys:
+                await _publish(
+                    device, kind, name, keys[name], view.without_box(name, views.devices.all()), random_bytes
+                )
+        return keys.keys()
 
-    document, current = views.venue.document(), views.bundle_keys.current()
-    if current is None:
+    if device.certificate.serial in views.trust.revocations:
+        return
+    held = await share(Kind.BUNDLE_KEY, views.bundle_keys, views.bundle_keys.names())
+    if views.bundle_keys.current() not in held:
         await rotate(device, random_bytes)
-    else:
-        await share(Kind.BUNDLE_KEY, views.bundle_keys, current)
+    document = views.venue.document()
     if document is not None and document.card_key_id is not None:
-        await share(Kind.CARD_KEY, views.card_keys, KeyName(CARD_KEY_GENERATION, document.card_key_id))
+        await share(Kind.CARD_KEY, views.card_keys, [KeyName(CARD_KEY_GENERATION, document.card_key_id)])
 
 
 async def _publish(

@@ -13,18 +13,17 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from mesh.core.bundle_key import open_boxes
-from mesh.core.chain import encode_run
 from mesh.core.entry import entry_id, verify_signature
-from mesh.courier.parcels import NONCE_BYTES, TIP_BYTES, Name, UnknownKey, seal, unseal
-from mesh.courier.shelf import Piece, Shelf, outdated, to_take
+from mesh.courier.exchange import Plan, is_deferred, plan_visit, spans, with_genesis
+from mesh.courier.keyring import Keyring
+from mesh.courier.parcels import TIP_BYTES, Name, UnknownKey
+from mesh.courier.shelf import Piece, Shelf
 from mesh.errors import PeerError
-from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.testing.process import Process
 
 if TYPE_CHECKING:
@@ -36,25 +35,16 @@ AWAY_S: Final = 0.5
 """How soon it asks again where nobody answered."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Carried:
     """One piece on a phone, and what the place that it is from said about it."""
 
     parcel: bytes
-    size_bytes: int
-    amount_minor: int
+    piece: Piece
     is_open: bool
-    """It has taps that no receipt covers, as far as the phone was told."""
-
-
-@dataclass(frozen=True, slots=True)
-class Answer:
-    """What a place says to a phone that told what it has: see docs/spec/bundle.md."""
-
-    want: list[Name]
-    take: list[Piece]
-    drop: list[Name]
-    safe: frozenset[Name]
+    """It has money that no acknowledgement covers, as far as the phone was told."""
+    is_locked: bool = False
+    """A device lacked its key, so the phone fetches it again."""
 
 
 class Place:
@@ -62,7 +52,8 @@ class Place:
 
     def __init__(self, process: Process, chance: Random) -> None:
         self.process = process
-        self._random = chance
+        seed = process.enrolled.link_key.private_bytes_raw()
+        self._keyring = Keyring(process.views, process.root, process.enrolled.certificate, seed, chance.randbytes)
         self._shelf = Shelf()
 
     @property
@@ -70,57 +61,47 @@ class Place:
         """Changes whenever there may be news."""
         return self.process.node.frontier.digest()
 
-    def carry(self, held: Collection[Name]) -> Answer:
+    def carry(self, held: Collection[Name]) -> Plan:
         """What the phone should hand over, take and drop."""
         for log in list(self.process.node.frontier.logs.values()):
             for chain, path in self._shelf.uncut(log):
                 store = self.process.store_of(log.log_id)
                 chain.extend([entry for segment in path for entry in store.read_entries(log.log_id, segment)])
             self.process.views.receipts.verify(log.log_id)
-        take = to_take(self._shelf.pieces(), held, self._shelf.forked, self.is_safe)
-        return Answer(
-            want=[name for name in sorted(held) if not self._holds(name)],
-            take=take[:PARCELS_PER_PHONE_MAX],
-            drop=list(outdated(held, self._shelf.is_on_one_chain)),
-            safe=frozenset(filter(self.is_safe, held)),
-        )
+        missing = [name for name in sorted(held) if not self._holds(name)]
+        return plan_visit(self._shelf, self._keyring, held, missing, self.is_safe)
 
     def is_safe(self, name: Name) -> bool:
         return self.process.views.receipts.covers(name.log_id, name.last_seq)
 
     def _holds(self, name: Name) -> bool:
-        if not self._shelf.knows(name):
+        if not self._shelf.knows(name) and spans(self.process.node.frontier, name):
             held = self.process.store_of(name.log_id).read_at(name.log_id, name.last_seq)
             if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in held):
                 self._shelf.took(name)
         return self._shelf.knows(name)
 
-    def _keys(self) -> dict[bytes, bytes]:
-        enrolled = self.process.enrolled
-        boxes = self.process.views.bundle_keys.boxes_for(enrolled.certificate.serial)
-        return {name.key_id: key for name, key in open_boxes(boxes, enrolled.link_key.private_bytes_raw()).items()}
-
     def give(self, name: Name) -> bytes | None:
         """The parcel; None where there is no such piece any more."""
-        current = self.process.views.bundle_keys.current()
-        if current is None or (key := self._keys().get(current.key_id)) is None:
+        log, store = self.process.node.frontier.logs.get(name.log_id), self.process.store_of(name.log_id)
+        if log is None:
             return None
-        log, store = self.process.node.frontier.logs[name.log_id], self.process.store_of(name.log_id)
-        nonce, venue_id = self._random.randbytes(NONCE_BYTES), self.process.root.venue_id
         for path in self._shelf.paths(log, name):
             entries = [entry for segment in path for entry in store.read_entries(name.log_id, segment)]
             if entry_id(entries[-1])[:TIP_BYTES] == name.tip:
                 with suppress(PeerError):
                     verify_signature(entries[-1], log.genesis.certificate.log_key)
-                    run = encode_run(entries)
-                    return seal(name, log.genesis.entry, len(entries), run, key=key, nonce=nonce, venue_id=venue_id)
+                    seal = self._keyring.sealer(name, log.genesis, entries, is_key_piece=self._shelf.is_key_piece(name))
+                    return None if seal is None else seal()
         return None
 
     def take(self, name: Name, parcel: bytes) -> None:
         """A phone hands a parcel over; a `PeerError` where it is worth nothing."""
         if not self._holds(name):
-            self.process.post(unseal(name, parcel, self._keys(), self.process.root))
-            self._shelf.took(name)
+            for event in with_genesis(self._keyring.opener(name, parcel)(), self.process.node.frontier):
+                self.process.post(event)
+            if not is_deferred(self.process.node.frontier, name):
+                self._shelf.took(name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,21 +214,24 @@ class Phone:
             return
         self._state = place.state
         answer = place.carry(self._held.keys())
-        for name in answer.safe:
-            self._held[name] = replace(self._held[name], is_open=False)
+        for name, carried in self._held.items():
+            if carried.piece.money.has_money and (place.is_safe(name) or not answer.want):
+                carried.is_open = not place.is_safe(name)
         self._to_give.extend(sorted(answer.want, key=self._urgency))
         self._to_take.extend(answer.take)
+        self._to_take.extend(one.piece for name, one in self._held.items() if one.is_locked and name not in answer.want)
         self._next(opened, place, answer)
 
-    def _urgency(self, name: Name) -> tuple[bool, int]:
-        return not self._held[name].is_open, -self._held[name].amount_minor
+    def _urgency(self, name: Name) -> tuple[bool, bool, int]:
+        carried = self._held[name]
+        return not carried.piece.is_urgent, not carried.is_open, -carried.piece.money.amount_minor
 
     # -- Pieces, one after the other ---------------------------------------------------------------------------------
 
-    def _next(self, opened: int, place: Place, answer: Answer) -> None:
+    def _next(self, opened: int, place: Place, answer: Plan) -> None:
         """First all that is handed over, then what is taken, each as urgent as it is."""
         if self._to_give:
-            size_bytes = self._held[self._to_give[0]].size_bytes
+            size_bytes = self._held[self._to_give[0]].piece.size_bytes
         elif self._to_take:
             size_bytes = self._to_take[0].size_bytes
         else:
@@ -258,7 +242,7 @@ class Phone:
         takes_s = self._trip_s() + size_bytes * 8 / (self._plan.rate_kbit_s * 1000)
         self._clock.after(takes_s, partial(self._through, opened, place, answer))
 
-    def _through(self, opened: int, place: Place, answer: Answer) -> None:
+    def _through(self, opened: int, place: Place, answer: Plan) -> None:
         """The last byte of a piece is there, if the phone and the place still are."""
         if opened != self._open:
             return
@@ -271,8 +255,9 @@ class Phone:
             name = self._to_give.popleft()
             try:
                 place.take(name, self._held[name].parcel)
+                self._held[name].is_locked = False
             except UnknownKey:
-                pass  # Another device may have the key.
+                self._held[name].is_locked = True
             except PeerError:
                 del self._held[name]  # It is taken again wherever somebody has it.
         else:
@@ -284,8 +269,8 @@ class Phone:
         if parcel is not None:
             # An own entry must be on the device's disk first, as on a link. It is no copy for a device: count none.
             self._world.sends_run(place.process.name, self.name, name.log_id, name.last_seq, 0)
-            is_open = piece.money.taps > 0 and not place.is_safe(name)
-            self._held[name] = Carried(parcel, piece.size_bytes, piece.amount_minor, is_open)
+            is_open = piece.money.has_money and not place.is_safe(name)
+            self._held[name] = Carried(parcel, piece, is_open)
 
     def _trip_s(self) -> float:
         """There and back within the zone."""

@@ -28,6 +28,10 @@ class _Place:
     entry_id: bytes
 
 
+def _newest_first(name: KeyName) -> tuple[int, bytes]:
+    return -name.generation, name.key_id
+
+
 class BundleKeysView:
     """The fold of one kind of such keys. Folding an entry twice changes nothing."""
 
@@ -53,7 +57,11 @@ class BundleKeysView:
         safe = [
             name for name, serials in self._holders().items() if not any(serial in revocations for serial in serials)
         ]
-        return min(safe, key=lambda name: (-name.generation, name.key_id), default=None)
+        return min(safe, key=_newest_first, default=None)
+
+    def names(self) -> list[KeyName]:
+        """Every key that counts, exposed or not, newest first."""
+        return sorted(self._holders(), key=_newest_first)
 
     def generation(self) -> int:
         """The highest generation that counts, exposed or not; 0 before the first."""

@@ -1,0 +1,65 @@
+"""What a device and a phone exchange on one visit. Pure; the page's server and the simulator both carry it out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
+
+from mesh.core.chain import check_run
+from mesh.core.events import Brought
+from mesh.core.frontier import Frontier
+from mesh.courier.keyring import Keyring
+from mesh.courier.parcels import Name
+from mesh.courier.shelf import Piece, Shelf, outdated, to_take
+from mesh.limits import PARCELS_PER_PHONE_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """A device's response to the list of pieces on a phone: see docs/spec/bundle.md."""
+
+    want: list[Name]
+    take: list[Piece]
+    drop: list[Name]
+
+
+def plan_visit(
+    shelf: Shelf, keyring: Keyring, held: Collection[Name], missing: Collection[Name], is_safe: Callable[[Name], bool]
+) -> Plan:
+    """Plan for a phone that holds the pieces `held`, of which the device lacks `missing`."""
+    key_pieces = {piece.name: piece for piece in shelf.key_pieces()}
+    pieces = to_take(shelf.pieces(), held, shelf.forked, is_safe)
+    keys = {name: piece for name, piece in key_pieces.items() if name not in held} if keyring.has_rotated else {}
+    take = [
+        *(piece for piece in keys.values() if piece.is_urgent),
+        *(piece for piece in pieces if piece.name not in keys),
+        *(piece for piece in keys.values() if not piece.is_urgent),
+    ]
+    return Plan(
+        # Key pieces usually begin at seq 1, and unlock the others. Any other order costs one more round.
+        want=sorted(missing, key=lambda name: (name.first_seq != 1, name)),
+        take=take[:PARCELS_PER_PHONE_MAX] if keyring.can_seal else [],
+        drop=[name for name in outdated(held, shelf.is_on_one_chain) if name not in key_pieces],
+    )
+
+
+def with_genesis(brought: Brought, frontier: Frontier) -> Iterator[Brought]:
+    """Yield the events that store a parcel. A node takes the first run of a new log for its beginning."""
+    log = frontier.logs.get(brought.run.log_id)
+    if brought.run.first_seq > 0 and (log is None or not log.branches):
+        yield Brought(brought.genesis, check_run(brought.run.log_id, [brought.genesis.entry]))
+    yield brought
+
+
+def spans(frontier: Frontier, name: Name) -> bool:
+    """Whether a device has entries at all seqs of a piece. The last one alone may have come in a key piece."""
+    log = frontier.logs.get(name.log_id)
+    return log is not None and any(
+        name.last_seq <= branch.head.seq and (branch.attached or branch.from_seq <= name.first_seq)
+        for branch in log.branches.values()
+    )
+
+
+def is_deferred(frontier: Frontier, name: Name) -> bool:
+    """Whether a piece that was handed over is still needed: a node keeps only a few pieces beyond a gap in a log."""
+    return name.log_id in frontier.logs and name.log_id not in frontier.aside and not spans(frontier, name)

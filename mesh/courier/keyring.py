@@ -1,0 +1,157 @@
+"""Which key a device seals each parcel under, and which parcels it can open. Pure.
+
+* A *key piece* (mesh.courier.shelf) is sealed under the *bootstrap key*, which every device derives from the venue
+  document. So a device can open it however many rotations it missed. A revoked device can too, and finds only
+  certificates, revocations and boxes for others.
+* An ordinary piece that holds a rotation and nothing confidential is sealed under the previous bundle key. Released
+  devices do not know the bootstrap key, and follow this chain one generation at a time.
+* Everything else is sealed under the current bundle key, and never under an older one.
+* Offices that rotate without knowing of each other can leave a device without a safe key. It then sends envelopes
+  (mesh.courier.envelopes). A device that receives one replies with envelopes until the office has repaired the key.
+
+Only a manager ever passes a bundle key on. Normative text: docs/spec/bundle.md.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cache, partial
+from typing import Final
+
+from mesh.core.bundle_key import KeyName, decode_sealed_keys, key_id, open_boxes
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.chain import Genesis, encode_run
+from mesh.core.entry import decode_entry
+from mesh.core.events import Brought
+from mesh.core.kinds import Kind
+from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, is_envelope, make_envelope_key, unwrap
+from mesh.courier.parcels import NONCE_BYTES, Name, seal, unseal
+from mesh.courier.shelf import KEY_PIECE_KINDS, is_manager_log
+from mesh.errors import PeerError
+from mesh.views.everything import Views
+
+_BOOTSTRAP_DOMAIN: Final = b"tapmesh/bootstrap-key/1"
+
+
+def bootstrap_key(card_id_key: bytes, venue_id: bytes) -> bytes:
+    """Derive the key for key pieces from a secret of the venue document that never changes."""
+    return hmac.digest(card_id_key, _BOOTSTRAP_DOMAIN + venue_id, "sha256")
+
+
+class Keyring:
+    """One device's keys for parcels.
+
+    :meth:`sealer` and :meth:`opener` read the views and return the expensive work as a function, to run in a thread.
+    """
+
+    def __init__(
+        self,
+        views: Views,
+        root: VenueRoot,
+        certificate: DeviceCertificate,
+        link_seed: bytes,
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        self._views, self._root, self._certificate = views, root, certificate
+        self._link_seed, self._random_bytes = link_seed, random_bytes
+        self._opened: dict[KeyName, bytes] = {}
+        self._tried: set[tuple[KeyName, bytes]] = set()
+        self._envelope_seen_under: KeyName | None = None
+        """The bundle key that was current when the last envelope arrived."""
+        self._recipients: list[DeviceCertificate] = []
+        self._envelope_key = cache(partial(make_envelope_key, self._recipients, random_bytes))
+
+    @property
+    def can_seal(self) -> bool:
+        """False on a courier or revoked device, and before the venue's first bundle key."""
+        view = self._views.bundle_keys
+        return view.generation() > 0 and bool(view.entitled([self._certificate]))
+
+    @property
+    def has_rotated(self) -> bool:
+        """Whether another device may lack a key or a revocation, so that key pieces are worth carrying."""
+        return len(self._views.bundle_keys.names()) > 1 or bool(self._views.trust.revocations)
+
+    @property
+    def needs_repair(self) -> bool:
+        """Whether this device, or one that sent it an envelope, has no safe bundle key."""
+        view = self._views.bundle_keys
+        current = view.current()
+        if current is None or current not in self._keys():
+            return self.can_seal
+        return current == self._envelope_seen_under and bool(view.without_box(current, self._views.devices.all()))
+
+    def sealer(
+        self, name: Name, genesis: Genesis, entries: Sequence[bytes], *, is_key_piece: bool
+    ) -> Callable[[], bytes] | None:
+        """Return a function that makes the parcel of a piece, or None if this device cannot seal it."""
+        if not self.can_seal:
+            return None
+        nonce, venue_id = self._random_bytes(NONCE_BYTES), self._root.venue_id
+        seal_under = partial(
+            seal, name, genesis.entry, len(entries), encode_run(entries), nonce=nonce, venue_id=venue_id
+        )
+        if key := self._catch_up_key(genesis, entries, is_key_piece=is_key_piece) or self._current_key():
+            return partial(seal_under, key=key)
+        recipients = self._views.bundle_keys.entitled(self._views.devices.all())
+        if len(recipients) > ENVELOPE_RECIPIENTS_MAX:
+            return None
+        if recipients != self._recipients:
+            self._recipients = recipients
+            self._envelope_key = cache(partial(make_envelope_key, recipients, self._random_bytes))
+        get_envelope_key = self._envelope_key
+
+        def seal_in_envelope() -> bytes:
+            envelope_key = get_envelope_key()
+            return envelope_key.wrap(seal_under(key=envelope_key.key))
+
+        return seal_in_envelope
+
+    def opener(self, name: Name, parcel: bytes) -> Callable[[], Brought]:
+        """Return a function that opens and verifies a parcel or envelope, or raises a `PeerError`."""
+        if is_envelope(parcel):
+            return partial(self._open_envelope, name, parcel, self._views.bundle_keys.current())
+        keys = {key_id(key): key for key in (*self._keys().values(), self._bootstrap_key()) if key}
+        return partial(unseal, name, parcel, keys, self._root)
+
+    def _open_envelope(self, name: Name, envelope: bytes, current: KeyName | None) -> Brought:
+        brought = unseal(name, *unwrap(envelope, self._certificate.serial, self._link_seed), self._root)
+        self._envelope_seen_under = current
+        return brought
+
+    def _keys(self) -> dict[KeyName, bytes]:
+        boxes = [box for box in self._views.bundle_keys.boxes_for(self._certificate.serial) if box not in self._tried]
+        self._tried.update(boxes)
+        self._opened.update(open_boxes(boxes, self._link_seed))
+        return self._opened
+
+    def _current_key(self) -> bytes | None:
+        current = self._views.bundle_keys.current()
+        return None if current is None or self.needs_repair else self._keys()[current]
+
+    def _bootstrap_key(self) -> bytes | None:
+        document = self._views.venue.document()
+        return None if document is None else bootstrap_key(document.card_id_key, self._root.venue_id)
+
+    def _catch_up_key(self, genesis: Genesis, entries: Sequence[bytes], *, is_key_piece: bool) -> bytes | None:
+        """Return a key that lagging devices hold. Revoked ones hold it too, so the content decides, not the name."""
+        if not is_manager_log(genesis):
+            return None
+        decoded = [entry for entry in map(decode_entry, entries) if entry.seq > 0]
+        if any(entry.kind not in KEY_PIECE_KINDS for entry in decoded):
+            return None
+        if is_key_piece:
+            return self._bootstrap_key()
+        for body in (entry.body for entry in decoded if entry.kind == Kind.BUNDLE_KEY):
+            with suppress(PeerError):
+                sealed = decode_sealed_keys(body)
+                if genesis.certificate.serial in sealed.boxes:  # Only a rotation has a box for its own author.
+                    return self._key_before(sealed.name.generation)
+        return None
+
+    def _key_before(self, generation: int) -> bytes | None:
+        keys = self._keys()
+        older = (name for name in self._views.bundle_keys.names() if name.generation < generation and name in keys)
+        return next((keys[name] for name in older), None)
