@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 from mesh.core.chain import Run
 from mesh.core.kinds import Kind, Lane
 from mesh.shell.bundle_key import distribute_keys, rotate
-from mesh.shell.revoke import _held as held_cut
+from mesh.shell.revoke import held_cut
 from mesh.testing.device import Device
 from mesh.testing.process import Process
 from mesh.testing.store import MemoryStore
