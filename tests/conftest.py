@@ -46,7 +46,7 @@ def unless_system(*, has: bool, lacking: str) -> None:
     pytest.skip(f"{lacking}; continuous integration runs this test")
 
 
-@pytest.fixture
+@pytest.fixture(scope="session")
 def require_program() -> Callable[[str], str]:
     """Return `require_program(name) -> path`: the program's path, or the test skips (in CI: fails) naming it."""
 

@@ -1,4 +1,13 @@
-"""A PostgreSQL server of one test alone: Debian's, on a unix socket, in a directory of its own."""
+"""A private PostgreSQL server for one test, on a unix socket, with an optional streaming replica.
+
+::
+
+    with postgres(require_program) as server, server.replica() as replica:
+        ...  # Written to server.address(), and replicated.
+        replica.lag()
+        ...  # Written to the primary only.
+        replica.fail_over()  # `server` is now the promoted replica, at the same address.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +23,8 @@ from typing import Any, Final
 
 import psycopg
 
+from tests.ondisk.event import wait_until
+
 PROGRAMS: Final = Path("/usr/lib/postgresql")
 OWNER: Final = "owner"
 DATABASE: Final = "shop"
@@ -22,7 +33,7 @@ DATABASE: Final = "shop"
 class Server:
     """It refuses to run as root, so then it belongs to another user."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, primary: Server | None = None) -> None:
         self._directory = directory
         self._data = directory / "data"
         newest = max(PROGRAMS.iterdir(), key=lambda path: int(path.name) if path.name.isdigit() else 0)
@@ -32,21 +43,61 @@ class Server:
             nobody = pwd.getpwnam("nobody")
             os.chown(directory, nobody.pw_uid, nobody.pw_gid)
             self._user = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
-        self._run("initdb", "--username", OWNER, "--auth", "trust", "--encoding", "UTF8", "--no-locale", "--no-sync")
-        settings = f"listen_addresses = ''\nunix_socket_directories = '{directory}'\nfsync = off\n"
+        if primary is not None:
+            self._run("pg_basebackup", "--dbname", primary.address(), "-R", "--no-sync", "--checkpoint", "fast")
+        else:
+            self._run(
+                "initdb", "--username", OWNER, "--auth", "trust", "--encoding", "UTF8", "--no-locale", "--no-sync"
+            )
         with (self._data / "postgresql.conf").open("a", encoding="utf-8") as file:
-            file.write(settings)
+            file.write("listen_addresses = ''\nfsync = off\n")
 
     def address(self, user: str = OWNER, database: str = DATABASE) -> str:
         return f"postgresql://{user}@/{database}?host={self._directory}"
 
     def start(self) -> None:
         """Returns once it answers."""
-        self._run("pg_ctl", "start", "--wait", "--silent", "--log", str(self._directory / "log"))
+        options = ("--log", str(self._directory / "log"), "--options", f"-k {self._directory}")
+        self._run("pg_ctl", "start", "--wait", "--silent", *options)
 
     def stop(self) -> None:
         """As if the power had failed."""
-        self._run("pg_ctl", "stop", "--wait", "--silent", "--mode", "immediate")
+        if (self._data / "postmaster.pid").exists():
+            self._run("pg_ctl", "stop", "--wait", "--silent", "--mode", "immediate")
+
+    @contextmanager
+    def replica(self) -> Iterator[Replica]:
+        """Run an asynchronous streaming replica of this server."""
+        replica = Replica(Path(tempfile.mkdtemp(dir=self._directory)), self)
+        replica.start()
+        try:
+            yield replica
+        finally:
+            replica.stop()
+
+    @contextmanager
+    def pgbouncer(self, require_program: Callable[[str], str], user: str) -> Iterator[str]:
+        """Run PgBouncer in transaction mode in front of this server, and yield its address."""
+        settings, listener = self._directory / "pgbouncer.ini", self._directory / ".s.PGSQL.6432"
+        settings.write_text(
+            f"[databases]\n{DATABASE} = host={self._directory} user={user}\n"
+            f"[pgbouncer]\nunix_socket_dir = {self._directory}\nauth_type = any\npool_mode = transaction\n"
+            "server_reset_query_always = 1\n",  # No session state survives a transaction.
+            encoding="utf-8",
+        )
+        with subprocess.Popen([require_program("pgbouncer"), "--quiet", settings], **self._user) as process:
+            try:
+                wait_until(listener.exists)
+                yield f"{self.address(user)}&port=6432"
+            finally:
+                process.terminate()
+
+    def count_taps(self) -> int:
+        """Count the rows of `tapmesh_tap`: 0 if the table does not exist."""
+        try:
+            return int(self.does("SELECT count(*) FROM tapmesh_tap")[0][0])
+        except psycopg.errors.UndefinedTable:
+            return 0
 
     def does(self, *statements: str, database: str = DATABASE) -> Sequence[tuple[Any, ...]]:
         """Run these as the owner; returns the rows of the last one."""
@@ -68,6 +119,29 @@ class Server:
             **self._user,
         )
         assert done.returncode == 0, done.stderr
+
+
+class Replica(Server):
+    """A standby that can fall behind and take over."""
+
+    def __init__(self, directory: Path, primary: Server) -> None:
+        super().__init__(directory, primary)
+        self._primary = primary
+
+    def lag(self) -> None:
+        """Catch up with everything committed so far, then stop replicating."""
+        ((position,),) = self._primary.does("SELECT pg_current_wal_flush_lsn()")
+        wait_until(lambda: self.does(f"SELECT pg_last_wal_receive_lsn() >= '{position}'") == [(True,)])
+        self.stop()
+
+    def fail_over(self) -> None:
+        """Crash the primary and promote this replica at its address. What was written since `lag` is lost."""
+        self._primary.stop()
+        self.stop()
+        shutil.rmtree(self._primary._data)
+        self._data.rename(self._primary._data)
+        self._primary.start()
+        self._primary._run("pg_ctl", "promote", "--wait", "--silent")
 
 
 @contextmanager
