@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+import json
+from dataclasses import asdict, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Final
 import click
 
 from gateway.backends.books import BOOKS_FILE
+from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.outbox import tell_again
 from gateway.backends.secret import read_secrets, shown
 from gateway.forwarding import forwarding_to
@@ -72,6 +74,24 @@ def secret(directory: Path) -> None:
         load_identity(directory)  # there is a device
         for one in read_secrets(directory):
             say(shown(one))
+
+
+@gateway.command("dead-letters")
+@click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
+@click.option("--json", "as_json", is_flag=True, help="One JSON object per tap.")
+def dead_letters(directory: Path, as_json: bool) -> None:
+    """List the taps that backends reject or fail on, with each error.
+
+    The device retries them while its program runs. A tap leaves the list when its backend accepts it.
+    """
+    with errors_shown():
+        load_identity(directory)
+        letters = read_dead_letters(directory / BOOKS_FILE)
+    for letter in letters:
+        text = f"tap {letter.tap}, wristband {letter.wristband}: {letter.reason}"
+        say(json.dumps(asdict(letter), ensure_ascii=False) if as_json else text)
+    if not letters and not as_json:
+        say("No dead letters.")
 
 
 @gateway.command()

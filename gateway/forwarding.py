@@ -23,10 +23,11 @@ from gateway.backends.keeper import Keeper, keeping
 from gateway.backends.postgres import PostgresTable
 from gateway.backends.teller import Backend, BackendNotice, Teller, Waiting
 from gateway.backends.webhook import Webhook
+from gateway.forward import LocalHead
 from gateway.sender import Sender, SenderNotice
 from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
 from gateway.upstreams.settlement import UpstreamAddress
-from mesh.core.kinds import SELLING
+from mesh.core.kinds import SELLING, Lane
 from mesh.errors import StorageError, TapmeshError
 from mesh.shell.device import Device
 from mesh.shell.money_rules import say_rules
@@ -39,7 +40,7 @@ Notify: TypeAlias = Callable[[AnyAddress, Notice], None]
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """One upstream. `remaining` are entries for a settlement service, and taps for a backend."""
+    """One upstream. `remaining` are entries for a settlement service, and undelivered taps for a backend."""
 
     upstream: str
     reached: bool
@@ -48,6 +49,7 @@ class Standing:
     """Logs that a settlement service refuses, each with its reason; taps that a backend refuses."""
     trouble: str
     """Why it is not reached, for people."""
+    warning: str = ""
 
     def __str__(self) -> str:
         refused = f", {len(self.refused)} refused" if self.refused else ""
@@ -88,10 +90,17 @@ class Upstreams:
         teller, booking = self.tellers.get(backend), self.booking
         if teller is not None and booking is not None:
             with suppress(StorageError):
-                # What is not booked yet may be taps, each of which will be told.
-                remaining, refused = booking.remaining() + await teller.remaining(), tuple(await teller.refused())
-                return Standing(str(backend), teller.reached, remaining, refused, teller.trouble)
-        return Standing(str(backend), reached=False, remaining=0, refused=(), trouble=self._trouble)
+                # Unposted control entries count too: a revocation changes what taps are worth.
+                remaining = max(booking.remaining(), await teller.undelivered())
+                refused = tuple(await teller.refused())
+                return Standing(str(backend), teller.reached, remaining, refused, teller.trouble, teller.warning)
+        # Without the books, no money entry is known to be delivered.
+        remaining = sum(one.head.seq for one in self._money_heads())
+        return Standing(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._trouble)
+
+    def _money_heads(self) -> list[LocalHead]:
+        logs = DeviceLogs(self._device)
+        return [head for head in logs.heads() if logs.lane(head.log_id) is Lane.MONEY]
 
     async def tell(self) -> None:
         """Tell backends for ever. Where this device's disk fails the books wait; whatever else it does goes on."""
@@ -107,7 +116,7 @@ class Upstreams:
     async def _tell(self) -> None:
         device, give_way = self._device, self._device.precedence.give_way
         path, in_thread = device.identity.directory / BOOKS_FILE, device.surroundings.in_thread
-        async with keeping(path, device.root, give_way, in_thread) as keeper:
+        async with keeping(path, device.root, give_way, in_thread, self._money_heads) as keeper:
             booking = Sender(DeviceLogs(device), keeper, device.root, Random(), lambda notice: None)
             tellers = {address: self._teller(address, keeper) for address in self._backends}
             self.booking, self.tellers = booking, tellers

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.backends.teller import TapRefused, Told, Waiting
+from gateway.backends.teller import BackendNotice, BackendWarning, Recovered, RolledBack, TapRefused, Told, Waiting
 from gateway.forwarding import Notice
 from gateway.sender import Answered, Forwarded, Marked, Published, Reached, Refused, SentAgain, Unreachable
 from gateway.upstreams.addresses import AnyAddress
 from mesh.shell.output import Json
 from mesh.shell.program import Program
 
-_TROUBLE: Final = frozenset({"refused", "unreachable"})
+_TROUBLE: Final = frozenset({"refused", "unreachable", "warning"})
 
 
 class Sayer:
@@ -32,7 +32,7 @@ class Sayer:
             case Refused(log_id, reason):
                 text = f"the service refuses log {log_id.hex()}: {reason}. The other logs go on; this one is kept here"
                 self._emit(address, "refused", text, log=log_id.hex(), reason=reason)
-            case Unreachable(text) | Waiting(text):
+            case Unreachable(text):
                 self._emit(address, "unreachable", text, text=text)
             case Reached(epoch):
                 self._emit(address, "reached", "the settlement service answers", epoch=epoch.hex())
@@ -45,10 +45,24 @@ class Sayer:
                 self._emit(address, "fiscal_marks", text, marks=marks)
             case Published(receipts):
                 self._emit(address, "receipts", f"published {receipts} receipts", receipts=receipts)
+            case _:
+                self._say_of_backend(address, notice)
+
+    def _say_of_backend(self, address: AnyAddress, notice: BackendNotice) -> None:
+        match notice:
+            case Waiting(text):
+                self._emit(address, "unreachable", text, text=text)
+            case Recovered():
+                self._emit(address, "recovered", "the backend responds again")
+            case RolledBack(remaining):
+                text = f"the database may have lost taps that it acknowledged; resending, {remaining} to go"
+                self._emit(address, "rolled_back", text, remaining=remaining)
+            case BackendWarning(text):
+                self._emit(address, "warning", f"WARNING: {text}", text=text)
             case Told(taps, remaining):
                 self._emit(address, "told", f"told {taps} taps; {remaining} to go", taps=taps, remaining=remaining)
             case TapRefused(event, reason):
-                text = f"{reason}. That is tap {event.tap} alone: the others go on, and it is tried again every hour"
+                text = f"{reason}. Tap {event.tap} is retried while the others go on: 'tapmesh gateway dead-letters'"
                 self._emit(address, "refused", text, log=event.log, tap=event.tap, reason=reason)
 
     def _emit(self, address: AnyAddress, event: str, text: str, /, **fields: Json) -> None:

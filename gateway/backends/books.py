@@ -6,7 +6,7 @@ many backends it has. It can be lost: then everything is taken in, and told, aga
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
@@ -37,11 +37,6 @@ class Page:
     document: VenueDocument | None = None
     """None where the venue's currency is not known yet: then there are no events either."""
 
-    def singles(self) -> Iterator[Page]:
-        """Each event by itself."""
-        for change, event in zip(self.changes, self.events, strict=True):
-            yield Page(self.since, (change,), (event,), self.document)
-
 
 class DeviceBooks(SqliteLedger):
     """A ledger that also says what each tap is worth now. Not for two threads at once."""
@@ -59,14 +54,19 @@ class DeviceBooks(SqliteLedger):
         """What is to be told to the backend with this address, at most so many taps."""
         return self._page(self.outbox.told(address), self.outbox.untold(address, limit))
 
-    def refused(self, address: str) -> Page:
-        """What that backend refused, as it is now; taking it moves no cursor."""
-        return self._page(NO_CURSOR, self.outbox.refused(address))
+    def next_dead_letter(self, address: str, after: int) -> Page:
+        """Return the backend's first dead letter after change `after`. Delivering it moves no cursor."""
+        return self._page(NO_CURSOR, self.outbox.next_dead_letter(address, after))
 
-    def taken(self, address: str, page: Page) -> None:
-        """The backend has committed a page."""
-        names = [change.worth.name for change in page.changes]
-        self.outbox.taken(address, page.since, page.changes[-1].number, names)
+    def sample(self, address: str, fraction: float) -> Page:
+        """Return one tap from `fraction` of the way along the queue: 0 is the last one delivered, 1 the newest."""
+        cursor = self.outbox.told(address)
+        change = cursor + round(fraction * (self.outbox.newest - cursor))
+        return self._page(NO_CURSOR, self.outbox.newest_up_to(address, change))
+
+    def taken(self, address: str, page: Page, checkpoint: str = "") -> None:
+        """Record that the backend committed a page, with the checkpoint that it returned."""
+        self.outbox.taken(address, page.since, page.changes, checkpoint)
 
     def refuse(self, address: str, page: Page, answer: str) -> None:
         """The backend refuses the only tap of a page."""

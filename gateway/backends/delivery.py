@@ -1,16 +1,17 @@
-"""What a backend is sent next, and what its answer means. Pure: answers come in, a step goes out.
+"""The retry policy for one backend. Pure: responses come in, the next step goes out.
 
-| Answer | What follows |
+| Response | Next step |
 |---|---|
-| 2xx | the cursor moves; nothing else moves it |
-| timeout, lost connection, 5xx, 429 | the same again: after 1 s, doubled up to 5 min, or when the backend says |
-| three 5xx | the same events as other bytes: some receivers repeat their first answer to a request, a failure too |
-| timeout, 413 | half as many at once |
-| 401 | it is signed by the time in the answer, at once; if that is refused too, people are told |
-| another 4xx | half as many, until one event is refused alone; it is kept and tried hourly, and the others go on |
-| 3xx, 410 | people are told; nothing is followed, and nothing given up |
+| 2xx | advance the cursor; nothing else does |
+| no connection, 429, `Retry-After` | repeat after 1 s, doubling up to 5 min, or when the backend asks |
+| 5xx, dropped connection | repeat likewise, the fourth time as other bytes; then send a control request |
+| timeout, 413, another 4xx | halve the batch; at one event, send a control request |
+| 401 | sign with the backend's time and repeat; report it if that fails too |
+| 3xx, 410 | report it and repeat; redirects are not followed |
 
-A backend that refuses every event refuses us: then nothing more is put aside, and all wait until it takes one.
+A *control request* contains one other event, and distinguishes an outage from a bad record. If it fails too, the
+backend is down and everything waits. If it succeeds, failing batches are halved without a pause. An event becomes a
+dead letter only if it fails alone, both directly before and directly after a successful control request.
 """
 
 from __future__ import annotations
@@ -28,12 +29,13 @@ RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 300.0
 ASKED_S_MAX: Final = 900.0
 """The longest pause that a backend may ask for."""
-REFUSED_S: Final = 3600.0
-"""Between two attempts to tell what was refused."""
 FAILURES_A_CUT: Final = 3
-"""So many 5xx, and the same events go as another request."""
-REFUSED_IN_A_ROW: Final = 3
-"""So many single events refused without one that was taken: it is not the events."""
+"""Failures after which a batch's bytes change: some receivers replay their first response to identical requests."""
+DEAD_LETTER_S: Final = 10.0
+DEAD_LETTER_S_MAX: Final = 300.0
+"""The pause between passes over the dead-letter list doubles from the first value to the second."""
+_DEAD_LETTER_PAUSE_FACTOR: Final = 10
+"""A failed retry is followed by a pause of this many times its duration, so slow failures cannot starve new taps."""
 
 
 class Kind(Enum):
@@ -53,6 +55,8 @@ class Kind(Enum):
     """3xx, 410."""
     BLOCKED = "blocked"
     """Something that only people can put right, before any event was looked at."""
+    ROLLED_BACK = "rolled back"
+    """The backend has lost batches that it acknowledged. Nothing was written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +67,20 @@ class Answer:
     sentence: str = ""
     pause_s: float = 0.0
     clock_s: float | None = None
+    is_outage: bool = False
+    """Whether the failure is known to be independent of the batch's contents."""
+    checkpoint: str = ""
+    """The backend's cursor, with `TAKEN` and `ROLLED_BACK`, if it keeps one."""
+    is_html: bool = False
+    """Whether a success response is a web page, which may not come from the receiver at all."""
+
+    @property
+    def may_be_bad_record(self) -> bool:
+        """Whether an event in the batch could have caused this failure."""
+        return not self.is_outage and self.kind in {*_REJECTED, Kind.FAILED, Kind.LOST, Kind.SLOW}
 
 
-_HALVED: Final = frozenset({Kind.REFUSED, Kind.TOO_LARGE})
+_REJECTED: Final = frozenset({Kind.REFUSED, Kind.TOO_LARGE})
 
 
 class Step(Enum):
@@ -73,7 +88,8 @@ class Step(Enum):
 
     MOVE = "the cursor moves over it"
     REPEAT = "it is sent again"
-    PUT_ASIDE = "its only event is put aside, and the cursor moves over it"
+    CONTROL = "a control request is sent, and its result is passed to `Delivery.control_answered`"
+    DEAD_LETTER = "its only event becomes a dead letter, and the cursor moves over it"
 
 
 def kind_of(status: int) -> Kind:
@@ -106,10 +122,12 @@ class Delivery:
         """How long to wait before the next request."""
         self.trouble = ""
         """What people are to be told; empty while all goes well."""
-        self._events_max = events_max
+        self._events_max = self._events_allowed = events_max
         self._failures = 0
-        self._failed = 0
-        self._refused = 0
+        self._suspect_failures = 0
+        self._is_isolating = False
+        """Whether the last control request succeeded, so that failures point to bad records."""
+        self._is_last_attempt = False
         self._offset_s = 0.0
         self._was_set = False
         """Whether the clock was set since the last batch that was taken."""
@@ -119,62 +137,100 @@ class Delivery:
         """The time by which a request is signed."""
         return self._now_s() + self._offset_s
 
-    @property
-    def is_refused(self) -> bool:
-        """Whether the backend refuses whatever it is sent."""
-        return self._refused >= REFUSED_IN_A_ROW
+    def unique_cut(self) -> int:
+        """Return a random `cut`, so that a receiver cannot respond from its idempotency cache."""
+        return int(self._random.uniform(1, 2**31 - 1))
 
     def answered(self, events: int, answer: Answer) -> Step:
-        """A request with so many events ended like this."""
-        self.trouble = answer.sentence
+        """Decide what follows the response to a batch of `events` events."""
+        is_last_attempt, self._is_last_attempt = self._is_last_attempt, False
+        self.trouble, self.pause_s = "", 0.0
         if answer.kind is Kind.TAKEN:
             self._taken(events)
             return Step.MOVE
-        if answer.kind is Kind.UNAUTHORISED and self._set_clock(answer.clock_s):
-            self.trouble, self.pause_s = "", 0.0
+        if answer.kind is Kind.ROLLED_BACK or self.adopt_clock(answer):
             return Step.REPEAT
-        if answer.kind in _HALVED and not self.is_refused:
-            return self._refused_or_halved(events, is_too_large=answer.kind is Kind.TOO_LARGE)
-        if answer.kind is Kind.SLOW:
-            self.events_wanted = max(1, events // 2)
-        if answer.kind is Kind.FAILED:
-            self._failed += 1
-            if self._failed % FAILURES_A_CUT == 0:
-                self.cut += 1
-        self._failures += 1
-        self._wait(answer.pause_s)
-        return Step.REPEAT
+        if not answer.may_be_bad_record:
+            self._back_off(answer)
+            return Step.REPEAT
+        if is_last_attempt and events == 1:
+            if answer.kind is Kind.TOO_LARGE:
+                self._events_max = self._events_allowed  # The event was at fault, not the batch size.
+            return Step.DEAD_LETTER
+        return self._isolate(events, answer)
 
-    def _refused_or_halved(self, events: int, *, is_too_large: bool) -> Step:
-        self.pause_s = 0.0
-        if events == 1:
-            self._refused += 1
-            return Step.PUT_ASIDE
-        self.trouble = ""
-        self.events_wanted = events // 2
-        if is_too_large:
-            self._events_max = self.events_wanted
+    def control_answered(self, events: int, failure: Answer, control: Answer) -> None:
+        """Record the response to the control request that followed the `failure` of a batch of `events` events."""
+        self._is_isolating = control.kind is Kind.TAKEN
+        if self._is_isolating:
+            self._is_last_attempt = events == 1
+            self._failures = 0
+            self.cut += 1
+        elif control.kind is not Kind.ROLLED_BACK:
+            self._back_off(control if control.is_outage else failure)
+
+    def _isolate(self, events: int, answer: Answer) -> Step:
+        self._suspect_failures += 1
+        is_narrowing = self._is_isolating or answer.kind in _REJECTED
+        if is_narrowing or answer.kind is Kind.SLOW:
+            if events == 1:
+                return Step.CONTROL
+            self.events_wanted = events // 2
+            if answer.kind is Kind.TOO_LARGE:
+                self._events_max = self.events_wanted
+        elif self._suspect_failures > FAILURES_A_CUT:
+            return Step.CONTROL
+        if not is_narrowing or answer.kind is Kind.SLOW:
+            self._back_off(answer)
         return Step.REPEAT
 
     def _taken(self, events: int) -> None:
-        self._failures = self._failed = self._refused = self.cut = 0
+        self._failures = self._suspect_failures = self.cut = 0
         self._was_set = False
-        self.pause_s = 0.0
         if events >= self.events_wanted:
             self.events_wanted = min(2 * self.events_wanted, self._events_max)
 
-    def _wait(self, asked_s: float) -> None:
-        """Exponential, with jitter, so that many devices do not come back together."""
+    def _back_off(self, answer: Answer) -> None:
+        """Pause exponentially, with jitter so that many devices do not come back together."""
+        self.trouble = answer.sentence
+        self._failures += 1
+        if answer.kind is Kind.FAILED and self._failures % FAILURES_A_CUT == 0:
+            self.cut += 1
         longest = min(RETRY_S_MAX, RETRY_S * 2.0 ** min(self._failures - 1, 16))
-        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(asked_s, ASKED_S_MAX))
+        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(answer.pause_s, ASKED_S_MAX))
 
-    def _set_clock(self, clock_s: float | None) -> bool:
-        """Sign by the backend's time from now on; True if that may be all that was wrong, once until it takes a batch.
+    def adopt_clock(self, answer: Answer) -> bool:
+        """After a 401, sign with the backend's time. Return whether that is worth an immediate retry.
 
-        A device's own clock may be set right later: then the next 401 sets this anew.
+        It is, once per accepted batch. If the device's own clock is corrected later, the next 401 adjusts the offset.
         """
-        if clock_s is None:
+        if answer.kind is not Kind.UNAUTHORISED or answer.clock_s is None:
             return False
         is_first, self._was_set = not self._was_set, True
-        self._offset_s = clock_s - self._now_s()
+        self._offset_s = answer.clock_s - self._now_s()
         return is_first
+
+
+class DeadLetterSchedule:
+    """When to retry which dead letter: one at a time, in passes over the list. Times are monotonic seconds."""
+
+    def __init__(self) -> None:
+        self.due_s = float("-inf")
+        self.after = 0
+        """The change number up to which the current pass has come."""
+        self._pause_s = DEAD_LETTER_S
+
+    def retried(self, change: int, answer: Answer, started_s: float, now_s: float) -> None:
+        """Record one attempt. After a success the next is due at once."""
+        self.after = change
+        if answer.kind is Kind.TAKEN:
+            self._pause_s = DEAD_LETTER_S
+        else:
+            share_s = _DEAD_LETTER_PAUSE_FACTOR * (now_s - started_s)
+            self.due_s = now_s + max(RETRY_S, share_s, min(answer.pause_s, ASKED_S_MAX))
+
+    def finish_pass(self, now_s: float) -> None:
+        """Schedule the next pass. The pause grows only while the list is not empty."""
+        self.due_s = now_s + self._pause_s
+        self._pause_s = min(2 * self._pause_s, DEAD_LETTER_S_MAX) if self.after else DEAD_LETTER_S
+        self.after = 0

@@ -9,11 +9,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
+from random import Random
 from typing import Final, TypeVar
 
 import trio
 
 from gateway.backends.books import DeviceBooks, open_books
+from gateway.forward import Forwarder, LocalHead
 from gateway.settlement.service import bad_signatures
 from gateway.settlement_api import HeadsAnswer, OfferedRun, Outcome, OutcomeCode, ReceiptsAnswer, RunsAnswer
 from mesh.core.certificate import VenueRoot
@@ -28,7 +30,14 @@ SLICE_ENTRIES: Final = 64
 class Keeper:
     """The books while they are open; made by :func:`keeping`. Implements `gateway.sender.Upstream`."""
 
-    def __init__(self, books: DeviceBooks, give_way: Callable[[], Awaitable[None]], in_thread: InThread) -> None:
+    def __init__(
+        self,
+        books: DeviceBooks,
+        give_way: Callable[[], Awaitable[None]],
+        in_thread: InThread,
+        money_heads: Callable[[], list[LocalHead]],
+    ) -> None:
+        self._money_heads = money_heads
         self._books = books
         self._give_way = give_way
         self._in_thread = in_thread
@@ -43,6 +52,12 @@ class Keeper:
     async def heads(self) -> HeadsAnswer:
         """What the books hold, log by log."""
         return HeadsAnswer(self._books.epoch, tuple(await self.use(lambda books: books.heads())))
+
+    async def count_unposted(self) -> int:
+        """Count the device's money entries that are not in the books yet. Any of them may be a tap."""
+        comparison = Forwarder(Random())
+        comparison.compared(await self.heads())
+        return sum(missing.entries for missing in comparison.missing(self._money_heads(), trio.current_time()))
 
     async def post_runs(self, runs: Sequence[OfferedRun]) -> RunsAnswer:
         """Book a batch, a few entries at a time."""
@@ -88,12 +103,16 @@ class Keeper:
 
 @asynccontextmanager
 async def keeping(
-    path: Path, root: VenueRoot, give_way: Callable[[], Awaitable[None]], in_thread: InThread = REAL.in_thread
+    path: Path,
+    root: VenueRoot,
+    give_way: Callable[[], Awaitable[None]],
+    in_thread: InThread = REAL.in_thread,
+    money_heads: Callable[[], list[LocalHead]] = list,
 ) -> AsyncIterator[Keeper]:
-    """Open the books for as long as the block lasts."""
+    """Open the books for as long as the block lasts. `money_heads` returns the heads of the device's money logs."""
     books = await in_thread(partial(open_books, path, root))
     try:
-        yield Keeper(books, give_way, in_thread)
+        yield Keeper(books, give_way, in_thread, money_heads)
     finally:
         with trio.CancelScope(shield=True):
             await in_thread(books.close)

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 import apsw
 
+from gateway.backends.journal import BatchJournal
 from gateway.settlement.database import BUSY_MS, select, transaction
 from gateway.settlement.ledger import Account
 from gateway.settlement.rebuild import RULES
@@ -61,6 +62,8 @@ _COLUMNS: Final = (
     "change, name, revision, worth.card, operation, account, holder, debit_minor, reason, worth.log, worth.seq, "
     "entry_id, entry.data"
 )
+# CROSS JOIN makes SQLite scan the short list, not every tap.
+_DEAD_LETTERS: Final = "refused CROSS JOIN worth USING (name) WHERE address = ?"
 _WITH_ENTRY: Final = (
     "JOIN entry ON entry.log = worth.log AND entry.seq = worth.seq AND substr(entry.id, 1, 16) = worth.entry_id"
 )
@@ -82,6 +85,7 @@ class Outbox:
         self._db = db
         with transaction(db):
             db.execute(_TABLES)
+            self.journal = BatchJournal(db)
         ((newest,),) = select(db, "SELECT coalesce(max(change), 0) FROM worth")
         self.newest: int = newest
         """The number of the newest change."""
@@ -117,8 +121,26 @@ class Outbox:
 
     def untold(self, address: str, limit: int) -> list[Change]:
         """What changed about taps since a backend was told, each as it is now, oldest change first."""
+        return self.changes_after(self.told(address), limit)
+
+    def changes_after(self, change: int, limit: int) -> list[Change]:
+        """Return up to `limit` changes with a number above `change`, oldest first."""
         query = f"SELECT {_COLUMNS} FROM worth {_WITH_ENTRY} WHERE change > ? ORDER BY change LIMIT ?"
-        return list(_read(select(self._db, query, (self.told(address), limit))))
+        return list(_read(select(self._db, query, (change, limit))))
+
+    def newest_up_to(self, address: str, change: int) -> list[Change]:
+        """Return the newest change up to `change` that is not a dead letter of this backend, if there is one."""
+        query = (
+            f"SELECT {_COLUMNS} FROM worth {_WITH_ENTRY} WHERE change <= ? AND NOT EXISTS "
+            "(SELECT 1 FROM refused WHERE address = ? AND refused.name = worth.name) ORDER BY change DESC LIMIT 1"
+        )
+        return list(_read(select(self._db, query, (change, address))))
+
+    def count_undelivered(self, address: str) -> int:
+        """Count the taps that a backend lacks, including dead letters."""
+        query = f"SELECT count(*) FROM {_DEAD_LETTERS} AND change <= ?"
+        ((dead_letters,),) = select(self._db, query, (address, self.told(address)))
+        return self.count_untold(address) + int(dead_letters)
 
     def count_untold(self, address: str) -> int:
         """How many taps a backend is still to be told, those that it refused left out."""
@@ -131,11 +153,13 @@ class Outbox:
         found = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))
         return found[0][0] if found else 0
 
-    def taken(self, address: str, since: int, change: int, names: Iterable[bytes]) -> None:
-        """A backend has committed these taps. If it knew every change up to `since`, it does up to `change` now."""
+    def taken(self, address: str, since: int, changes: Sequence[Change], checkpoint: str) -> None:
+        """Record that a backend committed `changes`. The cursor advances over them if it is still at `since`."""
         with transaction(self._db):
-            self._move(address, since, change)
-            gone = [(address, name) for name in names]
+            self._move(address, since, changes[-1].number)
+            if checkpoint:
+                self.journal.append(address, checkpoint, changes[0].number)
+            gone = [(address, change.worth.name) for change in changes]
             self._db.executemany("DELETE FROM refused WHERE address = ? AND name = ?", gone)
 
     def refuse(self, address: str, since: int, change: int, name: bytes, answer: str) -> None:
@@ -144,12 +168,22 @@ class Outbox:
             self._move(address, since, change)
             self._db.execute("INSERT OR REPLACE INTO refused VALUES (?, ?, ?)", (address, name, answer))
 
-    def refused(self, address: str) -> list[Change]:
-        """As :meth:`untold`: what a backend refused, as it is now."""
-        query = (
-            f"SELECT {_COLUMNS} FROM refused JOIN worth USING (name) {_WITH_ENTRY} WHERE address = ? ORDER BY change"
-        )
-        return list(_read(select(self._db, query, (address,))))
+    def refused(self, address: str) -> list[bytes]:
+        """Return the names of a backend's dead letters, oldest first."""
+        return [name for (name,) in select(self._db, f"SELECT name FROM {_DEAD_LETTERS} ORDER BY change", (address,))]
+
+    def next_dead_letter(self, address: str, after: int) -> list[Change]:
+        """Return the first dead letter after change `after`, unless it is queued for normal delivery anyway."""
+        query = f"SELECT min(change) FROM {_DEAD_LETTERS} AND change > ? AND change <= ?"
+        ((change,),) = select(self._db, query, (address, after, self.told(address)))
+        return [] if change is None else self.changes_after(change - 1, 1)
+
+    def roll_back(self, address: str, checkpoint: str) -> None:
+        """Queue again everything that a backend acknowledged after `checkpoint`."""
+        with transaction(self._db):
+            cursor = self.journal.roll_back(address, checkpoint)
+            for table in ("backend", "progress"):  # Also `progress`, or `resend --since` could skip the lost taps.
+                self._db.execute(f"UPDATE {table} SET told = min(told, ?) WHERE address = ?", (cursor, address))
 
     def tell_again(self, addresses: Iterable[str]) -> None:
         """Forget what these backends were told."""

@@ -1,24 +1,29 @@
-"""A backend that is a table in PostgreSQL: each batch is one transaction of a worker thread, which can be let go.
+"""The PostgreSQL backend: each batch is one transaction in a worker thread, committed with the sender's cursor.
 
-A server that stalls holds a thread for as long as it likes, whatever its own time limits say. So nobody waits for the
-thread longer than `PATIENCE_S`: its connection is shut down, which ends it, and the batch is sent again by another.
+The server enforces lock and statement timeouts, because a waiting server process does not notice a closed socket and
+would keep its connection slot. If the server itself stalls, the socket is shut down after `PATIENCE_S`, which ends the
+thread. All state is local to the transaction, as PgBouncer's transaction mode requires.
 """
 
 from __future__ import annotations
 
 import logging
 import os
+import secrets
 import socket
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
 from gateway.backends.delivery import Answer, Kind
 from gateway.backends.event import Event
+from gateway.backends.postgres_cursor import CURSOR_TABLE, RemoteCursor
 from gateway.upstreams.addresses import PostgresAddress
+from mesh.redaction import redact
 from mesh.views.venue_document import VenueDocument
 
 if TYPE_CHECKING:
@@ -26,6 +31,8 @@ if TYPE_CHECKING:
 
 PATIENCE_S: Final = 30.0
 CONNECT_S: Final = 10
+LOCK_MS: Final = 5_000
+STATEMENT_MS: Final = 20_000
 _THREADS_MAX: Final = 4
 """Of one backend: threads that were let go and have not ended yet are among them."""
 TABLE: Final = """\
@@ -34,16 +41,32 @@ CREATE TABLE IF NOT EXISTS tapmesh_tap (
   amount bigint NOT NULL, currency char(3) NOT NULL, bar text NOT NULL, wristband text NOT NULL,
   at timestamptz NOT NULL, about text, reason text, entry bytea NOT NULL,
   received timestamptz NOT NULL DEFAULT now())"""
-_WRITE: Final = """
-INSERT INTO tapmesh_tap
-  (tap, revision, type, account, against, amount, currency, bar, wristband, at, about, reason, entry)
-VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s)
+_BEGIN: Final = """
+SELECT set_config('lock_timeout', %s, true), set_config('statement_timeout', %s, true),
+  set_config('idle_in_transaction_session_timeout', '30s', true),
+  set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true),
+  pg_try_advisory_xact_lock(%s), to_regclass('tapmesh_tap') IS NULL,
+  to_regclass('tapmesh_cursor') IS NULL AND has_schema_privilege(current_schema(), 'CREATE')"""
+_KEEPALIVE: Final = """
+SELECT set_config('tcp_keepalives_idle', '60', false), set_config('tcp_keepalives_interval', '10', false)
+WHERE pg_backend_pid() = %s"""
+"""Lets the server drop the session of a device that lost its network. Behind a pooler the process ids differ."""
+_COLUMNS: Final = "tap, revision, type, account, against, amount, currency, bar, wristband, at, about, reason, entry"
+_ROW: Final = "(%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s)"
+_NO_ROWS: Final = f"SELECT {_COLUMNS} FROM tapmesh_tap WHERE false"
+_WRITE: Final = f"""
+INSERT INTO tapmesh_tap ({_COLUMNS}) {{rows}}
 ON CONFLICT (tap) DO UPDATE SET
   revision = excluded.revision, type = excluded.type, account = excluded.account, against = excluded.against,
   amount = excluded.amount, currency = excluded.currency, bar = excluded.bar, wristband = excluded.wristband,
   at = excluded.at, about = excluded.about, reason = excluded.reason, entry = excluded.entry, received = now()
 WHERE excluded.revision > tapmesh_tap.revision"""
-_GRANT: Final = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO ...;"
+_GRANT: Final = "GRANT SELECT, INSERT, UPDATE ON {tables} TO ...;"
+_OUTAGES: Final = ("25", "40", "53", "58")
+"""SQLSTATE prefixes that no row is to blame for: transaction state, rollback, lack of resources, I/O."""
+_REJECTIONS: Final = ("0A", "22", "23", "42501", "44", "P0")
+"""Unsupported or invalid data, constraints, row security, view checks, and exceptions raised by triggers."""
+_TIMEOUTS: Final = ("55P03", "57014")
 _STAYS: Final = "Every tap stays here meanwhile"
 
 
@@ -52,9 +75,11 @@ class _Session:
 
     def __init__(self) -> None:
         self.connection: psycopg.Connection[Any] | None = None
+        self.has_sent_rows = False
+        """Whether the current transaction got as far as its rows. An earlier failure is an outage."""
         self._lock = threading.Lock()
         self._in_use = False
-        self._is_over = False
+        self.is_over = False
 
     def __enter__(self) -> None:
         with self._lock:
@@ -63,20 +88,21 @@ class _Session:
     def __exit__(self, *_: object) -> None:
         with self._lock:
             self._in_use = False
-            if self._is_over:
-                self._close()
+            if self.is_over:
+                self.disconnect()
 
     def end(self) -> None:
         """From another thread: one that waits for the server on this connection waits no longer."""
         with self._lock:
-            self._is_over = True
+            self.is_over = True
             if not self._in_use:
-                self._close()
+                self.disconnect()
             elif self.connection is not None and not self.connection.closed:
                 with suppress(OSError), socket.socket(fileno=os.dup(self.connection.fileno())) as connected:
                     connected.shutdown(socket.SHUT_RDWR)
 
-    def _close(self) -> None:
+    def disconnect(self) -> None:
+        """Close the connection. No other thread may be using it."""
         if self.connection is not None:
             self.connection.close()
 
@@ -84,28 +110,35 @@ class _Session:
 class PostgresTable:
     """The table `tapmesh_tap` of one database; batches go one after the other."""
 
+    keeps_cursor = True
+    probe_s = 5.0
+
     def __init__(self, address: PostgresAddress) -> None:
         self._address = address
         self._session = _Session()
         self._threads = trio.CapacityLimiter(_THREADS_MAX)
+        self._lock_id = secrets.randbits(63)
+        """An advisory lock that allows one transaction at a time: no timeout ends a COMMIT that waits for a replica."""
 
-    async def tell(self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float) -> Answer:
-        """Write one batch; never raises for what the server or the network does."""
+    async def tell(
+        self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float, checkpoint: str = ""
+    ) -> Answer:
+        """Write one batch if the database is still at `checkpoint`. Failures are returned, not raised."""
         session = self._session
-        rows = [_row(event, document.currency.code) for event in events]
+        session.has_sent_rows = False
+        write = partial(self._write, session, events, document.currency.code, checkpoint)
         with trio.move_on_after(PATIENCE_S):
-            return await trio.to_thread.run_sync(
-                self._write, session, rows, abandon_on_cancel=True, limiter=self._threads
-            )
+            return await trio.to_thread.run_sync(write, abandon_on_cancel=True, limiter=self._threads)
         await self.close()
-        return Answer(Kind.SLOW, f"{self._address} does not answer. {_STAYS}, and is sent again by itself")
+        text = f"{self._address} does not answer. {_STAYS}, and is sent again by itself"
+        return Answer(Kind.SLOW, text, is_outage=not session.has_sent_rows)
 
     async def close(self) -> None:
         """Let go of the connection, whatever is done on it."""
         session, self._session = self._session, _Session()
         session.end()
 
-    def _write(self, session: _Session, rows: list[tuple[object, ...]]) -> Answer:
+    def _write(self, session: _Session, events: Sequence[Event], currency: str, checkpoint: str) -> Answer:
         try:
             import psycopg  # noqa: PLC0415  (an extra: only who has a database needs it)
         except ImportError:
@@ -116,52 +149,96 @@ class PostgresTable:
             )
         # What it warns of is in our answer, in words.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
-        try:
-            with session:
-                self._insert(session, rows)
-        except psycopg.Error as error:
-            return self._answer(error)
-        return Answer(Kind.TAKEN)
+        with session:
+            while True:
+                was_open = session.connection is not None and not session.connection.closed
+                session.has_sent_rows = False
+                try:
+                    return self._transact(session, events, currency, checkpoint)
+                except UnicodeError:
+                    return Answer(Kind.BLOCKED, f"{self._address} has an invalid host name or encoding. {_STAYS}")
+                except psycopg.Error as error:
+                    answer = self._answer(error, has_sent_rows=session.has_sent_rows)
+                    is_stale = was_open and session.connection is not None and session.connection.broken
+                    if not answer.may_be_bad_record:
+                        session.disconnect()  # The address may lead to a new primary by now.
+                    if not is_stale or session.is_over:
+                        return answer
 
-    def _insert(self, session: _Session, rows: list[tuple[object, ...]]) -> None:
+    def _connect(self, session: _Session) -> psycopg.Connection[Any]:
         import psycopg  # noqa: PLC0415
 
         if session.connection is None or session.connection.closed:
+            session.disconnect()
             session.connection = psycopg.connect(
                 self._address.given,
                 connect_timeout=CONNECT_S,
                 application_name="tapmesh",
+                client_encoding="UTF8",  # The server then rejects only the rows that it cannot convert.
                 autocommit=True,
                 prepare_threshold=None,  # poolers between here and the server may know no prepared statements
             )
-            if session.connection.execute("SELECT to_regclass('tapmesh_tap')").fetchone() == (None,):
-                session.connection.execute(TABLE)
-        try:
-            with session.connection.transaction(), session.connection.cursor() as cursor:
-                cursor.executemany(_WRITE, rows)
-        except psycopg.Error:
-            session.connection.close()  # the next batch looks at everything anew
-            raise
+            session.connection.execute(_KEEPALIVE, (session.connection.info.backend_pid,))
+        return session.connection
 
-    def _answer(self, error: psycopg.Error) -> Answer:
-        """Whose fault an error is, and what to do."""
+    def _transact(self, session: _Session, events: Sequence[Event], currency: str, checkpoint: str) -> Answer:
+        connection = self._connect(session)
+        with connection.transaction():
+            begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id))
+            ((*_, has_lock, lacks_taps, may_add_cursor),) = begun
+            if not has_lock:
+                text = f"{self._address} is still busy with an earlier batch. {_STAYS}"
+                return Answer(Kind.FAILED, text, is_outage=True)
+            if lacks_taps:
+                connection.execute(TABLE)
+            if may_add_cursor:
+                connection.execute(CURSOR_TABLE)
+            # An empty write checks privileges, columns and read-only mode, and locks out TRUNCATE and DROP.
+            connection.execute(_WRITE.format(rows=_NO_ROWS))
+            cursor = RemoteCursor(connection, checkpoint)
+            if (found := cursor.read()) != checkpoint:
+                return Answer(Kind.ROLLED_BACK, checkpoint=found)
+            if events:
+                session.has_sent_rows = True
+                _upsert(connection, events, currency)
+                checkpoint = cursor.advance(events[-1].tap)
+        return Answer(Kind.TAKEN, checkpoint=checkpoint)
+
+    def _answer(self, error: psycopg.Error, *, has_sent_rows: bool) -> Answer:
+        """Classify an error, and say what the operator can do."""
         import psycopg  # noqa: PLC0415
 
-        said = error.diag.message_primary or str(error).strip().splitlines()[0] if str(error).strip() else "no reason"
+        state, message = error.sqlstate or "", error.diag.message_primary or str(error).strip() or "no reason"
+        said = redact(message, *self._address.secrets).partition("\n")[0]
+        is_outage = not has_sent_rows or state.startswith(_OUTAGES)
+        if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
+            return Answer(Kind.REFUSED, f"{self._address} refuses what it is sent ({said}). {_STAYS}")
         match error:
+            case psycopg.ProgrammingError() if is_outage and not state:
+                cause = said.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
+                todo = "percent-encode special characters, or use a passfile"
+                return Answer(Kind.BLOCKED, f"{self._address} is not a valid address ({cause}): {todo}. {_STAYS}")
             case psycopg.errors.InsufficientPrivilege() if "schema" in said or "database" in said:
-                todo = f"let its owner run this once:\n{TABLE};\n{_GRANT}"
+                grant = _GRANT.format(tables="tapmesh_tap, tapmesh_cursor")
+                todo = f"let its owner run this once:\n{TABLE};\n{CURSOR_TABLE};\n{grant}"
                 return Answer(Kind.BLOCKED, f"{self._address} has no table for taps ({said}): {todo}")
             case psycopg.errors.InsufficientPrivilege():
-                todo = f"this user needs three rights there, so let its owner run:\n{_GRANT}"
+                grant = _GRANT.format(tables="tapmesh_tap")
+                todo = f"this user needs three rights there, so let its owner run:\n{grant}"
                 return Answer(Kind.BLOCKED, f"{self._address} may not be written to ({said}): {todo}")
-            case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference():
+            case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference() if is_outage:
                 todo = f"the table tapmesh_tap is another one. Rename it, or give it these columns:\n{TABLE};"
                 return Answer(Kind.BLOCKED, f"{self._address} does not take taps ({said}): {todo}")
-            case psycopg.DataError() | psycopg.IntegrityError() | psycopg.NotSupportedError():
-                return Answer(Kind.REFUSED, f"{self._address} refuses what it is sent ({said}). {_STAYS}")
             case _:
-                return Answer(Kind.FAILED, f"{self._address} cannot be written to now: {said}. {_STAYS}")
+                kind = Kind.SLOW if state in _TIMEOUTS else Kind.FAILED
+                return Answer(kind, f"{self._address} cannot be written to now: {said}. {_STAYS}", is_outage=is_outage)
+
+
+def _upsert(connection: psycopg.Connection[Any], events: Sequence[Event], currency: str) -> None:
+    """Write a batch as one statement, so that one timeout covers it, in key order, so that senders cannot deadlock."""
+    newest = {event.tap: event for event in sorted(events, key=lambda event: (event.tap, event.revision))}
+    values = [value for event in newest.values() for value in _row(event, currency)]
+    connection.execute(_WRITE.format(rows="VALUES " + ", ".join([_ROW] * len(newest))), values)
 
 
 def _row(event: Event, currency: str) -> tuple[object, ...]:

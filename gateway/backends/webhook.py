@@ -18,16 +18,21 @@ from gateway.upstreams.addresses import WebAddress
 from gateway.upstreams.kept_line import BROKEN, KeptLine, reason
 from mesh.errors import LocalError
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
+from mesh.redaction import redact, redact_address
 from mesh.views.venue_document import VenueDocument
 from mesh.web.http import JSON, Request, Response
 
 _SAID_CHARS: Final = 200
 """So much of what a backend says to a refusal is passed on to people."""
+_INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
 _STAYS: Final = "Every tap stays here"
 
 
 class Webhook:
     """One address; requests go one after the other."""
+
+    keeps_cursor = False
+    probe_s = 15.0
 
     def __init__(self, address: WebAddress, directory: Path) -> None:
         """`directory` is the device's: the secret is in it."""
@@ -35,7 +40,9 @@ class Webhook:
         self._directory = directory
         self._line = KeptLine(address)
 
-    async def tell(self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float) -> Answer:
+    async def tell(
+        self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float, checkpoint: str = ""
+    ) -> Answer:
         """Send one batch; never raises for what the backend or the network does."""
         body = batch_body(document, events, cut)
         identifier = sha256(body).hexdigest()[:32]
@@ -54,18 +61,28 @@ class Webhook:
         request = Request("POST", self._address.target, {}, body, headers)
         if self._line.is_open:
             # The backend may have ended the kept connection long ago: that is no news, and another one is tried.
-            answer = await self._sent(request)
+            answer = await self._sent(request, is_probe=not events)
             if answer.kind is not Kind.LOST:
                 return answer
-        return await self._sent(request)
+        return await self._sent(request, is_probe=not events)
 
-    async def _sent(self, request: Request) -> Answer:
+    async def _sent(self, request: Request, *, is_probe: bool) -> Answer:
+        is_connected = self._line.is_open
         try:
-            return self._answer(await self._line.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX))
+            if not is_connected:
+                await self._line.open()
+                is_connected = True
+            response = await self._line.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
         except trio.TooSlowError:
-            return Answer(Kind.SLOW, f"{self._address} does not answer in time. {_STAYS}, and is sent again by itself")
+            text = f"{self._address} does not answer in time. {_STAYS}, and is sent again by itself"
+            return Answer(Kind.SLOW, text, is_outage=not is_connected)
         except BROKEN as error:
-            return Answer(Kind.LOST, f"{self._address} cannot be reached: {reason(error)}. {_STAYS} meanwhile")
+            cause = redact(reason(error), *self._address.secrets)
+            text = f"{self._address} cannot be reached: {cause}. {_STAYS} meanwhile"
+            return Answer(Kind.LOST, text, is_outage=not is_connected)
+        if is_probe and response.status in _INVALID:
+            return Answer(Kind.TAKEN)  # The receiver is up, and its schema requires at least one event.
+        return self._answer(response)
 
     async def close(self) -> None:
         """Let go of the connection."""
@@ -74,11 +91,16 @@ class Webhook:
     def _answer(self, response: Response) -> Answer:
         kind = kind_of(response.status)
         if kind is Kind.TAKEN:
-            return Answer(kind)
-        said = " ".join(response.body[: 4 * _SAID_CHARS].decode("utf-8", "replace").split())[:_SAID_CHARS]
+            is_html = response.headers.get("content-type", "").lower().startswith("text/html")
+            return Answer(kind, is_html=is_html and response.status != HTTPStatus.NO_CONTENT)
+        # Error pages often quote the request. Redact before shortening, which could cut a secret in two.
+        body = response.body[: 64 * _SAID_CHARS].decode("utf-8", "replace")
+        said = " ".join(redact(body, *self._address.secrets)[: 4 * _SAID_CHARS].split())[:_SAID_CHARS]
         said = f" ({said})" if said.isprintable() and said and not said.startswith("<") else ""
         sentence = f"{self._address} answers {response.status}{said}: {_meaning(kind, response)}. {_STAYS}"
-        return Answer(kind, sentence, _retry_after_s(response), _unix_s(response.headers.get("date", "")))
+        pause_s = _retry_after_s(response)
+        is_outage = kind is Kind.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
+        return Answer(kind, sentence, pause_s, _unix_s(response.headers.get("date", "")), is_outage)
 
 
 def _meaning(kind: Kind, response: Response) -> str:
@@ -88,7 +110,7 @@ def _meaning(kind: Kind, response: Response) -> str:
         case Kind.ELSEWHERE if response.status == HTTPStatus.GONE:
             return "it says that it is no more. Give another address with --upstream"
         case Kind.ELSEWHERE:
-            where = response.headers.get("location", "another address")
+            where = redact_address(response.headers.get("location", "another address"))
             return f"it points to {where}, and nothing is sent there by itself. Give the right one with --upstream"
         case Kind.REFUSED | Kind.TOO_LARGE:
             return "it refuses what it is sent"

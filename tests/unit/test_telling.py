@@ -18,7 +18,7 @@ import pytest
 import trio
 
 from gateway.backends.books import BOOKS_FILE
-from gateway.backends.delivery import ASKED_S_MAX, REFUSED_S, RETRY_S_MAX, Delivery
+from gateway.backends.delivery import ASKED_S_MAX, DEAD_LETTER_S_MAX, RETRY_S_MAX, Delivery
 from gateway.backends.keeper import SLICE_ENTRIES, Keeper, keeping
 from gateway.backends.outbox import tell_again
 from gateway.backends.secret import SECRET_FILE, read_secrets, shown, signatures
@@ -178,8 +178,9 @@ async def test_batches_grow_while_all_goes_well_and_every_tap_is_told_once(tmp_p
 
 @pytest.mark.parametrize("status", [500, 503, 429])
 async def test_failure_is_followed_by_the_same_request_after_growing_pauses(tmp_path: Path, status: int) -> None:
-    async with scene(tmp_path, Shop([status] * 12)) as here:
+    async with scene(tmp_path, Shop([status] * 1000)) as here:
         pauses = [await here.teller.round() for _ in range(12)]
+        here.shop.answers.clear()
         assert len(set(here.shop.ids[:3])) == 1
         assert all(0.5 * 2**number <= pause <= 2**number for number, pause in enumerate(pauses[:8]))
         assert RETRY_S_MAX / 2 <= pauses[-1] <= RETRY_S_MAX
@@ -214,8 +215,9 @@ async def test_after_three_failures_the_same_taps_go_as_another_request(tmp_path
     async with scene(tmp_path, Shop([500] * 4), sales=6) as here:
         for _ in range(5):
             await here.teller.round()
-        assert here.shop.ids[0] == here.shop.ids[2] != here.shop.ids[3] == here.shop.ids[4]
-        assert here.shop.taps(0) == here.shop.taps(4)
+        assert here.shop.ids[0] == here.shop.ids[2] != here.shop.ids[3]
+        assert here.shop.taps(0) == here.shop.taps(3) == here.shop.taps(-1)
+        assert here.shop.sizes == [6, 6, 6, 6, 1, 6]  # The single tap is the control request.
 
 
 @pytest.mark.parametrize(
@@ -265,18 +267,19 @@ async def test_the_one_tap_that_is_refused_is_named_and_tried_again_while_the_ot
         assert here.told() == SALES - 1
         assert [notice.event.tap for notice in here.said if isinstance(notice, TapRefused)] == [here.shop.poison]
         assert await here.teller.refused() == [here.shop.poison]
-        # Somebody has looked at it. A program that starts again asks at once, and one that runs after an hour.
+        # The backend is fixed, and the next pass over the dead letters is due.
         here.shop.poison = "nobody"
-        here.teller._refused_due -= REFUSED_S
+        here.teller._dead_letters.due_s -= DEAD_LETTER_S_MAX
         await here.teller.round()
         assert await here.teller.refused() == []
         assert here.told() == SALES
 
 
 async def test_backend_that_refuses_everything_loses_no_tap_to_that(tmp_path: Path) -> None:
-    async with scene(tmp_path, Shop([404] * 40)) as here:
+    async with scene(tmp_path, Shop([404] * 1000)) as here:
         pauses = [await here.teller.round() for _ in range(40)]
-        assert len(await here.teller.refused()) == 3
+        assert await here.teller.refused() == []
+        here.shop.answers.clear()
         assert pauses[-1] > RETRY_S_MAX / 3
         await here.until_told()
         await here.teller.round()

@@ -1,0 +1,204 @@
+"""Delivery to a real PostgreSQL server that loses data, rejects rows or blocks."""
+
+import time
+from contextlib import asynccontextmanager
+from random import Random
+
+import psycopg
+import pytest
+import trio
+
+from gateway.backends import postgres as backend
+from gateway.backends.delivery import Delivery
+from gateway.backends.keeper import keeping
+from gateway.backends.teller import RolledBack, Teller, Waiting
+from gateway.settlement_api import OfferedRun
+from gateway.upstreams.addresses import PostgresAddress
+from mesh.core.kinds import Role
+from tests.factory import LogWriter, Venue, Wristband
+from tests.property.test_reckoning import document
+from tests.system.postgres import postgres
+
+pytestmark = pytest.mark.full
+SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'tapmesh'"
+
+
+@pytest.fixture(scope="module")
+def shared_server(require_program):
+    with postgres(require_program) as server:
+        server.does("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+        yield server
+
+
+@pytest.fixture
+def server(shared_server):
+    """The table of release 68aeeda. The role `taps` can write to it, and cannot create a cursor table."""
+    grant = "GRANT SELECT, INSERT, UPDATE ON tapmesh_tap TO taps"
+    shared_server.does("DROP TABLE IF EXISTS tapmesh_tap, tapmesh_cursor", backend.TABLE, grant)
+    return shared_server
+
+
+class Gateway:
+    """A delivery worker with its books, driven round by round. All gateways number their wristbands alike."""
+
+    def __init__(self, venue, keeper, table):
+        self.venue, self.keeper, self.notices, self.wristbands = venue, keeper, [], 0
+        self.till = LogWriter(venue.device("till", Role.TILL))
+        self.teller = Teller("db", table, keeper, Delivery(Random(1), time.time), self.notices.append)
+
+    async def top_up(self, *amounts):
+        for amount in amounts:
+            self.wristbands += 1
+            Wristband(self.venue, self.wristbands).issue(self.till, amount)
+        await self.keeper.post_runs([OfferedRun(*run) for run in self.till.runs()])
+
+    async def deliver(self, *amounts):
+        await self.top_up(*amounts)
+        for _ in range(60):
+            await self.teller.round()
+            if not await self.teller.remaining():
+                return
+        raise AssertionError(self.notices)
+
+    def noticed(self, kind):
+        return [notice for notice in self.notices if isinstance(notice, kind)]
+
+
+@asynccontextmanager
+async def gateway(path, address):
+    venue, table = Venue("Recovery"), backend.PostgresTable(PostgresAddress(address))
+    table.probe_s = 0
+    async with keeping(path, venue.root, trio.lowlevel.checkpoint) as keeper:
+        await keeper.post_runs([OfferedRun(*run) for run in document(venue, 2).runs()])
+        try:
+            yield Gateway(venue, keeper, table)
+        finally:
+            await table.close()
+
+
+@pytest.mark.proves("C7")
+@pytest.mark.parametrize(("user", "resent"), [("owner", 2), ("taps", 5)])
+async def test_idle_gateway_resends_after_failover_behind_pgbouncer(server, tmp_path, require_program, user, resent):
+    with server.replica() as replica, server.pgbouncer(require_program, user) as address:
+        async with gateway(tmp_path / "a", address) as gate:
+            await gate.deliver(1, 2, 3)
+            replica.lag()
+            await gate.deliver(4, 5)
+            replica.fail_over()
+            assert server.count_taps() == 3
+            await gate.deliver()
+            assert (server.count_taps(), gate.noticed(RolledBack)) == (5, [RolledBack(resent)])
+            await gate.deliver(6)
+            assert server.does("SELECT sum(amount) FROM tapmesh_tap") == [(21,)]
+
+
+@pytest.mark.proves("C7")
+@pytest.mark.parametrize(
+    ("user", "loss"),
+    [
+        ("owner", "DROP TABLE tapmesh_tap"),
+        ("owner", "DROP TABLE tapmesh_tap, tapmesh_cursor"),
+        ("owner", "TRUNCATE tapmesh_tap"),
+        ("owner", "DELETE FROM tapmesh_tap"),
+        ("taps", "TRUNCATE tapmesh_tap"),
+        ("taps", "DELETE FROM tapmesh_tap"),
+    ],
+)
+async def test_gateway_that_refills_the_table_does_not_hide_the_loss_from_another(server, tmp_path, user, loss):
+    address = server.address(user)
+    async with gateway(tmp_path / "a", address) as first, gateway(tmp_path / "b", address) as second:
+        far_till = LogWriter(second.venue.device("far till", Role.TILL))
+        Wristband(second.venue, 99).issue(far_till, 50)
+        await second.keeper.post_runs([OfferedRun(*run) for run in far_till.runs()])
+        for gate in (first, second):
+            await gate.deliver(1, 2)
+        server.does(loss)
+        for gate in (first, second, first, second):
+            await gate.deliver()
+        assert server.does("SELECT amount FROM tapmesh_tap ORDER BY amount") == [(1,), (2,), (50,)]
+        assert len(first.noticed(RolledBack)) == len(second.noticed(RolledBack)) == 1
+
+
+async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(server, tmp_path, monkeypatch):
+    server.does("ALTER DATABASE shop SET synchronous_commit = off")
+    async with gateway(tmp_path / "a", server.address()) as gate:
+        await gate.deliver(1, 2)
+        await gate.top_up(3)
+        with monkeypatch.context() as killed_before_recording:
+            killed_before_recording.setattr("gateway.backends.books.DeviceBooks.taken", lambda *_: None)
+            await gate.teller.round()
+    async with gateway(tmp_path / "a", server.address()) as gate:
+        await gate.deliver()
+        server.stop()
+        server.start()
+        server.does("ALTER DATABASE shop RESET ALL")
+        await gate.deliver()
+        assert (gate.teller.told, server.count_taps(), gate.noticed(RolledBack | Waiting)) == (1, 3, [])
+
+
+def on_13(action):
+    return (
+        (
+            "CREATE OR REPLACE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS "
+            f"$$ BEGIN IF NEW.amount = 13 THEN {action}; END IF; RETURN NEW; END $$"
+        ),
+        "CREATE TRIGGER fail BEFORE INSERT ON tapmesh_tap FOR EACH ROW EXECUTE FUNCTION fail()",
+    )
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        ("ALTER TABLE tapmesh_tap ADD CHECK (amount <> 13)",),
+        ("ALTER TABLE tapmesh_tap ENABLE ROW LEVEL SECURITY", "CREATE POLICY p ON tapmesh_tap USING (amount <> 13)"),
+        on_13("RAISE 'unknown guest'"),
+        on_13("PERFORM no_such_function()"),
+        on_13("PERFORM pg_terminate_backend(pg_backend_pid())"),
+    ],
+    ids=["constraint", "row security", "trigger raises", "trigger bug", "session dies"],
+)
+async def test_bad_rows_become_dead_letters_while_the_rest_arrive(server, tmp_path, fault):
+    server.does(*fault)
+    async with gateway(tmp_path / "a", server.address("taps")) as gate:
+        await gate.deliver(13, 13, 13, 13, 1, 2)
+        assert (server.count_taps(), len(await gate.teller.refused()), await gate.teller.undelivered()) == (2, 4, 4)
+
+
+async def test_dead_letter_delivered_late_survives_a_failover(server, tmp_path):
+    server.does(*on_13("RAISE 'unknown guest'"))
+    async with gateway(tmp_path / "a", server.address()) as gate:
+        await gate.deliver(1, 13, 2)
+    server.does("DROP TRIGGER fail ON tapmesh_tap")
+    with server.replica() as replica:
+        replica.lag()
+        async with gateway(tmp_path / "a", server.address()) as gate:
+            await gate.deliver()
+            assert server.count_taps() == 3
+            replica.fail_over()
+            assert server.count_taps() == 2
+            await gate.deliver()
+            assert server.count_taps() == 3
+
+
+@pytest.mark.parametrize("lock", ["LOCK tapmesh_tap", "SELECT FROM tapmesh_cursor FOR UPDATE"])
+async def test_lock_is_an_outage_and_leaves_no_waiting_session(server, tmp_path, monkeypatch, lock):
+    monkeypatch.setattr(backend, "LOCK_MS", 1)
+    async with gateway(tmp_path / "a", server.address()) as gate:
+        await gate.deliver(1)
+        await gate.top_up(2, 3)
+        with psycopg.connect(server.address()) as migration:
+            migration.execute(lock)
+            for _ in range(6):
+                await gate.teller.round()
+            assert server.does(f"{SESSIONS} AND wait_event_type = 'Lock'") == [(0,)]
+            assert "lock timeout" in gate.teller.trouble and await gate.teller.refused() == []
+        await gate.deliver()
+        assert server.count_taps() == 3
+
+
+async def test_slow_trigger_is_cancelled_by_the_server(server, tmp_path, monkeypatch):
+    monkeypatch.setattr(backend, "STATEMENT_MS", 200)
+    server.does(*on_13("PERFORM pg_sleep(3600)"))
+    async with gateway(tmp_path / "a", server.address()) as gate:
+        await gate.deliver(13, 1)
+        assert (server.count_taps(), server.does(f"{SESSIONS} AND wait_event = 'PgSleep'")) == (1, [(0,)])
