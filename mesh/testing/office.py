@@ -96,7 +96,9 @@ class Office:
                 cut, _ = await held_cut(cast("RealDevice", manager), serial)
                 self._world.truth.revoked[serial] = cut
                 await manager.append(Lane.CONTROL, Kind.REVOCATION, self._world.venue.revoke(device, cut))
-                await rotate(manager, self._device.chance.randbytes)
+            elif manager.views.bundle_keys.current() is not None:
+                return
+            await rotate(manager, self._device.chance.randbytes)
 
         await self._run(command)
 

@@ -259,6 +259,8 @@ class Scenario:
     """How often an entry may arrive at a node, on average, in the safety phase of this scenario."""
     actions: Mapping[str, int] = field(default_factory=dict)
     """How often the operator performs each :class:`Action`."""
+    actions_at_once: int = 0
+    """How many kinds of action each seed draws; 0 for all. A later action can mask what an earlier one broke."""
     liveness_s: float = 0.0
     """The time bound of the liveness check (:mod:`mesh.testing.liveness`); 0 disables the check."""
 
@@ -269,12 +271,18 @@ class Scenario:
 
 
 def drawn(scenario: Scenario, seed: int) -> Scenario:
-    """The scenario as this seed plays it: with those adversaries that it draws."""
-    kinds, wanted = sorted(scenario.adversaries), scenario.adversaries_at_once
-    if not 0 < wanted < len(kinds):
-        return scenario
-    come = random.Random(f"{scenario.name}/{seed}/who comes").sample(kinds, wanted)
-    return replace(scenario, adversaries={kind: scenario.adversaries[kind] for kind in sorted(come)})
+    """The scenario as this seed plays it: with the adversaries and operator actions that it draws."""
+    return replace(
+        scenario,
+        adversaries=_sample(scenario.adversaries, scenario.adversaries_at_once, f"{scenario.name}/{seed}/who comes"),
+        actions=_sample(scenario.actions, scenario.actions_at_once, f"{scenario.name}/{seed}/actions"),
+    )
+
+
+def _sample(counts: Mapping[str, int], wanted: int, seed: str) -> Mapping[str, int]:
+    if not 0 < wanted < len(counts):
+        return counts
+    return {kind: counts[kind] for kind in sorted(random.Random(seed).sample(sorted(counts), wanted))}
 
 
 def load_scenario(path: Path) -> Scenario:
