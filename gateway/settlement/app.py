@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -50,7 +51,7 @@ async def run_settlement(
             async with trio.open_nursery() as nursery:
                 if for_shop:
                     nursery.start_soon(trio.serve_listeners, Shop(service, known).connection, for_shop)
+                await nursery.start(partial(serve, service, identity, listeners, report=report))
                 task_status.started(listeners[0].socket.getsockname()[1])
-                await serve(service, identity, listeners, report=report)
         finally:
             store.close()

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import resource
 from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import Final
 
 import trio
 
+from gateway.settlement.admission import Admission
 from gateway.settlement.service import SettlementService, refusal, revoked_text
+from gateway.settlement.status import serve_status
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
 from mesh.limits import (
     HANDSHAKE_S_MAX,
-    SETTLEMENT_CONNECTIONS_MAX,
     SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX,
     UPSTREAM_BATCH_BYTES_MAX,
 )
@@ -26,6 +29,9 @@ from mesh.shell.tls import HandshakeRefused, handshake, server_context
 from mesh.web.crowd import Crowd
 from mesh.web.http import Request, Response, serve_connection
 
+SETTLEMENT_HANDSHAKES_MAX: Final = 512
+"""Unauthenticated connections. After a restart of the service, all devices of a venue connect at once."""
+_DESCRIPTORS_WANTED: Final = 16_384
 _CLOSE_S: Final = 2.0
 
 
@@ -65,12 +71,13 @@ async def serve(
     listeners: list[trio.SocketListener],
     *,
     report: Callable[[str], None],
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. `report` is told, in a sentence, about connections that were refused."""
     context = server_context(identity)
-    places = trio.CapacityLimiter(SETTLEMENT_CONNECTIONS_MAX)
+    admission = Admission()
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
-    strangers = Crowd(SETTLEMENT_CONNECTIONS_MAX)
+    strangers = Crowd(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
 
     def let_go(serials: frozenset[int]) -> None:
         for scope in [scope for serial in serials for scope in connected[serial]]:
@@ -85,16 +92,15 @@ async def serve(
             raise HandshakeRefused("no TLS handshake in time") from None
 
     async def answer(stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate) -> None:
-        if len(connected[peer.serial]) >= SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX:
-            connected[peer.serial][0].cancel()
         with trio.CancelScope() as scope:
             connected[peer.serial].append(scope)
+            for oldest in list(connected[peer.serial])[:-SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX]:
+                oldest.cancel()
             try:
                 if peer.serial in service.revoked:
                     report(revoked_text(peer))
                     scope.deadline = trio.current_time() + _CLOSE_S  # long enough to be told why
-                async with places:
-                    await _answer(service, stream, peer)
+                await _answer(service, admission, stream, peer)
             finally:
                 connected[peer.serial].remove(scope)
 
@@ -110,16 +116,28 @@ async def serve(
     service.let_go = let_go
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.verify_signatures)
+        await nursery.start(serve_status, service, identity, lambda: sum(map(bool, connected.values())), report)
+        task_status.started()
         await trio.serve_listeners(connection, listeners, handler_nursery=nursery)
 
 
+def _raise_descriptor_limit() -> int:
+    """Raise the soft limit on open files, usually 1,024, as far as needed and allowed. Return the new limit."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    soft = max(soft, min(hard, _DESCRIPTORS_WANTED))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    return soft
+
+
 async def _answer(
-    service: SettlementService, stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate
+    service: SettlementService, admission: Admission, stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate
 ) -> None:
     async def handle(request: Request) -> Response:
         try:
-            return await service.handle(request, peer)
+            async with admission.turn(peer.serial):
+                return await service.handle(request, peer)
         except PeerError as error:
             return refusal(HTTPStatus.BAD_REQUEST, str(error))
 
-    await serve_connection(stream, handle, refusal, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
+    reserve = partial(admission.reserve_body, peer.serial)
+    await serve_connection(stream, handle, refusal, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX, reserve=reserve)

@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
+from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Final
 
@@ -23,14 +24,14 @@ from mesh.core.entry import decode_entry
 from mesh.core.events import Contested, Effect, Revoked
 from mesh.core.frontier import Segment
 from mesh.core.intake import OWN_BRANCH
-from mesh.core.kinds import Lane
+from mesh.core.kinds import Lane, Role
 from mesh.core.node import Node
 from mesh.core.progress import Amount, Missing, NodeStatus, PeerProgress
 from mesh.errors import PeerError
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
-from mesh.shell.alerts import alerts_json
+from mesh.shell.alerts import Alert, alerts_json
 from mesh.shell.device import Device
-from mesh.shell.keys import CERTIFICATE_FILE, ROOT_FILE, NotEnrolled, read_certificate
+from mesh.shell.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotEnrolled, read_certificate
 from mesh.shell.loading import check_log
 from mesh.shell.notice_lines import author_name, roles
 from mesh.shell.output import Json
@@ -163,6 +164,22 @@ class Reporter:
         return self._device.surroundings.unix_ms()
 
 
+def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
+    """Return the status of a running program that takes no part in the mesh: the usual fields, all empty."""
+    views = Views(identity.root)
+    return {
+        **_about(identity.root, identity.certificate, now_ms, running=True),
+        "zone": None,
+        "held": {"entries": 0, "logs": 0, "bytes": 0, "digest": None},
+        **dict.fromkeys(("peers", "beyond_caps", "carried", "upstreams"), ()),
+        "coming": {"entries": 0, "bytes": 0},
+        "missing": {"logs": 0, "entries": 0, "named": []},
+        "stopped": _stopped(views),
+        "open": _open(views, (), (), now_ms),
+        "own": _own_fields(Alone(), None, now_ms, []),
+    }
+
+
 def _sum_up(store: RunStore, *, log_id: bytes, segment: Segment) -> Alone:
     return alone_of(store.read_entries(log_id, segment))
 
@@ -231,6 +248,10 @@ def _own_fields(alone: Alone, currency: Currency | None, now_ms: int, logs: list
             "entries": alone.entries,
             "taps": alone.taps,
             "sums": sums,
+            "register": [
+                {"type": name, "count": one.count, **_money(one.amount_minor, currency)}
+                for name, one in (*alone.payments, *alone.drawer)
+            ],
             "oldest_ms": oldest,
             "oldest_s": None if oldest is None else max(0, now_ms - oldest) // 1000,
         },
@@ -349,6 +370,12 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
                 alone += _sum_up(store, log_id=log_id, segment=segment)
     document = seen.views.venue.document()
     own = _own_fields(alone, None if document is None else document.currency, now_ms, list(seen.own_logs()))
+    alerts: list[Alert] = []
+    ledger: dict[str, Json] = {}
+    if Role.SETTLEMENT in certificate.roles:
+        for point in entry_points(group="tapmesh.status", name="settlement"):  # `mesh` does not import `gateway`.
+            ledger["settlement"], ledger_alerts = point.load()(directory, root, certificate)
+            alerts += ledger_alerts
     return {
         **_about(root, certificate, now_ms, running=False),
         "zone": None,
@@ -359,7 +386,8 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         "carried": _carried(seen.views),
         "open": _open(seen.views, {certificate.serial}, (), now_ms),
         "own": own,
-        "warnings": [],
+        "warnings": alerts_json(alerts),
+        **ledger,
     }
 
 

@@ -30,16 +30,38 @@ def lines_of(status: Document) -> list[str]:
 
 
 def _lines(status: Document) -> Iterator[str]:
-    held = status["held"]
     if status.get("test_event"):  # a program that was started before an update does not say
         yield TEST_EVENT
     where = f", zone {status['zone']}" if status["zone"] else ""
     yield f"{cut(status['name'], 40)} ({', '.join(status['roles'])}){where}"
     if "tapmesh_version" in status:  # a running 0.1.0 does not report it
         yield f"tapmesh {status['tapmesh_version']}"
+    if "settlement" in status:
+        yield from _settlement(status["settlement"], running=status["running"])
+    # A stopped device with further roles may also hold sales of its own.
+    if "settlement" not in status or (not status["running"] and len(status["roles"]) > 1):
+        yield from _mesh(status)
+    yield from _warnings(status.get("warnings", ()))
+
+
+def _settlement(settlement: Document, *, running: bool) -> Iterator[str]:
+    if running:
+        yield f"settlement service: running, {_count(settlement['devices_connected'], 'device')} connected"
+    else:
+        yield "settlement service: NOT RUNNING; new sales stay on the devices until it runs"
+    if (ledger := settlement["ledger"]) is None:
+        yield "ledger: none here; the service creates one when it starts"
+        return
+    yield f"ledger: {_count(ledger['taps'], 'tap')} of {_count(ledger['cards'], 'wristband')}"
+    yield f"  {ledger['entries']:,} entries of {_count(ledger['logs'], 'log')}, {ledger['verified']:,} verified"
+    yield f"  epoch {ledger['epoch']}"
+
+
+def _mesh(status: Document) -> Iterator[str]:
+    held = status["held"]
     yield f"holds {held['entries']:,} entries of {_count(held['logs'], 'log')} ({size(held['bytes'])} on disk)"
     if status["running"]:
-        yield from _peers(status["peers"])
+        yield from _peers(status["peers"], status.get("upstreams") or ())
         yield from _missing(status["missing"], status["coming"])
     else:
         yield "peers: unknown, because no program runs with this device"
@@ -58,7 +80,6 @@ def _lines(status: Document) -> Iterator[str]:
     yield from _here_only(status["own"], running=status["running"])
     if "fiscal" in status:
         yield _fiscal(status["fiscal"])
-    yield from _warnings(status.get("warnings", ()))
 
 
 def _warnings(warnings: Sequence[Document]) -> Iterator[str]:
@@ -72,9 +93,10 @@ def _wrapped(prefix: str, text: str) -> list[str]:
     return textwrap.wrap(prefix + printable(text), LINE_CHARS, subsequent_indent="  ", break_on_hyphens=False)
 
 
-def _peers(peers: Sequence[Document]) -> Iterator[str]:
+def _peers(peers: Sequence[Document], upstreams: Sequence[Document]) -> Iterator[str]:
     if not peers:
-        yield "peers: nobody is linked; what is sold now is on this device only"
+        forwards = any(one["reached"] for one in upstreams)
+        yield f"peers: nobody is linked; what is sold now {'goes upstream' if forwards else 'is on this device only'}"
         return
     yield f"{'peer':<{_NAME_CHARS}} {'zone':<{_ZONE_CHARS}} {'linked':>8} {'they lack':>10} {'we lack':>9}  coming"
     for peer in peers:
@@ -129,13 +151,15 @@ def _unfinished(stopped: Document) -> Iterator[str]:
 
 def _here_only(own: Document, *, running: bool) -> Iterator[str]:
     alone = own["here_only"]
-    if not alone["taps"]:
+    records = [(one["operation"].replace("_", "-"), one) for one in alone["sums"]]
+    records += [(one["type"].replace("_", " "), one) for one in alone.get("register", ())]
+    if not records:
         yield "on this device only: no money"
-    for one in alone["sums"]:
+    for name, one in records:
         amount = one["amount"] or f"{one['amount_minor']:,} minor units"
-        what = one["operation"].replace("_", "-") + ("" if one["count"] == 1 else "s")
+        what = name + ("" if one["count"] == 1 else "s")
         yield f"on this device only: {one['count']:,} {what}, {amount}"
-    if alone["taps"]:
+    if records:
         yield f"  the oldest {span(alone['oldest_s'])} ago; keep this device safe until they are elsewhere"
         if not running:
             yield "  (start its program: until a peer says again what it keeps, nothing counts as kept)"

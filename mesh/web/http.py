@@ -7,6 +7,7 @@ silence, not for an exchange: over a weak line a large body takes minutes, and n
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from email.utils import formatdate
 from functools import partial
@@ -24,7 +25,7 @@ from mesh.limits import HTTP_HEAD_BYTES_MAX, HTTP_IDLE_S_MAX, HTTP_REQUEST_S_MAX
 CBOR: Final = "application/cbor"
 JSON: Final = "application/json"
 _RECEIVE_BYTES: Final = 64 * 1024
-_SEND_BYTES: Final = 64 * 1024
+_SEND_BYTES: Final = 16 * 1024
 """Sent at once: that the other end took so much is a sign of life."""
 _QUERY_FIELDS_MAX: Final = 8
 _LINGER_S: Final = 2.0
@@ -69,19 +70,26 @@ class Switch:
 
 
 Handler = Callable[[Request], Awaitable[Response | Switch]]
+Reserve = Callable[[int], AbstractAsyncContextManager[object]]
 
 
 async def serve_connection(
-    stream: trio.abc.Stream, handle: Handler, refuse: Callable[[int, str], Response], *, body_bytes_max: int
+    stream: trio.abc.Stream,
+    handle: Handler,
+    refuse: Callable[[int, str], Response],
+    *,
+    body_bytes_max: int,
+    reserve: Reserve = nullcontext,
 ) -> Callable[[], Awaitable[None]] | None:
     """Answer requests on one connection until it ends, is idle for too long, or breaks a rule.
 
     `refuse` makes the response to what never became a request. To be called inside `mesh.shell.serving.OneConnection`.
     Where the connection is to speak another protocol, this returns what speaks it.
+    `reserve` is entered with the size of each request body before it is read, and exited when `handle` has returned.
     """
     connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HTTP_HEAD_BYTES_MAX)
     while True:
-        goes_on = await _serve_one(stream, connection, handle, refuse, body_bytes_max)
+        goes_on = await _serve_one(stream, connection, handle, refuse, body_bytes_max, reserve)
         if isinstance(goes_on, Switch):
             return partial(goes_on.speak, connection.trailing_data[0])
         if not goes_on:
@@ -95,6 +103,7 @@ async def _serve_one(
     handle: Handler,
     refuse: Callable[[int, str], Response],
     body_bytes_max: int,
+    reserve: Reserve,
 ) -> bool | Switch:
     """One request and its response; True if another may follow."""
     with_body = True
@@ -104,10 +113,12 @@ async def _serve_one(
         if not isinstance(head, h11.Request):
             return False
         with_body = head.method != b"HEAD"
-        with trio.fail_after(HTTP_SILENCE_S_MAX) as patience:
-            body = await _read_body(stream, connection, head, body_bytes_max, patience)
-        began = trio.current_time()
-        response = await handle(_request(head, body))
+        async with reserve(_body_bytes(head, body_bytes_max)):
+            with trio.fail_after(HTTP_SILENCE_S_MAX) as patience:
+                body = await _read_body(stream, connection, head, body_bytes_max, patience)
+            began = trio.current_time()
+            response = await handle(_request(head, body))
+            del body  # Its reservation ends here, and a slow client may take long to accept the response.
         if isinstance(response, Switch):
             return response
         response = replace(response, busy_s=trio.current_time() - began)
@@ -124,6 +135,12 @@ async def _serve_one(
         return False
     await _send_response(stream, connection, response, with_body=with_body)
     return connection.our_state is h11.DONE and connection.their_state is h11.DONE
+
+
+def _body_bytes(head: h11.Request, body_bytes_max: int) -> int:
+    """Return the announced size of the body; a chunked body may be as large as allowed."""
+    headers = dict(head.headers)
+    return body_bytes_max if b"transfer-encoding" in headers else int(headers.get(b"content-length", 0))
 
 
 def _request(head: h11.Request, body: bytes) -> Request:

@@ -1,0 +1,85 @@
+"""`tapmesh status` for a settlement service, running or stopped. docs/spec/status.md lists the fields."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+
+import trio
+
+from gateway.settlement.copies import Found, look_at, missing_log
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.service import SettlementService
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.shell.alerts import Alert, alerts_json
+from mesh.shell.keys import Identity
+from mesh.shell.notice_lines import unix_ms
+from mesh.shell.output import Json
+from mesh.shell.standard_output import output_alerts
+from mesh.shell.status import status_without_mesh
+from mesh.shell.status_socket import NoSocket, answering
+
+
+async def serve_status(
+    service: SettlementService,
+    identity: Identity,
+    connected: Callable[[], int],
+    report: Callable[[str], None],
+    *,
+    task_status: trio.TaskStatus[None],
+) -> None:
+    """Answer on the status socket until cancelled. The ledger's thread answers, so a hung ledger fails the probe."""
+
+    async def document() -> dict[str, Json]:
+        ledger, alerts = await service.read(lambda store: _summarise(store, identity.certificate))
+        return {
+            **status_without_mesh(identity, unix_ms()),
+            "settlement": {"ledger": ledger, "devices_connected": connected()},
+            "warnings": alerts_json([*alerts, *output_alerts()]),
+        }
+
+    try:
+        async with answering(identity.directory, document):
+            task_status.started()
+            await trio.sleep_forever()
+    except NoSocket as error:
+        report(str(error))
+        task_status.started()
+
+
+def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
+    """Return the `settlement` field and the warnings of a stopped service. Changes nothing."""
+    path = directory / DATABASE_FILE
+    found = look_at(path)
+    if found is Found.NOTHING:
+        return {"ledger": None, "devices_connected": None}, []
+    with closing(SqliteLedger(path, root, read_only=True)) as store:
+        ledger, alerts = _summarise(store, certificate)
+    if found is Found.WITHOUT_ITS_LOG:
+        alerts.append(Alert("ledger", missing_log(path)))
+    return {"ledger": ledger, "devices_connected": None}, alerts
+
+
+def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
+    totals = store.totals()
+    ledger: Json = {
+        "epoch": store.epoch.hex(),
+        "logs": totals.logs,
+        "entries": totals.entries,
+        "verified": totals.verified,
+        "taps": totals.taps,
+        "cards": totals.cards,
+        "balanced": totals.balanced,
+    }
+    return ledger, list(_alerts(store, certificate, balanced=totals.balanced))
+
+
+def _alerts(store: VenueLedger, certificate: DeviceCertificate, *, balanced: bool) -> Iterator[Alert]:
+    if not balanced:
+        yield Alert("ledger", "the ledger does not balance", "run 'tapmesh settlement verify'", blocking=True)
+    if certificate.serial in store.revoked_serials():
+        text = "this settlement service was revoked: gateways send it nothing, and sales stay on the devices"
+        yield Alert("trust", text, "enrol another settlement service", blocking=True)
