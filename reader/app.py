@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -36,6 +36,7 @@ from reader.screen.page_server import PageServer, open_place
 from reader.screen.panel_parts import Choice
 from reader.screen.tablets import open_tablets
 from reader.screen.terminal_view import TerminalView
+from reader.stale_orders import report_stale_orders
 from reader.storage import watch
 from reader.tap import Machine
 from reader.telemetry import tell_of_taps
@@ -87,7 +88,13 @@ class Beside:
     takes_wristbands: bool = True
 
 
-async def serve(program: Program, radio: Antenna, screens: Screens = Screens(), beside: Beside = Beside()) -> None:
+async def serve(
+    program: Program,
+    radio: Antenna,
+    screens: Screens = Screens(),
+    beside: Beside = Beside(),
+    stale_orders: Sequence[str] = (),
+) -> None:
     """The body of `tapmesh reader run`: serve staff and wristbands until `quit`, and sign what is left open then."""
     device = program.device
     now_us, pauses, network = device.surroundings.monotonic_us, Pauses(), program.network
@@ -119,9 +126,8 @@ async def serve(program: Program, radio: Antenna, screens: Screens = Screens(), 
     )
     lines.takes_wristbands = beside.takes_wristbands
     dates = Dates(device, live)
-    displays = Displays(lines, live, dates)
+    displays = Displays(lines, live, dates, *([] if counter.printing is None else [counter.printing]))
     if counter.printing is not None:
-        displays = Displays(lines, live, dates, counter.printing)
         counter.printing.complain = displays.refused
     terminal = Terminal(
         radio, journal, venue, identity, displays, device.surroundings, recorder=recorder, precedence=device.precedence
@@ -157,6 +163,7 @@ async def serve(program: Program, radio: Antenna, screens: Screens = Screens(), 
             nursery.start_soon(watch, journal.storage, device, displays.refused)
             nursery.start_soon(fiscal.run, displays.told)
             nursery.start_soon(terminal.run, receive)
+            report_stale_orders(stale_orders, displays.refused, device.alerts)
             await _take_lines(program, lines, live if screens.fills_terminal else None, terminal, orders, identity)
             nursery.cancel_scope.cancel()
     await _last_word(program, terminal.machine)

@@ -33,6 +33,7 @@ from mesh.shell.network import Endpoint
 from mesh.shell.output import Output
 from mesh.shell.pkcs11_uri import parse_token_uri
 from mesh.shell.program import EVERY_INTERFACE, EndpointType
+from mesh.shell.standard_output import queue_standard_output
 from mesh.shell.venue import edit_document
 from mesh.views.automerge_document import Edit
 
@@ -176,6 +177,7 @@ def welcome(
     options = WelcomeOptions(listen, mdns, interface, until_all_joined)
     with errors_shown():
         learn_first(venue)
+        queue_standard_output(as_json=as_json)
         trio.run(run_welcome, venue, options, Output(as_json))
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import select
+import stat
 from collections.abc import AsyncGenerator
 from typing import Final
 
@@ -12,6 +14,8 @@ from mesh.limits import COMMAND_BYTES_MAX
 
 STANDARD_INPUT: Final = 0
 _READ_BYTES: Final = 4096
+_BACKLOG_BYTES_MAX: Final = 4 * 1024 * 1024
+"""More than a pipe holds; stops a writer that never pauses from delaying the start for ever."""
 
 
 async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str, None]:
@@ -27,6 +31,32 @@ async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str, N
         buffer = buffer[:COMMAND_BYTES_MAX]
     if buffer:
         yield buffer.decode("utf-8", "replace").strip()
+
+
+def take_fifo_backlog(descriptor: int = STANDARD_INPUT) -> list[str]:
+    """Remove and return the lines waiting in a named FIFO. Anonymous pipes, files and terminals are left alone."""
+    if not _is_named_fifo(descriptor):
+        return []
+    readable = select.poll()
+    readable.register(descriptor, select.POLLIN)
+    backlog = bytearray()
+    while len(backlog) < _BACKLOG_BYTES_MAX and readable.poll(0) and (data := os.read(descriptor, _READ_BYTES)):
+        backlog += data
+    return [line.strip() for line in backlog.decode("utf-8", "replace").split("\n") if line.strip()]
+
+
+def _is_named_fifo(descriptor: int) -> bool:
+    """Anonymous pipes are FIFOs too, but they all live on one internal file system."""
+    try:
+        found = os.fstat(descriptor)
+    except OSError:
+        return False
+    read_end, write_end = os.pipe()
+    try:
+        return stat.S_ISFIFO(found.st_mode) and found.st_dev != os.fstat(read_end).st_dev
+    finally:
+        os.close(read_end)
+        os.close(write_end)
 
 
 async def _read(descriptor: int) -> bytes:
