@@ -10,6 +10,7 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY
+from mesh.commands.document_warnings import chip_amount_lines
 from mesh.commands.output import errors_shown, say
 from mesh.commands.publish import network_options, tell_if_near
 from mesh.core.currency import Currency
@@ -18,7 +19,8 @@ from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.files import read_file
 from mesh.shell.network import Endpoint
 from mesh.shell.prices import known_prices, record_prices
-from mesh.views.automerge_document import Fiscal
+from mesh.shell.venue import edit_document
+from mesh.views.automerge_document import Edit, Fiscal
 from mesh.views.catalogue import Catalogue, Product
 
 PRICES_GROUP: Final = "tapmesh.prices"
@@ -49,6 +51,9 @@ def publish(prices: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
         data = read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
         sold = trio.run(record_prices, venue, read_prices(data, known.currency, _rules(known.fiscal)))
         say(_what_changed(known.lists, sold))
+        highest = {"the highest price": max((product.price_minor for product in sold.products), default=0)}
+        for line in chip_amount_lines(trio.run(edit_document, venue, Edit()), highest):
+            say(line)
         unheard = "No bar was reached, so none sells by it yet"
         tell_if_near(venue, peers, interface, mdns=mdns, news="list", unheard=unheard)
 

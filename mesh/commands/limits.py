@@ -11,6 +11,7 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY
+from mesh.commands.document_warnings import chip_limit_lines
 from mesh.commands.output import errors_shown, say
 from mesh.core.allowance import USUAL, StatedLimits
 from mesh.core.currency import Currency, currency_of
@@ -112,6 +113,7 @@ def limit_lines(document: VenueDocument) -> list[str]:
         marked(f"  pays out at most {money(caps.payout_minor)} in one tap", stated.payout_cap_minor),
         marked(f"  and {money(caps.till_payouts_minor)} in a period", stated.till_payouts_cap_minor),
         marked(f"The venue bears at most {money(caps.copy_minor)} of what a copy bought", stated.copy_cap_minor),
+        *chip_limit_lines(document),
     ]
 
 

@@ -12,21 +12,22 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY, describe
+from mesh.commands.document_warnings import merge_lines
 from mesh.commands.output import errors_shown, say
+from mesh.commands.publish_report import unknown_zone_lines, unreached_lines
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.device import Notice, PeerInStep
 from mesh.shell.learning import Learned, ask_manager, go_on_here, learn
 from mesh.shell.network import Endpoint
+from mesh.shell.output import Output
 from mesh.shell.program import EndpointType, Options, Program, run_program
+from mesh.shell.publishing import PublishingRound
 from mesh.shell.venue import edit_document, starter
 from mesh.views.automerge_document import Edit
 
-_FIRST_S: Final = 10.0
-"""How long a zone's devices are waited for; they find each other within two or three seconds."""
-_NEXT_S: Final = 3.0
-"""After one device, how long for another."""
+_LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
+"""Not printed: with three lines for each device they would bury the result."""
 _NAMES_SHOWN_MAX: Final = 10
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 
@@ -37,16 +38,20 @@ class NobodyMet(LocalError):
 
 @dataclass(slots=True)
 class _Round:
-    """One walk of the manager's device through the zones of the venue."""
+    """Runs a publishing round, and keeps its results for printing once the manager's device is closed."""
 
     venue: Path
-    zones: tuple[str, ...]
-    reached: set[str] = field(default_factory=set)
+    reached: list[str] = field(default_factory=list)
     """Names of devices that held the same as the manager."""
+    warnings: list[str] = field(default_factory=list)
     learned: Learned = field(default_factory=Learned)
 
     async def walk(self, program: Program) -> None:
-        notices = program.device.subscribe()
+        view = program.device.venue
+        before = view.changes()
+        authority = open_authority(self.venue / AUTHORITY_DIRECTORY)
+        retired = {one.serial for one in authority.issued()} - {one.serial for one in authority.holders()}
+        publishing = PublishingRound(program.network, retired)
         async with trio.open_nursery() as nursery:
 
             async def until_stopped() -> None:
@@ -55,25 +60,14 @@ class _Round:
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(until_stopped)
-            for zone in self.zones:
-                if zone != program.device.node.zone:
-                    await program.network.move(zone)
-                await self._meet(notices)
+            await publishing.run()
             nursery.cancel_scope.cancel()
+        self.reached = sorted(device.name for device in publishing.reached.values())
         self.learned = learn(self.venue, program.device, has_met=bool(self.reached))
-
-    async def _meet(self, notices: trio.MemoryReceiveChannel[Notice]) -> None:
-        """Stay until nobody new has been in step for a while."""
-        patience = _FIRST_S
-        while True:
-            with trio.move_on_after(patience) as waiting:
-                notice = await notices.receive()
-                while not isinstance(notice, PeerInStep):
-                    notice = await notices.receive()
-                self.reached.add(notice.peer.name)
-                patience = _NEXT_S
-            if waiting.cancelled_caught:
-                return
+        if (document := view.document()) is not None:
+            self.warnings += unknown_zone_lines(publishing, document.zones)
+        self.warnings += unreached_lines(publishing)
+        self.warnings += merge_lines(view, before)
 
 
 def network_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -94,7 +88,8 @@ def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, 
     """Tell the devices on this network what the office decided, and learn from them what it does not know.
 
     For a new limit, a new zone, a revocation, newly enrolled devices. Those who hear it tell the others. Bars go on
-    selling. It goes through the zones of the venue one after another, and ends by itself.
+    selling. It visits every device that it finds, in any zone, and ends by itself. It names the devices that it did
+    not reach, and the edits that lost to another office's.
 
     \b
       tapmesh venue publish --venue ./event
@@ -108,7 +103,7 @@ def tell_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None
     """Walk through the zones, say whom the office's news reached, and what it learned; or :class:`NobodyMet`."""
     document = trio.run(edit_document, venue, Edit())
     trio.run(starter, venue)  # which puts into the manager's log what a command that was broken off did not
-    walk = _Round(venue, document.zones)
+    walk = _Round(venue)
     options = Options(
         venue / MANAGER_DIRECTORY,
         zone=document.zones[0],
@@ -119,15 +114,19 @@ def tell_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None
         as_json=False,
         until_eof=False,
     )
-    run_program(options, walk.walk, tells_ready=False)
+    output = Output(as_json=False, is_news=lambda event, fields: event not in _LINK_EVENTS)
+    run_program(options, walk.walk, tells_ready=False, output=output, one_shot=True)
+    if walk.reached:
+        say(f"Published: what this office decided is at {_named(walk.reached)} now, and goes on from there.")
+        say_learned(walk.learned)
+    for line in walk.warnings:
+        say(line)
     if not walk.reached:
         raise NobodyMet(
             f"no device was reached: nothing was published, and nothing was learned. Is this machine on their "
             f"network? Or take a file to one of them, which tells the others: 'tapmesh venue starter --venue "
             f"{venue} --out news.starter'. There, also while it sells: 'tapmesh device load news.starter --dir DIR'"
         )
-    say(f"Published: what this office decided is at {_named(sorted(walk.reached))} now, and goes on from there.")
-    say_learned(walk.learned)
 
 
 def tell_if_near(

@@ -10,6 +10,7 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY, FILE, describe
+from mesh.commands.document_warnings import chip_limit_lines
 from mesh.commands.join import codes, enrol_from, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.output import errors_shown, say
@@ -98,10 +99,13 @@ def init(
         cap_minor = _cap_minor(money, cap)
         fields = DocumentFields(name, money.code, money.exponent, zones, cap_minor, b"", b"")
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
+        document = trio.run(edit_document, directory, Edit())
     say(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         say(TEST_EVENT)
     say(f"At most {money.format(cap_minor)} a tap; zones: {', '.join(sorted(set(zones)))}.")
+    for line in chip_limit_lines(document):
+        say(line)
     say(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
 
@@ -254,10 +258,13 @@ def edit(
             trio.run(allow_small_chips, venue)
         if newest_rules:
             trio.run(take_newest_rules, venue)
-        document = trio.run(edit_document, venue, Edit())
-        cap_minor = None if cap is None else _cap_minor(document.currency, cap)
-        if fiscal == (NO_FISCAL if document.fiscal is None else document.fiscal.value):
-            fiscal = None  # It says so already, and a venue elsewhere has no such field at all.
+        cap_minor = None
+        # Adding a zone must work without a valid document: two offices may have removed all zones between them.
+        if cap is not None or fiscal is not None:
+            document = trio.run(edit_document, venue, Edit())
+            cap_minor = None if cap is None else _cap_minor(document.currency, cap)
+            if fiscal == (NO_FISCAL if document.fiscal is None else document.fiscal.value):
+                fiscal = None  # It says so already, and a venue elsewhere has no such field at all.
         change = Edit(
             per_tap_cap_minor=cap_minor,
             zones_added=_zone_names(added),

@@ -11,6 +11,7 @@ import trio
 from mesh.shell.device import open_device
 from tests.joining import LOOPBACK
 from tests.programs import Program, run
+from tests.system.processes import stop
 
 VENUE = "mesh.commands.venue:venue"
 
@@ -55,3 +56,34 @@ def test_office_that_reaches_no_device_says_that_nothing_was_published(tmp_path:
     done = run(VENUE, "publish", "--venue", event, "--no-mdns", "--interface", LOOPBACK)
     assert done.returncode == 2
     assert "no device was reached" in " ".join(done.stderr.split())
+
+
+def _node(directory, zone, *options):
+    return Program(
+        "mesh.cli:main", "node", "run", "--dir", directory, "--zone", zone, "--json", "--interface", LOOPBACK, *options
+    )
+
+
+@pytest.mark.full
+def test_publish_reaches_unknown_zones_and_names_absent_devices_and_lost_edits(tmp_path):
+    event, restored = tmp_path / "event", tmp_path / "restored"
+    _office("init", event, "--name", "Riverside", "--zone", "north", "--zone", "south", "--per-tap-cap", "50")
+    for name, role in {"a": "reader", "b": "reader", "off": "till", "gone": "reader", "ledger": "settlement"}.items():
+        _office("enrol", name, "--role", role, "--venue", event, "--device", tmp_path / name)
+    _office("retire", "gone", "--venue", event)
+    shutil.copytree(event, restored)
+    _office("limits", "--venue", event, "--ceiling", "200")
+    _office("edit", "--venue", event, "--per-tap-cap", "80")
+    _office("enrol", "c", "--role", "reader", "--venue", event, "--device", tmp_path / "c")  # Only c has these edits.
+    _office("edit", "--venue", restored, "--per-tap-cap", "20", "--remove-zone", "south")
+    with _node(tmp_path / "a", "north") as a, _node(tmp_path / "b", "south") as b, _node(tmp_path / "c", "typo") as c:
+        for bar in (a, b, c):
+            bar.until("ready")
+        printed = " ".join(_office("publish", "--venue", restored, "--interface", LOOPBACK).split())
+        stop([a, b, c])
+    assert "is at a, b, c now" in printed
+    assert "NOT REACHED: 1 of 4 devices" in printed
+    assert "Not found on this network: off They" in printed
+    assert "Zone 'south' is not in the venue document" in printed
+    assert "--per-tap-cap: EUR 80.00 applies; the edit to EUR 20.00 was lost" in printed
+    assert [trio.run(_cap, tmp_path / name) for name in "abc"] == [8000] * 3
