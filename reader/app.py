@@ -23,7 +23,7 @@ from mesh.views.tap_rules import ROLE_FOR
 from reader.chips.profile import Antenna
 from reader.counter_top import open_counter
 from reader.displays import Displays, Lines, Touches
-from reader.ending import say_end
+from reader.ending import announce_opening, say_end
 from reader.fiscal import Fiscal
 from reader.journal import open_journal
 from reader.orders import Orders
@@ -97,11 +97,13 @@ async def serve(
 ) -> None:
     """The body of `tapmesh reader run`: serve staff and wristbands until `quit`, and sign what is left open then."""
     device = program.device
-    now_us, pauses, network = device.surroundings.monotonic_us, Pauses(), program.network
-    venue = VenueViews(device.views, partial(author_name, device), now_us, lambda: bool(network.links))
+    now_us, pauses, is_online = device.surroundings.monotonic_us, Pauses(), partial(_is_online, program)
+    venue = VenueViews(device.views, partial(author_name, device), now_us, is_online)
     device.heard = venue.arrived
     identity = identity_of(device)
     lines = Lines(program, venue)
+    await say_rules(device)
+    await announce_opening(device)
     journal = await open_journal(device)
     fiscal = Fiscal(device, lambda: journal.receipt)
     await fiscal.open()
@@ -121,7 +123,7 @@ async def serve(
         sells=lambda: (*sells(identity.roles), *counter.takes()),
         now_us=now_us,
         painted=painted,
-        obstacle=lambda: journal.storage.obstacle() or fiscal.obstacle(),
+        obstacle=lambda: journal.storage.obstacle() or journal.quota.order_obstacle() or fiscal.obstacle(),
         takes_wristbands=beside.takes_wristbands,
     )
     lines.takes_wristbands = beside.takes_wristbands
@@ -140,7 +142,7 @@ async def serve(
                 besides = Besides(
                     device,
                     counter.register,
-                    lambda: bool(network.links),
+                    is_online,
                     sells(identity.roles),
                     counter.takes,
                     prints=beside.printer is not None,
@@ -154,10 +156,8 @@ async def serve(
                 view = TerminalView(live)
                 program.output.aside = True
                 nursery.start_soon(view.run)
-            nursery.start_soon(dates.run)
-            for task in counter.tasks:
+            for task in (dates.run, partial(journal.quota.watch, displays.refused), *counter.tasks):
                 nursery.start_soon(task)
-            nursery.start_soon(say_rules, device)
             nursery.start_soon(tell_of_taps, recorder, device)
             nursery.start_soon(verify_receipts, device)
             nursery.start_soon(watch, journal.storage, device, displays.refused)
@@ -167,6 +167,11 @@ async def serve(
             await _take_lines(program, lines, live if screens.fills_terminal else None, terminal, orders, identity)
             nursery.cancel_scope.cancel()
     await _last_word(program, terminal.machine)
+
+
+def _is_online(program: Program) -> bool:
+    """Whether the reader is linked to a peer, or reaches a settlement service itself."""
+    return bool(program.network.links) or any(uplink.reached for uplink in program.device.uplinks)
 
 
 async def _pages(
@@ -212,8 +217,10 @@ async def _last_word(program: Program, machine: Machine) -> None:
     await say_end(program.device, machine.open)
     node = program.device.node
     with trio.move_on_after(LAST_WORD_S):
-        while program.network.links:
-            if all(log.kept_by_one == log.head_seq for log in node.status(trio.current_time()).own_logs):
+        while True:
+            is_kept = all(log.kept_by_one == log.head_seq for log in node.status(trio.current_time()).own_logs)
+            is_forwarding = any(uplink.reached and uplink.remaining() for uplink in program.device.uplinks)
+            if (is_kept or not program.network.links) and not is_forwarding:
                 return
             await trio.sleep(LAST_WORD_LOOK_S)
 

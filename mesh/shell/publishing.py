@@ -110,7 +110,7 @@ class PublishingRound:
         """Record confirmations until `is_done`, or until no further device confirms and no download is under way."""
         confirmed: set[str] = set()
         deadline = trio.current_time() + timeout_s
-        while not is_done():
+        while not is_done() or self._device.node.pending_logs:
             held = self._device.entries_held
             with trio.move_on_at(deadline) as waiting:
                 node = await self._next_confirmation()

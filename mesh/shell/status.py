@@ -29,12 +29,13 @@ from mesh.core.node import Node
 from mesh.core.progress import Amount, Missing, NodeStatus, PeerProgress
 from mesh.errors import PeerError
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
-from mesh.shell.alerts import Alert, alerts_json
+from mesh.shell.alerts import alerts_json
 from mesh.shell.device import Device
 from mesh.shell.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotEnrolled, read_certificate
 from mesh.shell.loading import check_log
 from mesh.shell.notice_lines import author_name, roles
 from mesh.shell.output import Json
+from mesh.shell.quota_alerts import quota_alerts
 from mesh.shell.standard_output import output_alerts
 from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore, StoredLog
 from mesh.version import VERSION
@@ -370,7 +371,7 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
                 alone += _sum_up(store, log_id=log_id, segment=segment)
     document = seen.views.venue.document()
     own = _own_fields(alone, None if document is None else document.currency, now_ms, list(seen.own_logs()))
-    alerts: list[Alert] = []
+    alerts = quota_alerts(seen.quotas, seen.views.trust.revocations, certificate.serial)
     ledger: dict[str, Json] = {}
     if Role.SETTLEMENT in certificate.roles:
         for point in entry_points(group="tapmesh.status", name="settlement"):  # `mesh` does not import `gateway`.
@@ -397,6 +398,7 @@ class _Seen:
     def __init__(self, certificate: DeviceCertificate, root: VenueRoot) -> None:
         self._root = root
         self._node = Node(certificate, root, "")
+        self.quotas = self._node.quotas
         self._own: dict[bytes, tuple[Lane, int]] = {}
         self.views = Views(root, own_logs=self._own.keys())
         self.money: dict[bytes, int] = {}
@@ -416,6 +418,8 @@ class _Seen:
                 if is_own:
                     self._add_own(log, genesis.lane)
                 self._heed(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
+                segments = [Segment(one.number, 1, one.head.seq) for one in log.branches if one.head.seq]
+                self.quotas.charge(genesis, log.log_id, store.measure(log.log_id, segments))
                 if genesis.lane is Lane.CONTROL:
                     self._fold(store, log, genesis)
                 else:

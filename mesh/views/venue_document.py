@@ -158,7 +158,8 @@ class VenueDocumentView:
     def _current(self) -> _State:
         if self._state is None or self._version != self._trust.version:
             self._version = self._trust.version
-            self._state = _evaluate(self._changes, {digest for digest in self._changes if self._is_cut_off(digest)})
+            cut_off = {digest for digest in self._changes if self._is_cut_off(digest)}
+            self._state = _evaluate(self._changes, cut_off, self._trust)
         return self._state
 
     def _is_cut_off(self, digest: bytes) -> bool:
@@ -184,11 +185,11 @@ def _checked(log_id: bytes, roles: Collection[Role], body: bytes) -> Change:
     return change
 
 
-def _evaluate(changes: dict[bytes, Change], cut_off: set[bytes]) -> _State:
+def _evaluate(changes: dict[bytes, Change], cut_off: set[bytes], trust: TrustView) -> _State:
     """Find the closed set that Automerge can apply. Each round takes one unreadable change out, so it ends."""
     unreadable: set[bytes] = set()
     while True:
-        closed = closed_set(changes, unreadable, cut_off)
+        closed = closed_set(changes, unreadable, cut_off, trust.author)
         if not closed.order:
             return _State(closed, None, "no venue document has arrived here yet")
         raws = [change.raw for change in closed.order]
