@@ -9,15 +9,15 @@ up the link ends, and the peer compares again when it is back.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from mesh.core.events import Located, Serve
 from mesh.core.frontier import Segment
 from mesh.core.messages import Plan, RunMessage, encode_message
-from mesh.device.pieces import take_piece
-from mesh.limits import OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
+from mesh.device.pieces import split_piece, take_piece
+from mesh.limits import FRAME_BYTES_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.ports import Piece, StoredRuns
 
 TOGETHER_BYTES: Final = 64 * 1024
@@ -40,6 +40,8 @@ class Job:
     """What leaves next, in order."""
     plan: Plan | None = None
     """What the peer is told before the first piece of an answer."""
+    covered_seq: int = -1
+    """Entries up to this seq are left out, because an earlier response on the link carries them."""
 
     def read(self, store: StoredRuns, log_key: bytes, pieces_max: int) -> Located | None:
         """Fetch the next pieces from the store. Returns what the node is to hear where an answer to a want begins.
@@ -61,6 +63,7 @@ class Job:
         after = store.locate(effect.log_id, effect.segments, effect.locator)
         if after is not None:
             self.segments = segments_after(self.segments, after.seq)
+        self.segments = segments_after(self.segments, self.covered_seq)
         entries = sum(segment.last_seq - segment.first_seq + 1 for segment in self.segments)
         self.plan = Plan(effect.log_id, entries, store.measure(effect.log_id, self.segments))
         self.is_located = True
@@ -76,6 +79,8 @@ class Outbox:
         self.jobs: list[Job] = []
         self._pushes: dict[bytes, Job] = {}
         """By log: what is pushed and has not begun yet, so that what follows joins it."""
+        self._responses: dict[bytes, Job] = {}
+        """By log: the newest unfinished response to a want."""
         self._is_closed = False
 
     @property
@@ -101,6 +106,11 @@ class Outbox:
         self.jobs.append(job)
         if effect.pushed:
             self._pushes[effect.log_id] = job
+        else:
+            # On a slow link the peer repeats its want before the response is through.
+            if (earlier := self._responses.get(effect.log_id)) is not None:
+                job.covered_seq = _covered_seq(earlier.effect, effect)
+            self._responses[effect.log_id] = job
         if effect.blob:
             first_seq, next_seq = effect.segments[0].first_seq, effect.segments[-1].last_seq + 1
             job.pieces.append(Piece(next_seq - first_seq, effect.blob, next_seq, cut=False))
@@ -111,15 +121,25 @@ class Outbox:
         self._is_closed = True
         self.jobs.clear()
         self._pushes.clear()
+        self._responses.clear()
 
-    def take(self) -> tuple[bytes, list[Part]]:
-        """What leaves at once, and the pieces of logs in it; nothing where a log has to be read first."""
+    def take(
+        self, bytes_max: int = FRAME_BYTES_MAX, log_key: Callable[[bytes], bytes] | None = None
+    ) -> tuple[bytes, list[Part]]:
+        """Return the bytes to send now and the pieces of logs in them; nothing if a log has to be read first.
+
+        Pieces are added until `bytes_max` is reached. Given `log_key`, which returns the public key of a log's author,
+        larger pieces are split, so that a slow link loses little when it breaks.
+        """
         frames, size = self.frames, self.frames_bytes
         self.frames, self.frames_bytes = [], 0
         parts: list[Part] = []
-        while size < TOGETHER_BYTES and (job := self._next()) is not None and job.pieces:
+        while size < min(TOGETHER_BYTES, bytes_max) and (job := self._next()) is not None and job.pieces:
             self._begin(job)
             piece, log_id = job.pieces.popleft(), job.effect.log_id
+            if log_key is not None and len(piece.blob) > bytes_max:
+                piece, *rest = split_piece(piece, bytes_max, log_key(log_id))
+                job.pieces.extendleft(rest)
             if job.plan is not None:
                 frames.append(encode_message(job.plan))
                 job.plan = None
@@ -143,11 +163,22 @@ class Outbox:
             if job.pieces or job.segments or not job.is_located:
                 return job
             self.jobs.remove(job)
+            if self._responses.get(job.effect.log_id) is job:
+                del self._responses[job.effect.log_id]
         return None
 
     def _begin(self, job: Job) -> None:
         if self._pushes.get(job.effect.log_id) is job:
             del self._pushes[job.effect.log_id]
+
+
+def _covered_seq(earlier: Serve, later: Serve) -> int:
+    """Return the last seq of `later` that `earlier` also serves, or -1 unless both follow one branch from seq 0."""
+    match earlier.segments, later.segments:
+        case [first], [second] if first.branch == second.branch and first.first_seq == second.first_seq == 0:
+            return first.last_seq
+        case _:
+            return -1
 
 
 def _lane(job: Job) -> int:

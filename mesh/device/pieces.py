@@ -7,7 +7,9 @@ its blameless sender with it.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import accumulate
 
 from mesh.core.chain import encode_run, split_run
 from mesh.core.entry import verify_signature
@@ -27,6 +29,19 @@ def take_piece(store: StoredRuns, log_id: bytes, segments: Sequence[Segment], lo
         if piece is not None:
             return _ending_signed(store, log_id, segments[at + 1 :], piece, log_key) if piece.cut else piece
     return None
+
+
+def split_piece(piece: Piece, bytes_max: int, log_key: bytes) -> list[Piece]:
+    """Split a piece in two at the last valid signature within about `bytes_max`; return it whole if there is none."""
+    entries = split_run(piece.count, piece.blob)
+    fitting = max(1, bisect_right(list(accumulate(map(len, entries))), bytes_max))
+    if fitting == piece.count or not (count := _signed_length(entries[:fitting], log_key)):
+        return [piece]
+    remaining = piece.count - count
+    return [
+        Piece(count, encode_run(entries[:count]), piece.next_seq - remaining, cut=False),
+        Piece(remaining, encode_run(entries[count:]), piece.next_seq, cut=False),
+    ]
 
 
 def _ending_signed(

@@ -1,7 +1,8 @@
-"""One link: an authenticated stream, and the two tasks that move bytes. What leaves next: :mod:`mesh.device.outbox`."""
+"""One link: an authenticated stream, and the tasks that move bytes. What leaves next: :mod:`mesh.device.outbox`."""
 
 from __future__ import annotations
 
+import math
 import ssl
 from dataclasses import dataclass, field
 from functools import partial
@@ -10,9 +11,11 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.events import Received, Serve
+from mesh.core.events import LinkSlow, Received, Serve
 from mesh.device.outbox import Job, Outbox
+from mesh.limits import KEEPALIVE_S
 from mesh.shell.device import Device
+from mesh.shell.tcp_monitor import TcpMonitor
 
 READ_BYTES: Final = 256 * 1024
 GATHER_S: Final = 0.25
@@ -20,6 +23,12 @@ GATHER_S: Final = 0.25
 lives."""
 PIECES_PER_READ: Final = 4
 """Pieces of a log that one visit to the store brings: about a megabyte."""
+STALL_S: Final = KEEPALIVE_S + 0.25
+"""After this long without readable data, the kernel is asked whether segments still arrive."""
+STALL_S_MAX: Final = 60.0
+"""Segments that never become readable keep a link alive for at most this long."""
+POLL_S: Final = 1.0
+"""The interval between checks of a slow or stalled link."""
 GOODBYE_S: Final = 0.5
 """How long a link that is being closed may take to deliver why; then it is gone, whatever the peer does."""
 
@@ -35,9 +44,18 @@ class Link:
     scope: trio.CancelScope
     since: float = field(default_factory=trio.current_time)
     """When it was made, on the monotonic clock."""
+    instance: bytes | None = None
+    """The instance id of the peer's process; None for earlier releases."""
     outbox: Outbox = field(default_factory=Outbox)
     _wake: trio.Event = field(default_factory=trio.Event)
     closing: str | None = None
+    _stall_timer: trio.CancelScope = field(default_factory=trio.CancelScope)
+    _read_at: float = field(default_factory=trio.current_time)
+    _polled_at: float = -math.inf
+    _monitor: TcpMonitor = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._monitor = TcpMonitor(self.stream)
 
     def send(self, data: bytes) -> None:
         """Queue a frame."""
@@ -67,8 +85,28 @@ class Link:
         """Move bytes both ways until either side ends the link. Returns why, through `closing`."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._read, device, nursery.cancel_scope)
+            nursery.start_soon(self._watch_stalls, device)
             await self._write(device)
             nursery.cancel_scope.cancel()
+
+    async def _watch_stalls(self, device: Device) -> None:
+        """Report data that is arriving but not yet readable as a sign of life. Never wakes on a healthy link."""
+        pause_s = STALL_S
+        while True:
+            with trio.move_on_after(pause_s) as self._stall_timer:
+                await trio.sleep_forever()
+            pause_s = POLL_S
+            if trio.current_time() < self._read_at + STALL_S_MAX and self._monitor.is_receiving():
+                device.post(LinkSlow(self.number))
+                device.post(Received(self.number, b""))
+
+    def _record_read(self, device: Device) -> None:
+        now = self._read_at = trio.current_time()
+        self._stall_timer.deadline = now + STALL_S
+        if now >= self._polled_at + POLL_S:
+            self._polled_at = now
+            if self._monitor.is_slow():
+                device.post(LinkSlow(self.number))
 
     async def _read(self, device: Device, scope: trio.CancelScope) -> None:
         while True:
@@ -82,6 +120,7 @@ class Link:
                 self.closing = self.closing or "the peer went away"
                 break
             await device.precedence.give_way()
+            self._record_read(device)
             device.post(Received(self.number, data))
             if self.closing is not None:
                 # Told to close by what was just received: let the writer say why before the stream goes.
@@ -105,9 +144,12 @@ class Link:
     async def _write(self, device: Device) -> None:
         try:
             while True:
-                data, _ = self.outbox.take()
+                size = self._monitor.write_bytes()
+                data, _ = self.outbox.take(size, partial(_log_key, device))
                 if data:
-                    await self.stream.send_all(data)
+                    # Each write ends a TLS record, and the peer can read only whole records.
+                    for start in range(0, len(data), 2 * size):
+                        await self.stream.send_all(data[start : start + 2 * size])
                 elif self.closing is not None:
                     return
                 elif (job := self.outbox.to_read()) is not None:
@@ -124,11 +166,14 @@ class Link:
 
     async def _read_log(self, device: Device, job: Job) -> None:
         log_id = job.effect.log_id
-        log_key = device.node.frontier.logs[log_id].genesis.certificate.log_key
-        read = partial(job.read, log_key=log_key, pieces_max=PIECES_PER_READ)
+        read = partial(job.read, log_key=_log_key(device, log_id), pieces_max=PIECES_PER_READ)
         located = await device.read_store(log_id, read)
         if located is not None:
             device.post(located)
+
+
+def _log_key(device: Device, log_id: bytes) -> bytes:
+    return device.node.frontier.logs[log_id].genesis.certificate.log_key
 
 
 def _broken(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:

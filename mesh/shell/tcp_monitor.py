@@ -1,0 +1,71 @@
+"""Measure a link's throughput, latency and liveness from the kernel's TCP statistics.
+
+TLS delivers nothing until a record is complete, and TCP nothing behind a lost segment. On a slow link either can take
+longer than the silence timeout although segments keep arriving. Only the kernel sees those segments.
+"""
+
+from __future__ import annotations
+
+import math
+import socket
+import struct
+import sys
+from typing import Final, NamedTuple
+
+import trio
+
+SLOW_ROUND_TRIP_S: Final = 0.5
+"""A link with a longer round trip counts as slow. One full packet takes 0.4 s at 32 kbit/s."""
+WRITE_BYTES_MIN: Final = 2048
+WRITE_S: Final = 0.5
+"""Writes are sized to cross the link in about this time."""
+_RECENT_S: Final = 1.0
+_TCP_INFO: Final = struct.Struct("=52xI12xII44xQ")
+"""Linux's `struct tcp_info`: tcpi_last_data_recv (ms), tcpi_rtt and tcpi_rttvar (us), tcpi_bytes_acked."""
+
+
+class _Sample(NamedTuple):
+    silent_s: float
+    round_trip_s: float
+    acknowledged_bytes: int
+
+
+class TcpMonitor:
+    """Statistics of the TCP connection under a stream. A stream without them counts as fast."""
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._transport = stream.transport_stream if isinstance(stream, trio.SSLStream) else stream
+        self._bytes_per_s = 0.0
+        self._acknowledged_bytes = 0
+        self._measured_at = trio.current_time()
+
+    def is_slow(self) -> bool:
+        """Return whether round trips are too long for the protocol's usual retry timers."""
+        sample = self._sample()
+        return sample is not None and sample.round_trip_s > SLOW_ROUND_TRIP_S
+
+    def is_receiving(self) -> bool:
+        """Return whether a data segment arrived recently, allowing two round trips for a retransmission."""
+        sample = self._sample()
+        return sample is not None and sample.silent_s < _RECENT_S + 2 * sample.round_trip_s
+
+    def write_bytes(self) -> int:
+        """Return how much to write at once, from a moving average of the acknowledged bytes per second."""
+        sample, now = self._sample(), trio.current_time()
+        if sample is None:
+            return sys.maxsize
+        if (elapsed_s := now - self._measured_at) > 0:
+            rate = (sample.acknowledged_bytes - self._acknowledged_bytes) / elapsed_s
+            self._bytes_per_s += (rate - self._bytes_per_s) * (1 - math.exp(-elapsed_s / _RECENT_S))
+            self._acknowledged_bytes, self._measured_at = sample.acknowledged_bytes, now
+        return max(WRITE_BYTES_MIN, int(self._bytes_per_s * WRITE_S))
+
+    def _sample(self) -> _Sample | None:
+        if sys.platform != "linux" or not isinstance(self._transport, trio.SocketStream):
+            return None
+        try:
+            info = self._transport.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+            silent_ms, mean_us, deviation_us, acknowledged = _TCP_INFO.unpack(info)
+        except (OSError, struct.error):
+            return None
+        return _Sample(silent_ms / 1e3, (mean_us + 4 * deviation_us) / 1e6, acknowledged)
