@@ -38,6 +38,8 @@ from mesh.limits import (
     SCREEN_VIEWERS_MAX,
 )
 from mesh.shell.files import read_private_file, write_new_file
+from mesh.shell.listeners import open_listeners
+from mesh.shell.output import to_the_log
 from mesh.shell.serving import OneConnection
 from mesh.web.crowd import Crowd
 from mesh.web.http import JSON, Request, Response, Switch, serve_connection
@@ -111,7 +113,7 @@ class Entrance(Protocol):
 class Place:
     """Implements `Entrance` for this machine's own browser, once its port is open."""
 
-    listeners: list[trio.SocketListener]
+    listeners: list[trio.abc.Listener[trio.SocketStream]]
     port: int
     key: str
     scheme: str = "http"
@@ -142,13 +144,12 @@ async def open_place(directory: Path, port: int) -> Place:
     """
     key = _key(directory / KEY_FILE)
     try:
-        listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
+        listeners, listening = await open_listeners(LOOPBACK, port, lambda text: to_the_log(f"screen: {text}"))
     except OSError as error:
         taken = "is taken by another program" if error.errno == errno.EADDRINUSE else f"is not to be had ({error})"
         raise LocalError(
             f"port {port} for the screen {taken}; nothing was started. Choose another with --screen PORT"
         ) from error
-    listening: int = listeners[0].socket.getsockname()[1]
     place = Place(listeners, listening, key)
     launch, text = directory / LAUNCH_FILE, _LAUNCH.format(address=place.address).encode("ascii")
     # What is there already is left alone: a reader whose disk takes no write must be able to say so.

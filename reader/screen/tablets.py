@@ -43,7 +43,9 @@ from cryptography.x509.oid import NameOID
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
 from mesh.shell.files import read_private_file, write_new_file
+from mesh.shell.listeners import open_listeners
 from mesh.shell.network import Endpoint
+from mesh.shell.output import to_the_log
 from mesh.web.qr import qr_svg
 
 CERTIFICATE_FILE: Final = "tablets.pem"
@@ -133,15 +135,17 @@ class Tablets:
         return next((one for one in self._tablets.values() if compare_digest(one.digest, digest)), None)
 
 
-async def open_tablets(directory: Path, endpoint: Endpoint, name: str) -> Tablets:
+async def open_tablets(
+    directory: Path, endpoint: Endpoint, name: str, report: Callable[[str], None] = to_the_log
+) -> Tablets:
     """Listen for tablets; `name` is the device's, for whoever looks at its certificate.
 
-    Raises `LocalError` where the address is not one of this machine's, or is taken.
+    A missing address is reported to `report` and opened when it arrives. Raises `LocalError` if the port is taken.
     """
     if endpoint.host in _EVERY_ADDRESS:
         raise LocalError("--tablets needs the address at which tablets reach this machine, like 192.0.2.7:7481")
     try:
-        listeners = await trio.open_tcp_listeners(endpoint.port, host=endpoint.host)
+        listeners, port = await open_listeners(endpoint.host, endpoint.port, lambda text: report(f"tablets: {text}"))
     except OSError as error:
         raise LocalError(
             f"tablets cannot be served at {endpoint.host}:{endpoint.port} ({error}); nothing was started. Choose an "
@@ -149,7 +153,6 @@ async def open_tablets(directory: Path, endpoint: Endpoint, name: str) -> Tablet
         ) from error
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(_certificate(directory / CERTIFICATE_FILE, endpoint.host, name))
-    port = listeners[0].socket.getsockname()[1]
     host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
     return Tablets(directory, secured, f"{host}:{port}")
