@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from mesh.core.overlay import LINKS_WANTED, Overlay
+from mesh.core.overlay import LINKS_WANTED, TAKE_TURNS, Overlay
 from mesh.core.overlay_events import (
     Dial,
     DialFailed,
@@ -28,6 +28,7 @@ from mesh.core.overlay_events import (
     Parted,
     Tick,
 )
+from mesh.core.overlay_gateway import GatewayOverlay
 from mesh.limits import DIAL_S_MAX
 
 HEARD_S: Final = (0.1, 1.3)
@@ -78,6 +79,12 @@ class Overlays:
         jitter = random.Random(name).uniform
         overlay = Overlay(name, zone, jitter, self.now, bridges, kept, self._wanted)
         node = self.nodes[name] = Node(name, zone, overlay, bridges)
+        self.feed(node, Tick())
+        return node
+
+    def add_gateway(self, zone, count_entries) -> Node:
+        node = self.add(zone, bridges=True)
+        node.overlay = GatewayOverlay(node.name, zone, node.overlay.jitter, self.now, True, count_entries=count_entries)
         self.feed(node, Tick())
         return node
 
@@ -152,9 +159,9 @@ class Overlays:
                     self.after(DIAL_S_MAX, lambda: self.feed(node, DialFailed(candidate)))
                 else:
                     self.after(self.chance.uniform(*HANDSHAKE_S), lambda: self._through(node, peer, candidate))
-            case Drop(number):
+            case Drop(number, reason):
                 node.dropped.append(self.now)
-                self._part(node, number)
+                self._part(node, number, reason)
 
     def _through(self, node: Node, peer: Node, candidate: str) -> None:
         rooms = (
@@ -177,14 +184,14 @@ class Overlays:
         if event.link in node.links:
             self.feed(node, event)
 
-    def _part(self, node: Node, number: int) -> None:
+    def _part(self, node: Node, number: int, reason: str = "") -> None:
         peer = node.links.pop(number, None)
         if peer is None:
             return
         other = self.nodes[peer]
         if other.links.get(number) == node.name:
-            self.after(HELLO_S, lambda: self._part(other, number))
-        self.feed(node, Parted(number))
+            self.after(HELLO_S, lambda: self._part(other, number, reason))
+        self.feed(node, Parted(number, wait_turn=reason == TAKE_TURNS))
 
     def lose(self, node: Node, of: Node) -> None:
         """Discovery tells a device that another left."""

@@ -8,6 +8,8 @@ Frieze, 1982), and it stays so when a third of it goes dark. The rules, in the o
 * **Own zone.** A device wants `LINKS_WANTED` links and counts those that came to it; half as many it dials itself, so
   that nobody who comes in numbers is all its company. Where there are fewer peers than that, it links with all of them.
 * **Other zones.** A device that bridges zones wants `LINKS_ACROSS_WANTED` in each that it hears of.
+* **Isolation.** A device that reaches nobody (client isolation) dials a gateway of any zone, and keeps that link until
+  it has a neighbour. The gateway's side is :mod:`mesh.core.overlay_gateway`.
 * **Room.** Twice what it wants is the most that it lets in; more are turned away without blame and go elsewhere. This
   does not bind bridges (they are few, and are where news comes from), nor those of whom discovery has not told: they
   came by an address from a person and may have nowhere else to go.
@@ -70,6 +72,10 @@ RECENT_S: Final = 300.0
 LASTING_S: Final = 10.0
 """A link that did not last so long counts as a dial that came to nothing."""
 ENOUGH_LINKS: Final = "it has links enough; others have room"
+TAKE_TURNS: Final = f"devices take turns at this gateway: {ENOUGH_LINKS}"
+"""Contains `ENOUGH_LINKS`, which earlier releases recognise as harmless."""
+TURN_WAIT_S: Final = 20.0
+"""A full gateway is not dialled again for one to two times this long."""
 NEWER_LINK: Final = "a newer link to the same device took its place"
 """Said to the older of two links; also where both dialled at once, so nobody need hear of the other."""
 ROTATED: Final = "links are exchanged for others now and then"
@@ -87,6 +93,7 @@ class _Candidate:
     node: str | None = None
     zone: str | None = None
     is_kept: bool = False
+    is_gateway: bool = False
     dialled_at: float = -math.inf
     failures: int = 0
     failed_at: float = -math.inf
@@ -104,6 +111,7 @@ class _Link:
     bridges: bool
     candidate: str | None
     zone: str | None
+    since: float
     met: bool = False
     in_step: bool = False
     leaving: bool = False
@@ -147,6 +155,8 @@ class Overlay:
     _settled_at: float = 0.0
     _newcomer: str | None = None
     """The candidate that is dialled to take another's place."""
+    _isolated_at: float = math.inf
+    """When a device without links starts to dial gateways."""
 
     def __post_init__(self) -> None:
         self.zone = plain_zone(self.zone)
@@ -160,22 +170,27 @@ class Overlay:
         """How many links in its own zone a device has at most, of those that are counted (see the rules)."""
         return 2 * self.wanted
 
+    @property
+    def refusal(self) -> str:
+        """The reason given to a peer for which there is no room."""
+        return ENOUGH_LINKS
+
     # -- Interface -------------------------------------------------------------------------------------------------
 
     def handle(self, event: Event, now: float) -> list[Effect]:
         """Advance by one event. `now` is seconds on a monotonic clock of the caller's."""
         self.now = now
         match event:
-            case Found(node, zone):
-                self._found(node, plain_zone(zone), now)
+            case Found(node, zone, is_gateway):
+                self._found(node, plain_zone(zone), now, is_gateway=is_gateway)
             case Lost(node):
                 self._candidates.pop(node, None)
             case Linked():
                 self._linked(event, now)
             case DialFailed(name, node):
                 self._dial_failed(name, node, now)
-            case Parted(link, blame_peer):
-                self._parted(link, blame_peer, now)
+            case Parted():
+                self._parted(event, now)
             case InStep(link) if link in self._links:
                 self._links[link].in_step = True
             case Met(link, zone) if link in self._links:
@@ -186,6 +201,7 @@ class Overlay:
         if isinstance(event, Met):
             self._met(event.link, now, effects)
         self._make_room(effects)
+        self._handle_isolation(now, effects)
         for candidate in self._lacking(now):
             self._dial(candidate, now, effects)
         self._rotate(now, effects)
@@ -197,6 +213,7 @@ class Overlay:
         if not self._may_dial():
             return min(moments, default=math.inf)
         moments += [candidate.ready_at(RETRY_LACKING_S_MAX) for candidate in self._idle(self._addresses)]
+        moments += [max(self._isolated_at, gateway.ready_at(RETRY_LACKING_S_MAX)) for gateway in self._fallbacks()]
         slow = [candidate.dialled_at + SLOW_DIAL_S for candidate in self._dialling.values()]
         moments += [moment for moment in slow if moment > self.now]
         for zone in self._zones_lacking():
@@ -226,15 +243,15 @@ class Overlay:
 
     # -- What happened ---------------------------------------------------------------------------------------------
 
-    def _found(self, node: str, zone: str, now: float) -> None:
+    def _found(self, node: str, zone: str, now: float, *, is_gateway: bool) -> None:
         known = self._candidates.get(node)
         if known is not None:
-            known.zone, known.failures, known.pause_s = zone, 0, 0.0
+            known.zone, known.failures, known.pause_s, known.is_gateway = zone, 0, 0.0, is_gateway
             return
         if len(self._candidates) >= DISCOVERED_NAMES_MAX:
             return
         waits = LARGER_WAITS_S if node < self.node and not (self.bridges or self.passes_by) else 0.0
-        self._candidates[node] = _Candidate(node, node, zone, not_before=now + waits)
+        self._candidates[node] = _Candidate(node, node, zone, is_gateway=is_gateway, not_before=now + waits)
         if zone == self.zone or self.bridges:
             # The first peer is met at once: a courier is here for seconds. The others are chosen among those heard of.
             spread = SPREAD_S if self.links_in(zone) else SPREAD_S / 4
@@ -245,7 +262,7 @@ class Overlay:
     def _linked(self, event: Linked, now: float) -> None:
         involved = self._involved(event.node, event.candidate)
         zone = next((candidate.zone for candidate in involved if candidate.zone is not None), None)
-        self._links[event.link] = _Link(event.node, event.bridges, event.candidate, zone)
+        self._links[event.link] = _Link(event.node, event.bridges, event.candidate, zone, now)
         for candidate in involved:
             candidate.linked_at = now
         if event.candidate is not None:
@@ -264,8 +281,8 @@ class Overlay:
             if old and self.links_in(self.zone) > self.wanted:
                 self._drop(self._one_of(old), ROTATED, effects)
 
-    def _parted(self, number: int, blame_peer: bool, now: float) -> None:
-        link = self._links.pop(number, None)
+    def _parted(self, event: Parted, now: float) -> None:
+        link = self._links.pop(event.link, None)
         if link is None:
             return
         for candidate in self._involved(link.node, link.candidate):
@@ -275,7 +292,9 @@ class Overlay:
                 # Two boxes with one certificate take each other's links: they are to take turns, not to race.
                 self._failed(candidate, now)
             candidate.linked_at = now
-            if blame_peer:
+            if event.wait_turn:
+                candidate.not_before = now + TURN_WAIT_S * self.jitter(1.0, 2.0)
+            if event.blame_peer:
                 candidate.not_before = max(candidate.not_before, now + REFUSED_PEER_S)
         if not link.met and link.candidate is not None:
             self._missed(link.candidate, now)
@@ -330,6 +349,26 @@ class Overlay:
             if ready:
                 pace.next_at = now + self.jitter(SPREAD_S / 4, SPREAD_S)
                 yield self._one_of(self._not_recent(ready, now))
+
+    def _handle_isolation(self, now: float, effects: list[Effect]) -> None:
+        """Dial a gateway while there is no link, and release one of another zone once there is a neighbour."""
+        if self.bridges or self.passes_by:
+            return
+        self._isolated_at = math.inf if self._links else min(self._isolated_at, now + SETTLE_S)
+        ready = [gateway for gateway in self._fallbacks() if gateway.ready_at(RETRY_LACKING_S_MAX) <= now]
+        if ready and now >= self._isolated_at and self._may_dial():
+            self._dial(self._one_of(ready), now, effects)
+        if any(not link.bridges and now >= link.since + LASTING_S for link in self._links.values()):
+            for number, link in self._links.items():
+                is_fallback = link.candidate is not None and link.zone != self.zone and not self._is_kept(link)
+                if is_fallback and link.bridges and link.in_step and not link.leaving:
+                    self._drop(number, ROTATED, effects)
+
+    def _fallbacks(self) -> list[_Candidate]:
+        """Return the gateways that a device without links may dial; it dials one at a time."""
+        if self._isolated_at == math.inf or any(candidate.is_gateway for candidate in self._dialling.values()):
+            return []
+        return [candidate for candidate in self._idle(self._candidates) if candidate.is_gateway]
 
     def _rotate(self, now: float, effects: list[Effect]) -> None:
         if now < self._rotate_at or self._newcomer is not None:

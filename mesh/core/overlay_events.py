@@ -18,6 +18,7 @@ class Found:
 
     node: str
     zone: str
+    is_gateway: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,10 +55,11 @@ class InStep:
 
 @dataclass(frozen=True, slots=True)
 class Parted:
-    """A link ended; `blame_peer` if the peer broke a rule."""
+    """A link ended; `blame_peer` if the peer broke a rule, `wait_turn` if it is a gateway that is full."""
 
     link: int
     blame_peer: bool = False
+    wait_turn: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ from typing import Any, Final
 
 from tests.programs import Program
 
-NEEDED: Final = ("ip", "unshare", "nsenter", "setpriv")
+NEEDED: Final = ("ip", "tc", "unshare", "nsenter", "setpriv")
 PATIENCE_S: Final = 20
 INTERFACE: Final = "eth0"
 """What a host calls its end of the cable."""
@@ -161,6 +161,17 @@ class Lan:
     def cut(self, host: Host) -> None:
         """Pull its cable out: no carrier on either end."""
         self.core.ip(f"link set {host.port} down")
+
+    def isolate(self, host: Host) -> None:
+        """Client isolation: the host reaches only hosts that are not isolated."""
+        self.core.ip(f"link set {host.port} type bridge_slave isolated on")
+
+    def throttle(self, host: Host, kbit_s: int) -> None:
+        """Limit the rate towards a host, behind a queue of 16 kB."""
+        for sender in self.hosts:
+            sender.namespace.ip(f"link set {INTERFACE} gso_max_segs 1")
+        command = f"tc qdisc add dev {host.port} root tbf rate {kbit_s}kbit burst 3000 limit 16000"
+        subprocess.run([*self.core.inside, *command.split()], check=True, timeout=PATIENCE_S)
 
     def deafen(self, host: Host) -> None:
         """No multicast reaches it any more; it is heard as before. Some access points do this to sleeping radios."""
