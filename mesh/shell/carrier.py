@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
@@ -17,7 +17,8 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.discovery import Announcement, Notice, discovery
 from mesh.shell.keys import Identity
-from mesh.shell.tls import client_context, handshake, server_context, with_full_reads
+from mesh.shell.listeners import open_listeners
+from mesh.shell.tls import LINK_PROTOCOL, PROBE_PROTOCOL, client_context, handshake, server_context, with_full_reads
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,15 +54,18 @@ class Carrier(Protocol):
 class TlsCarrier:
     """Implements :class:`Carrier` on this machine's network."""
 
-    def __init__(self, identity: Identity) -> None:
+    def __init__(self, identity: Identity, report: Callable[[str], None] = lambda text: None) -> None:
+        self._report = report
         self._root = identity.root
         self._server = with_full_reads(server_context(identity))
         self._client = with_full_reads(client_context(identity))
+        self._server.set_alpn_protocols([LINK_PROTOCOL, PROBE_PROTOCOL])
+        self._client.set_alpn_protocols([LINK_PROTOCOL])
 
     async def listen(self, host: str, port: int) -> Listening:
-        listeners = await trio.open_tcp_listeners(port, host=host, backlog=HANDSHAKES_MAX)
+        listeners, port = await open_listeners(host, port, self._report, backlog=HANDSHAKES_MAX)
         secured = [trio.SSLListener(listener, self._server) for listener in listeners]
-        return Listening(secured, listeners[0].socket.getsockname()[1])
+        return Listening(secured, port)
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
         return trio.SSLStream(await trio.open_tcp_stream(host, port), self._client)

@@ -72,7 +72,7 @@ class Company:
         """Discovery tells of somebody, or of new addresses."""
         self._nodes[peer.name] = peer.node
         self.addresses[peer.node] = [(address, peer.port) for address in peer.addresses]
-        self.handle(Found(peer.node, peer.zone))
+        self.handle(Found(peer.node, peer.zone, peer.is_gateway))
 
     def lost(self, name: str) -> None:
         """Discovery says that a name is gone; who is linked stays."""
@@ -88,6 +88,8 @@ class Company:
             if dialled.linked:
                 return
             node = dialled.node or node
+            if node == candidate:
+                break  # The device answered; its other addresses would give the same result.
         self.handle(DialFailed(candidate, node))
 
 

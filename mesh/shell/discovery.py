@@ -1,9 +1,9 @@
 """Finding peers on the local network: mDNS service discovery (RFC 6762, RFC 6763) through zeroconf's threads.
 
 A node announces `NODE._tapmesh._tcp.local.`, where NODE is 16 hex digits derived from its link key, with TXT records
-`v` (version), `venue` (first 16 hex digits of the venue id), `zone` and `node`. What is heard is a rumour: anyone can
-say anything on a network. It only tells where to try; who is there is decided by TLS, and whether a peer still lives by
-the link itself, because a device that loses power says no goodbye.
+`v` (version), `venue` (first 16 hex digits of the venue id), `zone`, `node`, and on gateways `gateway`.
+What is heard is a rumour: anyone can say anything on a network. It only tells where to try; who is there is decided by
+TLS, and whether a peer still lives by the link itself, because a device that loses power says no goodbye.
 
 Questions become rare, once an hour in the end, and what was said once is not heard on a cable that is plugged in later.
 So a node says again and again that it is here, the less often the more there are; ADR 49.
@@ -18,7 +18,7 @@ with one place a name, so that nothing is queued twice; whatever is not of use i
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -26,7 +26,17 @@ from ipaddress import ip_address
 from typing import Final, TypeAlias
 
 import trio
-from zeroconf import BadTypeInNameException, ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
+from zeroconf import (  # type: ignore[attr-defined]  # The record classes are missing from its __all__.
+    BadTypeInNameException,
+    DNSAddress,
+    DNSService,
+    RecordUpdate,
+    RecordUpdateListener,
+    ServiceBrowser,
+    ServiceInfo,
+    ServiceStateChange,
+    Zeroconf,
+)
 
 from mesh.limits import (
     ANNOUNCED_AGAIN_S_MAX,
@@ -66,6 +76,7 @@ class Announcement:
     zone: str
     port: int
     addresses: tuple[str, ...] = ()
+    is_gateway: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +88,15 @@ class PeerFound:
     port: int
     zone: str
     node: str
+    is_gateway: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class OwnNameHeard:
+    """This node's name was announced at another address or port: by a copy of the device, or by a stale record."""
+
+    addresses: tuple[str, ...]
+    port: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +120,29 @@ class TooManyNames:
     name: str
 
 
-Notice: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames
+Notice: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames | OwnNameHeard
+
+
+class _OwnNameListener(RecordUpdateListener):
+    """Inspects each mDNS response, because the cache merges the records of two machines that have one name."""
+
+    def __init__(self, own: Announcement, heard: Callable[[OwnNameHeard], None]) -> None:
+        self._own, self._heard = service_info(own), heard
+        self._addresses = {ip_address(address).packed for address in own.addresses}
+
+    def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
+        names = (self._own.name, self._own.server)
+        live = [update.new for update in records if update.new.name in names and not update.new.is_expired(now)]
+        port = next((record.port for record in live if isinstance(record, DNSService)), None)
+        addresses = [
+            f"{ip_address(record.address)}{f'%{record.scope_id}' if record.scope_id else ''}"
+            for record in live
+            if isinstance(record, DNSAddress)
+            and len(record.address) in {4, 16}
+            and (port != self._own.port or record.address not in self._addresses)
+        ]
+        if port and addresses:
+            self._heard(OwnNameHeard(tuple(addresses[:PEER_ADDRESSES_MAX]), port))
 
 
 @dataclass(slots=True)
@@ -113,6 +155,11 @@ class _Heard:
     known: set[str] = field(default_factory=set)
     overflowed: list[str] = field(default_factory=list)
     changed: trio.Event = field(default_factory=trio.Event)
+    own_name: OwnNameHeard | None = None
+
+    def note_own_name(self, notice: OwnNameHeard) -> None:
+        self.own_name = notice
+        self.changed.set()
 
     def note(self, name: str, state: ServiceStateChange) -> None:
         if name in self.names or len(self.names) < DISCOVERED_NAMES_MAX:
@@ -180,7 +227,12 @@ async def _discover(
         with suppress(trio.RunFinishedError):
             token.run_sync_soon(heard.note, name, state_change)
 
+    def on_own_name(notice: OwnNameHeard) -> None:
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(heard.note_own_name, notice)
+
     try:
+        zeroconf.add_listener(_OwnNameListener(own, on_own_name), None)
         await trio.to_thread.run_sync(partial(ServiceBrowser, zeroconf, SERVICE_TYPE, handlers=[on_change]))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_announce, zeroconf, own, heard.known)
@@ -233,6 +285,9 @@ async def _look_up(zeroconf: Zeroconf, own: Announcement, heard: _Heard, send: t
             await heard.changed.wait()
             heard.changed = trio.Event()
             names, heard.names = heard.names, {}
+            own_name, heard.own_name = heard.own_name, None
+            if own_name is not None:
+                await send.send(own_name)
             while heard.overflowed:
                 await send.send(TooManyNames(heard.overflowed.pop()))
             for name, state in names.items():
@@ -276,11 +331,12 @@ def instance_name(node: str) -> str:
 
 def service_info(own: Announcement) -> ServiceInfo:
     """The records that announce a node."""
+    role = {"gateway": "1"} if own.is_gateway else {}
     return ServiceInfo(
         SERVICE_TYPE,
         instance_name(own.node),
         port=own.port,
-        properties={"v": PROTOCOL_VERSION, "venue": own.venue, "zone": own.zone, "node": own.node},
+        properties={"v": PROTOCOL_VERSION, "venue": own.venue, "zone": own.zone, "node": own.node, **role},
         server=f"tapmesh-{own.node}.local.",
         addresses=[ip_address(text).packed for text in own.addresses],
     )
@@ -302,7 +358,7 @@ def peer_of(info: ServiceInfo, own: Announcement, here: Collection[OwnAddress] =
     addresses = tuple(nearest_first(info.parsed_scoped_addresses(), here)[:PEER_ADDRESSES_MAX])
     if not addresses or info.port is None or not 0 < info.port < 2**16:
         return None
-    return PeerFound(info.name, addresses, info.port, zone, node)
+    return PeerFound(info.name, addresses, info.port, zone, node, info.properties.get(b"gateway") == b"1")
 
 
 def _request(zeroconf: Zeroconf, name: str) -> ServiceInfo | None:

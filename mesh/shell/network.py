@@ -12,6 +12,8 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
 
 import trio
 
@@ -19,8 +21,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.events import LinkDown, LinkUp, Moved, Serve
 from mesh.core.kinds import Role
 from mesh.core.messages import Bye, encode_message
-from mesh.core.overlay import ENOUGH_LINKS, NEWER_LINK, Overlay
+from mesh.core.overlay import ENOUGH_LINKS, NEWER_LINK, TAKE_TURNS, Overlay
 from mesh.core.overlay_events import Event, InStep, Linked, Met, Parted
+from mesh.core.overlay_gateway import GatewayOverlay, entries_by_node
 from mesh.core.zone import ACROSS_ZONES
 from mesh.errors import LocalError, PeerError
 from mesh.limits import (
@@ -36,10 +39,23 @@ from mesh.limits import (
 from mesh.shell.carrier import Carrier, Listening, TlsCarrier
 from mesh.shell.company import Address, Company, Dialled, kept_addresses
 from mesh.shell.device import Device
-from mesh.shell.discovery import Announcement, NoNetwork, PeerFound, PeerLost, TooManyNames
+from mesh.shell.discovery import (
+    LOOK_AT_ADDRESSES_S,
+    Announcement,
+    NoNetwork,
+    OwnNameHeard,
+    PeerFound,
+    PeerLost,
+    TooManyNames,
+)
+from mesh.shell.duplicates import OTHER_INSTANCE, DuplicateDetector
 from mesh.shell.links import GOODBYE_S, Link
 from mesh.shell.mdns import own_addresses
-from mesh.shell.tls import CameAndWent
+from mesh.shell.probe import answer_probe
+from mesh.shell.tls import PROBE_PROTOCOL, CameAndWent, exchange_instances, negotiated_protocol
+
+OWN_NAME_PAUSE_S: Final = 2.0
+"""The pause between checks of announcements of this device's own name, which anybody can send."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +130,13 @@ class Network:
     _door_opens_at: float = -math.inf
     _refused_until: dict[int, float] = field(default_factory=dict)
     """Until when a device that broke a rule is not listened to, by serial number: at most every enrolled device."""
+    _probes: dict[int, trio.CancelScope] = field(default_factory=dict)
+    """The newest link test of each device, by serial number."""
+    _duplicates: DuplicateDetector = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._duplicates = DuplicateDetector(self.device.certificate, self.report)
+        self.device.alerts.add_source(self._duplicates.alerts)
 
     # -- Links -----------------------------------------------------------------------------------------------------
 
@@ -130,6 +153,8 @@ class Network:
             if blame_peer:
                 self.refused += 1
                 self._refused_until[self.links[link].peer.serial] = trio.current_time() + REFUSED_PEER_S
+            else:
+                self._duplicates.closed_by(self.links[link].peer, reason)
             self.links[link].close(reason)
 
     def met(self, link: int) -> None:
@@ -152,7 +177,7 @@ class Network:
         """Take part in the mesh until cancelled; reports the port that is listened on when ready."""
         self.device.links = self
         self.device.node.zone_bound = self.settings.zone_bound
-        carrier = TlsCarrier(self.device.identity) if self.carrier is None else self.carrier
+        carrier = TlsCarrier(self.device.identity, self.report) if self.carrier is None else self.carrier
         try:
             while True:
                 listening = await self._listen(carrier)
@@ -185,21 +210,23 @@ class Network:
         await self._arrived.wait()
 
     async def _run_here(self, carrier: Carrier, listening: Listening) -> None:
-        async def accept(stream: trio.abc.Stream) -> None:
-            await self._link(carrier, stream, None)
-
         async with trio.open_nursery() as nursery:
             company = self._company = self._company_here(carrier, nursery)
-            nursery.start_soon(trio.serve_listeners, accept, [_Door(listener) for listener in listening.listeners])
+            nursery.start_soon(self._accept, carrier, listening, nursery)
             nursery.start_soon(company.run)
+            if self.settings.interfaces == (self.settings.listen.host,):
+                nursery.start_soon(self._follow_link_local, carrier, nursery)
             if self.settings.mdns:
                 nursery.start_soon(self._discover, carrier, company)
+
+    async def _accept(self, carrier: Carrier, listening: Listening, links: trio.Nursery) -> None:
+        listeners = [_Door(listener) for listener in listening.listeners]
+        await trio.serve_listeners(partial(self._link, carrier, candidate=None), listeners, handler_nursery=links)
 
     async def _listen(self, carrier: Carrier) -> Listening:
         listen = self.settings.listen
         try:
             listening = await carrier.listen(listen.host, listen.port)
-            return await self._with_ipv6(carrier, listening)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 raise LocalError(
@@ -207,26 +234,39 @@ class Network:
                     f"for any that is free"
                 ) from error
             raise LocalError(f"cannot listen on {listen}: {error.strerror}; nothing was started") from error
+        if listen.is_everywhere and (also := await self._listen_ipv6(carrier, "::", listening.port)):
+            return Listening([*listening.listeners, *also.listeners], listening.port)
+        return listening
 
-    async def _with_ipv6(self, carrier: Carrier, listening: Listening) -> Listening:
-        """Listen at the same port of the same networks over IPv6: without a DHCP server there is nothing else soon."""
-        host = self.settings.listen.host
-        if self.settings.listen.is_everywhere:
-            host = "::"
-        elif self.settings.interfaces == (host,):
-            host = next((str(own.ip) for own in own_addresses([host]) if own.ip.version == 6), host)
-        if host == self.settings.listen.host:
-            return listening
+    async def _follow_link_local(self, carrier: Carrier, links: trio.Nursery) -> None:
+        """Listen on the IPv6 address of the configured interface, which may appear late or change with the adapter."""
+
+        async def look_up() -> str | None:
+            addresses = await trio.to_thread.run_sync(own_addresses, [self.settings.listen.host])
+            return next((str(own.ip) for own in addresses if own.ip.version == 6), None)
+
+        host = await look_up()
+        while True:
+            async with trio.open_nursery() as nursery:
+                if host is not None and (listening := await self._listen_ipv6(carrier, host, self.port)):
+                    nursery.start_soon(self._accept, carrier, listening, links)
+                previous = host
+                while host == previous:
+                    await trio.sleep(LOOK_AT_ADDRESSES_S)
+                    host = await look_up() or previous
+                nursery.cancel_scope.cancel()
+
+    async def _listen_ipv6(self, carrier: Carrier, host: str, port: int) -> Listening | None:
+        """Listen over IPv6 too, if possible: it keeps working when DHCP leases expire."""
         try:
-            also = await carrier.listen(host, listening.port)
+            return await carrier.listen(host, port)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 self.report(
-                    f"port {listening.port} is taken by another program over IPv6: a device that has no IPv4 address "
+                    f"port {port} is taken by another program over IPv6: a device that has no IPv4 address "
                     f"cannot reach this one. Choose another --listen"
                 )
-            return listening
-        return Listening([*listening.listeners, *also.listeners], listening.port)
+            return None
 
     # -- One link --------------------------------------------------------------------------------------------------
 
@@ -237,13 +277,14 @@ class Network:
         node: str | None = None
         try:
             with scope:
-                peer = await self._authenticate(carrier, stream, scope, dialled=candidate is not None)
+                peer, instance = await self._authenticate(carrier, stream, scope, dialled=candidate is not None)
                 node = peer.node
-                link = await self._admit(stream, peer, scope, candidate)
-                if link is not None:
+                if negotiated_protocol(stream) == PROBE_PROTOCOL:
+                    await self._answer_probe(stream, peer, scope)
+                elif link := await self._admit(stream, peer, instance, scope, candidate):
                     await link.run(self.device)
         except CameAndWent:
-            pass  # `tapmesh doctor`, or monitoring, looked whether this port answers.
+            pass  # A port monitor.
         except (PeerError, trio.TooSlowError) as error:
             self.refused += 1
             reason = "the handshake took too long" if isinstance(error, trio.TooSlowError) else str(error)
@@ -255,21 +296,31 @@ class Network:
                 await trio.aclose_forcefully(stream)
         return Dialled(link is not None, node)
 
+    async def _answer_probe(self, stream: trio.abc.Stream, peer: DeviceCertificate, scope: trio.CancelScope) -> None:
+        if peer.serial in self._probes:
+            self._probes[peer.serial].cancel()
+        self._probes[peer.serial] = scope
+        if peer.serial in self.device.node.revocations:
+            await _turn_away(stream, f"{peer.name} was revoked by the venue's authority")
+        else:
+            await answer_probe(stream, self.device.root.venue_id, self.device.node.zone)
+
     def _ended(self, link: Link) -> None:
         if self.links.pop(link.number, None) is None:
             return
         reason = link.closing or "this end was stopped"
         met = self.device.link_ended(link.number, reason)
-        if not met and ENOUGH_LINKS not in reason and NEWER_LINK not in reason:
+        # Earlier releases close the duplicate of two simultaneous dials without a bye.
+        if not met and self._link_to(link.peer) is None and ENOUGH_LINKS not in reason and NEWER_LINK not in reason:
             self.report(f"a link to {link.peer.name} did not come about: {reason}")
-        self._tell_company(Parted(link.number, self._is_refused(link.peer)))
+        self._tell_company(Parted(link.number, self._is_refused(link.peer), wait_turn=TAKE_TURNS in reason))
         if not self.links:
             self._no_links.set()
 
     async def _authenticate(
         self, carrier: Carrier, stream: trio.abc.Stream, scope: trio.CancelScope, *, dialled: bool
-    ) -> DeviceCertificate:
-        """Find out who is there. Of too many strangers at once the one that has taken longest is sent away.
+    ) -> tuple[DeviceCertificate, bytes | None]:
+        """Return the peer's certificate and instance id. Of too many handshakes at once, the oldest is cancelled.
 
         An honest handshake takes milliseconds, so it is never the one.
         """
@@ -285,7 +336,10 @@ class Network:
                     async with self._door:
                         await trio.sleep_until(self._door_opens_at)
                         self._door_opens_at = trio.current_time() + HANDSHAKE_PAUSE_S
-                return await carrier.authenticate(stream)
+                peer = await carrier.authenticate(stream)
+                instance = await exchange_instances(stream, self._duplicates.instance)
+            self._duplicates.connected(peer, instance)
+            return peer, instance
         finally:
             if scope in self._handshaking:
                 self._handshaking.remove(scope)
@@ -296,31 +350,39 @@ class Network:
         return len(self._handshaking)
 
     async def _admit(
-        self, stream: trio.abc.Stream, peer: DeviceCertificate, scope: trio.CancelScope, candidate: str | None
+        self,
+        stream: trio.abc.Stream,
+        peer: DeviceCertificate,
+        instance: bytes | None,
+        scope: trio.CancelScope,
+        candidate: str | None,
     ) -> Link | None:
         """Let an authenticated peer in, unless it is ourselves, one link too many, or a second link that should go."""
-        if peer.serial == self.device.certificate.serial or len(self.links) >= LINKS_MAX:
-            return None
         revoked = peer.serial in self.device.node.revocations  # It is told why, each time.
-        if not revoked:
-            if self._is_refused(peer):
+        if self._is_refused(peer) and not revoked:
+            return None
+        if peer.serial == self.device.certificate.serial:
+            return None
+        if len(self.links) >= LINKS_MAX or not (revoked or self._has_room(peer, candidate)):
+            await _turn_away(stream, ENOUGH_LINKS if self._company is None else self._company.overlay.refusal)
+            return None
+        if (other := self._link_to(peer)) is not None:
+            is_same_process = other.instance == instance
+            is_crossing = is_same_process and trio.current_time() - other.since < CROSSING_S
+            if is_crossing and self._preferred(other) and not self._is_preferred(peer, dialled=candidate is not None):
+                await _turn_away(stream, NEWER_LINK)
                 return None
-            if not self._has_room(peer, candidate):
-                await _turn_away(stream)
-                return None
-        for other in self.links.values():
-            if other.peer.serial == peer.serial:
-                is_crossing = trio.current_time() - other.since < CROSSING_S
-                is_preferred = self._is_preferred(peer, dialled=candidate is not None)
-                if is_crossing and self._preferred(other) and not is_preferred:
-                    return None
-                other.close(NEWER_LINK)
-                other.scope.cancel()
+            self._say_goodbye(other.number, NEWER_LINK if is_same_process else OTHER_INSTANCE)
         self._numbers += 1
-        link = self.links[self._numbers] = Link(self._numbers, peer, candidate is not None, stream, scope)
+        link = self.links[self._numbers] = Link(
+            self._numbers, peer, candidate is not None, stream, scope, instance=instance
+        )
         self._tell_company(Linked(link.number, peer.node, _bridges(peer), candidate))
         self.device.post(LinkUp(link.number, peer))
         return link
+
+    def _link_to(self, peer: DeviceCertificate) -> Link | None:
+        return next((one for one in self.links.values() if one.peer.serial == peer.serial and not one.closing), None)
 
     def _is_refused(self, peer: DeviceCertificate) -> bool:
         return trio.current_time() < self._refused_until.get(peer.serial, -math.inf)
@@ -340,11 +402,18 @@ class Network:
 
     # -- Finding peers ---------------------------------------------------------------------------------------------
 
+    @property
+    def _is_gateway(self) -> bool:
+        return Role.GATEWAY in self.device.certificate.roles and not self.settings.zone_bound
+
     def _company_here(self, carrier: Carrier, nursery: trio.Nursery) -> Company:
         """A policy that knows nobody yet but the addresses that a person gave."""
         certificate, settings = self.device.certificate, self.settings
         addresses = dict(kept_addresses([(peer.host, peer.port) for peer in settings.peers]))
-        overlay = Overlay(
+        policy: Callable[..., Overlay] = Overlay
+        if self._is_gateway:
+            policy = partial(GatewayOverlay, count_entries=partial(entries_by_node, self.device.node.frontier))
+        overlay = policy(
             certificate.node,
             self.device.node.zone,
             self.device.surroundings.jitter,
@@ -356,12 +425,8 @@ class Network:
         )
 
         async def dial(candidate: str, address: Address) -> Dialled:
-            try:
-                with trio.fail_after(DIAL_S_MAX):
-                    stream = await carrier.dial(*address)
-            except (OSError, trio.TooSlowError):
-                return Dialled(linked=False)
-            return await self._link(carrier, stream, candidate)
+            stream = await _connect(carrier, address)
+            return Dialled(linked=False) if stream is None else await self._link(carrier, stream, candidate)
 
         return Company(overlay, dial, self._say_goodbye, addresses, nursery)
 
@@ -375,7 +440,10 @@ class Network:
             node=self.device.certificate.node,
             zone=self.device.node.zone,
             port=self.port,
+            is_gateway=self._is_gateway,
         )
+        suspect, suspects = trio.open_memory_channel[OwnNameHeard](1)
+        company.nursery.start_soon(self._check_own_name, carrier, suspects)
         async with carrier.discovery(own, self.settings.interfaces) as notices:
             async for notice in notices:
                 match notice:
@@ -384,19 +452,41 @@ class Network:
                         self.on_found(notice)
                     case PeerLost(name):
                         company.lost(name)
+                    case OwnNameHeard():
+                        with suppress(trio.WouldBlock):
+                            suspect.send_nowait(notice)
                     case NoNetwork(reason):
                         self.report(reason)
                     case TooManyNames(name):
                         self.report(f"more devices announce themselves than are followed; {name} is not tried")
+
+    async def _check_own_name(self, carrier: Carrier, suspects: trio.MemoryReceiveChannel[OwnNameHeard]) -> None:
+        """Connect to whatever announces this device's name: only a handshake proves that it has the same key."""
+        async for suspect in suspects:
+            for host in suspect.addresses:
+                if (stream := await _connect(carrier, (host, suspect.port))) is None:
+                    continue
+                try:
+                    with suppress(PeerError, trio.TooSlowError):
+                        await self._authenticate(carrier, stream, trio.CancelScope(), dialled=True)
+                finally:
+                    await trio.aclose_forcefully(stream)
+            await trio.sleep(OWN_NAME_PAUSE_S)
+
+
+async def _connect(carrier: Carrier, address: Address) -> trio.abc.Stream | None:
+    with trio.move_on_after(DIAL_S_MAX), suppress(OSError, UnicodeError):  # UnicodeError: an invalid host name.
+        return await carrier.dial(*address)
+    return None
 
 
 def _bridges(certificate: DeviceCertificate) -> bool:
     return bool(certificate.roles & ACROSS_ZONES)
 
 
-async def _turn_away(stream: trio.abc.Stream) -> None:
+async def _turn_away(stream: trio.abc.Stream, reason: str) -> None:
     """Say why there will be no link, and wait until that was heard: what is unread would end the stream before it."""
     with trio.move_on_after(GOODBYE_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-        await stream.send_all(encode_message(Bye(ENOUGH_LINKS)))
+        await stream.send_all(encode_message(Bye(reason)))
         while await stream.receive_some():
             pass

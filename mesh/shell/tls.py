@@ -24,6 +24,11 @@ from mesh.limits import KEY_FILE_BYTES_MAX
 from mesh.shell.files import read_private_file
 from mesh.shell.keys import CERTIFICATE_FILE, LINK_KEY_FILE, Identity
 
+LINK_PROTOCOL: Final = "tapmesh/3+instance"
+"""The ALPN name of a link that starts with an instance id in each direction. Earlier releases negotiate no name."""
+PROBE_PROTOCOL: Final = "tapmesh/3+probe"
+"""The ALPN name of a link test by `tapmesh doctor`."""
+INSTANCE_BYTES: Final = 16
 _NO_CHECK_TIME: Final = ssl.VerifyFlags(0x200000)
 _Stream = TypeVar("_Stream", bound=trio.abc.Stream)
 
@@ -78,7 +83,7 @@ def client_context(identity: Identity) -> ssl.SSLContext:
 
 
 class CameAndWent(HandshakeRefused):
-    """Who connected left without a word: so `tapmesh doctor` and monitoring look whether a port answers."""
+    """The client disconnected without sending anything, as port monitors do."""
 
 
 async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
@@ -91,6 +96,28 @@ async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceC
     except trio.BrokenResourceError as error:
         raise HandshakeRefused(f"no link: {_reason(error)}") from error
     return peer_certificate(stream, root)
+
+
+def negotiated_protocol(stream: trio.abc.Stream) -> str | None:
+    """Return the ALPN name that the handshake agreed on, if any."""
+    protocol: str | None = stream.selected_alpn_protocol() if isinstance(stream, trio.SSLStream) else None
+    return protocol
+
+
+async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | None:
+    """Send this process's instance id and return the peer's, or None if the connection does not carry them."""
+    if negotiated_protocol(stream) != LINK_PROTOCOL:
+        return None
+    received = b""
+    try:
+        await stream.send_all(own)
+        while len(received) < INSTANCE_BYTES:
+            if not (data := await stream.receive_some(INSTANCE_BYTES - len(received))):
+                raise HandshakeRefused("no link: the connection was closed during the handshake")
+            received += data
+    except trio.BrokenResourceError as error:
+        raise HandshakeRefused(f"no link: {_reason(error)}") from error
+    return received
 
 
 async def _begins_to_speak(stream: trio.abc.Stream) -> bool:
