@@ -20,6 +20,7 @@ from mesh.core.receipt import decode_receipt
 from mesh.device.pieces import take_piece
 from mesh.errors import PeerError, StorageError
 from mesh.ports import Piece, StoredRuns
+from mesh.shell.alerts import Alert
 from mesh.shell.device import Device
 from mesh.shell.money_rules import say_rules
 from mesh.views.money_rules import FIRST, NEWEST
@@ -41,15 +42,16 @@ class DeviceLogs:
         log = self._device.node.frontier.logs.get(log_id)
         return None if log is None else log.genesis.lane
 
-    async def read(self, target: LocalHead, first_seq: int) -> OfferedRun:
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedRun:
         await self._device.precedence.give_way()
         log = self._device.node.frontier.logs[target.log_id]
-        path = log.path(log.branches[target.branch], first_seq, target.head.seq)
+        wanted, path = (log.path(log.branches[target.branch], first_seq, end) for end in (last_seq, target.head.seq))
         log_key = log.genesis.certificate.log_key
 
         def work(store: StoredRuns) -> Piece | None:
+            piece = take_piece(store, target.log_id, wanted, log_key) or take_piece(store, target.log_id, path, log_key)
             # What cannot be proven is sent all the same: the service names the log, and the others go on.
-            return take_piece(store, target.log_id, path, log_key) or store.read_run(target.log_id, path[0])
+            return piece or store.read_run(target.log_id, path[0])
 
         piece = await self._device.read_store(target.log_id, work, hurry=not self._sells)
         if piece is None:
@@ -101,6 +103,8 @@ async def forwarding(
     marks = Marks(device, client, notify)
     # Jitter between retries is all that this randomness decides.
     sender = Sender(DeviceLogs(device), client, device.root, Random(), told, besides=marks.look, epochs=epochs)
+    device.uplinks.append(sender)
+    device.alerts.add_source(lambda: [Alert("settlement", text)] if (text := epochs.warning()) else [])
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sender.run)
@@ -108,6 +112,7 @@ async def forwarding(
             yield sender
             nursery.cancel_scope.cancel()
     finally:
+        device.uplinks.remove(sender)
         await client.close()
 
 

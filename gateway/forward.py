@@ -37,6 +37,9 @@ from mesh.limits import (
 _RUN_OVERHEAD_BYTES = 32
 """CBOR around one run of a batch: array head, log id, count, length; rounded up."""
 _BATCH_OVERHEAD_BYTES = 16
+_PROBE_BYTES = 16 * 1024
+"""The first batch, and the smallest: four seconds at 32 kbit/s."""
+_TYPICAL_ENTRY_BYTES = RUN_BYTES_MAX // RUN_ENTRIES_MAX
 
 
 class Randomness(Protocol):
@@ -105,7 +108,7 @@ class Pace:
     """
 
     def __init__(self) -> None:
-        self.bytes_wanted = UPSTREAM_BATCH_BYTES_MIN
+        self.bytes_wanted = _PROBE_BYTES
 
     def took(self, sent_bytes: int, seconds: float) -> None:
         """A batch was on its way for so long, and its answer. One that was not full says nothing about larger ones."""
@@ -113,10 +116,12 @@ class Pace:
             self.lost()
         elif seconds < UPSTREAM_QUICK_S and sent_bytes >= self.bytes_wanted:
             self.bytes_wanted = min(2 * self.bytes_wanted, UPSTREAM_BATCH_BYTES_MAX)
+            if seconds * UPSTREAM_BATCH_BYTES_MIN < UPSTREAM_QUICK_S * sent_bytes:
+                self.bytes_wanted = max(self.bytes_wanted, UPSTREAM_BATCH_BYTES_MIN)
 
     def lost(self) -> None:
         """A batch was not answered."""
-        self.bytes_wanted = max(self.bytes_wanted // 2, UPSTREAM_BATCH_BYTES_MIN)
+        self.bytes_wanted = max(self.bytes_wanted // 2, _PROBE_BYTES)
 
 
 class Batch:
@@ -147,6 +152,11 @@ class Batch:
             return 0
         return self._left - _RUN_OVERHEAD_BYTES
 
+    @property
+    def run_entries_max(self) -> int | None:
+        """How many entries to read at a time, or None if the batch is large enough for whole runs."""
+        return None if self._wanted >= RUN_BYTES_MAX else max(1, self._wanted // _TYPICAL_ENTRY_BYTES // 4)
+
     def add(self, sent: Sent) -> None:
         """Add a run of at most `room_bytes`."""
         assert len(sent.run.blob) <= self.room_bytes, "the caller checks that the run fits"
@@ -166,6 +176,8 @@ class Forwarder:
         self._served: dict[bytes, int] = {}
         """When a log last had its turn: the number of the batch."""
         self._batches = 0
+        self._control_batch: int | None = None
+        """The number of the last batch that had control logs only."""
         self._failures = 0
         self._from_the_beginning = False
         self.pace = Pace()
@@ -218,12 +230,16 @@ class Forwarder:
         """What the next batch is filled with, in this order; `missing` is as :meth:`missing` gives it.
 
         Control logs travel alone where a backlog would hold them up, until batches have shown to be quick.
+        That never happens twice in a row, or a steady flow of control entries would starve the sales.
         """
         ordered = sorted(missing, key=lambda one: lane(one.target.log_id) or Lane.CONTROL)
         control = [one for one in ordered if lane(one.target.log_id) is Lane.CONTROL]
         is_backlog = sum(one.entries for one in ordered) > RUN_ENTRIES_MAX
         is_slow = self.pace.bytes_wanted < UPSTREAM_BATCH_BYTES_MAX
-        return control if control and is_backlog and is_slow else ordered
+        if control and is_backlog and is_slow and self._control_batch != self._batches - 1:
+            self._control_batch = self._batches
+            return control
+        return ordered
 
     def answered(self, sent: Sequence[Sent], outcomes: Sequence[Outcome], now: float) -> Progress:
         """Move the cursors by one answer. `outcomes` are in the order of `sent`."""

@@ -35,8 +35,8 @@ class LocalLogs(Protocol):
         """The lane of a log that is held here."""
         ...
 
-    async def read(self, target: LocalHead, first_seq: int) -> OfferedRun:
-        """A run from `first_seq` on towards the target's head, at least one entry, ending at a verified signature."""
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedRun:
+        """Return a non-empty run from `first_seq` that ends at a verified signature, by `last_seq` if possible."""
         ...
 
     async def publish(self, receipt: bytes) -> None:
@@ -249,7 +249,8 @@ class Sender:
         for one in self._forwarder.next_to_send(missing, self.local.lane):
             first_seq = one.first_seq
             while first_seq <= one.target.head.seq and not batch.is_full:
-                run = await self.local.read(one.target, first_seq)
+                last_seq = min(one.target.head.seq, first_seq + (batch.run_entries_max or one.entries) - 1)
+                run = await self.local.read(one.target, first_seq, last_seq)
                 batch.add(Sent(one.target, first_seq, run))
                 first_seq += run.count
         return batch

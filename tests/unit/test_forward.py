@@ -242,7 +242,9 @@ def test_a_batch_never_passes_the_services_bound() -> None:
     assert UPSTREAM_BATCH_BYTES_MAX - 300_000 < size <= UPSTREAM_BATCH_BYTES_MAX
 
 
-@pytest.mark.parametrize(("bytes_a_second", "in_the_end"), [(125_000, 1024), (12_500, 256), (50_000_000, 8192)])
+@pytest.mark.parametrize(
+    ("bytes_a_second", "in_the_end"), [(125_000, 1024), (12_500, 64), (4000, 32), (50_000_000, 8192)]
+)
 def test_batches_become_as_large_as_the_line_carries_within_seconds(bytes_a_second: int, in_the_end: int) -> None:
     pace = Pace()
     for _ in range(10):

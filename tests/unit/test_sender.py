@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import pairwise
 from random import Random
 
 from gateway.forward import LocalHead
@@ -32,8 +33,8 @@ class Logs:
     def lane(self, log_id: bytes) -> Lane:
         return LANES[log_id[:1]]
 
-    async def read(self, target: LocalHead, first_seq: int) -> OfferedRun:
-        count = min(500, target.head.seq + 1 - first_seq)
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedRun:
+        count = min(500, last_seq + 1 - first_seq)
         return OfferedRun(target.log_id, count, bytes(400 * count))
 
     async def publish(self, receipt: bytes) -> None:
@@ -90,13 +91,14 @@ async def test_question_of_a_reader_waits_for_one_batch_and_not_for_the_backlog(
 async def test_service_that_books_slowly_gets_large_batches_all_the_same() -> None:
     line = Line(Logs({"Money": 30_000}), bytes_a_second=50_000_000, books_for_s=20.0)
     await sender(line).round()
-    assert line.asked.count("Money") == 6
+    assert line.asked.count("Money") == 1 + 6  # The first batch only measures the line.
 
 
 async def test_control_logs_go_first_then_money_then_telemetry() -> None:
     line = Line(Logs({"Samples": 700, "Money": 700, "Control": 1}), bytes_a_second=125_000)
     await sender(line).round()
-    assert [asked for asked in line.asked if asked != "checks"] == ["Control", "Money", "Samples", "receipts"]
+    batches = [asked for asked in line.asked if asked != "checks"]
+    assert batches == ["Control", "Money", "Money Samples", "Samples", "receipts"]
 
 
 async def test_what_an_evening_brings_in_a_second_goes_in_one_batch() -> None:
@@ -112,3 +114,23 @@ async def test_what_comes_while_everything_is_sent_again_is_new_and_not_changed(
     gateway.resend()
     await gateway.round()
     assert [notice.resent for notice in told if isinstance(notice, SentAgain)] == [5]
+
+
+async def test_batches_take_seconds_at_32_kbit_s():
+    line = Line(Logs({"Money": 2000}), bytes_a_second=4000)
+    times = [0.0]
+    gateway = Sender(line.logs, line, Venue().root, Random(1), lambda _: times.append(line.now), lambda: line.now)
+    await gateway.round()
+    assert gateway.remaining() == 0
+    assert max(after - before for before, after in pairwise(times)) < 10
+
+
+async def test_steady_flow_of_control_entries_does_not_starve_a_backlog_of_sales():
+    line = Line(Logs({"Money": 2000, "Control": 1}), bytes_a_second=4000)
+
+    def grow(notice):
+        line.logs.entries["Control"] += 1
+        assert len(line.asked) < 200
+
+    await Sender(line.logs, line, Venue().root, Random(1), grow, lambda: line.now).round()
+    assert line.asked[-3:] == ["Control Money", "checks", "receipts"]
