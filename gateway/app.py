@@ -103,6 +103,7 @@ async def forwarding(
     marks = Marks(device, client, notify)
     # Jitter between retries is all that this randomness decides.
     sender = Sender(DeviceLogs(device), client, device.root, Random(), told, besides=marks.look, epochs=epochs)
+    sender.author = device.trust.author
     device.uplinks.append(sender)
     device.alerts.add_source(lambda: [Alert("settlement", text)] if (text := epochs.warning()) else [])
     try:

@@ -37,6 +37,8 @@ from mesh.limits import (
 _RUN_OVERHEAD_BYTES = 32
 """CBOR around one run of a batch: array head, log id, count, length; rounded up."""
 _BATCH_OVERHEAD_BYTES = 16
+_RETRIES_AT_FULL_RATE = 16
+_RETRY_SLOWDOWN_MAX = 20
 _PROBE_BYTES = 16 * 1024
 """The first batch, and the smallest: four seconds at 32 kbit/s."""
 _TYPICAL_ENTRY_BYTES = RUN_BYTES_MAX // RUN_ENTRIES_MAX
@@ -232,8 +234,9 @@ class Forwarder:
         Control logs travel alone where a backlog would hold them up, until batches have shown to be quick.
         That never happens twice in a row, or a steady flow of control entries would starve the sales.
         """
-        ordered = sorted(missing, key=lambda one: lane(one.target.log_id) or Lane.CONTROL)
+        ordered = sorted(missing, key=lambda one: (one.target.log_id in self._refused, lane(one.target.log_id) or 0))
         control = [one for one in ordered if lane(one.target.log_id) is Lane.CONTROL]
+        control = [one for one in control if one.target.log_id not in self._refused]
         is_backlog = sum(one.entries for one in ordered) > RUN_ENTRIES_MAX
         is_slow = self.pace.bytes_wanted < UPSTREAM_BATCH_BYTES_MAX
         if control and is_backlog and is_slow and self._control_batch != self._batches - 1:
@@ -293,7 +296,9 @@ class Forwarder:
     def _put_aside(self, log_id: bytes, sentence: str, now: float) -> None:
         before = self._refused.get(log_id)
         attempts = 1 if before is None else before.attempts + 1
-        self._refused[log_id] = _Refused(now + self._pause(attempts), attempts, sentence)
+        # A device over its quota can have thousands of refused logs. Retrying them must not fill the uplink.
+        slowdown = min(_RETRY_SLOWDOWN_MAX, 1 + len(self._refused) // _RETRIES_AT_FULL_RATE)
+        self._refused[log_id] = _Refused(now + slowdown * self._pause(attempts), attempts, sentence)
 
     def _pause(self, attempts: int) -> float:
         """Exponential, with jitter so that many gateways do not come back together."""

@@ -8,8 +8,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
+from gateway.receipt_budget import ReceiptBudget
 from mesh.core.kinds import Lane
 from mesh.core.receipt import Receipt, VerifiedReceipt
 from mesh.limits import RECEIPT_PATIENCE_S
@@ -25,6 +27,7 @@ class ReceiptsToPublish:
     """Collects receipts as they come in and gives out the ones that are due."""
 
     def __init__(self) -> None:
+        self._budget = ReceiptBudget()
         self._published: dict[bytes, dict[bytes, tuple[object, ...]]] = {}
         self._pending: dict[bytes, dict[bytes, _Pending]] = {}
 
@@ -41,13 +44,16 @@ class ReceiptsToPublish:
             pending.clear()  # Not forked: this head follows the ones before it.
         pending[receipt.head_id] = _Pending(verified, since)
 
-    def due(self, now: float) -> list[bytes]:
-        """Bodies of the RECEIPT entries to append now; each is given out once."""
+    def due(self, now: float, author: Callable[[bytes], int | None] = lambda log_id: None) -> list[bytes]:
+        """Bodies of the RECEIPT entries to append now; each is given out once. `author` maps a log to a serial."""
         bodies: list[bytes] = []
         for log_id, pending in list(self._pending.items()):
             for head_id, waiting in list(pending.items()):
                 receipt = waiting.verified.receipt
                 if receipt.fully_verified or now - waiting.since >= RECEIPT_PATIENCE_S:
+                    serial = author(log_id)
+                    if serial is not None and not self._budget.spend(serial, len(waiting.verified.data), now):
+                        continue
                     bodies.append(waiting.verified.data)
                     published = self._published.setdefault(log_id, {})
                     if receipt.count == receipt.head_seq + 1:

@@ -155,6 +155,8 @@ class Sender:
     """None for an upstream that signs no receipts."""
     tally: Tally = field(default_factory=Tally)
     reached: bool = False
+    author: Callable[[bytes], int | None] = lambda log_id: None
+    """Maps a log to its device's serial, for :mod:`gateway.receipt_budget`."""
     _forwarder: Forwarder = field(init=False)
     _receipts: ReceiptsToPublish = field(default_factory=ReceiptsToPublish)
     _early: dict[bytes, VerifiedReceipt] = field(default_factory=dict)
@@ -320,7 +322,7 @@ class Sender:
             self._receipts.offer(verified, lane, now)
             if self.epochs is not None:
                 self.epochs.received(verified)
-        due = self._receipts.due(now)
+        due = self._receipts.due(now, self.author)
         for data in due:
             await self.local.publish(data)
         if due:

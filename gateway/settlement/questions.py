@@ -16,7 +16,7 @@ from gateway.settlement.checks import Question, judge, writer_of
 from gateway.settlement.logs import HeldLogs
 from gateway.settlement.rows import Rows
 from mesh.core.check import CheckRequest, Verdict
-from mesh.limits import CHECKS_PER_LOG_MAX
+from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX
 from mesh.views.card_account import CardAccount, TapFact
 from mesh.views.card_record import RECORD_BYTES, decode_record
 
@@ -34,9 +34,11 @@ class Questions:
         self._readers: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """Cards that were asked about, by 16 bytes of the hash of each record that a tap of theirs read."""
         self._of_log: Counter[int] = Counter()
+        self._of_device: Counter[int | None] = Counter()
         for row in sorted(rows.held(Question), key=lambda row: row.changed):
             self._remember(row)
             self._of_log[row.log] += 1
+            self._of_device[self._device(row.log)] += 1
         for card in self._of_card:
             self._read(card, rows.taps(card))
 
@@ -54,7 +56,10 @@ class Questions:
             return True
         if self._of_log[log] >= CHECKS_PER_LOG_MAX:
             return False
+        if self._of_device[self._device(log)] >= CHECKS_PER_DEVICE_MAX:
+            return True  # Left unanswered. Setting it aside would make the books depend on the order of the logs.
         self._of_log[log] += 1
+        self._of_device[self._device(log)] += 1
         self._write(Question(request.card, request.record_hash, log))
         return True
 
@@ -92,6 +97,9 @@ class Questions:
         newer = list(takewhile(lambda row: row.changed > since, reversed(self._answered.values())))[::-1]
         page = newer[:limit]
         return AnsweredQuestions(page, page[-1].changed if page else since, len(newer) > limit)
+
+    def _device(self, log: int) -> int | None:
+        return self._logs.trust.author(self._logs.standings[log].log_id)
 
     def _newest(self) -> int:
         return next((row.changed for row in reversed(self._answered.values())), 0)

@@ -34,6 +34,7 @@ from mesh.views.stock import Taken
 
 _HELD: Final[dict[type, str]] = {
     rows.LogRow: "SELECT number, log_id, genesis, contested_from, entries, changed FROM log ORDER BY number",
+    rows.LogSizeRow: "SELECT log, entries, size_bytes FROM log_size",
     rows.HeadRow: "SELECT log, branch, seq, id, sum_minor, verified FROM head ORDER BY log, branch",
     rows.RevocationRow: "SELECT body FROM revocation",
     rows.ForkedRow: "SELECT log_id, from_seq FROM forked",
@@ -47,6 +48,7 @@ _HELD: Final[dict[type, str]] = {
 _KEEP: Final[dict[type, str]] = {
     rows.LogRow: "INSERT INTO log VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (number) DO UPDATE SET "
     "contested_from = excluded.contested_from, entries = excluded.entries, changed = excluded.changed",
+    rows.LogSizeRow: "INSERT OR REPLACE INTO log_size VALUES (?, ?, ?)",
     rows.HeadRow: "INSERT OR REPLACE INTO head VALUES (?, ?, ?, ?, ?, ?)",
     rows.RevocationRow: "INSERT OR IGNORE INTO revocation VALUES (?)",
     rows.ForkedRow: "INSERT OR REPLACE INTO forked VALUES (?, ?)",
