@@ -134,7 +134,10 @@ def _amount_writer(venue: Path) -> Callable[[int], str]:
 def _say_outcome(outcome: Outcome, amount: Callable[[int], str]) -> None:
     statement = outcome.statement
     if not outcome.is_new:
-        say(f"{describe(outcome.device)} was revoked already, by statement {statement.number}. Nothing was changed.")
+        change = "Nothing was changed" if outcome.rotated is None else "The bundle key still had to be rotated"
+        say(f"{describe(outcome.device)} was revoked already, by statement {statement.number}. {change}.")
+        if outcome.rotated is not None:
+            _say_rotated(outcome.rotated)
         return
     say(f"Revoked: {describe(outcome.device)}, by statement {statement.number}.")
     for log_id, place in sorted(statement.cut.items()):
