@@ -27,7 +27,7 @@ async def announce_opening(device: Device) -> None:
     counts_as_open = bool(device.own_logs) and _last_closing(device) is None
     if not counts_as_open and len(device.usage(Lane.CONTROL).logs) < REOPENING_LOGS_MAX:
         await device.open_lane(Lane.CONTROL)
-        await device.with_pen(lambda pen: pen.prepare(Lane.MONEY))
+    await device.with_pen(lambda pen: pen.prepare(Lane.MONEY))
 
 
 def _last_closing(device: Device) -> Ended | None:
