@@ -210,7 +210,8 @@ class Intake:
     def _add_branch(self, log: LogState, run: Run, parent: Branch | None, effects: list[Effect]) -> None:
         """Hold a fork, or an island where there is no parent."""
         cutoffs = self.admission.quotas.cutoffs(log.genesis.certificate, log.log_id)
-        allowed = branches_allowed(run, len(log.branches), (one for one in cutoffs if log.branch_of(one) is None))
+        missing = (one for one in cutoffs if not self.frontier.holds(log.log_id, one, False))
+        allowed = branches_allowed(run, len(log.branches), missing)
         try:
             branch = self.frontier.add_branch(run, parent, attached=parent is not None, branches_max=allowed)
         except TooManyBranches as error:
