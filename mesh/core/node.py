@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from mesh.core.backing import Backing
@@ -182,7 +183,8 @@ class Node:
         log = self.frontier.open_log(log_id, genesis)
         self._intake.opened(log)
         for branch in branches:
-            self.frontier.restore_branch(log_id, branch)
+            # A copy, because the frontier thins out the tips that the caller checks stored runs against.
+            self.frontier.restore_branch(log_id, replace(branch))
         if own:
             self._intake.own.add(log_id)
         self._intake.restored(log, effects)
