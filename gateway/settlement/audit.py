@@ -76,6 +76,7 @@ def _sold(ledger: SqliteLedger) -> list[tuple[object, ...]]:
 
 def _book_again(held: SqliteLedger, again: SqliteLedger) -> list[str]:
     differences = []
+    again.disable_quotas()
     runs = _runs(held)
     while batch := list(islice(runs, RUNS_PER_BATCH)):
         for run, outcome in zip(batch, again.accept(batch), strict=True):

@@ -6,6 +6,7 @@
 * What is stored of a log is always complete down to its genesis: a run whose predecessor is not there is not stored.
 * As on readers, a log is contested too where an entry of some control log proves that it forked; such a proof is kept
   for a log that is not held yet. A branch too many is refused, and the log is contested from it all the same.
+* New entries need room in their author's quota (`mesh.core.quota`).
 * A run that breaks a rule is refused by itself; the other runs of its batch are not affected.
 """
 
@@ -21,15 +22,17 @@ from gateway.settlement.ledger import Abort, Aborts, signed_sales_minor
 from gateway.settlement.logs import Head, HeldLog, HeldLogs
 from gateway.settlement.questions import Questions
 from gateway.settlement.rows import ClaimRow, RefusedForkRow, RevocationRow, Rows, SetAsideRow
+from gateway.settlement.usage import LedgerUsage
 from gateway.settlement_api import OfferedRun, Outcome, OutcomeCode
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import BrokenLink, Run, check_run, parse_genesis, split_run, verify_tip
+from mesh.core.chain import BrokenLink, Genesis, Run, check_run, parse_genesis, split_run, verify_tip
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
 from mesh.core.frontier import Position, TooManyBranches, TooManyLogs
+from mesh.core.quota import branches_allowed
 from mesh.core.revocation import Statement
 from mesh.errors import PeerError
-from mesh.limits import BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX, LOGS_MAX, RUN_ENTRIES_MAX
+from mesh.limits import BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX, RUN_ENTRIES_MAX
 from mesh.views.borne import Claim
 from mesh.views.card_account import HASH_PREFIX_BYTES, TapFact
 from mesh.views.tap_entry import AbortBody, decode_abort
@@ -46,6 +49,8 @@ class Intake:
         self._rows = rows
         self._root = root
         self._logs = logs
+        self.usage = LedgerUsage(rows, logs)
+        self.enforces_quotas = True
         self.new_taps: defaultdict[bytes, list[TapFact]] = defaultdict(list)
         """By card: taps of logs that nobody contests and whose device is not revoked."""
         self.dirty: set[bytes] = set()
@@ -94,14 +99,25 @@ class Intake:
             taken.update(identifier for identifier, _ in chain)
 
     def _take_unknown(self, run: Run) -> Outcome:
-        if run.first_seq > 0:
+        if run.first_seq == 0:
+            genesis = parse_genesis(run.entries[0], self._root)
+        elif (deferred := self.usage.quotas.deferred(run.log_id)) is not None and run.first_seq == 1:
+            genesis, run = deferred, check_run(run.log_id, [deferred.entry, *run.entries])
+            self._admit(genesis, run)
+            log = self._logs.open_log(run.log_id, genesis)
+            self._store(log, run.front(1), parent=None)
+            return self._store(log, run.tail(1), parent=log.heads[0])
+        else:
             return Outcome(OutcomeCode.NEED, need_from=0)
-        genesis = parse_genesis(run.entries[0], self._root)
-        verify_tip(run, genesis.certificate.log_key)
-        if len(self._logs.by_id) >= LOGS_MAX:
-            raise TooManyLogs(f"more than {LOGS_MAX} logs at one venue")
+        self._admit(genesis, run)
         log = self._logs.open_log(run.log_id, genesis)
         return self._store(log, run, parent=None)
+
+    def _admit(self, genesis: Genesis, new: Run) -> None:
+        """Check the last signature of a run of new entries and its author's quota, or raise a `PeerError`."""
+        verify_tip(new, genesis.certificate.log_key)
+        if self.enforces_quotas and not self.usage.quotas.admit(genesis, new):
+            raise TooManyLogs(self.usage.quotas.usage(genesis.certificate, genesis.lane).problem())
 
     def _take_known(self, log: HeldLog, run: Run) -> Outcome:
         head = log.head_at(run.prev)
@@ -110,7 +126,7 @@ class Intake:
             if run.first_seq and run.prev not in held:
                 return Outcome(OutcomeCode.NEED, need_from=_start_again_from(log, run))
             return self._take_overlapping(log, run, held)
-        verify_tip(run, log.certificate.log_key)
+        self._admit(log.genesis, run)
         return self._store(log, run, parent=head)
 
     def _take_overlapping(self, log: HeldLog, run: Run, held: Collection[bytes]) -> Outcome:
@@ -119,8 +135,8 @@ class Intake:
         known = sum(identifier in held for identifier in run.ids)
         if known == len(run.ids):
             return Outcome(OutcomeCode.ACCEPTED, known=known)
-        verify_tip(run, log.certificate.log_key)
         new = run.tail(known)
+        self._admit(log.genesis, new)
         parent = log.head_at(new.prev)
         if parent is None:
             parent = self._fork(log, new)
@@ -129,7 +145,9 @@ class Intake:
     def _fork(self, log: HeldLog, new: Run) -> Head:
         """A head for a second branch, standing where it leaves the first one."""
         is_lowest = self.contest(log, new.first_seq)
-        if len(log.heads) >= BRANCHES_PER_LOG_MAX:
+        cutoffs = self.usage.quotas.cutoffs(log.certificate, log.log_id)
+        missing = (one for one in cutoffs if one.id not in self._rows.ids(log.number, one.seq, one.seq))
+        if self.enforces_quotas and len(log.heads) >= branches_allowed(new, len(log.heads), missing):
             if is_lowest:
                 self._keep_proof(log, new)
             raise TooManyBranches(
@@ -145,6 +163,7 @@ class Intake:
 
     def _store(self, log: HeldLog, new: Run, *, parent: Head | None, known: int = 0) -> Outcome:
         """Store a run of which every entry is new, and move the head it follows over it."""
+        self.usage.charge(log, new)
         self._rows.add_entries(log.number, new.first_seq, new.ids, new.entries)
         contents = read_run(log, new, self._root)
         self._write(log, contents)

@@ -18,7 +18,7 @@ from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.frontier import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import Statement, parse_statement
-from mesh.limits import ENTRY_SEQ_MAX
+from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
 from mesh.views.card_account import TapFact
 from mesh.views.catalogue import CatalogueView, decode_catalogue
 from mesh.views.money_rules import FIRST
@@ -73,6 +73,11 @@ class HeldLog:
     @property
     def is_forked(self) -> bool:
         return len(self.heads) > 1
+
+    @property
+    def listed_heads(self) -> list[Head]:
+        """The heads that fit in a response, by position. The newest may have been admitted for a cutoff."""
+        return sorted(self.heads[-BRANCHES_PER_LOG_MAX:], key=lambda head: head.position)
 
     def head_at(self, identifier: bytes) -> Head | None:
         return next((head for head in self.heads if head.position.id == identifier), None)

@@ -45,6 +45,15 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
             {"log": e.log_id.hex(), "device": e.author, "seq": e.seq, "entry": e.id.hex(), "reason": e.reason}
             for e in store.set_aside(LISTED_MAX)
         ],
+        "over_quota": [
+            {
+                "device": usage.device.name,
+                "serial": str(usage.device.serial),
+                "lane": usage.lane.name.lower(),
+                "entries_refused": usage.is_exceeded,
+            }
+            for usage in store.quotas.limited()
+        ],
         "up_to_date": store.is_up_to_date,
         "currency": None if (document := store.document()) is None else document.currency.code,
         "sold": [

@@ -45,6 +45,9 @@ def shown(store: VenueLedger, now_ms: int) -> Iterator[str]:
     for device in store.named_devices(LISTED_MAX):
         if device.alone > ACCUSATIONS_PER_READER_MAX:
             yield to_be_looked_at(device)
+    for usage in store.quotas.limited():
+        advice = "It has been revoked" if usage.device.serial in store.revoked_serials() else usage.advice()
+        yield f"quota: {usage.problem()}. {advice}"
     for log in store.contested_logs(100):
         yield f"contested: {log.author}, log {log.log_id.hex()} from seq {log.from_seq}, {log.heads} heads"
     for revoked in store.revoked_logs(100):

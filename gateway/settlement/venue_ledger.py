@@ -33,11 +33,13 @@ from gateway.settlement.questions import Questions
 from gateway.settlement.rebuild import read_entries_anew, todays_rules
 from gateway.settlement.rows import OrderRow, RefusedForkRow, Rows, RulesRow
 from gateway.settlement.stock import Shelf, Stock, Wanted
+from gateway.settlement.usage import heads_that_fit
 from gateway.settlement.worth import Card
 from gateway.settlement_api import LogHeads, OfferedRun, Outcome
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry, entry_id
 from mesh.core.kinds import Kind, Lane
+from mesh.core.quota import Quotas
 from mesh.errors import PeerError
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.views.caps import Beyond
@@ -85,6 +87,10 @@ class VenueLedger:
                 if not head.is_verified:
                     self._unverified[log_id, head.branch] = None
         return outcomes
+
+    def disable_quotas(self) -> None:
+        """Accept runs of any size from now on: for an audit, which replays what another ledger has admitted."""
+        self._intake.enforces_quotas = False
 
     def mark_verified(self, work: Unverified, bad_seqs: Sequence[int]) -> None:
         """Record that every signature of `work` was checked; those at `bad_seqs` do not verify."""
@@ -150,9 +156,13 @@ class VenueLedger:
     # -- Reading ---------------------------------------------------------------------------------------------------
 
     def heads(self) -> list[LogHeads]:
-        """Every head of every log."""
-        logs = sorted(self._logs.by_id.values(), key=lambda log: log.log_id)
-        return [LogHeads(log.log_id, tuple(sorted(head.position for head in log.heads))) for log in logs]
+        """Every head of every log, as far as they fit in one response."""
+        return heads_that_fit(self._logs.by_id.values())
+
+    @property
+    def quotas(self) -> Quotas:
+        """Each device's quota usage in this ledger."""
+        return self._intake.usage.quotas
 
     def chains(self) -> Iterator[Unverified]:
         """Every chain from its genesis to each head of its log, whole."""
@@ -183,7 +193,7 @@ class VenueLedger:
 
     def _head_states(self, log: HeldLog) -> list[HeadState]:
         set_aside = list(dict.fromkeys((one.seq, one.id) for one in self._rows.set_aside(log.number)))
-        return [self._head_state(log, head, set_aside) for head in sorted(log.heads, key=lambda head: head.position)]
+        return [self._head_state(log, head, set_aside) for head in log.listed_heads]
 
     def _head_state(self, log: HeldLog, head: Head, set_aside: Sequence[tuple[int, bytes]]) -> HeadState:
         ids = [identifier for _, identifier in set_aside]
