@@ -1,4 +1,4 @@
-"""A venue with more logs than a node holds: what is known goes on, and who relays the rest is blameless."""
+"""A venue with more logs than released versions hold: the operator is told, and nothing is refused."""
 
 from __future__ import annotations
 
@@ -32,4 +32,4 @@ def test_author_whose_log_is_one_too_many_keeps_its_link() -> None:
     known.append(Kind.ABORT, b"goes on")
     node.handle(Received(LINK, encode_message(RunMessage(*known.runs(1)[0]))), 0.0)
     assert node.frontier.logs[known.log_id].heads()[0].seq == 1
-    assert LINK in node.links
+    assert LINK in node.links and one_too_many.log_id in node.frontier.logs
