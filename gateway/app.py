@@ -62,14 +62,12 @@ class DeviceLogs:
         return OfferedRun(target.log_id, piece.count, piece.blob)
 
     async def publish(self, receipt: bytes) -> None:
-        if self._sells and self._is_known(receipt):
-            return
-        await self._device.append(Lane.CONTROL, Kind.RECEIPT, receipt)
-
-    def _is_known(self, data: bytes) -> bool:
-        """Whether another device brought this receipt, or a later one, into the mesh already."""
+        view = self._device.views.receipts
         with self._device.views.changing:
-            return self._device.views.receipts.is_redundant(decode_receipt(data))
+            # A gateway also publishes a changed verdict on the same entries. Readers, being many, do not.
+            is_known = view.is_redundant(decode_receipt(receipt)) if self._sells else view.contains(receipt)
+        if not is_known:
+            await self._device.append(Lane.CONTROL, Kind.RECEIPT, receipt)
 
     def holds_answer(self, answer: bytes) -> bool:
         return self._device.views.checks.holds(answer)

@@ -136,6 +136,14 @@ class ReceiptsView:
         service = self._services.get(receipt.certificate)
         return service is not None and not service.is_news(receipt.store_epoch, receipt.log_id, receipt.head_seq)
 
+    def contains(self, body: bytes) -> bool:
+        """Return whether exactly this receipt is the highest known one of its log and epoch."""
+        receipt = decode_receipt(body)
+        self.verify(receipt.log_id)
+        service = self._services.get(receipt.certificate)
+        known = None if service is None else service.live.get(receipt.store_epoch, {}).get(receipt.log_id)
+        return known is not None and known.data == body
+
     def awaited_services(self, log_id: bytes, seq: int) -> list[DeviceCertificate]:
         """Return the services whose acknowledgement of this entry is missing."""
         self.verify(log_id)

@@ -31,3 +31,16 @@ async def test_device_that_sells_publishes_no_receipt_that_the_mesh_has(
         await logs.publish(sign_receipt(settlement.sign, replace(first, sum_minor=1)))
         await logs.publish(sign_receipt(settlement.sign, later))
         assert device.entries_held - before == published
+
+
+async def test_restarted_gateway_does_not_publish_its_receipts_again(tmp_path):
+    venue = Venue()
+    bar, settlement = LogWriter(venue.device("bar", Role.READER)), venue.device("settlement", Role.SETTLEMENT)
+    directory = venue.device("gateway", Role.GATEWAY).write_directory(tmp_path / "device")
+    added = []
+    for _ in range(2):
+        async with open_device(directory) as device:
+            before = device.entries_held
+            await DeviceLogs(device).publish(sign_receipt(settlement.sign, receipt_about(bar, settlement)))
+            added.append(device.entries_held - before)
+    assert added == [2, 0]  # A genesis and the receipt, then nothing.
