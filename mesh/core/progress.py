@@ -210,6 +210,12 @@ class Progress:
         for log_id, offered in by_log.items():
             links = tuple(dict.fromkeys(offer.link for offer in offered))
             yield Missing(log_id, self._held_seq(log_id), max(offer.target.seq for offer in offered), links)
+        # Entries beyond a gap prove that the gap exists, even if no peer offers it: a courier left a piece out.
+        for log_id, log in self._frontier.logs.items():
+            if len(log.branches) > 1 and log_id not in by_log and log_id not in self._frontier.aside:
+                gap_end = max((island.from_seq - 1 for island in log.islands()), default=-1)
+                if gap_end > (held_seq := self._held_seq(log_id)):
+                    yield Missing(log_id, held_seq, gap_end, ())
 
     def _held_seq(self, log_id: bytes) -> int:
         log = self._frontier.logs.get(log_id)
