@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
-from mesh.core.chain import check_run
 from mesh.core.events import Brought
 from mesh.core.frontier import Frontier
+from mesh.core.node import Node
 from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import Name
 from mesh.courier.shelf import Piece, Shelf, outdated, to_take
@@ -43,12 +43,17 @@ def plan_visit(
     )
 
 
-def with_genesis(brought: Brought, frontier: Frontier) -> Iterator[Brought]:
-    """Yield the events that store a parcel. A node takes the first run of a new log for its beginning."""
-    log = frontier.logs.get(brought.run.log_id)
-    if brought.run.first_seq > 0 and (log is None or not log.branches):
-        yield Brought(brought.genesis, check_run(brought.run.log_id, [brought.genesis.entry]))
-    yield brought
+def store_piece(name: Name, brought: Brought, node: Node, post: Callable[[Brought], None], keyring: Keyring) -> bool:
+    """Post an opened parcel to the node. Return False if the node has no room for it yet, so it is still wanted.
+
+    A later revocation cutoff can admit what a quota refuses, and a node keeps only a few pieces beyond a gap in a log.
+    """
+    is_admitted = node.quotas.admit(brought.genesis, brought.run)
+    post(brought)
+    if is_admitted and (name.log_id in node.frontier.aside or spans(node.frontier, name)):
+        return True
+    keyring.learn_keys(brought)
+    return False
 
 
 def spans(frontier: Frontier, name: Name) -> bool:
@@ -58,8 +63,3 @@ def spans(frontier: Frontier, name: Name) -> bool:
         name.last_seq <= branch.head.seq and (branch.attached or branch.from_seq <= name.first_seq)
         for branch in log.branches.values()
     )
-
-
-def is_deferred(frontier: Frontier, name: Name) -> bool:
-    """Whether a piece that was handed over is still needed: a node keeps only a few pieces beyond a gap in a log."""
-    return name.log_id in frontier.logs and name.log_id not in frontier.aside and not spans(frontier, name)

@@ -15,15 +15,15 @@ Only a manager ever passes a bundle key on. Normative text: docs/spec/bundle.md.
 from __future__ import annotations
 
 import hmac
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
 from typing import Final
 
-from mesh.core.bundle_key import KeyName, decode_sealed_keys, key_id, open_boxes
+from mesh.core.bundle_key import KeyName, SealedKeys, decode_sealed_keys, key_id, open_boxes
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, encode_run
-from mesh.core.entry import decode_entry
+from mesh.core.entry import Entry, decode_entry
 from mesh.core.events import Brought
 from mesh.core.kinds import Kind
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, is_envelope, make_envelope_key, unwrap
@@ -116,6 +116,14 @@ class Keyring:
         keys = {key_id(key): key for key in (*self._keys().values(), self._bootstrap_key()) if key}
         return partial(unseal, name, parcel, keys, self._root)
 
+    def learn_keys(self, brought: Brought) -> None:
+        """Keep the keys of a piece that the node could not store: they may open the parcel that fills the gap."""
+        serial, author = self._certificate.serial, brought.genesis.certificate.serial
+        if is_manager_log(brought.genesis) and author not in self._views.trust.revocations:
+            found = _bundle_keys(map(decode_entry, brought.run.entries))
+            boxes = [(sealed.name, sealed.boxes[serial]) for sealed in found if serial in sealed.boxes]
+            self._opened.update(open_boxes(boxes, self._link_seed))
+
     def _open_envelope(self, name: Name, envelope: bytes, current: KeyName | None) -> Brought:
         brought = unseal(name, *unwrap(envelope, self._certificate.serial, self._link_seed), self._root)
         self._envelope_seen_under = current
@@ -144,14 +152,19 @@ class Keyring:
             return None
         if is_key_piece:
             return self._bootstrap_key()
-        for body in (entry.body for entry in decoded if entry.kind == Kind.BUNDLE_KEY):
-            with suppress(PeerError):
-                sealed = decode_sealed_keys(body)
-                if genesis.certificate.serial in sealed.boxes:  # Only a rotation has a box for its own author.
-                    return self._key_before(sealed.name.generation)
+        for sealed in _bundle_keys(decoded):
+            if genesis.certificate.serial in sealed.boxes:  # Only a rotation has a box for its own author.
+                return self._key_before(sealed.name.generation)
         return None
 
     def _key_before(self, generation: int) -> bytes | None:
         keys = self._keys()
         older = (name for name in self._views.bundle_keys.names() if name.generation < generation and name in keys)
         return next((keys[name] for name in older), None)
+
+
+def _bundle_keys(entries: Iterable[Entry]) -> Iterator[SealedKeys]:
+    for entry in entries:
+        if entry.kind == Kind.BUNDLE_KEY:
+            with suppress(PeerError):
+                yield decode_sealed_keys(entry.body)

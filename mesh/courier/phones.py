@@ -25,7 +25,7 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.courier.exchange import is_deferred, plan_visit, with_genesis
+from mesh.courier.exchange import plan_visit, store_piece
 from mesh.courier.keyring import Keyring
 from mesh.courier.library import Library
 from mesh.courier.parcels import BadParcel, Name, UnknownKey, parse_name
@@ -207,10 +207,9 @@ class Phones:
         if not await self.library.holds(name):
             brought = await self._device.surroundings.in_thread(self._keyring.opener(name, parcel))
             await self._device.precedence.give_way()
-            for event in with_genesis(brought, self._device.node.frontier):
-                self._device.post(event)
+            is_done = store_piece(name, brought, self._device.node, self._device.post, self._keyring)
             await self._device.replica.flushed()
-            if not is_deferred(self._device.node.frontier, name):
+            if is_done:
                 self.library.shelf.took(name)
         return Response(HTTPStatus.NO_CONTENT, _PARCEL, b"", headers=HEADERS)
 

@@ -19,7 +19,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from mesh.core.entry import entry_id, verify_signature
-from mesh.courier.exchange import Plan, is_deferred, plan_visit, spans, with_genesis
+from mesh.courier.exchange import Plan, plan_visit, spans, store_piece
 from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import TIP_BYTES, Name, UnknownKey
 from mesh.courier.shelf import Piece, Shelf
@@ -98,9 +98,8 @@ class Place:
     def take(self, name: Name, parcel: bytes) -> None:
         """A phone hands a parcel over; a `PeerError` where it is worth nothing."""
         if not self._holds(name):
-            for event in with_genesis(self._keyring.opener(name, parcel)(), self.process.node.frontier):
-                self.process.post(event)
-            if not is_deferred(self.process.node.frontier, name):
+            brought = self._keyring.opener(name, parcel)()
+            if store_piece(name, brought, self.process.node, self.process.post, self._keyring):
                 self._shelf.took(name)
 
 

@@ -20,7 +20,7 @@ import pytest
 from mesh.shell.program import ACCESS_POINT
 from tests.chromium import Chromium, Page
 from tests.programs import run
-from tests.system.bars import NFC_PORT, READER, VENUE, Bar, clone, enrol, make_venue, stop, taps_held
+from tests.system.bars import NFC_PORT, READER, VENUE, Bar, clone, enrol, held, make_venue, stop, taps_held
 from tests.system.lan import INTERFACE, Host, Lan
 from tests.system.processes import status
 from tests.system.shop import Shop, shop
@@ -253,3 +253,47 @@ def test_money_of_cut_off_bars_arrives_whatever_befalls_the_phone(
         phone.walk(zone)
         done_at(page, zone)
         assert page.run("one('#word').textContent") == "ARRIVED"
+
+
+@pytest.mark.full
+def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, phone, tmp_path):
+    north, south = bars
+    for _ in range(2):
+        assert run(VENUE, "rotate-bundle-key", "--venue", tmp_path / "venue").returncode == 0
+    assert run(VENUE, "starter", "--venue", tmp_path / "venue", "--out", tmp_path / "news").returncode == 0
+    assert run("mesh.cli:main", "device", "load", tmp_path / "news", "--dir", north.directory).returncode == 0
+    north.running.type("float 100")
+    north.running.until("drawer")
+    phone.walk("north")
+    page = phone.open()
+    says(page, "TO THE GATE")  # A drawer record is reason enough.
+    page.picture(tmp_path / "drawer.png")
+    page.until("[...held.values()].filter(piece => piece.urgent).length === 2")
+    done_at(page, "north")
+    phone.walk()
+    says(page, "No bar near")
+    name = page.run("money()[0].name")
+    page.run(f"""(async () => {{
+      const parcel = new Uint8Array(await get('parcels', [venue, {name!r}]));
+      parcel[5] ^= 1;  // Now it has a key id that no device knows.
+      await keep(held.get({name!r}), parcel.buffer);
+      const file = new File([await (await pack()).arrayBuffer()], 'carried');
+      await forget([...held.keys()]);
+      await load(file);
+    }})()""")
+    phone.walk("south")
+    done_at(page, "south")
+    assert page.run("[...held.values()].filter(piece => piece.locked).map(piece => piece.name)") == [name]
+    page.picture(tmp_path / "refused.png")
+    for zone in ("north", "south"):
+        phone.walk(zone)
+        done_at(page, zone)
+    assert name.split(".")[0] in held(south)
+
+    # The phone was told "settled", but devices no longer have a valid acknowledgement, as after a ledger restore.
+    phone.walk()
+    says(page, "No bar near")
+    page.run(f"mark({name!r}, {{ open: false, safe: true, gate: true }})")
+    says(page, "ARRIVED")
+    phone.walk("south")
+    says(page, "TO THE GATE")

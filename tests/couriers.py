@@ -1,0 +1,125 @@
+"""A real office, devices that serve the phone page, and a phone that speaks the protocol of docs/spec/bundle.md."""
+
+import json
+import shutil
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.courier.phones import Phones
+from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
+from mesh.shell.device import Device, open_device
+from mesh.shell.enrolment import make_device
+from mesh.shell.keys import load_identity
+from mesh.shell.revoke import revoke, rotate_bundle_key
+from mesh.shell.starter import import_starter
+from mesh.shell.venue import accept_answer, create_venue, enrol, starter
+from mesh.views.automerge_document import DocumentFields
+from tests.browser import ask
+
+CASH_SALE = SaleBody(
+    1, bytes(16), Order(b"", 0, 0, 0, (open_line(500),)), (Tender(TenderKind.CASH, 500, b""),)
+).encode()
+
+
+class Office:
+    """An event's directory. Its devices' directories are beside it, by name."""
+
+    def __init__(self, directory):
+        self.directory = directory
+
+    async def create(self, *devices):
+        await create_venue(
+            self.directory, "office", DocumentFields("Fair", "EUR", 2, ("main",), 5000, bytes(4), bytes(16))
+        )
+        for name in devices:
+            await self.enrol(name)
+        return self
+
+    def path(self, name):
+        return self.directory.parent / name
+
+    def copy(self):
+        return Office(shutil.copytree(self.directory, self.path("copy")))
+
+    async def enrol(self, name, role=Role.READER):
+        _, answer = await enrol(self.directory, make_device(self.path(name), name), frozenset({role}))
+        accept_answer(self.path(name), answer)
+
+    async def revoke(self, name):
+        return (await revoke(self.directory, name, None)).device.serial
+
+    async def rotate(self, times=1):
+        for _ in range(times):
+            await rotate_bundle_key(self.directory)
+
+    async def update(self, name):
+        """Load this office's starter into a stopped device."""
+        import_starter(load_identity(self.path(name)), await starter(self.directory))
+
+    @asynccontextmanager
+    async def running(self, name):
+        async with open_device(self.path(name)) as device, trio.open_nursery() as nursery:
+            phones = Phones(SimpleNamespace(device=device, emit=lambda *_, **__: None))
+            (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+            await nursery.start(trio.serve_listeners, phones.connection, [listener])
+            yield Place(listener.socket.getsockname()[1], device)
+            nursery.cancel_scope.cancel()
+
+
+@dataclass
+class Place:
+    port: int
+    device: Device | None = None
+
+    async def request(self, method, path, body=b""):
+        headers = {"host": "127.0.0.1", "content-length": str(len(body)), "connection": "close"}
+        return await ask(self.port, method, path, headers, body)
+
+    async def here(self):
+        return json.loads((await self.request("GET", "/here"))[1])
+
+    async def sell(self):
+        """Record a cash sale and return its log and seq."""
+        log_id = await self.device.open_lane(Lane.MONEY)
+        await self.device.append(Lane.MONEY, Kind.SALE, CASH_SALE)
+        return log_id, self.device.node.frontier.logs[log_id].height
+
+    def has(self, sale):
+        log = self.device.node.frontier.logs.get(sale[0])
+        return log is not None and (log.height or 0) >= sale[1]
+
+
+class Phone:
+    """Behaves like the released page: it knows nothing of keys, and repeats while the device's state changes."""
+
+    def __init__(self, reorder=lambda names: None):
+        self.parcels, self.offers, self.refused = {}, {}, {}
+        self._reorder = reorder
+
+    async def visit(self, *places):
+        for place in places:
+            state = None
+            while state != (state := (await place.here())["state"]):
+                await self.exchange(place)
+
+    async def exchange(self, place):
+        body = json.dumps({"phone": "00" * 8, "names": list(self.parcels)}).encode()
+        plan, self.refused = json.loads((await place.request("POST", "/carry", body))[1]), {}
+        self._reorder(plan["want"])
+        for name in plan["want"]:
+            status, _ = await place.request("POST", f"/parcel/{name}", self.parcels[name])
+            if status != 204:
+                self.refused[name] = status
+        for offer in plan["take"]:
+            status, parcel = await place.request("GET", f"/parcel/{offer['name']}")
+            if status == 200:
+                self.parcels[offer["name"]], self.offers[offer["name"]] = parcel, offer
+        for name in plan["drop"]:
+            del self.parcels[name]
+
+    def names_of(self, log_id):
+        return [name for name in self.parcels if name.startswith(log_id.hex())]
