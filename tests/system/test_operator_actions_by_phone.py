@@ -1,0 +1,161 @@
+"""Two zones joined by a phone keep settling after each operator action: real programs, Chromium and PostgreSQL."""
+
+import json
+import shutil
+
+import pytest
+
+from mesh.shell.program import ACCESS_POINT
+from tests.ondisk.event import wait_until
+from tests.programs import run
+from tests.system.bars import clone, enrol, make_venue, open_all
+from tests.system.lan import INTERFACE
+from tests.system.postgres import postgres
+from tests.system.test_phones import SETTLEMENT, open_bar, phone, says
+from tests.system.wristbands import until_gone
+
+__all__ = ["phone"]
+LEDGER = "127.0.0.1:7443"
+
+
+def tapmesh(*arguments):
+    done = run("mesh.cli:main", *arguments)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def present(bar, wristband, *orders):
+    """Hold a wristband to a reader for these orders, and return the last outcome."""
+    bar.hold(wristband)
+    for order in orders[:-1]:
+        bar.pay(order)
+    bar.order(orders[-1])
+    outcome = bar.outcome()
+    bar.take_away()
+    until_gone(bar.running)
+    return outcome
+
+
+def is_acknowledged(bar):
+    logs = json.loads(run("mesh.cli:main", "status", bar.directory, "--json").stdout)["own"]["logs"]
+    return all(log["receipt_seq"] == log["head_seq"] for log in logs if log["lane"] == "MONEY")
+
+
+class Festival:
+    """The main zone has a bar, the gateway and the ledger. The far zone has one bar. A till is stolen."""
+
+    def __init__(self, lan, programs, directory, phone, database):
+        self.programs, self.directory, self.phone, self.database = programs, directory, phone, database
+        self.venue = make_venue(directory / "venue", "Riverside")
+        self.stolen, self.near, self.far = (
+            enrol(self.venue, lan.host(name, zone), directory, programs)
+            for name, zone in (("stolen till", "outside"), ("main bar", "main"), ("far bar", "far"))
+        )
+        for name in ("gateway", "settlement"):
+            tapmesh("venue", "enrol", name, "--role", name, "--venue", self.venue, "--device", directory / name)
+        self.gate = lan.host("gate", "main")
+        self.gate.namespace.ip(f"address add {ACCESS_POINT[0]}/24 dev {INTERFACE}")
+        self.start_ledger()
+        upstreams = ("--upstream", f"https://{LEDGER}", "--upstream", database.address())
+        options = ("--dir", directory / "gateway", *upstreams, "--json", "--until-eof", "--phones")
+        programs.enter_context(self.gate.program("gateway.cli:gateway", "run", *options)).until("phones")
+        open_all([self.near, self.stolen])
+        open_bar(self.far)
+        phone.walk("main")
+        self.page = phone.open()
+        self.sales = {}
+
+    def start_ledger(self):
+        options = ("--dir", self.directory / "settlement", "--listen", LEDGER, "--json")
+        self.ledger = self.programs.enter_context(self.gate.program(SETTLEMENT, "run", *options))
+        self.ledger.until("ready")
+
+    def restore_ledger(self, backup):
+        self.ledger.kill()
+        for path in (self.directory / "settlement").glob("settlement.db*"):
+            path.unlink()
+        shutil.copy(backup, self.directory / "settlement" / "settlement.db")
+        self.start_ledger()
+
+    def tell_main_zone(self, file_name):
+        tapmesh("venue", "starter", "--venue", self.venue, "--out", self.directory / file_name)
+        tapmesh("device", "load", self.directory / file_name, "--dir", self.near.directory)
+
+    def visit(self, zone):
+        self.phone.walk(zone)
+        self.page.until(f"here?.forwards === {json.dumps(zone == 'main')}")
+        self.finish_exchange()
+
+    def finish_exchange(self):
+        """Wait until the device and the phone have nothing left for each other."""
+        ask = "fetch('/carry', { method: 'POST', body: JSON.stringify({ phone, names: [...held.keys()] }) })"
+        wait_until(lambda: self.page.run(f"{ask}.then(r => r.json()).then(p => !p.want.length && !p.take.length)"))
+
+    def sell(self, bar, wristband, *before):
+        amount = 101 + len(self.sales)
+        outcome = present(bar, wristband, *before, f"sale {amount / 100:.2f}")
+        assert outcome["event"] == "green", outcome
+        self.sales[outcome["tap_id"]] = amount
+
+    def check(self, step):
+        """Sell in both zones, and follow the sales to the ledger and the backend, and the acknowledgements back."""
+        original = self.directory / f"{step}-original"
+        assert present(self.near, original, "topup 20.00")["event"] == "green"
+        copy = clone(original, self.directory / f"{step}-clone")
+        self.sell(self.near, original)
+        wait_until(lambda: is_acknowledged(self.near))
+        self.visit("main")
+        self.visit("far")  # The first visit since the operator's action.
+        declined = present(self.far, copy, "sale 5.00")
+        assert (declined["event"], declined.get("reason")) == ("red", "older_state"), step
+
+        self.sell(self.far, original)
+        says(self.page, "TO THE GATE")
+        self.finish_exchange()
+        self.page.picture(self.directory / f"{step}-carrying.png")
+        assert not is_acknowledged(self.far)
+        self.visit("main")
+        says(self.page, "ARRIVED")
+        self.finish_exchange()
+        self.visit("far")
+        assert is_acknowledged(self.far), step
+        says(self.page, "ARRIVED")
+        self.page.picture(self.directory / f"{step}-arrived.png")
+
+        books = json.loads(tapmesh("settlement", "show", "--dir", self.directory / "settlement", "--json"))
+        assert (books["sales_minor"], books["balanced"]) == (sum(self.sales.values()), True), step
+        taps = len(self.near.paid | self.far.paid)
+        wait_until(lambda: self.database.count_taps() >= taps)
+        assert self.database.count_taps() == books["taps"] == taps, step
+        rows = self.database.does("SELECT amount FROM tapmesh_tap WHERE account = 'sales' ORDER BY amount")
+        assert [amount for (amount,) in rows] == list(self.sales.values()), step
+
+
+@pytest.mark.full
+@pytest.mark.proves("C6")
+@pytest.mark.proves("C7")
+def test_sales_settle_once_and_clones_are_declined_after_each_action(place, programs, tmp_path, phone, require_program):
+    with postgres(require_program) as database, database.replica() as replica:
+        festival = Festival(place, programs, tmp_path, phone, database)
+
+        tapmesh("venue", "revoke", "stolen till", "--venue", festival.venue, "--out", tmp_path / "revocation")
+        festival.tell_main_zone("revoked.starter")
+        festival.check("revoked")
+        assert present(festival.stolen, tmp_path / "forged", "topup 50.00")["event"] == "green"
+        festival.stolen.kill()
+        declined = present(festival.far, tmp_path / "forged", "sale 5.00")
+        assert (declined["event"], declined.get("reason")) == ("red", "unvouched")
+        tapmesh("settlement", "backup", tmp_path / "backup.db", "--dir", tmp_path / "settlement")
+        replica.lag()  # The backup and the replica lack every sale from here on.
+
+        for _ in range(2):
+            tapmesh("venue", "rotate-bundle-key", "--venue", festival.venue)
+        festival.tell_main_zone("rotated.starter")
+        festival.check("rotated")
+        assert festival.page.run("[...held.values()].filter(piece => piece.urgent).length") == 3
+
+        festival.restore_ledger(tmp_path / "backup.db")
+        festival.check("restored")
+
+        replica.fail_over()
+        festival.check("failed-over")
