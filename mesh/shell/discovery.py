@@ -231,9 +231,10 @@ async def _discover(
         with suppress(trio.RunFinishedError):
             token.run_sync_soon(heard.note_own_name, notice)
 
+    browser = None
     try:
         zeroconf.add_listener(_OwnNameListener(own, on_own_name), None)
-        await trio.to_thread.run_sync(partial(ServiceBrowser, zeroconf, SERVICE_TYPE, handlers=[on_change]))
+        browser = await trio.to_thread.run_sync(partial(ServiceBrowser, zeroconf, SERVICE_TYPE, handlers=[on_change]))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_announce, zeroconf, own, heard.known)
             nursery.start_soon(_look_up, zeroconf, own, heard, send)
@@ -241,6 +242,9 @@ async def _discover(
             nursery.cancel_scope.cancel()
     finally:
         with trio.CancelScope(shield=True):
+            if browser is not None:  # Closing zeroconf does not end the browser's thread.
+                with suppress(*MDNS_ERRORS):
+                    await trio.to_thread.run_sync(browser.cancel)
             await trio.to_thread.run_sync(close_mdns, zeroconf)
 
 
