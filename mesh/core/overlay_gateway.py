@@ -23,6 +23,8 @@ from mesh.limits import LINKS_MAX
 
 POLL_AFTER_S: Final = 30.0
 """A device is polled when none of its entries arrived for this long."""
+FIRST_POLL_AFTER_S: Final = 10.0
+"""The same for a device that was just discovered."""
 POLL_PAUSE_S: Final = 2.0
 """The pause between polls, unless the last one found a device that was cut off."""
 POLLS_MAX: Final = 4
@@ -104,7 +106,9 @@ class GatewayOverlay(Overlay):
         """Dial the silent device that was checked longest ago."""
         if not self._may_dial() or len(self._polls) + len(self._poll_dials) >= POLLS_MAX:
             return
-        self._checked = {node: self._checked.get(node, (-math.inf, 0)) for node in self._candidates}
+        if self._checked.keys() != self._candidates.keys():
+            counts, since = self.count_entries(), self.now + FIRST_POLL_AFTER_S - POLL_AFTER_S
+            self._checked = {node: self._checked.get(node, (since, counts.get(node, 0))) for node in self._candidates}
         due = [
             candidate
             for candidate in self._idle(self._candidates)
@@ -112,9 +116,9 @@ class GatewayOverlay(Overlay):
         ]
         counts = self.count_entries() if due else {}
         for candidate in sorted(due, key=lambda candidate: self._checked[candidate.name][0]):
-            (checked_at, before), count = self._checked[candidate.name], counts.get(candidate.name, 0)
+            before, count = self._checked[candidate.name][1], counts.get(candidate.name, 0)
             self._checked[candidate.name] = self.now, count
-            if count == before or checked_at == -math.inf:
+            if count == before:
                 self._poll_dials[candidate.name] = count
                 self._dial(candidate, self.now, effects)
                 return
