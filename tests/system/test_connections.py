@@ -1,0 +1,223 @@
+"""Devices with real TLS and mDNS on loopback: duplicate identities, duplicate links, probes and reconnects."""
+
+import gc
+import shutil
+import threading
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trio
+
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.messages import Bye
+from mesh.core.overlay import NEWER_LINK
+from mesh.shell import network as network_module
+from mesh.shell.device import open_device
+from mesh.shell.doctor import Outcome, Patient
+from mesh.shell.doctor_network import network as check_network
+from mesh.shell.duplicates import DUPLICATE_WARNING_S, DuplicateDetector
+from mesh.shell.keys import load_identity
+from mesh.shell.links import Link
+from mesh.shell.network import Endpoint, Network, Settings
+from mesh.shell.probe import Prober, Verdict
+from mesh.shell.tls import client_context
+from tests.factory import Venue
+from tests.hostile.scene import Raw
+from tests.programs import PATIENCE_S, Program
+from tests.released import RELEASES, unpack
+from tests.system.processes import NODE, Enrolled, own_venue, status, until_met
+
+HOST = "127.0.0.1"
+
+
+@pytest.fixture
+def bars(tmp_path):
+    venue = own_venue()
+    return [Enrolled(venue, tmp_path, name, Role.READER) for name in ("A", "B")]
+
+
+@pytest.fixture
+def copy(bars, tmp_path):
+    return shutil.copytree(bars[0].directory, tmp_path / "copy")
+
+
+@asynccontextmanager
+async def running(directory, *peers, mdns=False, report=lambda text: None):
+    settings = Settings(Endpoint(HOST, 0), tuple(Endpoint(HOST, peer.port) for peer in peers), mdns, (HOST,))
+    with trio.fail_after(PATIENCE_S):
+        async with open_device(directory, zone="north") as device, trio.open_nursery() as nursery:
+            network = Network(device, settings, report)
+            await nursery.start(network.run)
+            yield network
+            nursery.cancel_scope.cancel()
+
+
+async def until(condition):
+    while not condition():  # noqa: ASYNC110
+        await trio.sleep(0.01)
+
+
+def duplicates(network):
+    return [alert for alert in network.device.alerts.current() if alert.code == "duplicate"]
+
+
+async def probe(bar, port, zone="north", **options):
+    return await trio.to_thread.run_sync(Prober(load_identity(bar.directory), zone, **options).probe, HOST, port)
+
+
+def peers_check(directory, *ports, name="peers"):
+    peers = [f"{HOST}:{port}" for port in ports]
+    (directory / "device.toml").write_text(f'zone = "north"\ninterface = "{HOST}"\npeer = {peers}\n', encoding="utf-8")
+    return next(check for check in check_network(Patient(directory, None, 0.0)) if check.name == name)
+
+
+async def test_copy_that_dials_the_original_is_reported_on_both(bars, copy):
+    notes = []
+    async with running(bars[0].directory, report=notes.append) as one, running(copy, one) as other:
+        await until(lambda: duplicates(one) and duplicates(other))
+    assert len(notes) == 1
+    assert "same identity, A" in notes[0]
+
+
+@pytest.mark.full
+async def test_copy_is_found_by_mdns_both_stopped_and_running(bars, copy):
+    async with running(bars[0].directory, mdns=True) as one:
+        check = await trio.to_thread.run_sync(lambda: peers_check(copy, name="duplicate"))
+        assert check.outcome is Outcome.BAD
+        assert not duplicates(one)
+        async with running(copy, mdns=True) as other:
+            await until(lambda: duplicates(one) and duplicates(other))
+
+
+async def test_copies_that_meet_only_a_third_device_are_reported_on_all_three(bars, copy):
+    async with running(bars[1].directory) as hub, running(bars[0].directory, hub) as one, running(copy, hub) as other:
+        await until(lambda: all(map(duplicates, (hub, one, other))))
+        assert [duplicates(network)[0].blocking for network in (hub, one, other)] == [False, True, True]
+
+
+async def test_restarts_and_self_dials_are_not_duplicates(bars):
+    async with running(bars[1].directory) as hub:
+        hub.settings = replace(hub.settings, listen=Endpoint(HOST, hub.port), peers=(Endpoint(HOST, hub.port),))
+        await hub.move("north")
+        await until(lambda: hub._company.overlay._kept_nodes())  # noqa: PLW0108
+        for _ in range(3):
+            async with running(bars[0].directory, hub) as bar:
+                await until(lambda: bar.device.node.links)
+                assert not duplicates(bar)
+        assert not duplicates(hub)
+
+
+async def test_duplicate_warning_ends_after_the_copy_is_gone(mock_clock):
+    own = Venue().device("A", Role.READER).certificate
+    detector = DuplicateDetector(own, lambda text: None)
+    detector.connected(own, bytes(16))
+    assert detector.alerts()
+    mock_clock.jump(DUPLICATE_WARNING_S)
+    assert not detector.alerts()
+
+
+@pytest.mark.parametrize("is_first_preferred", [True, False])
+async def test_duplicate_of_two_crossing_dials_ends_with_a_bye(bars, monkeypatch, is_first_preferred):
+    monkeypatch.setattr(network_module, "CROSSING_S", PATIENCE_S)
+    dialler, listener = sorted(bars, key=lambda bar: bar.device.certificate.serial, reverse=not is_first_preferred)
+    notes = []
+    async with (
+        running(listener.directory, report=notes.append) as one,
+        running(dialler.directory, one, report=notes.append) as other,
+    ):
+        await until(lambda: one.device.node.links and other.device.node.links)
+        (first,) = one.links.values()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(one._company.dial, other.device.certificate.node, (HOST, other.port))
+            await until(lambda: first.closing or not nursery.child_tasks)
+            assert first.closing is None if is_first_preferred else NEWER_LINK in first.closing
+            assert not notes + duplicates(one) + duplicates(other)
+            nursery.cancel_scope.cancel()
+
+
+async def test_replaced_link_of_an_earlier_release_gets_a_bye(bars):
+    context = client_context(load_identity(bars[0].directory))
+    async with running(bars[1].directory) as hub:
+        one, two = [await trio.open_tcp_stream(HOST, hub.port) for _ in range(2)]
+        async with one, two:
+            first = trio.SSLStream(one, context)
+            await first.do_handshake()
+            await until(lambda: hub.links)
+            await trio.SSLStream(two, context).do_handshake()
+            assert await Raw(first, bars[0].device).hear(Bye) == Bye(NEWER_LINK)
+
+
+async def test_probe_leaves_the_running_link_alone(bars):
+    notes = []
+    async with running(bars[1].directory, report=notes.append) as hub, running(bars[0].directory, hub) as bar:
+        await until(lambda: hub.device.node.links)
+        before = hub.device.node.links
+        assert (await probe(bars[0], hub.port)).verdict is Verdict.OK
+        assert hub.device.node.links == before
+        assert not notes + duplicates(hub) + duplicates(bar)
+
+
+async def test_probe_names_the_cause(bars, tmp_path):
+    bar, other = bars
+    stranger = Enrolled(Venue("last week"), tmp_path, "C", Role.READER)
+    async with running(other.directory) as hub:
+        assert (await probe(stranger, hub.port)).verdict is Verdict.OTHER_EVENT
+        assert (await probe(bar, hub.port, "south")).verdict is Verdict.OTHER_ZONE
+        assert (await probe(bar, hub.port, revoked={other.device.certificate.serial})).detail == "B was revoked"
+        await hub.device.append(Lane.CONTROL, Kind.REVOCATION, bar.device.venue.revocation(bar.device))
+        assert "A was revoked" in (await probe(bar, hub.port)).detail
+    assert (await probe(bar, hub.port)).verdict is Verdict.UNREACHABLE
+
+
+async def test_probe_recognises_other_programs(bars):
+    async def greet(stream):
+        await stream.send_all(b"220 mail service ready\r\n")
+
+    (listener,) = await trio.open_tcp_listeners(0, host=HOST)
+    port = listener.socket.getsockname()[1]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(trio.serve_listeners, greet, [listener])
+        assert (await probe(bars[0], port)).verdict is Verdict.OTHER_PROGRAM
+        nursery.cancel_scope.cancel()
+    (silent,) = await trio.open_tcp_listeners(0, host=HOST)
+    async with silent:
+        assert (await probe(bars[0], silent.socket.getsockname()[1], timeout_s=0.05)).verdict is Verdict.STALLED
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("release", RELEASES)
+def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, tmp_path, release):
+    bar, old = bars
+    options = ("--dir", old.directory, "--zone", "north", "--json", "--interface", HOST, "--no-mdns")
+    with Program(NODE, "run", *options, tree=unpack(release, tmp_path / "release")) as peer:
+        port = peer.until("ready")["port"]
+        assert Prober(load_identity(bar.directory), "north").probe(HOST, port).verdict is Verdict.OK
+        with bar.node("--no-mdns", "--peer", f"{HOST}:{port}") as program:
+            until_met(program, "B")
+            check = peers_check(bar.directory, port)
+            assert (check.outcome, "earlier release" in check.found) == (Outcome.REMARK, True)
+            assert status(program)["links"]
+            assert not [line for line in program.seen if line["event"] == "parted"]
+
+
+def resources():
+    gc.collect()
+    return {
+        "descriptors": len(list(Path("/proc/self/fd").iterdir())),
+        "tasks": trio.lowlevel.current_statistics().tasks_living,
+        "links": sum(type(one) is Link for one in gc.get_objects()),
+        "threads": sum(thread.name.startswith("zeroconf") for thread in threading.enumerate()),
+    }
+
+
+@pytest.mark.full
+async def test_zone_changes_and_reconnects_leak_nothing(bars):
+    async with running(bars[1].directory) as hub, running(bars[0].directory, hub, mdns=True) as bar:
+        await until(lambda: bar.device.node.links and resources()["threads"])
+        before = resources()
+        for _ in range(5):
+            await bar.move("north")
+            await until(lambda: bar.device.node.links)
+        await until(lambda: all(count <= before[name] for name, count in resources().items()))
