@@ -182,7 +182,9 @@ async def _pages(
     directory, servers = program.device.identity.directory, list[PageServer]()
     tablets = None
     if screens.tablets is not None:
-        tablets = await open_tablets(directory, screens.tablets, program.device.certificate.name)
+        tablets = await open_tablets(
+            directory, screens.tablets, program.device.certificate.name, program.network.report
+        )
         servers.append(PageServer(live, touches.touched, tablets, besides, texts=screens.texts))
         tablets.send_away = servers[0].send_away
     place = await open_place(directory, screens.page_port)

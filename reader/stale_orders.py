@@ -27,10 +27,10 @@ def report_stale_orders(orders: Sequence[str], show: Callable[[str], None], aler
     listed = "; ".join(cut(printable(order), _ORDER_CHARS) for order in orders[:_ORDERS_SHOWN])
     if len(orders) > _ORDERS_SHOWN:
         listed += f" (+{len(orders) - _ORDERS_SHOWN})"
-    text = (
+    notice = (
         f"orders from before this reader started were discarded: {listed}. Nothing was charged. If the guest is "
         f"still here, enter the order again"
     )
-    show(text)
+    show(notice)
     until = trio.current_time() + _WARNING_S
-    alerts.add_source(lambda: [Alert("orders", text)] if trio.current_time() < until else [])
+    alerts.add_source(lambda: [Alert("orders", notice)] if trio.current_time() < until else [])

@@ -18,6 +18,7 @@ from mesh.shell.alerts import Alert, alerts_json
 from mesh.shell.keys import Identity
 from mesh.shell.notice_lines import unix_ms
 from mesh.shell.output import Json
+from mesh.shell.quota_alerts import quota_alerts
 from mesh.shell.standard_output import output_alerts
 from mesh.shell.status import status_without_mesh
 from mesh.shell.status_socket import NoSocket, answering
@@ -78,6 +79,7 @@ def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json
 
 
 def _alerts(store: VenueLedger, certificate: DeviceCertificate, *, balanced: bool) -> Iterator[Alert]:
+    yield from quota_alerts(store.quotas, store.revoked_serials())
     if not balanced:
         yield Alert("ledger", "the ledger does not balance", "run 'tapmesh settlement verify'", blocking=True)
     if certificate.serial in store.revoked_serials():
