@@ -152,7 +152,7 @@ class Revocations:
         """Whether anybody is revoked."""
         return bool(self._holding)
 
-    def __contains__(self, serial: int) -> bool:
+    def __contains__(self, serial: object) -> bool:
         """Whether the authority ever revoked the certificate with this serial number."""
         return serial in self._holding
 
