@@ -16,6 +16,7 @@ from mesh.commands.examples import with_examples
 from mesh.commands.output import errors_shown
 from mesh.commands.overview import COMMANDS_BY_ROLE
 from mesh.errors import LocalError
+from mesh.redaction import redact, redact_address
 from mesh.version import VERSION
 
 COMMANDS_GROUP: Final = "tapmesh.commands"
@@ -70,8 +71,18 @@ class LazyGroup(click.Group):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the subcommand; errors of ours become a paragraph and an exit code."""
-        with errors_shown():
-            return super().invoke(ctx)
+        addresses = [argument for argument in ctx.args if "://" in argument]
+        try:
+            with errors_shown():
+                return super().invoke(ctx)
+        except click.UsageError as error:
+            # Click quotes arguments that it does not expect, such as a database address without its option.
+            message = error.format_message()
+            for address in addresses:
+                message = message.replace(address, redact_address(address))
+            if (message := redact(message)) == error.format_message():
+                raise
+            raise click.UsageError(message, error.ctx) from None
 
     def _entry_points(self) -> Mapping[str, EntryPoint]:
         if self._found is None:

@@ -9,9 +9,15 @@ Every error this project raises on purpose says whose fault it is, because the a
 The text is for people: what happened, what it means for the money, what to do.
 """
 
+from mesh.redaction import redact
+
 
 class TapmeshError(Exception):
     """Base of every error raised on purpose."""
+
+    def __str__(self) -> str:
+        """Return the message, without the credentials of any address that it quotes."""
+        return redact(super().__str__())
 
 
 class PeerError(TapmeshError):

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 from gateway.upstreams.addresses import WebAddress
 from mesh.errors import LocalError
+from mesh.redaction import redact_address
 
 _PORTS: Final = {"https": 443, "http": 80}
 
@@ -21,8 +22,8 @@ def parse_api(text: str) -> WebAddress:
     try:
         parts = urlsplit(text)
         host, port = parts.hostname or "", parts.port
-    except ValueError as error:
-        raise BadApiAddress(f"{text!r} is no address: {error}") from error
+    except ValueError:
+        raise BadApiAddress(f"{redact_address(text)!r} is no address: its host or port is invalid") from None
     if parts.scheme not in _PORTS or not host or parts.path.strip("/") or parts.query or parts.username is not None:
         raise BadApiAddress("the fiscal API's address is https://HOST or https://HOST:PORT, and nothing behind it")
     if parts.scheme == "http" and not _is_here(host):

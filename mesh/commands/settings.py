@@ -15,6 +15,7 @@ from typing import Any, Final
 import click
 
 from mesh.commands.output import errors_shown, say
+from mesh.redaction import redact, redact_address
 from mesh.shell.settings import (
     BY_PARAMETER,
     DIRECTORY_VARIABLE,
@@ -96,8 +97,12 @@ def settings_command(directory: Path, in_json: bool) -> None:
 
 
 def _value(known: Known, found: Settings) -> tuple[Setting | None, str]:
-    """A setting's value and where it is from. An environment variable is shown as it is written."""
-    value = found.value(known.key)
+    """A setting's value and where it is from. Passwords and tokens are hidden."""
+    value, hide = found.value(known.key), redact_address if known.key == "upstream" else redact
+    if isinstance(value, str):
+        value = hide(value)
+    elif isinstance(value, list):
+        value = [hide(text) for text in value]
     if os.environ.get(known.variable):
         return value, known.variable
     if value is not None:

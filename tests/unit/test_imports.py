@@ -20,11 +20,11 @@ import pytest
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 
-FOUNDATION: Final = ("mesh.errors", "mesh.limits")
+FOUNDATION: Final = ("mesh.errors", "mesh.limits", "mesh.redaction")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 PURE: Final = (
-    *("mesh.core", "mesh.entries", "mesh.views", "mesh.device", "mesh.errors", "mesh.limits"),
+    *("mesh.core", "mesh.entries", "mesh.views", "mesh.device", *FOUNDATION),
     *("reader.card", "reader.risk", "reader.tap", "reader.counter", "reader.venue", "gateway.forward"),
     *("reader.allowance", "reader.caisse_ap", "reader.checks", "reader.operations", "reader.receipt", "reader.escpos"),
     "reader.unsent",

@@ -1,0 +1,76 @@
+"""No output contains a password or token, however the address is mistyped."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.backends.postgres import PostgresTable
+from gateway.upstreams.addresses import PostgresAddress, parse_upstreams
+from gateway.upstreams.settlement import BadUpstream
+from mesh.cli import main
+from mesh.errors import LocalError
+from mesh.redaction import redact, redact_address
+from tests.system.test_backend_postgres import tell
+
+PASSWORDS = [f"{start}{mark}Zq9" for start in ("Made7", "4711") for mark in ["", "%ff", "%40", *"#%@/?:[] &='\"\\é"]]
+FORMS = [
+    "postgresql://taps:{}@127.0.0.1:1/shop",
+    "postgresql://taps:{}@127.0.0.1:port/shop",
+    "postgresql://taps:{}@[::1/shop",
+    "postgresql+psycopg://taps:{}@127.0.0.1/shop",
+    "postgresql:/taps:{}@127.0.0.1/shop",
+    "postgresql://taps@127.0.0.1/shop?password={}",
+    "postgresql://127.0.0.1?sslmode=require&password={}",
+    "postgresql://taps@127.0.0.1/shop&password={}",
+    "host=127.0.0.1 password={}",
+    "taps:{}@127.0.0.1",
+    "json+http://shop.example/taps?code={}",
+    "https://shop.example/taps?token={}",
+]
+
+
+def assert_hidden(text):
+    assert not any(part in text.lower() for part in ("made7", "4711", "zq9")), text
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_address_is_shown_or_rejected_without_its_password(form):
+    for address in map(form.format, PASSWORDS):
+        assert_hidden(redact_address(address))
+        try:
+            assert_hidden(str(*parse_upstreams([address])))
+        except BadUpstream as error:
+            assert_hidden(str(error))
+
+
+@pytest.mark.parametrize("password", ["Made7%Zq9", "Made7%ffZq9", "Made7&Zq9", "Made7&Zq9=1", "Made7 Zq9"])
+async def test_libpq_errors_do_not_quote_the_password(tmp_path, password):
+    for form in ("postgresql://taps:{}@/shop?host={}", "postgresql:///shop?password={}&host={}"):
+        answer = await tell(PostgresTable(PostgresAddress(form.format(password, tmp_path))))
+        assert "/shop" in answer.sentence
+        assert_hidden(answer.sentence.replace(str(tmp_path), ""))
+
+
+def test_settings_and_usage_errors_hide_the_password(tmp_path):
+    address = "postgresql://taps:Made7 Zq9@127.0.0.1/shop"
+    (tmp_path / "device.toml").write_text(f"upstream = {json.dumps([address])}\n", encoding="utf-8")
+    for more in ([], ["--json"], [address]):
+        output = CliRunner().invoke(main, ["device", "settings", "--dir", str(tmp_path), *more]).output
+        assert "postgresql://taps:***@127.0.0.1/shop" in output
+
+
+def test_any_error_hides_a_quoted_password():
+    assert str(LocalError("'https://me:Made7@shop.example' is wrong")) == "'https://me:***@shop.example' is wrong"
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "https://192.0.2.20:7443",
+        "json+http://[::1]:80/taps",
+        "postgresql://taps@db:5433/shop?passfile=/p&sslmode=require",
+    ],
+)
+def test_address_without_a_secret_is_unchanged(address):
+    assert redact_address(address) == redact(address) == address
