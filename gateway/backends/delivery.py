@@ -25,6 +25,8 @@ from gateway.forward import Randomness
 
 EVENTS_FIRST: Final = 100
 EVENTS_MAX: Final = 1000
+_QUICK_S: Final = 10.0
+"""Only batches quicker than this grow, so that a slow link does not keep running into timeouts."""
 RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 300.0
 ASKED_S_MAX: Final = 900.0
@@ -141,12 +143,12 @@ class Delivery:
         """Return a random `cut`, so that a receiver cannot respond from its idempotency cache."""
         return int(self._random.uniform(1, 2**31 - 1))
 
-    def answered(self, events: int, answer: Answer) -> Step:
-        """Decide what follows the response to a batch of `events` events."""
+    def answered(self, events: int, answer: Answer, took_s: float) -> Step:
+        """Decide what follows the response to a batch of `events` events, which came after `took_s` seconds."""
         is_last_attempt, self._is_last_attempt = self._is_last_attempt, False
         self.trouble, self.pause_s = "", 0.0
         if answer.kind is Kind.TAKEN:
-            self._taken(events)
+            self._taken(events, took_s)
             return Step.MOVE
         if answer.kind is Kind.ROLLED_BACK or self.adopt_clock(answer):
             return Step.REPEAT
@@ -184,10 +186,10 @@ class Delivery:
             self._back_off(answer)
         return Step.REPEAT
 
-    def _taken(self, events: int) -> None:
+    def _taken(self, events: int, took_s: float) -> None:
         self._failures = self._suspect_failures = self.cut = 0
         self._was_set = False
-        if events >= self.events_wanted:
+        if events >= self.events_wanted and took_s < _QUICK_S:
             self.events_wanted = min(2 * self.events_wanted, self._events_max)
 
     def _back_off(self, answer: Answer) -> None:

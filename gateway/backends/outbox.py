@@ -136,11 +136,14 @@ class Outbox:
         )
         return list(_read(select(self._db, query, (change, address))))
 
+    def count_dead_letters(self, address: str) -> int:
+        """Count a backend's dead letters, except those that are queued for normal delivery again."""
+        query = f"SELECT count(*) FROM {_DEAD_LETTERS} AND change <= ?"
+        return int(select(self._db, query, (address, self.told(address)))[0][0])
+
     def count_undelivered(self, address: str) -> int:
         """Count the taps that a backend lacks, including dead letters."""
-        query = f"SELECT count(*) FROM {_DEAD_LETTERS} AND change <= ?"
-        ((dead_letters,),) = select(self._db, query, (address, self.told(address)))
-        return self.count_untold(address) + int(dead_letters)
+        return self.count_untold(address) + self.count_dead_letters(address)
 
     def count_untold(self, address: str) -> int:
         """How many taps a backend is still to be told, those that it refused left out."""

@@ -107,6 +107,7 @@ class Teller:
         self.trouble = _NOT_CONTACTED
         """Why the backend is not reached, for people; empty while it is."""
         self.warning = ""
+        self.dead_letter_count = 0
         self.told = 0
         """Taps delivered since the start, including repeats."""
         self._unanswered: Page | None = None
@@ -131,6 +132,9 @@ class Teller:
             while True:
                 self._wake = trio.Event()
                 pause_s = await self.round()
+                self.dead_letter_count = await self._keeper.use(
+                    lambda books: books.outbox.count_dead_letters(self._key)
+                )
                 with trio.move_on_after(pause_s):
                     await self._wake.wait()
         finally:
@@ -178,9 +182,9 @@ class Teller:
 
     async def _deliver(self, page: Page) -> float:
         delivery, cut = self._delivery, self._delivery.cut
-        self._unanswered = page
+        self._unanswered, started_s = page, trio.current_time()
         answer = await self._send(page, cut)
-        step = delivery.answered(len(page.events), answer)
+        step = delivery.answered(len(page.events), answer, trio.current_time() - started_s)
         if step is Step.MOVE:
             await self._report_delivered(page)
         elif step is Step.DEAD_LETTER:
@@ -213,11 +217,14 @@ class Teller:
 
     async def _probe(self, empty: Page) -> None:
         """Check that an idle backend works and has lost nothing."""
+        had_failed = self.trouble not in {"", _NOT_CONTACTED}
         answer = await self._send(empty)
         if self._delivery.adopt_clock(answer):
             answer = await self._send(empty)
         if answer.may_be_bad_record and (delivered := await self._sample(0.0)).events:
             answer = await self._send(delivered)  # Some receivers fail on an empty batch.
+        if had_failed and self.reached:
+            self._notify(Recovered())
         self._say(answer.sentence)
         self._probe_due = trio.current_time() + max(self._backend.probe_s, min(answer.pause_s, ASKED_S_MAX))
 
@@ -250,8 +257,6 @@ class Teller:
                 self._warn_of_html()
             if page.events:
                 await self._keeper.use(lambda books: books.taken(self._key, page, answer.checkpoint))
-            elif self.trouble not in {"", _NOT_CONTACTED}:
-                self._notify(Recovered())
             self.trouble, self._probe_due = "", trio.current_time() + self._backend.probe_s
         return answer
 

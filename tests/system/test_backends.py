@@ -62,6 +62,7 @@ def until_has(program: Program, backend: Shop, accounts: Counter[str]) -> None:
         assert program.until("told")["upstream"] == backend.address
 
 
+@pytest.mark.proves("C7")
 def test_receiver_of_the_page_has_every_tap_once_though_it_was_killed_and_told_again_and_again(
     seller: Bar, tmp_path: Path
 ) -> None:
@@ -146,7 +147,8 @@ def test_books_that_cannot_be_written_end_no_program_and_damaged_ones_are_begun_
         with gateway(seller, backend.address) as program:
             assert "cannot be used" in program.until("unreachable")["text"]
             program.type("status")
-            assert program.until("status")["reached"] is False
+            status = program.until("status")
+            assert status["reached"] is False and status["remaining"] >= 4
             program.type("quit")
             assert program.wait() == 0
         books.rmdir()
