@@ -7,7 +7,7 @@ them: the device's own books (`gateway.backends.books`).
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -17,11 +17,12 @@ from typing import Final, TypeAlias
 import trio
 
 from gateway.app import DeviceLogs, forwarding
+from gateway.backend_only import PROBLEM, REMEDY, is_backend_only
 from gateway.backends.books import BOOKS_FILE
 from gateway.backends.delivery import EVENTS_FIRST, EVENTS_MAX, Delivery
 from gateway.backends.keeper import Keeper, keeping
 from gateway.backends.postgres import PostgresTable
-from gateway.backends.teller import Backend, BackendNotice, Teller, Waiting
+from gateway.backends.teller import Backend, BackendNotice, BackendWarning, Teller, Waiting
 from gateway.backends.webhook import Webhook
 from gateway.forward import LocalHead
 from gateway.sender import Sender, SenderNotice
@@ -29,6 +30,7 @@ from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
 from gateway.upstreams.settlement import UpstreamAddress
 from mesh.core.kinds import SELLING, Lane
 from mesh.errors import StorageError, TapmeshError
+from mesh.shell.alerts import Alert
 from mesh.shell.device import Device
 from mesh.shell.money_rules import say_rules
 
@@ -49,7 +51,6 @@ class Standing:
     """Logs that a settlement service refuses, each with its reason; taps that a backend refuses."""
     trouble: str
     """Why it is not reached, for people."""
-    warning: str = ""
 
     def __str__(self) -> str:
         refused = f", {len(self.refused)} refused" if self.refused else ""
@@ -93,10 +94,19 @@ class Upstreams:
                 # Unposted control entries count too: a revocation changes what taps are worth.
                 remaining = max(booking.remaining(), await teller.undelivered())
                 refused = tuple(await teller.refused())
-                return Standing(str(backend), teller.reached, remaining, refused, teller.trouble, teller.warning)
+                return Standing(str(backend), teller.reached, remaining, refused, teller.trouble)
         # Without the books, no money entry is known to be delivered.
         remaining = sum(one.head.seq for one in self._money_heads())
         return Standing(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._trouble)
+
+    def alerts(self) -> Iterator[Alert]:
+        """Yield the backends' warnings for `status` and `doctor`."""
+        for address, teller in self.tellers.items():
+            if teller.warning:
+                yield Alert("backend", f"{address}: {teller.warning}")
+            if teller.dead_letter_count:
+                text = f"{address} does not accept {teller.dead_letter_count:,} of the taps; they are kept and retried"
+                yield Alert("dead_letters", text, "'tapmesh gateway dead-letters' lists them with the errors")
 
     def _money_heads(self) -> list[LocalHead]:
         logs = DeviceLogs(self._device)
@@ -172,6 +182,9 @@ async def forwarding_to(device: Device, addresses: Sequence[AnyAddress], notify:
             upstreams.senders[service] = await stack.enter_async_context(forwarded)
         if backends:
             nursery.start_soon(upstreams.tell)
+            device.alerts.add_source(upstreams.alerts)
+        if is_backend_only(addresses):
+            notify(addresses[0], BackendWarning(f"{PROBLEM}. To do: {REMEDY}"))
         device.upstreams = upstreams.standings
         yield upstreams
         nursery.cancel_scope.cancel()

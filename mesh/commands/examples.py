@@ -35,6 +35,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh gateway run --dir ./gateway --upstream https://192.0.2.20:7443 --zone north",
         "tapmesh gateway run --dir ./gateway --upstream json+https://shop.example/taps --zone north",
         "tapmesh gateway secret --dir ./gateway",
+        "tapmesh gateway dead-letters --dir ./gateway",
         "tapmesh gateway resend --dir ./gateway --since '2031-07-05 04:00'",
     ),
     "log": (
