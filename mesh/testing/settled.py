@@ -32,13 +32,13 @@ def _false_acknowledgements(world: World) -> Iterator[str]:
     if ledger is None:
         return
     heights = {log.log_id: max(log.heads).seq for log in ledger.heads() if log.heads}
+    authors = {log_id: one.name for one in world.devices.values() for log_id in one.storage.own.log_ids()}
     for device in world.honest:
         if device.process is None:
             continue
-        for log_id in device.process.node.frontier.logs:
+        for log_id, author in authors.items():
             seq = heights.get(log_id, -1) + 1
             if device.process.counts_as_settled(log_id, seq):
-                author = device.process.name_of(log_id)
                 yield f"{device.name} counts entry {seq} of a log of {author} as settled, but the ledger lacks it"
 
 

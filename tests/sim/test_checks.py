@@ -326,6 +326,11 @@ def order_was_served_that_no_log_has(world: World) -> None:
     world.truth.tills[seller(world).name].served[bytes(16)] = 650
 
 
+def new_sale_was_never_acknowledged(world: World) -> None:
+    """tests/sim/test_liveness.py makes the product stall at each step."""
+    world.truth.stalled.append(f"{seller(world).name} has no acknowledgement of its new sale")
+
+
 BREAKS: Final[list[tuple[Break, set[Check]]]] = [
     (sends_before_its_disk_has_it, {Check.DURABLE_BEFORE_VISIBLE}),
     (loses_the_newest_entry_of_a_log, {Check.NOTHING_ACKNOWLEDGED_IS_LOST, Check.CONVERGENCE}),
@@ -365,6 +370,7 @@ BREAKS: Final[list[tuple[Break, set[Check]]]] = [
     (drawer_has_a_cent_too_much, {Check.REGISTERS_AGREE}),
     (card_was_charged_and_nobody_told, {Check.REGISTERS_AGREE}),
     (order_was_served_that_no_log_has, {Check.REGISTERS_AGREE}),
+    (new_sale_was_never_acknowledged, {Check.LIVENESS}),
 ]
 
 

@@ -13,6 +13,7 @@ from mesh.testing.checks import Check
 from mesh.testing.network import Quality
 from mesh.testing.packaged import find_scenario, packaged, packaged_text
 from mesh.testing.scenario import (
+    Action,
     Adversary,
     BadScenario,
     Courier,
@@ -85,6 +86,9 @@ def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
         (SMALL + "[faults]\nearthquake = 1", "there is no fault 'earthquake'; there are: backbone_down"),
         (SMALL + "[faults]\ncrash = 0.5", "'crash' happens a whole number of times, not 0.5"),
         (SMALL + "[adversaries]\nlair = 1", "there is no adversary 'lair'"),
+        (SMALL + "[actions]\nrename_zones = 1", "there is no action 'rename_zones'; did you mean 'rename_zone'?"),
+        (SMALL + "[actions]\nrestore_ledger = 1\n[faults]\nsettlement_power_cut = 1", "cannot be combined with"),
+        ("liveness_s = 60" + SMALL, "liveness_s needs a gateway"),
         (SMALL + "[phones]\ncount = 200", "at most 100 phones walk, not 200"),
         (SMALL + "[phones]\ncount = 1\nkilled = 2", "phones.killed is a share, from 0 to 1"),
         (SMALL + "[phones]\nwalk_s = 0", "phones.walk_s is more than nothing"),
@@ -122,8 +126,8 @@ def test_file_that_is_no_scenario_is_named(tmp_path: Path, content: bytes | None
 # -- The page ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("kind", [*Fault, *Adversary], ids=lambda kind: kind.value)
-def test_every_fault_and_adversary_has_a_line_on_the_page(kind: Fault | Adversary) -> None:
+@pytest.mark.parametrize("kind", [*Fault, *Adversary, *Action], ids=lambda kind: kind.value)
+def test_every_fault_and_adversary_has_a_line_on_the_page(kind: Fault | Adversary | Action) -> None:
     assert re.search(rf"^\| `{kind.value}` \| .{{20,}} \|$", PAGE, re.MULTILINE)
 
 

@@ -1,0 +1,130 @@
+"""The venue keeps settling after every operator action, and the liveness check notices when it does not."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.testing.checks import Check
+from mesh.testing.packaged import find_scenario
+from mesh.testing.phones import Place
+from mesh.testing.run import play
+from mesh.testing.scenario import Action, Zone, drawn
+from mesh.testing.shrink import shrink
+from mesh.testing.sweep import replay_command
+from mesh.views.receipts import ReceiptsView
+from mesh.views.venue_document import VenueDocumentView
+
+SCENARIO = find_scenario("operator-actions")
+SEEDS = range(1, 31)
+QUICK_SEEDS = SEEDS[:2]
+SMALL = replace(
+    SCENARIO,
+    zones=(Zone("north", readers=0, gateways=1), Zone("forest", readers=1, tills=0, connected=False)),
+    duration_s=20,
+    settle_s=20,
+    liveness_s=40,
+    faults={},
+    actions={},
+    real_signatures=0.0,
+)
+"""One till beside the gateway, and one bar that only phones reach."""
+
+
+def play_small(**actions):
+    return play(replace(SMALL, actions=actions), 1)
+
+
+def reported(outcome, check=Check.LIVENESS):
+    return "\n".join(violation.sentence for violation in outcome.violations if violation.check is check)
+
+
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=[] if seed in QUICK_SEEDS else pytest.mark.full) for seed in SEEDS]
+)
+def test_operator_actions_violate_no_check(seed):
+    assert play(SCENARIO, seed).violations == (), replay_command(SCENARIO.name, seed)
+
+
+def test_tested_seeds_draw_every_action_several_times():
+    performed = [name for seed in SEEDS for name in drawn(SCENARIO, seed).actions]
+    assert min(performed.count(action.value) for action in Action) >= 5
+
+
+@pytest.mark.full
+def test_run_with_every_action_passes_and_is_deterministic():
+    first, second = (play(replace(SCENARIO, actions_at_once=0), 1) for _ in range(2))
+    assert first.violations == ()
+    assert first.fired.items() >= SCENARIO.actions.items()
+    assert first == second
+
+
+def test_bar_reached_only_by_phones_settles_after_three_key_rotations():
+    assert play_small(rotate_bundle_key=3).violations == ()
+
+
+def test_new_sales_are_acknowledged_after_a_ledger_restore():
+    assert play_small(restore_ledger=1).violations == ()
+
+
+def test_shrinking_removes_irrelevant_actions():
+    shrunk = shrink(SCENARIO, lambda scenario: "undo_restore" in scenario.actions)
+    assert shrunk.scenario.actions == {"undo_restore": 1}
+
+
+# -- The check fires ---------------------------------------------------------------------------------------------------
+
+
+def test_missing_acknowledgement_is_reported(monkeypatch):
+    monkeypatch.setattr(ReceiptsView, "fold_succession", lambda view, body: None)
+    outcome = play_small(restore_ledger=1)
+    assert "bar forest 1 has no acknowledgement of its new sale" in reported(outcome)
+    assert "office does not count all sales of bar forest 1, till north 1 as settled" in reported(outcome)
+
+
+def test_offline_limits_that_do_not_renew_are_reported(monkeypatch):
+    monkeypatch.setattr("reader.risk._is_backed", lambda backing: False)
+    assert "bar forest 1 has not renewed the offline limits" in reported(play_small())
+
+
+@pytest.mark.full
+def test_sale_posted_twice_is_reported(monkeypatch):
+    read_card = SqliteLedger.card
+
+    def with_duplicates(ledger, card):
+        found = read_card(ledger, card)
+        again = {(posting[::-1], account): amount for (posting, account), amount in found.books.lines.items()}
+        return replace(found, books=replace(found.books, lines=found.books.lines | again))
+
+    monkeypatch.setattr(SqliteLedger, "card", with_duplicates)
+    assert "has not posted the new sale of bar forest 1 exactly once" in reported(play_small())
+
+
+@pytest.mark.full
+def test_zone_that_phones_no_longer_serve_is_reported(monkeypatch):
+    monkeypatch.setattr(Place, "give", lambda place, name: None)
+    problems = reported(play_small(replace_service=1, rename_zone=1))
+    assert "has not posted the new sale of bar forest 1" in problems
+    assert "bar forest 1 lacks 1 of 1 revocations" in problems
+    assert "bar forest 1 and the office use different bundle keys" in problems
+    assert "bar forest 1 and the office have different venue documents" in problems
+
+
+@pytest.mark.full
+def test_edits_that_every_device_ignores_are_reported(monkeypatch):
+    fold = VenueDocumentView.fold
+    monkeypatch.setattr(VenueDocumentView, "fold", lambda view, *entry: view.changes() or fold(view, *entry))
+    problems = reported(play_small(edit_limits=1, rename_zone=1))
+    assert "bar forest 1 lacks the edit of offline_ceiling_minor" in problems
+    assert "bar forest 1 has the zones forest, north instead of" in problems
+
+
+def test_acknowledged_entries_that_the_ledger_lost_are_reported():
+    def lose_the_ledger(world):
+        world.settlement.replace_ledger(None)
+        world.settlement.start()
+
+    problems = reported(play(SMALL, 1, after=lose_the_ledger), Check.SETTLED_WHOLE)
+    assert "bar forest 1 counts entry 0 of a log of till north 1 as settled, but the ledger lacks it" in problems
