@@ -42,7 +42,7 @@ class _Round:
 
     venue: Path
     reached: list[str] = field(default_factory=list)
-    """Names of devices that held the same as the manager."""
+    """Names of devices that confirmed holding the manager's entries."""
     warnings: list[str] = field(default_factory=list)
     learned: Learned = field(default_factory=Learned)
 
@@ -63,7 +63,7 @@ class _Round:
             await publishing.run()
             nursery.cancel_scope.cancel()
         self.reached = sorted(device.name for device in publishing.reached.values())
-        self.learned = learn(self.venue, program.device, has_met=bool(self.reached))
+        self.learned = learn(self.venue, program.device, has_met=publishing.was_in_step)
         if (document := view.document()) is not None:
             self.warnings += unknown_zone_lines(publishing, document.zones)
         self.warnings += unreached_lines(publishing)

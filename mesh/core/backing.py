@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
@@ -42,6 +42,8 @@ class OwnLog:
     kept_by_two: int
     holders: tuple[DeviceCertificate, ...]
     """Those that keep something of it, whoever keeps most first."""
+    acknowledged_on: frozenset[int] = frozenset()
+    """The current links whose peers keep all of it. Unlike `holders`, this is not truncated."""
 
 
 @dataclass(slots=True)
@@ -51,6 +53,10 @@ class _Hello:
     digest: bytes
     own_heads: dict[bytes, int]
     is_shared: bool = False
+    serial: int = 0
+    """Of the peer, once its hello was accepted."""
+    acknowledged: dict[bytes, int] = field(default_factory=dict)
+    """Up to where the peer has said on this link that it keeps each own log."""
 
 
 class Backing:
@@ -96,6 +102,7 @@ class Backing:
             holders.pop(peer.serial, None)
         hello = self._hellos[link]
         hello.is_shared = hello.digest == digest
+        hello.serial = peer.serial
         kept = self._durable.get(peer.log_key, {})
         if hello.is_shared and kept and self._is_all(kept, peer):
             return [Send(link, encode_message(Kept(())))]
@@ -125,6 +132,7 @@ class Backing:
         for log_id, seq in kept.logs or everything:
             if log_id not in self._own or seq > self._own_head(log_id):
                 continue
+            hello.acknowledged[log_id] = max(seq, hello.acknowledged.get(log_id, -1))
             holders = self._kept.setdefault(log_id, {})
             holders[peer.serial] = max(seq, holders.get(peer.serial, -1))
             if len(holders) > KEPT_HOLDERS_MAX:
@@ -138,7 +146,12 @@ class Backing:
             kept = {who: min(seq, most) for who, seq in self._kept.get(log_id, {}).items() if who not in revocations}
             most_first = sorted(kept, key=lambda serial: (-kept[serial], serial))
             by_one, by_two = (*(kept[serial] for serial in most_first), -1, -1)[:2]
-            yield OwnLog(log_id, head, by_one, by_two, tuple(self._holders[serial] for serial in most_first))
+            links = frozenset(
+                link
+                for link, hello in self._hellos.items()
+                if hello.acknowledged.get(log_id) == head and hello.serial not in revocations
+            )
+            yield OwnLog(log_id, head, by_one, by_two, tuple(self._holders[serial] for serial in most_first), links)
 
     def _own_head(self, log_id: bytes) -> int:
         return self._frontier.logs[log_id].branches[OWN_BRANCH].head.seq

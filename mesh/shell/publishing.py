@@ -28,6 +28,9 @@ _NEXT_S: Final = 3.0
 """How long to wait for a further device."""
 _DIRECT_S: Final = 5.0
 """How long to wait for a device whose address is known."""
+_COMPARE_S: Final = 2.0
+"""How long a peer that is not in step has for offering the entries that the manager lacks."""
+_POLL_S: Final = 0.1
 
 
 class PublishingRound:
@@ -35,7 +38,9 @@ class PublishingRound:
 
     def __init__(self, network: Network, retired: Collection[int]) -> None:
         self.reached: dict[str, DeviceCertificate] = {}
-        """Devices that confirmed holding the same entries as the manager, by node name."""
+        """Devices that confirmed holding the manager's entries, by node name."""
+        self.was_in_step = False
+        """Whether the manager also held everything that one of them held."""
         self.discovered: dict[str, PeerFound] = {}
         """The latest announcement of each node."""
         self._network = network
@@ -53,7 +58,7 @@ class PublishingRound:
             visited.add(zone)
             if zone != self._device.node.zone:
                 await self._network.move(zone)
-            await self._collect(_FIRST_S, is_done=lambda: False)
+            await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
         # Each device is tried at every address that it announces, and at least twice.
         while pending := [peer for peer in self._pending() if self._attempts[peer.node] < max(2, len(peer.addresses))]:
             for batch in _batches(pending):
@@ -104,12 +109,12 @@ class PublishingRound:
         # A device that has enough links turns announced peers away, but admits one that is not announced.
         self._network.settings = replace(self._network.settings, peers=peers, mdns=False)
         await self._network.move(batch[0].zone)
-        await self._collect(_DIRECT_S, is_done=lambda: all(self._is_current(peer.node) for peer in batch))
+        await self._collect(_DIRECT_S, _DIRECT_S, is_done=lambda: all(self._is_current(peer.node) for peer in batch))
 
-    async def _collect(self, timeout_s: float, *, is_done: Callable[[], bool]) -> None:
+    async def _collect(self, first_s: float, next_s: float, *, is_done: Callable[[], bool]) -> None:
         """Record confirmations until `is_done`, or until no further device confirms and no download is under way."""
         confirmed: set[str] = set()
-        deadline = trio.current_time() + timeout_s
+        deadline = trio.current_time() + first_s
         while not is_done() or self._device.node.pending_logs:
             held = self._device.entries_held
             with trio.move_on_at(deadline) as waiting:
@@ -122,14 +127,31 @@ class PublishingRound:
             else:
                 confirmed.add(node)
                 await complete(self._device)  # What the peer knew may show that the bundle key has to be repaired.
-            deadline = trio.current_time() + _NEXT_S
+            deadline = trio.current_time() + next_s
 
     async def _next_confirmation(self) -> str:
-        while not isinstance(notice := await self._notices.receive(), PeerInStep):
-            pass
-        self.reached[notice.peer.node] = notice.peer
-        self._confirmed_versions[notice.peer.node] = self._version()
-        return notice.peer.node
+        peer = None
+        while peer is None:
+            with trio.move_on_after(_POLL_S):
+                while not isinstance(notice := await self._notices.receive(), PeerInStep):
+                    pass
+                peer, self.was_in_step = notice.peer, True
+            peer = peer or next(self._acknowledging_peers(), None)
+        self.reached[peer.node] = peer
+        self._confirmed_versions[peer.node] = self._version()
+        return peer.node
+
+    def _acknowledging_peers(self) -> Iterator[DeviceCertificate]:
+        """Yield unconfirmed peers that have stored all of the manager's logs.
+
+        While sales keep arriving, two devices may never hold exactly the same entries at one moment.
+        """
+        now = trio.current_time()
+        status = self._device.node.status(now)
+        for one in status.peers:
+            has_all = status.own_logs and all(one.link in log.acknowledged_on for log in status.own_logs)
+            if has_all and now - one.met_at >= _COMPARE_S and not self._is_current(one.peer.node):
+                yield one.peer
 
 
 def _batches(peers: Sequence[PeerFound]) -> Iterator[list[PeerFound]]:

@@ -1,0 +1,40 @@
+"""A publishing round confirms devices that are never exactly in step with the office, as in a busy zone."""
+
+import pytest
+import trio
+
+from mesh.core.kinds import Role
+from mesh.limits import KEPT_HOLDERS_MAX
+from mesh.shell.device import PeerInStep, open_device
+from mesh.shell.enrolment import make_device
+from mesh.shell.network import Endpoint, Network, Settings
+from mesh.shell.publishing import PublishingRound
+from mesh.shell.venue import accept_answer, create_venue, edit_document, enrol
+from mesh.views.automerge_document import DocumentFields, Edit
+
+HERE = "127.0.0.1"
+
+
+async def run_device(directory, peers=(), *, task_status):
+    async with open_device(directory, zone="north") as device, trio.open_nursery() as nursery:
+        network = Network(device, Settings(Endpoint(HERE, 0), peers, mdns=False))
+        await nursery.start(network.run)
+        task_status.started(network)
+
+
+@pytest.mark.full
+async def test_devices_confirm_by_acknowledging_the_logs_of_the_office(tmp_path, nursery):
+    venue, bars = tmp_path / "event", []
+    await create_venue(venue, "manager", DocumentFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
+    for name in map(str, range(KEPT_HOLDERS_MAX + 1)):
+        _, answer = await enrol(venue, make_device(tmp_path / name, name), frozenset({Role.READER}))
+        accept_answer(tmp_path / name, answer)
+        bars.append(await nursery.start(run_device, tmp_path / name))
+    await edit_document(venue, Edit(per_tap_cap_minor=2000))
+    office = await nursery.start(run_device, venue / "manager", tuple(Endpoint(HERE, bar.port) for bar in bars))
+    notify = office.device.notify
+    office.device.notify = lambda notice: isinstance(notice, PeerInStep) or notify(notice)
+    publishing = PublishingRound(office, retired=())
+    await publishing.run()
+    assert (len(publishing.reached), publishing.unreached(), publishing.was_in_step) == (len(bars), [], False)
+    assert {bar.device.venue.document().per_tap_cap_minor for bar in bars} == {2000}
