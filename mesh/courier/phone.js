@@ -205,7 +205,7 @@ async function forgotten(piece) {
 async function refused(piece, error) {
   const isDamaged = error.status === 400;
   remark = `${here.place} did not take a piece from ${piece.bar}: ${error.message}`;
-  if (error.status === 409) remark += ". This phone keeps it. If this happens again, ask the office to run: tapmesh venue publish";
+  if (error.status === 409) remark += " This phone keeps it. If this happens again, ask the office to run: tapmesh venue publish";
   if (isDamaged) remark += ` Go to ${piece.bar} once more: it has all of it.`;
   if (isDamaged) await forgotten(piece);
   if (error.status === 409) await mark(piece.name, { locked: true });
@@ -308,7 +308,7 @@ function rows() {
   const lines = [...bars].map(([bar, pieces]) => {
     const open = pieces.filter((piece) => piece.open), told = open.length ? open : pieces;
     const when = !open.length ? "arrived" : open.every((piece) => piece.gate) ? "at the gate" : clock(Math.min(...open.map((piece) => piece.taken)));
-    return [bar, when, amount(total(told))];
+    return [bar, when, total(told) ? amount(total(told)) : "records"];
   });
   const row = (cell, texts) => {
     const made = document.createElement("tr");

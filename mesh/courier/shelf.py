@@ -54,6 +54,7 @@ class Chain:
     pieces: list[Piece] = field(default_factory=list)
     key_pieces: list[Piece] = field(default_factory=list)
     is_manager_log: bool = False
+    _previous_entry: bytes = b""
 
     @property
     def next_seq(self) -> int:
@@ -62,9 +63,13 @@ class Chain:
 
     def extend(self, entries: Sequence[bytes]) -> None:
         """Take in the entries from :attr:`next_seq` on."""
+        self._extend_pieces(entries)
         if self.is_manager_log:
             for entry in entries:
                 self._extend_key_pieces(entry)
+                self._previous_entry = entry
+
+    def _extend_pieces(self, entries: Sequence[bytes]) -> None:
         while entries:
             last = self.pieces[-1] if self.pieces else None
             room = 0 if last is None else _room(last, entries)
@@ -79,12 +84,17 @@ class Chain:
         entry = decode_entry(data)
         if entry.kind not in KEY_PIECE_KINDS:
             return
-        last = self.key_pieces[-1] if self.key_pieces else None
-        if last is not None and last.name.last_seq + 1 == entry.seq and _room(last, [data]):
+        last = next((piece for piece in self.key_pieces[-1:] if piece.name.last_seq + 1 == entry.seq), None)
+        if last is not None and _room(last, [data]):
             grown = self._piece(last.name.first_seq, last, [data])
             self.key_pieces[-1] = replace(grown, key_kinds=last.key_kinds | {entry.kind})
+            return
+        if last is not None and any(piece.name.first_seq == entry.seq for piece in self.pieces):
+            # Overlap, to get a name of its own: released devices need the ordinary piece under a key that they have.
+            new = self._piece(entry.seq - 1, None, [self._previous_entry, data])
         else:
-            self.key_pieces.append(replace(self._piece(entry.seq, None, [data]), key_kinds=frozenset({entry.kind})))
+            new = self._piece(entry.seq, None, [data])
+        self.key_pieces.append(replace(new, key_kinds=frozenset({entry.kind})))
 
     def _piece(self, first_seq: int, before: Piece | None, entries: Sequence[bytes]) -> Piece:
         last_seq = (first_seq if before is None else before.name.last_seq + 1) + len(entries) - 1

@@ -71,3 +71,17 @@ def test_shorter_piece_is_dropped_only_where_the_longer_one_surely_has_all_of_it
     other = Name(bytes(16), 512, 600, bytes(8))
     assert list(outdated([short, long, other], lambda name: True)) == [short]
     assert list(outdated([short, long, other], lambda name: name != long)) == []
+
+
+def test_key_pieces_of_a_long_log_cover_it_under_names_of_their_own():
+    log = LogWriter(VENUE.device("office", Role.MANAGER), Lane.CONTROL)
+    for _ in range(30):
+        log.append(Kind.BUNDLE_KEY, bytes(27_000))
+    whole, stepwise = (Chain(log.log_id, Lane.CONTROL, is_manager_log=True) for _ in range(2))
+    whole.extend(log.entries)
+    for entry in log.entries:
+        stepwise.extend([entry])
+    assert stepwise == whole
+    names = [piece.name for piece in whole.key_pieces]
+    assert {seq for name in names for seq in range(name.first_seq, name.last_seq + 1)} == set(range(1, 31))
+    assert {name.first_seq for name in names}.isdisjoint(piece.name.first_seq for piece in whole.pieces)
