@@ -28,6 +28,7 @@ MODULES: Final = (
     *(f"reader/chips/{name}.py" for name in ("ntag21x", "iso_dep", "radio", "profile")),
     *("mesh/core/currency.py", "mesh/views/wristband_number.py"),
     "mesh/views/till_report.py",
+    "reader/stale_orders.py",
 )
 NOT_SHOWN: Final = frozenset(
     {
