@@ -8,7 +8,7 @@ Rules:
   from a copy may still lack statements, so it leaves a random gap before each number: none is signed twice.
 * The first statement about a device cuts where its entries, as the office's manager holds them, stop counting now. What
   is contested then (a fork, a bad signature) stays outside, unless a place in it is named.
-* Places that a later statement does not name stay where the one before it put them.
+* Places that a later statement does not name stay where the one before it put them, as far as there is room.
 * The name of a revoked device is free for another one, and its join code is void before it is.
 * A name means the device that has it now. Where several had it and a cut is given, only a fingerprint is clear enough.
 """
@@ -248,10 +248,17 @@ async def _cut(
             return await held_cut(device, certificate.serial)
         case places:
             cut = dict(holding[0].cut) if len(holding) == 1 else {}
-            cut.update([await _resolve(device, certificate, place) for place in places])
+            named = dict([await _resolve(device, certificate, place) for place in places])
+            cut |= named
+            # A flood may have filled the cutoff. Named places displace held logs, those with the lowest priority first.
+            logs = device.node.frontier.logs
+            others = sorted((logs[log_id] for log_id in (cut.keys() & logs.keys()) - named.keys()), key=_priority)
+            left_out = 0
+            while others and len(cut) > REVOCATION_CUT_LOGS_MAX:
+                left_out += cut.pop(others.pop().log_id).seq > 0
             if len(cut) > REVOCATION_CUT_LOGS_MAX:
                 raise NoSuchPlace(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
-            return cut, 0
+            return cut, left_out
 
 
 async def held_cut(device: Device, serial: int) -> tuple[dict[bytes, Position], int]:

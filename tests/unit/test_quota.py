@@ -23,7 +23,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.messages import FrontierPart, Want, encode_message
 from mesh.core.quota import DEFERRED_PER_LANE_MAX
 from mesh.shell.device import QuotaUsedUp, open_device
-from mesh.shell.revoke import revoke
+from mesh.shell.revoke import Place, revoke
 from mesh.shell.status import status_on_disk
 from mesh.views.automerge_change import Change
 from mesh.views.card_record import record_hash
@@ -204,6 +204,9 @@ async def test_one_revocation_names_every_money_log_of_a_flooding_device(tmp_pat
         bring(device, *flood(600, 1), *money, *flood(20, first=2000))
     outcome = await revoke(tmp_path, "faulty", None)
     assert {log.log_id for log in money} <= outcome.statement.cut.keys() and not outcome.left_out
+    late = filled(FAULTY, 2)
+    outcome = await revoke(tmp_path, "faulty", [Place(late.log_id.hex(), 1, late.head_id.hex())])
+    assert {log.log_id for log in (*money, late)} <= outcome.statement.cut.keys() and not outcome.left_out
 
 
 async def test_office_reserves_the_end_of_its_quota_for_revocations(tmp_path, monkeypatch):
