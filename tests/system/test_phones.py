@@ -60,7 +60,9 @@ class Phone:
 
     def walk(self, zone: str = "") -> None:
         """Out of reach, and into the next zone if there is one."""
-        self.place.cut(self.host)  # The system forgets whose address was whose, as when it joins another Wi-Fi.
+        self.place.cut(self.host)
+        # A phone forgets hardware addresses when it changes Wi-Fi. The kernel may not notice so short a loss of link.
+        self.host.namespace.ip(f"neighbour flush dev {INTERFACE}")
         if zone:
             self.place.plug(self.host, zone)
 
