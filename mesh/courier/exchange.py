@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from mesh.core.events import Brought
 from mesh.core.frontier import Frontier
 from mesh.core.node import Node
+from mesh.courier.capacity import select_pieces
 from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import Name
 from mesh.courier.shelf import Piece, Shelf, outdated, to_take
-from mesh.limits import PARCELS_PER_PHONE_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,13 @@ class Plan:
 
 
 def plan_visit(
-    shelf: Shelf, keyring: Keyring, held: Collection[Name], missing: Collection[Name], is_safe: Callable[[Name], bool]
+    node: Node,
+    shelf: Shelf,
+    keyring: Keyring,
+    *,
+    held: Collection[Name],
+    missing: Collection[Name],
+    is_safe: Callable[[Name], bool],
 ) -> Plan:
     """Plan for a phone that holds the pieces `held`, of which the device lacks `missing`."""
     key_pieces = {piece.name: piece for piece in shelf.key_pieces()}
@@ -35,11 +41,16 @@ def plan_visit(
         *(piece for piece in pieces if piece.name not in keys),
         *(piece for piece in keys.values() if not piece.is_urgent),
     ]
+    if not keyring.can_seal:
+        take = []
+    superseded = set(outdated(held, shelf.is_on_one_chain)) - key_pieces.keys()
+    urgent = {name for name, piece in key_pieces.items() if piece.is_urgent}
+    kept = select_pieces({*held, *(piece.name for piece in take)} - superseded, urgent, node, is_safe)
     return Plan(
         # Key pieces usually begin at seq 1, and unlock the others. Any other order costs one more round.
         want=sorted(missing, key=lambda name: (name.first_seq != 1, name)),
-        take=take[:PARCELS_PER_PHONE_MAX] if keyring.can_seal else [],
-        drop=[name for name in outdated(held, shelf.is_on_one_chain) if name not in key_pieces],
+        take=[piece for piece in take if piece.name in kept],
+        drop=[name for name in held if name not in kept],
     )
 
 

@@ -3,6 +3,7 @@
 // what is taken; this page only keeps bytes, so a phone needs no key. mesh/courier/phones.py has the other side.
 
 const ASK_MS = 1500, SILENCE_MS = 3000, BOOKING_MS = 10000, NEAR_MS = 1000, AWAY_MS = 500;
+const NAMES_MAX = 7000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
 const NO = "Refused: "; // How a bar says no. Anybody else who answers at this address, in a café for example, is no bar.
 const one = (selector) => document.querySelector(selector);
 
@@ -129,7 +130,7 @@ async function meet() {
   }
 }
 
-const announce = async () => json(await ask("POST", "/carry", JSON.stringify({ phone, names: [...held.keys()] }), BOOKING_MS));
+const announce = async () => json(await ask("POST", "/carry", JSON.stringify({ phone, names: [...held.keys()].slice(0, NAMES_MAX) }), BOOKING_MS));
 
 async function follow(plan) {
   remark = here.can_seal ? "" : "This venue has no key for phones. In the office: tapmesh venue rotate-bundle-key";

@@ -53,6 +53,8 @@ from mesh.web.pages import HEADERS, LOOK, load_files, refused
 FILES: Final = {"/": "phone.html", "/phone.css": "phone.css", "/phone.js": "phone.js"}
 NAME_EVERYWHERE: Final = "carry.internal"
 """What access points may call themselves besides their address."""
+NAMES_PER_REQUEST_MAX: Final = 2 * PARCELS_PER_PHONE_MAX
+"""A phone takes before it drops, so an interrupted visit can leave it with two loads."""
 _LISTEN_AGAIN_S: Final = 5.0
 _PARCEL_PATH: Final = "/parcel/"
 _PARCEL: Final = "application/octet-stream"
@@ -162,7 +164,9 @@ class Phones:
         await self.library.catch_up()
         is_safe = self.library.is_safe
         missing = [name for name in sorted(held) if not await self.library.holds(name)]
-        plan = plan_visit(self.library.shelf, self._keyring, held, missing, is_safe)
+        plan = plan_visit(
+            self._device.node, self.library.shelf, self._keyring, held=held, missing=missing, is_safe=is_safe
+        )
         money = {name for name in held if self.library.lane(name) is Lane.MONEY}
         unsettled = {name for name in money if not is_safe(name)}
         if not any(self._is_open(piece) for piece in plan.take):
@@ -271,8 +275,8 @@ def _parse_ask(body: bytes) -> tuple[bytes, set[Name]]:
         phone, names = bytes.fromhex(asked["phone"]), asked["names"]
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadParcel("a phone says who it is and which parcels it has") from error
-    if len(phone) != PHONE_BYTES or not isinstance(names, list) or len(names) > PARCELS_PER_PHONE_MAX:
-        raise BadParcel(f"a phone has a number of {PHONE_BYTES} bytes, and at most {PARCELS_PER_PHONE_MAX} parcels")
+    if len(phone) != PHONE_BYTES or not isinstance(names, list) or len(names) > NAMES_PER_REQUEST_MAX:
+        raise BadParcel(f"a phone has a number of {PHONE_BYTES} bytes, and at most {NAMES_PER_REQUEST_MAX} parcels")
     return phone, {parse_name(str(name)) for name in names}
 
 

@@ -69,7 +69,9 @@ class Place:
                 chain.extend([entry for segment in path for entry in store.read_entries(log.log_id, segment)])
             self.process.views.receipts.verify(log.log_id)
         missing = [name for name in sorted(held) if not self._holds(name)]
-        return plan_visit(self._shelf, self._keyring, held, missing, self.is_safe)
+        return plan_visit(
+            self.process.node, self._shelf, self._keyring, held=held, missing=missing, is_safe=self.is_safe
+        )
 
     def is_safe(self, name: Name) -> bool:
         return self.process.views.receipts.covers(name.log_id, name.last_seq)

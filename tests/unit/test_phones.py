@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.courier.phones import Phones
+from mesh.courier.phones import NAMES_PER_REQUEST_MAX, Phones
 from mesh.limits import PARCELS_PER_PHONE_MAX, PHONES_ASK_BYTES_MAX
 from mesh.shell.device import Device, open_device
 from mesh.shell.program import Program
@@ -23,7 +23,7 @@ from tests.factory import LogWriter, Wristband
 from tests.system.processes import Enrolled, own_venue
 
 PHONE = "00112233aabbccdd"
-TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(PARCELS_PER_PHONE_MAX + 1)]
+TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(NAMES_PER_REQUEST_MAX + 1)]
 
 
 @dataclass
@@ -103,6 +103,10 @@ async def test_another_page_may_not_speak_for_a_phone(place: Place) -> None:
 async def test_what_no_phone_would_say_is_refused_in_words(place: Place, asked: bytes) -> None:
     status, answer = await place.asks("POST", "/carry", asked)
     assert status == 400 and answer.startswith(b"Refused: ")
+
+
+async def test_overfull_phone_is_told_to_drop_the_surplus(place):
+    assert len((await place.carries(*TOO_MANY[: PARCELS_PER_PHONE_MAX + 7]))["drop"]) == 7
 
 
 async def test_bounds_are_kept_and_nothing_else_is_served(place: Place) -> None:

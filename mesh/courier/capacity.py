@@ -1,0 +1,57 @@
+"""How authors share a phone that cannot hold every piece. Pure. Normative text: docs/spec/bundle.md.
+
+The choice ignores amounts, which a stolen device can invent. Dropping a piece deletes nothing on any device.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection
+from enum import IntEnum
+from typing import Final
+
+from mesh.core.kinds import Lane
+from mesh.core.node import Node
+from mesh.courier.parcels import Name
+from mesh.limits import PARCELS_PER_PHONE_MAX
+
+URGENT_PIECES_PER_AUTHOR_MAX: Final = 512
+"""Further key pieces count against the manager's ordinary share."""
+
+
+class _Tier(IntEnum):
+    URGENT = 0
+    ORDINARY = 1
+    TELEMETRY = 2
+    SUSPECT = 3
+
+
+def select_pieces(names: set[Name], urgent: Collection[Name], node: Node, is_safe: Callable[[Name], bool]) -> set[Name]:
+    """Return the pieces that fit on a phone: tier by tier, and within a tier one of each author in turn."""
+    if len(names) <= PARCELS_PER_PHONE_MAX:
+        return names
+    logs = node.frontier.logs
+    suspects = {*node.revocations.serials(), *(usage.device.serial for usage in node.quotas.all() if usage.is_exceeded)}
+
+    def preference(name: Name) -> tuple[int, int, int, Name]:
+        lane = logs[name.log_id].genesis.lane if name.log_id in logs else Lane.MONEY
+        if name.last_seq == 0:  # An empty log.
+            return 3, 0, 0, name
+        if lane is Lane.MONEY and not is_safe(name):  # Oldest first: the ledger acknowledges a log from its beginning.
+            return 0, name.first_seq, -name.last_seq, name
+        return 1 if lane is Lane.CONTROL else 2, 0, -name.last_seq, name
+
+    turns: Counter[tuple[_Tier, int | None]] = Counter()
+    ranked = []
+    for name in sorted(names, key=preference):
+        log = logs.get(name.log_id)
+        author = None if log is None else log.genesis.certificate.serial
+        if author in suspects:
+            tier = _Tier.SUSPECT
+        elif name in urgent and turns[_Tier.URGENT, author] < URGENT_PIECES_PER_AUTHOR_MAX:
+            tier = _Tier.URGENT
+        else:
+            tier = _Tier.TELEMETRY if log is not None and log.genesis.lane is Lane.TELEMETRY else _Tier.ORDINARY
+        turns[tier, author] += 1
+        ranked.append((tier, turns[tier, author], name))
+    return {name for _, _, name in sorted(ranked)[:PARCELS_PER_PHONE_MAX]}
