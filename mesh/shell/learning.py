@@ -94,8 +94,9 @@ def _alike(authority: Authority, learned: Sequence[DeviceCertificate]) -> tuple[
     pairs = (
         {one, other}
         for one in learned
+        if one in holders
         for other in holders
-        if one in holders and one.link_key != other.link_key and same_device_name(one.name, other.name)
+        if one.link_key != other.link_key and same_device_name(one.name, other.name)
     )
     return tuple(sorted(set[DeviceCertificate]().union(*pairs), key=lambda certificate: certificate.serial))
 
