@@ -100,8 +100,7 @@ async def serve(
     now_us, pauses, is_online = device.surroundings.monotonic_us, Pauses(), partial(_is_online, program)
     venue = VenueViews(device.views, partial(author_name, device), now_us, is_online)
     device.heard = venue.arrived
-    identity = identity_of(device)
-    lines = Lines(program, venue)
+    identity, lines = identity_of(device), Lines(program, venue)
     await say_rules(device)
     await announce_opening(device)
     journal = await open_journal(device)
@@ -156,8 +155,9 @@ async def serve(
                 view = TerminalView(live)
                 program.output.aside = True
                 nursery.start_soon(view.run)
-            for task in (dates.run, partial(journal.quota.watch, displays.refused), *counter.tasks):
+            for task in (dates.run, *counter.tasks):
                 nursery.start_soon(task)
+            nursery.start_soon(journal.quota.watch, displays.refused)
             nursery.start_soon(tell_of_taps, recorder, device)
             nursery.start_soon(verify_receipts, device)
             nursery.start_soon(watch, journal.storage, device, displays.refused)
