@@ -20,6 +20,7 @@ from typing import Final
 from gateway.epochs import EpochTracker, SuccessionRefused
 from gateway.forward import LocalHead
 from gateway.sender import Forwarded, Refused, Sender, SenderNotice, SentAgain
+from gateway.sender import Unreachable as UnreachableNotice
 from gateway.settlement.answers import HeadState
 from gateway.settlement.copies import back_up
 from gateway.settlement.epochs import DuplicateService, EpochKeeper
@@ -293,7 +294,8 @@ class Gateway:
         self._random = chance
         self._reaches = reaches
         self._poll_s = poll_s
-        self._connected_to = settlement.starts
+        self._connected_to: int | None = None
+        """Which start of the service the open connection belongs to."""
         self.withholds: Callable[[bytes], bool] | None = None
         """Which logs a dishonest gateway does not forward; None in an honest one."""
         line, publish = Line(self, settlement), partial(self._append, Kind.SUCCESSION)
@@ -315,6 +317,8 @@ class Gateway:
         match notice:
             case Forwarded(_, stored, _):
                 self.counts.stored += stored
+            case UnreachableNotice():
+                self._connected_to = None
             case Refused():
                 self.counts.refused += 1
             case SentAgain(resent, changed):
@@ -329,6 +333,7 @@ class Gateway:
 
     async def trip(self) -> None:
         """One way over the uplink; raises :class:`Unreachable` where it is down."""
+        connected_to, self._connected_to = self._connected_to, None  # Any failure closes the connection.
         if not self._reaches():
             await Until(lambda resume: self._clock.after(GIVES_UP_S, resume))
             raise Unreachable("the settlement service cannot be reached")
@@ -336,9 +341,9 @@ class Gateway:
             raise Unreachable("the settlement service is revoked")
         takes_s = self._random.uniform(*TRIP_S)
         await Until(lambda resume: self._clock.after(takes_s, resume))
-        if self._connected_to != self._settlement.starts:
-            self._connected_to = self._settlement.starts
-            raise Unreachable("the settlement service restarted, which closed the connection")
+        if self._settlement.ledger is None or connected_to not in {None, self._settlement.starts}:
+            raise Unreachable("the settlement service is down or has restarted")
+        self._connected_to = self._settlement.starts
 
     # -- LocalLogs -------------------------------------------------------------------------------------------------
 
