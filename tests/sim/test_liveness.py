@@ -7,13 +7,16 @@ from dataclasses import replace
 import pytest
 
 from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.core.kinds import Role
 from mesh.testing.checks import Check
+from mesh.testing.office import Office
 from mesh.testing.packaged import find_scenario
 from mesh.testing.phones import Place
 from mesh.testing.run import play
 from mesh.testing.scenario import Action, Zone, drawn
 from mesh.testing.shrink import shrink
 from mesh.testing.sweep import replay_command
+from mesh.testing.waiting import drive, sleep
 from mesh.views.receipts import ReceiptsView
 from mesh.views.venue_document import VenueDocumentView
 
@@ -67,6 +70,23 @@ def test_bar_reached_only_by_phones_settles_after_three_key_rotations():
 
 def test_new_sales_are_acknowledged_after_a_ledger_restore():
     assert play_small(restore_ledger=1).violations == ()
+
+
+def test_idle_logs_are_acknowledged_after_the_ledger_file_moves_to_a_new_service():
+    """The epoch and the change numbers stay the same, so only the signer shows that all receipts are needed again."""
+
+    async def move(world):
+        settlement, office = world.settlement, Office(world, world.office)
+        await sleep(world.clock, 8)
+        world.devices["till north 1"].restart()  # Its first log never grows again.
+        await sleep(world.clock, 6)
+        old = settlement.enrolled
+        settlement.replace_ledger(settlement.copy_file())
+        settlement.enrolled = world.venue.device("new service", Role.SETTLEMENT)
+        settlement.start()
+        await office.revoke(old)
+
+    assert play(SMALL, 1, before=lambda world: drive(move(world), lambda: True, lambda _: None)).violations == ()
 
 
 def test_shrinking_removes_irrelevant_actions():
