@@ -163,6 +163,9 @@ class Sender:
     """Receipts that arrived before their log. The service does not repeat them unless the log grows."""
     _since: int = 0
     _checks_since: int = 0
+    _signer: int | None = None
+    """The serial number of the service that signed the latest receipt."""
+    _signer_changed: bool = False
     _resend: bool = False
     _wake: trio.Event = field(default_factory=trio.Event)
     _last_trouble: str = ""
@@ -212,6 +215,10 @@ class Sender:
         heads = await self._send(self.local.heads)
         if self._resend:
             await self._send_again(heads)
+        if self._signer_changed:
+            # The ledger file moved to another service with its epoch. That service must acknowledge idle logs too.
+            self._since = self._checks_since = 0
+            self._signer_changed = False
         await self._fetch_answers()
         await self._fetch_receipts()
         if self.epochs is not None:
@@ -316,6 +323,8 @@ class Sender:
             self._receipts.offer(self._early.pop(log_id), self.local.lane(log_id), now)
         for data in receipts:
             verified = verify_receipt(data, self.root)
+            self._signer_changed |= self._signer not in {None, verified.signer.serial}
+            self._signer = verified.signer.serial
             lane = self.local.lane(verified.receipt.log_id)
             if lane is None:
                 self._early[verified.receipt.log_id] = verified
