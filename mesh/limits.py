@@ -186,7 +186,7 @@ STORE_EPOCHS_MAX: Final = 64
 RECEIPTS_PER_ANSWER_MAX: Final = 256
 """Receipts in one answer; 256 of the largest still fit into a batch."""
 SETTLEMENT_CONNECTIONS_MAX: Final = 64
-"""Answered at once; as many more may be in their handshake, and one more ends the one that has taken longest."""
+"""Unused; kept for programs that import it. The service limits requests (gateway.settlement.admission)."""
 SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX: Final = 4
 """A gateway needs one; one more than these ends the device's oldest."""
 HTTP_SILENCE_S_MAX: Final = 30.0
