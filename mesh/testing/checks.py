@@ -264,15 +264,17 @@ def _convergence(world: World) -> Iterator[str]:
         return
     first, *others = devices
     overflowing = world.overflowing()
-    expected = _summary(first, overflowing)
+    # A wristband that appears only in excess branches is unknown to some devices. All must agree on its balance.
+    compared = {card for device in devices if device.process for card in _looked_at(device.process.cards)}
+    expected = _summary(first, overflowing, compared)
     for device in others:
-        found = _summary(device, overflowing)
+        found = _summary(device, overflowing, compared)
         for name, value in expected.items():
             if found[name] != value:
                 yield f"{device.name} and {first.name} differ in {name}"
 
 
-def _summary(device: Device, overflowing: frozenset[bytes]) -> dict[str, object]:
+def _summary(device: Device, overflowing: frozenset[bytes], compared: set[bytes]) -> dict[str, object]:
     process = device.process
     assert process is not None
     cards = process.cards
@@ -282,7 +284,7 @@ def _summary(device: Device, overflowing: frozenset[bytes]) -> dict[str, object]
         "names of logs": logs.keys(),
         "frontier": held_in(process.node.frontier, overflowing),
         "facts": cards.digest() if not overflowing else None,
-        "balances": {card: cards.account(card).balance_minor for card in _looked_at(cards)},
+        "balances": {card: cards.account(card).balance_minor for card in compared},
         "conflicts": {(conflict.card, conflict.consumed) for conflict in cards.all_conflicts()},
         "refusals": {at: why for at, why in cards.refused().items() if at[0] not in overflowing},
         "venue document": process.views.venue.document(),
