@@ -11,20 +11,20 @@ from typing import Final
 
 import click
 
-from gateway.backends.books import BOOKS_FILE
 from gateway.backends.dead_letters import read_dead_letters
+from gateway.backends.local_ledger import BOOKS_FILE
 from gateway.backends.outbox import tell_again
 from gateway.backends.secret import read_secrets, shown
-from gateway.forwarding import forwarding_to
-from gateway.notices import Sayer
-from gateway.status import say_status
+from gateway.forwarding.manager import forwarding_to
+from gateway.forwarding.notices import Sayer
+from gateway.forwarding.status import say_status
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, UpstreamAddress
 from mesh.commands.output import errors_shown, say
 from mesh.core.kinds import Role
-from mesh.shell.device_directory import DeviceDirectory
-from mesh.shell.keys import load_identity
-from mesh.shell.program import Options, Program, device_options, run_program
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.program import Options, Program, device_options, run_program
 
 SINCE: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M")
 

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from gateway.settlement_api import HeadsAnswer, OfferedRun, Outcome, OutcomeCode
-from mesh.core.frontier import Position
+from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.limits import (
     RUN_BYTES_MAX,

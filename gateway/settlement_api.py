@@ -18,10 +18,9 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
+from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
-from mesh.core.frontier import Position
-from mesh.core.receipt import STORE_EPOCH_BYTES
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
 from mesh.limits import (
     BRANCHES_PER_LOG_MAX,
@@ -264,3 +263,7 @@ def _bounded(value: object, most: int) -> int:
     if type(value) is not int or not 0 <= value <= most:
         raise BadSettlementMessage(f"an integer from 0 to {most} is required here")
     return value
+
+
+class SuccessionRefused(PeerError):
+    """The service is reachable, but does not sign a succession."""

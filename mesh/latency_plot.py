@@ -9,8 +9,8 @@ from typing import Final
 
 import plotille
 
-from mesh.views.latency import Latency
-from mesh.views.latency_body import Measure
+from mesh.entries.latency import Latency
+from mesh.entries.latency_body import Measure
 
 CURVES: Final = (("whole tap", "t", "cyan", Measure.TOTAL), ("our share", "o", "magenta", Measure.OWN))
 _AXIS_COLUMNS: Final = 13

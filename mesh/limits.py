@@ -381,11 +381,6 @@ PLAN_HORIZON_S: Final = 72 * 3600.0
 PLAN_SAMPLES_MAX: Final = 1_000_000
 PLAN_SEED_MAX: Final = 2**31 - 1
 
-# --- Names of earlier versions, for programs that use them -----------------------------------------------------------
-SETTLEMENT_IDLE_S_MAX: Final = HTTP_IDLE_S_MAX
-SETTLEMENT_REQUEST_S_MAX: Final = HTTP_REQUEST_S_MAX
-SCREEN_REQUEST_BYTES_MAX: Final = HTTP_HEAD_BYTES_MAX
-
 # --- Card terminals -----------------------------------------------------------------------------------------------
 CARD_TERMINAL_TILLS_MAX: Final = 99
 """Tills that one terminal can tell apart: their number has two digits."""
@@ -396,7 +391,8 @@ CARD_TERMINAL_DIAL_S_MAX: Final = 5.0
 CARD_TERMINAL_ANSWER_S_MAX: Final = 180.0
 """From the request to the end of the answer: a guest looks for the card, holds it and types a PIN."""
 CARD_TERMINAL_PAUSE_S: Final = 0.5
-"""An answer that ends with a whole field is whole once nothing has followed for this long (`reader/caisse_ap.py`)."""
+"""An answer that ends with a whole field is whole once nothing has followed for this long
+(`reader/bank_cards/caisse_ap.py`)."""
 
 # --- The online shop ----------------------------------------------------------------------------------------------
 SHOP_CONNECTIONS_MAX: Final = 32

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from mesh.core.chain import PackedRun, Run
-from mesh.core.events import Serve
-from mesh.core.frontier import Position, Segment
+from mesh.core.entry import Position
 from mesh.core.signing import Domain
+from mesh.replication.events import Serve
+from mesh.replication.frontier import Segment
 
 
 class StatementSigner(Protocol):

@@ -16,7 +16,7 @@ A write goes to the slot that does not hold the card, so a torn write leaves the
 record before the newest one stays on the card as evidence. A slot that a torn write left is erased first: the beginning
 of one record and the end of another over the same parent may look like a child by an unknown writer.
 
-Small chips hold packed records under a MAC (mesh.views.packed_record), which come here as 50 bytes. The same rules
+Small chips hold packed records under a MAC (mesh.entries.packed_record), which come here as 50 bytes. The same rules
 hold. There is one key and no unknown writer, so that nothing has to be erased.
 """
 
@@ -32,11 +32,9 @@ from typing import Final, TypeAlias
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.core.signing import Domain
-from mesh.errors import LocalError
-from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
-from mesh.ports import StatementSigner
-from mesh.views.card_account import CREDITS
-from mesh.views.card_record import (
+from mesh.entries.packed_record import MAC_SEALED_BYTES, is_vouched_for, mac
+from mesh.entries.transaction import CREDITS
+from mesh.entries.wristband_record import (
     NO_PARENT,
     PACKED_AMOUNT_MINOR_MAX,
     PACKED_PERIOD_MAX,
@@ -54,7 +52,9 @@ from mesh.views.card_record import (
     reader_field,
     record_hash,
 )
-from mesh.views.packed_record import MAC_SEALED_BYTES, is_vouched_for, mac
+from mesh.errors import LocalError
+from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
+from mesh.ports import StatementSigner
 
 KeysById: TypeAlias = Callable[[bytes], Sequence[bytes]]
 """From a 4-byte key id to the 32-byte log keys of enrolled devices that have it (two by chance, at most)."""

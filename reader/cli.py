@@ -10,10 +10,10 @@ import click
 
 from mesh.commands.output import errors_shown
 from mesh.commands.running import run_interruptible
-from mesh.shell.device_directory import DeviceDirectory
-from mesh.shell.network import Endpoint
-from mesh.shell.output import Output
-from mesh.shell.program import EndpointType, Options, device_options
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.program import EndpointType, Options, device_options
+from mesh.shell.system.output import Output
 
 SCREEN_PORT: Final = 7480
 BY_HAND: Final = "by hand"
@@ -83,9 +83,9 @@ def run(
     wristband that paid it. Without an order a wristband shows its balance, its number and its last five lines.
     """
     # Here, because nfcpy takes time to import, and asking for help should not.
-    from reader.app import Beside, Screens  # noqa: PLC0415
-    from reader.selling import sell  # noqa: PLC0415
-    from reader.texts import ENGLISH, read_texts  # noqa: PLC0415
+    from reader.display.translation import ENGLISH, read_texts  # noqa: PLC0415
+    from reader.program.app import Beside, Screens  # noqa: PLC0415
+    from reader.program.run import sell  # noqa: PLC0415
 
     if tablets is not None and screen_port is None:
         raise click.UsageError("--tablets needs --screen: a tablet is let in on the bar's own screen")
@@ -105,7 +105,7 @@ def print_texts() -> None:
       tapmesh reader run --texts german.toml ...
     What has no translation stays English.
     """
-    from reader.texts import catalogue  # noqa: PLC0415
+    from reader.display.translation import catalogue  # noqa: PLC0415
 
     click.echo(catalogue(), nl=False)
 
@@ -120,8 +120,8 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
     Loads and uses everything that a tap needs: stores, keys, the venue document, the antenna, and the whole way of a
     tap with wristbands that exist only in memory. No money moves. 'tapmesh reader run' does the same when it starts.
     """
-    from reader.app import check  # noqa: PLC0415
     from reader.chips.radio import RadioAt  # noqa: PLC0415
+    from reader.program.app import check  # noqa: PLC0415
 
     with errors_shown():
         run_interruptible(partial(check, directory, RadioAt(device_path), Output(as_json)))

@@ -18,16 +18,16 @@ from click.core import ParameterSource
 from mesh.commands.output import errors_shown, say
 from mesh.core.currencies import known_currency
 from mesh.core.device_name import plain_name
-from mesh.core.price_rows import read_prices
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX
-from mesh.shell.device_directory import DeviceDirectory
-from mesh.shell.files import read_file
-from mesh.shell.keys import load_identity
-from mesh.shell.network import Endpoint
-from mesh.shell.output import Json, Output
-from mesh.shell.program import Options
-from mesh.shell.settings import BY_PARAMETER, read_settings
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.program import Options
+from mesh.shell.service.settings import BY_PARAMETER, read_settings
+from mesh.shell.system.files import read_file
+from mesh.shell.system.output import Json, Output
+from mesh.spreadsheets.prices import read_prices
 from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
 
 _CHANGES_SHOWN_MAX: Final = 40
@@ -96,10 +96,10 @@ def open_command(
       tapmesh stall open ./crepes
     """
     # Here, because they take time to import, and asking for help should not.
-    from reader.app import Beside, Screens  # noqa: PLC0415
-    from reader.selling import sell  # noqa: PLC0415
-    from reader.stall import drawer_is_open, is_stall, keep_settings, require_closed, settings_with  # noqa: PLC0415
-    from reader.texts import ENGLISH, read_texts  # noqa: PLC0415
+    from reader.display.translation import ENGLISH, read_texts  # noqa: PLC0415
+    from reader.program.app import Beside, Screens  # noqa: PLC0415
+    from reader.program.run import sell  # noqa: PLC0415
+    from reader.program.stall import drawer_is_open, is_stall, keep_settings, require_closed, settings_with  # noqa: PLC0415
 
     typed = {key for key in _SETTINGS if context.get_parameter_source(key) is ParameterSource.COMMANDLINE}
     tell = partial(click.echo, err=as_json)  # standard output is for programs then
@@ -148,7 +148,7 @@ def _written(settings: Mapping[str, str | int | Endpoint | None]) -> dict[str, s
 
 
 def _make(directory: Path, name: str | None, prices: Path | None, code: str, tell: _Tell) -> None:
-    from reader.stall import NoStall, make_stall  # noqa: PLC0415
+    from reader.program.stall import NoStall, make_stall  # noqa: PLC0415
 
     if name is None:
         raise NoStall(
@@ -166,7 +166,7 @@ def _make(directory: Path, name: str | None, prices: Path | None, code: str, tel
 
 def _go_on(directory: Path, name: str | None, prices: Path | None, currency: str | None, tell: _Tell) -> None:
     """What is said again of a stall that is there: the same changes nothing, and prices may be new."""
-    from reader.stall import prices_of  # noqa: PLC0415
+    from reader.program.stall import prices_of  # noqa: PLC0415
 
     called = load_identity(directory).certificate.name
     if name is not None and plain_name(name) != called:
@@ -195,7 +195,7 @@ def prices_command(prices: Path, directory: Path) -> None:
     \b
       tapmesh stall prices new.csv ./crepes
     """
-    from reader.stall import require_stall  # noqa: PLC0415
+    from reader.program.stall import require_stall  # noqa: PLC0415
 
     with errors_shown():
         require_stall(directory)
@@ -203,7 +203,7 @@ def prices_command(prices: Path, directory: Path) -> None:
 
 
 def _change_prices(directory: Path, prices: Path, tell: _Tell) -> None:
-    from reader.stall import change_prices, price_changes, prices_of  # noqa: PLC0415
+    from reader.program.stall import change_prices, price_changes, prices_of  # noqa: PLC0415
 
     currency, before = trio.run(prices_of, directory)
     after = trio.run(change_prices, directory, read_prices(_read(prices), currency))

@@ -22,9 +22,9 @@ from mesh.commands.running import run_interruptible
 from mesh.core.currencies import NUMBERS
 from mesh.core.currency import currency_of
 from mesh.errors import LocalError
-from mesh.shell.output import Output
-from mesh.shell.standard_input import input_lines
-from reader.caisse_ap import BadMessage, MessageReader, Status, Tag, encode_message
+from mesh.shell.system.output import Output
+from mesh.shell.system.standard_input import input_lines
+from reader.bank_cards.caisse_ap import BadMessage, MessageReader, Status, Tag, encode_message
 
 LOOPBACK: Final = "127.0.0.1"
 BEHAVIOURS: Final = {

@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 from hypothesis import settings
 
-from mesh.shell.collector import leave_loaded_alone
+from mesh.shell.system.garbage_collector import leave_loaded_alone
 
 # Set by continuous integration: what the system lacks is then a failure, because there a skipped test is a lost proof.
 SYSTEM_TESTS_REQUIRED: Final = "TAPMESH_REQUIRE_SYSTEM_TESTS"

@@ -19,28 +19,23 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 
 from mesh.core.chain import check_run, parse_genesis
-from mesh.core.check import CheckRequest
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.online_check import CheckRequest
+from mesh.entries.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, expand, pack
 from mesh.entries.sale import SaleBody, decode_sale
+from mesh.entries.wristband_record import SEALED_BYTES, CardRecord, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.views.caps import Cash
-from mesh.views.card_record import SEALED_BYTES, CardRecord, key_id
-from mesh.views.cards import CardStanding, CardsView
-from mesh.views.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, expand, pack
-from mesh.views.trust import TrustView
-from mesh.views.vouchers import Use, VouchersView
-from reader import counter as product
-from reader.account_lines import AccountLines, account_lines
-from reader.allowance import Asked, Backing
+from mesh.views.membership.trust import TrustView
+from mesh.views.register.vouchers import Use, VouchersView
+from mesh.views.wristbands.caps import Cash
+from mesh.views.wristbands.view import CardStanding, CardsView
 from reader.card import BLANK_SLOT, card_id, seal
-from reader.intent import Basket, IntentDraft, OpenIntent, Sold, decode_open_intents
-from reader.open_order import KEY, OpenOrder, split
-from reader.ports import Identity, VenueTerms
-from reader.risk import Presented
-from reader.rung import Rung
-from reader.tap import Around, Machine
-from reader.tap_events import (
+from reader.orders.intent import Basket, IntentDraft, OpenIntent, Sold, decode_open_intents
+from reader.orders.order import Rung
+from reader.orders.saved_order import KEY, OpenOrder, split
+from reader.tap import checkout as product
+from reader.tap.events import (
     Amber,
     Arm,
     AskTerminal,
@@ -67,6 +62,12 @@ from reader.tap_events import (
     VoidLast,
     WriteSlot,
 )
+from reader.tap.machine import Around, Machine
+from reader.tap.ports import Identity
+from reader.wristbands.authorisation import Presented
+from reader.wristbands.offline_limits import Asked, Backing
+from reader.wristbands.statement import AccountLines, account_lines
+from reader.wristbands.terms import VenueTerms
 from tests.factory import LogWriter, Venue, VenueDevice
 
 EUR = Currency("EUR", 2)
@@ -357,7 +358,7 @@ class Counter:
 
 
 class _Known:
-    """Implements `reader.ports.Venue` over what a test says and one cards view."""
+    """Implements `reader.tap.ports.Venue` over what a test says and one cards view."""
 
     def __init__(self, bar: Counter) -> None:
         self._bar = bar

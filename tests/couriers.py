@@ -9,15 +9,15 @@ from types import SimpleNamespace
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.courier.phones import Phones
+from mesh.courier.server import Phones
 from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
-from mesh.shell.device import Device, open_device
-from mesh.shell.enrolment import make_device
-from mesh.shell.keys import load_identity
-from mesh.shell.revoke import revoke, rotate_bundle_key
-from mesh.shell.starter import import_starter
-from mesh.shell.venue import accept_answer, create_venue, enrol, starter
-from mesh.views.automerge_document import DocumentFields
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.revoke import revoke, rotate_bundle_key
+from mesh.shell.office.venue import accept_answer, create_venue, enrol, starter
+from mesh.shell.storage.bootstrap import import_starter
+from mesh.views.config.automerge_document import DocumentFields
 from tests.browser import ask
 
 CASH_SALE = SaleBody(

@@ -20,14 +20,12 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.chain import KnownHead, encode_genesis, encode_run
-from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
-from mesh.core.frontier import Position
+from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.signing import Domain
-from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
-from mesh.testing import venue as issued
-from mesh.testing.venue import VenueDevice, seed_of
-from mesh.views.card_record import (
+from mesh.entries.packed_record import mac
+from mesh.entries.tap_body import AbortBody, TapBody
+from mesh.entries.wristband_record import (
     NO_PARENT,
     PACKED_VERSION,
     RECORD_BYTES,
@@ -38,8 +36,9 @@ from mesh.views.card_record import (
     reader_field,
     record_hash,
 )
-from mesh.views.packed_record import mac
-from mesh.views.tap_entry import AbortBody, TapBody
+from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
+from mesh.testing.virtual import authority as issued
+from mesh.testing.virtual.authority import VenueDevice, seed_of
 
 __all__ = ["LogWriter", "Venue", "VenueDevice", "Wristband"]
 

@@ -19,18 +19,18 @@ from gateway.fiscal.client import ApiKey, Client, Lost, Pace, Tokens
 from gateway.fiscal.lookup import held_records
 from gateway.fiscal.order import MoneyLog, in_order
 from gateway.fiscal.outbox import Outbox, Sent, System, open_outbox
+from gateway.fiscal.pending import OtherAgent
 from gateway.fiscal.phases import Live
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import Declared
+from gateway.fiscal.sales_source import Sale, Waiting
 from gateway.fiscal.service import Marking
 from gateway.fiscal.settings import Settings, read_settings
-from gateway.fiscal.sold import Sale, Waiting
 from gateway.fiscal.state import Chain
 from gateway.fiscal.takeover import chains, first_of
-from gateway.fiscal.waiting import OtherAgent
 from gateway.fiscal_trial import wire as trial_wire
+from gateway.fiscal_trial.initial_state import begin, set_up_venue
 from gateway.fiscal_trial.journal import report
-from gateway.fiscal_trial.ready import begin, set_up_venue
 from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
 from gateway.fiscal_trial.rules import Around as TrialAround
 from gateway.fiscal_trial.rules import answer
@@ -52,7 +52,7 @@ from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import Line, SaleBody, decode_sale
 from mesh.web.http import JSON, Request, Response
 from tests.factory import LogWriter, Venue
-from tests.unit.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
+from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)

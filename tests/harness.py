@@ -12,7 +12,8 @@
 
 What it shares with a venue: bytes arrive on each link in order, in any chunks; links are independent of each other; a
 cut loses whatever was on the way, in the middle of frames too; each side hears of it at its own time; the store answers
-later. What the shell does with effects (`mesh.shell.device`, `mesh.shell.links`) is done here without I/O. Nothing
+later. What the shell does with effects (`mesh.shell.devices.device`, `mesh.shell.net.link`) is done here without I/O.
+Nothing
 reads a clock or draws a random number but `World.random`, so a seed is a whole run.
 """
 
@@ -25,11 +26,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesh.core.catching_up import COMPARE_PAUSE_S_MAX
 from mesh.core.chain import Run, check_run, encode_run
-from mesh.core.comparing import ASIDE_PAUSE_S
-from mesh.core.entry import entry_id
-from mesh.core.events import (
+from mesh.core.entry import Position, entry_id
+from mesh.core.kinds import Kind, Lane
+from mesh.core.revocation import Statement
+from mesh.device.outbox import Outbox
+from mesh.limits import KEEPALIVE_S, RUN_ENTRIES_MAX
+from mesh.ports import Piece
+from mesh.replication.anti_entropy import ASIDE_PAUSE_S
+from mesh.replication.digest_exchange import COMPARE_PAUSE_S_MAX
+from mesh.replication.events import (
     Accepted,
     AppendProof,
     Attached,
@@ -53,15 +59,10 @@ from mesh.core.events import (
     SignatureFailed,
     Tick,
 )
-from mesh.core.frontier import Position, Segment
-from mesh.core.kinds import Kind, Lane
-from mesh.core.messages import Hello, Message, RunMessage, decode_message, encode_message
-from mesh.core.node import Node
-from mesh.core.revocation import Statement
-from mesh.device.outbox import Outbox
-from mesh.limits import KEEPALIVE_S, RUN_ENTRIES_MAX
-from mesh.ports import Piece
-from mesh.views.cards import CardsView
+from mesh.replication.frontier import Segment
+from mesh.replication.messages import Hello, Message, RunMessage, decode_message, encode_message
+from mesh.replication.node import Node
+from mesh.views.wristbands.view import CardsView
 from tests.factory import LogWriter, VenueDevice
 
 STEP_S: Final = 0.05
@@ -75,7 +76,8 @@ QUIET_ROUNDS: Final = math.ceil((max(COMPARE_PAUSE_S_MAX, ASIDE_PAUSE_S) + KEEPA
 
 
 class MemoryStore:
-    """What `mesh.shell.store.RunStore` does, in dictionaries: runs stay as they arrived, each with a verified tip."""
+    """What `mesh.shell.storage.store.RunStore` does, in dictionaries: runs stay as they arrived, each with a verified
+    tip."""
 
     def __init__(self, chance: random.Random | None = None) -> None:
         """With `chance` it reads less at once than it could, now and then."""

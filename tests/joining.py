@@ -15,14 +15,14 @@ import trio
 from mesh.core.join import Place
 from mesh.core.join_code import JoinCode
 from mesh.core.kinds import Role
-from mesh.shell.join_device import Joined, join_venue
-from mesh.shell.join_office import open_office
-from mesh.shell.join_stream import APPLICATION_PROTOCOL
-from mesh.shell.join_welcome import WelcomeOptions, run_welcome
-from mesh.shell.network import Endpoint
-from mesh.shell.output import Output
-from mesh.shell.venue import create_venue
-from mesh.views.automerge_document import DocumentFields
+from mesh.shell.join.client import Joined, join_venue
+from mesh.shell.join.server import WelcomeOptions, run_welcome
+from mesh.shell.join.stream import APPLICATION_PROTOCOL
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.join_codes import open_office
+from mesh.shell.office.venue import create_venue
+from mesh.shell.system.output import Output
+from mesh.views.config.automerge_document import DocumentFields
 
 LOOPBACK: Final = "127.0.0.1"
 NOON_S: Final = 1_780_000_000.0

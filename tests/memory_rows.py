@@ -8,11 +8,12 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from gateway.settlement import rows
-from gateway.settlement.checks import Question
+from gateway.settlement.authorisation import Question
 from gateway.settlement.ledger import Abort, Account, Lines
+from mesh.entries.transaction import TapFact
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.card_account import Branches, TapFact
-from mesh.views.stock import Taken
+from mesh.views.lists.stock import Taken
+from mesh.views.wristbands.account import Branches
 
 KEY_FIELDS = {
     rows.LogRow: 1,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.views.catalogue import Product
+from mesh.entries.catalogue import Product
 
 CUP: Final = 900
 """The number of the cup, which is handed out against a deposit."""

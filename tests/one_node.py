@@ -13,12 +13,25 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from mesh.core.chain import Genesis, Run, check_run, encode_run, parse_genesis
-from mesh.core.events import Accepted, Close, Effect, Event, InStep, LinkUp, Met, OwnAppended, Received, Send, Tick
-from mesh.core.frontier import Branch, Position
+from mesh.core.entry import Position
 from mesh.core.kinds import Lane
-from mesh.core.messages import Bye, Hello, Message, RunMessage, decode_message, encode_message
-from mesh.core.node import Node
 from mesh.limits import HOPS_MAX
+from mesh.replication.events import (
+    Accepted,
+    Close,
+    Effect,
+    Event,
+    InStep,
+    LinkUp,
+    Met,
+    OwnAppended,
+    Received,
+    Send,
+    Tick,
+)
+from mesh.replication.frontier import Branch
+from mesh.replication.messages import Bye, Hello, Message, RunMessage, decode_message, encode_message
+from mesh.replication.node import Node
 from tests.factory import LogWriter, VenueDevice
 
 

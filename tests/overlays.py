@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from mesh.core.overlay import LINKS_WANTED, TAKE_TURNS, Overlay
-from mesh.core.overlay_events import (
+from mesh.limits import DIAL_S_MAX
+from mesh.replication.overlay import LINKS_WANTED, TAKE_TURNS, Overlay
+from mesh.replication.overlay_events import (
     Dial,
     DialFailed,
     Drop,
@@ -28,8 +29,7 @@ from mesh.core.overlay_events import (
     Parted,
     Tick,
 )
-from mesh.core.overlay_gateway import GatewayOverlay
-from mesh.limits import DIAL_S_MAX
+from mesh.replication.overlay_gateway import GatewayOverlay
 
 HEARD_S: Final = (0.1, 1.3)
 HANDSHAKE_S: Final = (0.005, 0.03)

@@ -10,8 +10,8 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import About
-from reader.screen.panel_parts import Choice, Light, Panel
 from tests.chromium import Chromium
 from tests.fingers import Fingers
 from tests.menu import OFTEN, products

@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from mesh.core.chain import Genesis, Run, check_run, parse_genesis
-from mesh.core.events import Effect
+from mesh.core.entry import Position
 from mesh.core.fork import prove_fork
-from mesh.core.frontier import Frontier, Position
-from mesh.core.intake import Intake
 from mesh.core.kinds import Lane
+from mesh.replication.events import Effect
+from mesh.replication.frontier import Frontier
+from mesh.replication.ingest import Intake
 from tests.factory import LogWriter, VenueDevice
 
 FILLER: Final = 999

@@ -2,8 +2,8 @@
 
 from gateway.settlement_api import OfferedRun
 from mesh import limits
-from mesh.core.events import Brought
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.replication.events import Brought
 from tests.factory import LogWriter, Venue
 from tests.harness import runs_of
 from tests.pieces import filled, genesis_of

@@ -3,6 +3,8 @@
 import shutil
 import subprocess
 import sys
+import tomllib
+from configparser import ConfigParser
 from pathlib import Path
 
 from tests.conftest import unless_system
@@ -18,13 +20,25 @@ def unpack(commit, directory):
     unless_system(has=shutil.which("git") is not None, lacking="this machine has no `git`")
     directory.mkdir(exist_ok=True)
     archive = directory / "source.zip"
-    command = ("git", "-C", TREE, "archive", "--output", archive, commit, "mesh", "reader", "gateway")
+    command = ("git", "-C", TREE, "archive", "--output", archive, commit, "mesh", "reader", "gateway", "pyproject.toml")
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     unless_system(has=not done.returncode, lacking=f"the history of this clone lacks {commit}: {done.stderr}")
     shutil.unpack_archive(archive, directory)
+    _write_metadata(directory)
     if HAS_RELEASED_AUTOMERGE:
         (directory / "automerge").symlink_to(Path(sys.prefix, "released", "automerge").resolve(strict=True))
     else:  # Run it with the current automerge, which has moved one name that only an annotation uses.
         module = directory / "mesh" / "views" / "automerge_document.py"
         module.write_bytes(module.read_bytes().replace(b", Transaction\n", b"\n"))
     return directory
+
+
+def _write_metadata(directory):
+    """Give the release its own entry points: the installed ones name modules that it does not have."""
+    metadata = directory / "tapmesh-0.dist-info"
+    metadata.mkdir(exist_ok=True)
+    (metadata / "METADATA").write_text("Name: tapmesh\nVersion: 0\n")
+    entry_points = ConfigParser()
+    entry_points.read_dict(tomllib.loads((directory / "pyproject.toml").read_text())["project"]["entry-points"])
+    with (metadata / "entry_points.txt").open("w") as file:
+        entry_points.write(file)

@@ -16,11 +16,11 @@ from importlib.resources import files
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.views.catalogue import Catalogue, Product
+from mesh.entries.catalogue import Catalogue, Product
 from mesh.web.pages import LOOK
+from reader.display.panel_parts import Choice, Light, Panel, Shown
+from reader.display.translation import ENGLISH, Texts
 from reader.screen.page_protocol import FILES, About, Sold, about_text, prices_text, receipts_text, state_text
-from reader.screen.panel_parts import Choice, Light, Panel, Shown
-from reader.texts import ENGLISH, Texts
 from tests.chromium import Chromium, Page
 
 EUR: Final = Currency("EUR", 2)

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 
 from gateway.settlement_api import OfferedRun
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.catalogue import Catalogue, Product
 from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
-from mesh.views.catalogue import Catalogue, Product
-from mesh.views.stock import Delivery
+from mesh.entries.stock import Delivery
 from tests.factory import LogWriter, Venue
 
 PRODUCTS = (Product(1, "Beer", "", 650, None), Product(2, "Fries", "", 400, None))

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from mesh.core.enrolment import make_answer
 from mesh.core.kinds import Role
-from mesh.shell.authority import Authority
-from mesh.shell.enrolment import check_answer, install_certificate, make_device
-from mesh.shell.keys import Identity, load_identity
+from mesh.shell.identity.enrolment import check_answer, install_certificate, make_device
+from mesh.shell.identity.keys import Identity, load_identity
+from mesh.shell.office.authority import Authority
 
 
 def enrol(authority: Authority, directory: Path, name: str, *roles: Role) -> Identity:

@@ -9,11 +9,11 @@ A mutant is a file of `tests/mutants`: why it matters, the tests that must notic
 why none does (tools/simulated_mutants.py), and a patch::
 
     Why: Two forks of equal height must show.
-    Test: tests/unit/test_node.py::test_fork_of_equal_height_shows_in_the_digest
+    Test: tests/unit/mesh/replication/test_node.py::test_fork_of_equal_height_shows_in_the_digest
     Simulator: couriers-only, equivocator
 
-    --- a/mesh/core/frontier.py
-    +++ b/mesh/core/frontier.py
+    --- a/mesh/replication/frontier.py
+    +++ b/mesh/replication/frontier.py
     @@ ...
 
 Each is applied to a scratch copy of the tree and only its tests are run there. Before that all named tests must be

@@ -9,7 +9,7 @@ The head of a mutant (tests/mutants, tools/mutants.py) says where it is to be fo
 
     Simulator: one-bar                     # a packaged scenario
     Simulator: two-zones, swindler         # with an adversary, or a fault that happens twice, of these names
-    Simulator: shell                       # a seed of the real shell (mesh.testing.shell)
+    Simulator: shell                       # a seed of the real shell (mesh.testing.shell.run)
     Simulator: shell, disk_fails           # with what `run_shell` takes besides
     Simulator: - TLS is stood in for       # not one of protocol or money
 
@@ -40,10 +40,10 @@ NOT_CONCERNED: Final = "- "
 PLAY: Final = """
 import json, sys, traceback
 from dataclasses import replace
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault
-from mesh.testing.shell import run_shell
+from mesh.testing.shell.run import run_shell
 
 name, extra, first, last, every = sys.argv[1], sys.argv[2].split(), int(sys.argv[3]), int(sys.argv[4]), sys.argv[5]
 

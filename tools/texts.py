@@ -14,21 +14,50 @@ from itertools import product
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from reader.operations import OPERATIONS
-from reader.texts import BETWEEN, CATALOGUE, js_texts
+from reader.display.translation import BETWEEN, CATALOGUE, js_texts
+from reader.orders.operations import OPERATIONS
 
 TREE: Final = Path(__file__).resolve().parents[1]
 PAGE: Final = "reader/screen/texts.js"
 MODULES: Final = (
-    *(f"reader/screen/{name}.py" for name in ("panel", "tender_panels", "words", "live")),
-    *(f"reader/{name}.py" for name in ("operations", "risk", "risk_words", "card", "tender_lines", "money_lines")),
-    *(f"reader/{name}.py" for name in ("till_help", "order", "orders", "typed", "register", "drawer", "reissue")),
-    *(f"reader/{name}.py" for name in ("disown", "storage", "closed", "printing", "printer", "displays", "receipt")),
-    *(f"reader/{name}.py" for name in ("tap", "card_life", "card_desk", "card_terminal", "fiscal", "quota")),
-    *(f"reader/chips/{name}.py" for name in ("ntag21x", "iso_dep", "radio", "profile")),
-    *("mesh/core/currency.py", "mesh/views/wristband_number.py"),
-    "mesh/views/till_report.py",
-    "reader/stale_orders.py",
+    "reader/display/panels.py",
+    "reader/display/payment_panels.py",
+    "reader/display/lines.py",
+    "reader/screen/live.py",
+    "reader/orders/operations.py",
+    "reader/wristbands/authorisation.py",
+    "reader/wristbands/decline_text.py",
+    "reader/card.py",
+    "reader/display/payment_text.py",
+    "reader/display/balance_text.py",
+    "reader/display/assistance.py",
+    "reader/orders/pricing.py",
+    "reader/screen/staff_input.py",
+    "reader/screen/command_parser.py",
+    "reader/register/commands.py",
+    "reader/register/drawer.py",
+    "reader/register/reissue.py",
+    "reader/register/dispute.py",
+    "reader/program/disk_check.py",
+    "reader/screen/closed_page.py",
+    "reader/register/print_queue.py",
+    "reader/register/printer.py",
+    "reader/screen/displays.py",
+    "reader/register/receipt.py",
+    "reader/tap/machine.py",
+    "reader/wristbands/amounts.py",
+    "reader/bank_cards/worker.py",
+    "reader/bank_cards/terminal.py",
+    "reader/register/fiscal_deadline.py",
+    "reader/register/quota.py",
+    "reader/chips/ntag21x.py",
+    "reader/chips/iso_dep.py",
+    "reader/chips/radio.py",
+    "reader/chips/profile.py",
+    "mesh/core/currency.py",
+    "mesh/views/wristbands/number.py",
+    "mesh/views/register/z_report.py",
+    "reader/program/stale_orders.py",
 )
 NOT_SHOWN: Final = frozenset(
     {
@@ -218,4 +247,4 @@ def catalogue() -> str:
 
 
 if __name__ == "__main__":
-    (TREE / "reader" / CATALOGUE).write_text(catalogue(), "utf-8")
+    (TREE / "reader" / "display" / CATALOGUE).write_text(catalogue(), "utf-8")

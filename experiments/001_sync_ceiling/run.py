@@ -27,13 +27,13 @@ from mesh.core.chain import Genesis, Run, check_run, encode_run, parse_genesis, 
 from mesh.core.codec import are_canonical, decode_all_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, check_fields, entry_id
 from mesh.core.kinds import Kind
-from mesh.core.messages import RunMessage, decode_message, encode_message
-from mesh.shell.collector import leave_loaded_alone
-from mesh.shell.keys import load_identity
-from mesh.shell.store import REPLICA_FILE, Durability, RunStore
-from mesh.shell.tls import client_context, server_context
-from mesh.views.cards import CardsView
-from mesh.views.tap_entry import decode_taps
+from mesh.entries.tap_body import decode_taps
+from mesh.replication.messages import RunMessage, decode_message, encode_message
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.tls import client_context, server_context
+from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
+from mesh.shell.system.garbage_collector import leave_loaded_alone
+from mesh.views.wristbands.view import CardsView
 
 PAYLOAD_HEADER = 0x87
 TLS_RECORD_BYTES = 16 * 1024

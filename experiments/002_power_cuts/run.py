@@ -20,7 +20,7 @@ HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE.parents[1]))
 
 from mesh.core.kinds import Role  # noqa: E402 - the tree is on the path only now
-from mesh.shell.keys import load_identity  # noqa: E402
+from mesh.shell.identity.keys import load_identity  # noqa: E402
 from mesh.testing.disk import DiskVfs, Error, Fate, simulated_disk  # noqa: E402
 from tests.crash.ledger_lives import LedgerLives  # noqa: E402
 from tests.crash.own_lives import OwnLives  # noqa: E402

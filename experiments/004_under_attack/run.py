@@ -22,16 +22,16 @@ import trio
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from mesh.core.frontier import Position
+from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.messages import Announce, Hello, Want, encode_message
+from mesh.entries.tap_body import AbortBody
 from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX, FRAME_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
-from mesh.shell.collector import leave_loaded_alone
-from mesh.shell.device import Device, open_device
-from mesh.shell.keys import load_identity
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.tls import client_context
-from mesh.views.tap_entry import AbortBody
+from mesh.replication.messages import Announce, Hello, Want, encode_message
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.net.tls import client_context
+from mesh.shell.system.garbage_collector import leave_loaded_alone
 from tests.factory import Venue, VenueDevice
 
 WARM_UP_S: Final = 1.0

@@ -14,10 +14,10 @@ from typing import Final
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from mesh.testing.faults import Faults
-from mesh.testing.people import Crowd
 from mesh.testing.scenario import People, Scenario, Zone
-from mesh.testing.world import World
+from mesh.testing.venue_sim.faults import Faults
+from mesh.testing.venue_sim.people import Crowd
+from mesh.testing.venue_sim.world import World
 
 ROUNDS: Final = 3
 WARM_UP_S: Final = 30.0

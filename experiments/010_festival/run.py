@@ -16,7 +16,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.testing.world import World
+from mesh.testing.venue_sim.world import World
 
 SEED: Final = 1
 

@@ -15,14 +15,13 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from mesh.core.chain import Run
 from mesh.core.kinds import Operation, Role
-from mesh.core.messages import Announce, Message, RunMessage, decode_message
-from mesh.testing.device import Device
-from mesh.testing.faults import Faults
-from mesh.testing.network import Quality
-from mesh.testing.people import Crowd, Visit, card_of
-from mesh.testing.scenario import Courier, People, Scenario, Zone
-from mesh.testing.world import World
-from mesh.testing.wristband import Wristband
+from mesh.replication.messages import Announce, Message, RunMessage, decode_message
+from mesh.testing.scenario import Courier, People, Quality, Scenario, Zone
+from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.faults import Faults
+from mesh.testing.venue_sim.people import Crowd, Visit, card_of
+from mesh.testing.venue_sim.world import World
+from mesh.testing.venue_sim.wristband import Wristband
 
 READERS: Final = 300
 TILLS_SHARE: Final = 0.3

@@ -24,9 +24,9 @@ sys.path.insert(0, str(HERE.parents[1]))
 
 from mesh.core.certificate import parse_venue_root  # noqa: E402 - the tree is on the path only now
 from mesh.core.kinds import Role  # noqa: E402
-from mesh.shell.keys import ROOT_FILE, read_certificate  # noqa: E402
-from mesh.shell.verify import verify_store  # noqa: E402
-from mesh.testing.venue import Venue  # noqa: E402
+from mesh.shell.identity.keys import ROOT_FILE, read_certificate  # noqa: E402
+from mesh.shell.storage.verify import verify_store  # noqa: E402
+from mesh.testing.virtual.authority import Venue  # noqa: E402
 from tests.programs import Program  # noqa: E402
 from tests.system.bars import (  # noqa: E402
     Bar,

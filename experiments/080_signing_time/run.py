@@ -18,9 +18,9 @@ from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind
 from mesh.core.signing import Domain
 from mesh.ports import Signer
-from mesh.shell.enrolment import make_device
-from mesh.shell.keys import load_log_signer
-from mesh.shell.pkcs11_uri import TokenUri
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.identity.keys import load_log_signer
+from mesh.shell.identity.pkcs11_uri import TokenUri
 
 SIGNATURES: Final = 2000
 TAP_BODY: Final = bytes(272)

@@ -15,12 +15,12 @@ from typing import Final
 
 from gateway.settlement.ledger import Account
 from gateway.settlement.logs import HeldLog
-from gateway.settlement.worth import BORNE, LOSS, Reason, Worth, name_of
+from gateway.settlement.posted_amounts import BORNE, LOSS, Reason, Worth, name_of
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
-from mesh.views.card_account import CORRECTED, MOVED_AWAY
-from mesh.views.tap_entry import decode_tap
-from mesh.views.venue_document import VenueDocument
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.transaction import CORRECTED, MOVED_AWAY
+from mesh.views.config.document import VenueDocument
 
 VERSION: Final = 1
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)

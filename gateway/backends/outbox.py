@@ -21,11 +21,11 @@ import apsw
 from gateway.backends.journal import BatchJournal
 from gateway.settlement.database import BUSY_MS, select, transaction
 from gateway.settlement.ledger import Account
+from gateway.settlement.posted_amounts import LOSS, Card, Reason, Worth, worth_alone, worths
 from gateway.settlement.rebuild import RULES
-from gateway.settlement.worth import LOSS, Card, Reason, Worth, worth_alone, worths
 from gateway.upstreams.addresses import name_of_key
+from mesh.entries.transaction import TapFact
 from mesh.errors import LocalError, StorageError
-from mesh.views.card_account import TapFact
 
 FIRST_RULES: Final = 2
 """The program's rules by which worths were first told: newer rules are newer knowledge."""

@@ -24,7 +24,7 @@ from gateway.backends.event import Event
 from gateway.backends.postgres_cursor import CURSOR_TABLE, RemoteCursor
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.redaction import redact
-from mesh.views.venue_document import VenueDocument
+from mesh.views.config.document import VenueDocument
 
 if TYPE_CHECKING:
     import psycopg

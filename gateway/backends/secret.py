@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.shell.files import AlreadyThere, read_private_file, write_new_file
+from mesh.shell.system.files import AlreadyThere, read_private_file, write_new_file
 
 SECRET_FILE: Final = "webhook-secret"
 _PREFIX: Final = "whsec_"

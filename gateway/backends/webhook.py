@@ -15,11 +15,11 @@ from gateway.backends.delivery import Answer, Kind, kind_of
 from gateway.backends.event import Event, batch_body
 from gateway.backends.secret import read_secrets, signatures
 from gateway.upstreams.addresses import WebAddress
-from gateway.upstreams.kept_line import BROKEN, KeptLine, reason
+from gateway.upstreams.connection import BROKEN, KeptLine, reason
 from mesh.errors import LocalError
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.redaction import redact, redact_address
-from mesh.views.venue_document import VenueDocument
+from mesh.views.config.document import VenueDocument
 from mesh.web.http import JSON, Request, Response
 
 _SAID_CHARS: Final = 200

@@ -10,11 +10,11 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from gateway.fiscal.answers import ReadRecord, SendAgain, read_answer
 from gateway.fiscal.chain import step
 from gateway.fiscal.client import Answer, Client, Lost
 from gateway.fiscal.lookup import held_records
 from gateway.fiscal.outbox import Outbox, Sent, System
+from gateway.fiscal.pending import Ledger, OtherAgent, WaitingSales
 from gateway.fiscal.phases import (
     Accepted,
     Connected,
@@ -31,9 +31,9 @@ from gateway.fiscal.phases import (
 from gateway.fiscal.receipt import NoVatCode
 from gateway.fiscal.records import Declared, NoPriceList, Step
 from gateway.fiscal.requests import name_of
+from gateway.fiscal.responses import ReadRecord, SendAgain, read_answer
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, How
-from gateway.fiscal.waiting import Ledger, OtherAgent, WaitingSales
 
 IDLE_S: Final = 1.0
 """Between two looks for new sales."""

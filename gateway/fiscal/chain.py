@@ -29,7 +29,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from gateway.fiscal import making
+from gateway.fiscal import request_builder
 from gateway.fiscal.phases import (
     TABLE,
     Accepted,
@@ -125,12 +125,12 @@ def _due(chain: Chain, due: Due, declared: Declared) -> Chain:
         return chain if is_safe else replace(chain, phase=Stopped(Why.UNKNOWN, phase))
     match phase:
         case New() | Closing():
-            return making.event(chain, due, declared)
+            return request_builder.event(chain, due, declared)
         case Live(last=last) if first is not None:
             is_late = due.now_ms - first.sold_ms > declared.settings.late_after_s * 1000
             if is_late and chain.intention is None:
                 return replace(chain, phase=Outage(Buffer(last, last.signature)))
-            return making.online(chain, due, first, declared)
+            return request_builder.online(chain, due, first, declared)
         case Replaying(buffer=buffer):
             return _next_of_outage(chain, buffer, due, first, declared)
         case _:
@@ -140,18 +140,18 @@ def _due(chain: Chain, due: Due, declared: Declared) -> Chain:
 def _is_too_old(chain: Chain, due: Due, first: FiscalRecord) -> bool:
     """Only where both clocks say so: one that is wrong must not end a system. Else the API is asked, and decides."""
     by_register = due.register_ms - first.time_ms
-    return min(by_register, due.now_ms - making.time_of(chain, due, first.time_ms)) >= SALE_WAITS_MS_MAX
+    return min(by_register, due.now_ms - request_builder.time_of(chain, due, first.time_ms)) >= SALE_WAITS_MS_MAX
 
 
 def _next_of_outage(chain: Chain, buffer: Buffer, due: Due, first: FiscalRecord | None, declared: Declared) -> Chain:
     if buffer.left == 0 or (first is None and buffer.left is None and buffer.index):
-        return making.event(replace(chain, phase=Closing(buffer)), due, declared)
+        return request_builder.event(replace(chain, phase=Closing(buffer)), due, declared)
     if first is None or (buffer.left is not None and due.behind + 1 < buffer.left):
         # A short one: all that was lost was an answer. Else the API waits for records that are not here now.
         return chain if buffer.index else replace(chain, phase=Live(buffer.anchor))
     if chain.intention is not None and chain.intention.index is None:
-        return making.online(chain, due, first, declared)
-    return making.replayed(chain, buffer, due, first, declared)
+        return request_builder.online(chain, due, first, declared)
+    return request_builder.replayed(chain, buffer, due, first, declared)
 
 
 # --- What was accepted ------------------------------------------------------------------------------------------

@@ -21,20 +21,20 @@ from gateway.fiscal.export import check_export, exported
 from gateway.fiscal.formats import amount, stamp
 from gateway.fiscal.outbox import NotSetUp, Outbox, look_into_outbox, open_outbox
 from gateway.fiscal.probe import probe as ask_all
-from gateway.fiscal.probing import Bench
-from gateway.fiscal.resetting import left_lines, reset_register
+from gateway.fiscal.probe_requests import Bench
+from gateway.fiscal.reset import left_lines, reset_register
 from gateway.fiscal.setup import Setup, key_path
-from gateway.fiscal.standing import standings
+from gateway.fiscal.status import standings
 from mesh.commands.output import errors_shown, say
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot, parse_venue_root
-from mesh.core.text_file import decode_text
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
-from mesh.shell.files import read_file, require_absent, write_new_file
-from mesh.shell.keys import ROOT_FILE, load_identity, read_certificate
-from mesh.shell.output import Output
-from mesh.shell.standard_output import queue_standard_output
-from mesh.shell.surroundings import REAL
+from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
+from mesh.shell.system.files import read_file, require_absent, write_new_file
+from mesh.shell.system.output import Output
+from mesh.shell.system.runtime import REAL
+from mesh.shell.system.standard_output import queue_standard_output
 
 COMPANY: Final = "company"
 _PROBE: Final = "tapmesh probe"

@@ -20,7 +20,7 @@ import trio
 from gateway.fiscal.canonical import JsonObject, canonical
 from gateway.fiscal.requests import API_VERSION
 from gateway.upstreams.addresses import WebAddress
-from gateway.upstreams.kept_line import BROKEN, KeptLine, reason
+from gateway.upstreams.connection import BROKEN, KeptLine, reason
 from mesh.web.http import JSON, Request, Response
 
 ANSWER_BYTES_MAX: Final = 4 * 1024 * 1024

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from gateway.fiscal.settings import Settings, read_settings
-from mesh.core.text_file import decode_text
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
 
 EXAMPLE: Final = """\

@@ -32,9 +32,9 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry, verify_signature
 from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
-from mesh.views.catalogue import decode_catalogue
 
 _LEFT_COLUMNS: Final = ("certificate", "receipt", "log", "seq", "given up at")
 _MEMBER_BYTES_MAX: Final = 4 * 1024**3

@@ -18,11 +18,11 @@ from urllib.parse import quote
 import apsw
 
 from gateway.fiscal.client import Answer
+from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.state import Chain
-from gateway.fiscal.stored import decode_chain, encode_chain
 from mesh.errors import LocalError, StorageError
-from mesh.shell.files import make_new_directory
-from mesh.shell.lock import StoreInUse, exclusive
+from mesh.shell.system.files import make_new_directory
+from mesh.shell.system.lock import StoreInUse, exclusive
 
 DIRECTORY: Final = "fiscal"
 FILE: Final = "outbox.db"

@@ -8,7 +8,7 @@ from typing import Final
 from gateway.fiscal.canonical import clean
 from gateway.fiscal.formats import percentage
 from gateway.fiscal.records import OPEN_PRODUCT, TEXT_CHARS_MAX
-from mesh.core.price_rows import Priced
+from mesh.spreadsheets.prices import Priced
 
 FRENCH_RATES: Final = frozenset({2000, 1000, 550, 210})
 """Of the mainland, in hundredths of a percent."""

@@ -16,7 +16,7 @@ from gateway.fiscal.client import Lost
 from gateway.fiscal.formats import percentage
 from gateway.fiscal.lookup import held_records
 from gateway.fiscal.prices import FRENCH_RATES
-from gateway.fiscal.probing import EVENT, Bench
+from gateway.fiscal.probe_requests import EVENT, Bench
 from gateway.fiscal.replay_hash import Reading
 from gateway.fiscal.settings import ReplayRecord, ResolvedId
 

@@ -15,10 +15,10 @@ from typing import Final
 
 from gateway.fiscal.canonical import JsonObject
 from gateway.fiscal.formats import amount, percentage
+from mesh.entries.catalogue import Catalogue, Product
 from mesh.entries.sale import Line, LineKind
 from mesh.errors import LocalError
-from mesh.views.catalogue import Catalogue, Product
-from mesh.views.vat import net_of
+from mesh.views.register.vat import net_of
 
 
 class NoVatCode(LocalError):

@@ -34,10 +34,10 @@ from gateway.fiscal.payments import payments
 from gateway.fiscal.receipt import NamedLine, VatCodes, receipt
 from gateway.fiscal.settings import Settings
 from mesh.core.entry import Entry
+from mesh.entries.catalogue import Catalogue
 from mesh.entries.sale import Line, LineKind, Order, SaleBody
 from mesh.errors import LocalError
-from mesh.views.catalogue import Catalogue
-from mesh.views.vat import nets
+from mesh.views.register.vat import nets
 
 OPEN_PRODUCT: Final = "Bar"
 """What is sold where staff types an amount: a product of the price list, with its VAT."""

@@ -18,19 +18,19 @@ from gateway.fiscal.client import PATIENCE_S, Client, HttpsWire, Lost, Pace, Tok
 from gateway.fiscal.lookup import held_records
 from gateway.fiscal.marks import mark_of
 from gateway.fiscal.outbox import NotSetUp, Outbox, Sent, System, open_outbox
+from gateway.fiscal.pending import OtherAgent
 from gateway.fiscal.phases import Accepted, Stopped
 from gateway.fiscal.receipt import VatCodes, vat_codes
 from gateway.fiscal.records import Declared
+from gateway.fiscal.sales_source import Sold
 from gateway.fiscal.settings import Settings, read_settings
 from gateway.fiscal.setup import key_path, read_key
-from gateway.fiscal.sold import Sold
 from gateway.fiscal.takeover import chains, first_of
-from gateway.fiscal.waiting import OtherAgent
 from gateway.settlement.fiscal_marks import FiscalMarks, GoesBack
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError, PeerError
-from mesh.shell.keys import load_identity
-from mesh.shell.surroundings import REAL
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.runtime import REAL
 
 API: Final = "api"
 SETTINGS: Final = "settings"

@@ -23,7 +23,7 @@ from gateway.fiscal.lookup import listed
 from gateway.fiscal.outbox import DIRECTORY, Outbox, System
 from gateway.fiscal.state import Chain
 from mesh.errors import LocalError, PeerError
-from mesh.shell.files import read_private_file, write_new_file
+from mesh.shell.system.files import read_private_file, write_new_file
 
 KEY_FILE: Final = "api-key"
 _KEY_BYTES_MAX: Final = 4096

@@ -21,15 +21,15 @@ import click
 import trio
 
 from gateway.fiscal_trial.clock import moved
-from gateway.fiscal_trial.ready import Key, begin, set_up_venue
+from gateway.fiscal_trial.faults import parse_trouble
+from gateway.fiscal_trial.initial_state import Key, begin, set_up_venue
 from gateway.fiscal_trial.server import FiscalTrial
 from gateway.fiscal_trial.settings import Settings
-from gateway.fiscal_trial.trouble import parse_trouble
 from mesh.commands.output import errors_shown
 from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError
-from mesh.shell.output import Output
-from mesh.shell.standard_input import input_lines
+from mesh.shell.system.output import Output
+from mesh.shell.system.standard_input import input_lines
 
 LOOPBACK: Final = "127.0.0.1"
 

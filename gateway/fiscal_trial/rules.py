@@ -14,8 +14,8 @@ from typing import Any, Final
 
 from gateway.fiscal_trial import records, resources, tokens
 from gateway.fiscal_trial.canonical import NotCanonical
-from gateway.fiscal_trial.form import Route, check_headers, read_body, route
 from gateway.fiscal_trial.replay import take_replayed
+from gateway.fiscal_trial.request_validation import Route, check_headers, read_body, route
 from gateway.fiscal_trial.state import DAY, Call, State, Stored, new_id
 from gateway.fiscal_trial.wire import Answer, Refused, Request, refusal
 

@@ -13,13 +13,13 @@ from uuid import uuid4
 import trio
 
 from gateway.fiscal_trial.clock import moved
+from gateway.fiscal_trial.faults import HELP, Kind, Trouble, parse_trouble
 from gateway.fiscal_trial.journal import in_words, report
 from gateway.fiscal_trial.rules import Around, answer
 from gateway.fiscal_trial.state import State
-from gateway.fiscal_trial.trouble import HELP, Kind, Trouble, parse_trouble
 from gateway.fiscal_trial.wire import Answer, Request, refusal
-from mesh.shell.output import Output
-from mesh.shell.serving import OneConnection
+from mesh.shell.net.connection import OneConnection
+from mesh.shell.system.output import Output
 from mesh.web import http
 
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024

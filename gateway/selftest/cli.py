@@ -8,17 +8,17 @@ from typing import Final
 
 import click
 
-from gateway.selftest.course import TESTS, Course, Outcome, Result
-from gateway.selftest.people import Keyboard, People
-from gateway.selftest.ready import Books, NotPrepared, Register, find_books, find_register
+from gateway.selftest.preconditions import Books, NotPrepared, Register, find_books, find_register
+from gateway.selftest.prompts import Keyboard, People
+from gateway.selftest.scenarios import TESTS, Course, Outcome, Result
 from gateway.selftest.web_shop import OURS, WebShop
 from gateway.settlement.shop import SHOP_PORT
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, errors_shown
 from mesh.entries.sale import TenderKind
 from mesh.errors import LocalError
-from mesh.shell.device_directory import DeviceDirectory
-from mesh.shell.output import Output
-from mesh.shell.settings import read_settings
+from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.service.settings import read_settings
+from mesh.shell.system.output import Output
 
 _WAYS: Final = {"cash": TenderKind.CASH, "card": TenderKind.CARD, "wristband": TenderKind.WRISTBAND}
 _BEFORE: Final = "If the register asks who sells, sign in there. If its drawer is closed, type 'float 100'."

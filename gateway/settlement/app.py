@@ -8,15 +8,15 @@ from pathlib import Path
 
 import trio
 
-from gateway.settlement.copies import Found, look_at, missing_log
+from gateway.settlement.backups import Found, look_at, missing_log
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.fiscal_marks import FiscalMarks
 from gateway.settlement.server import listen, require_settlement, serve
 from gateway.settlement.service import BatchTaken, SettlementService
 from gateway.settlement.shop import Door, Shop, read_shop_secrets
 from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.shell.keys import load_identity
-from mesh.shell.lock import exclusive
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.system.lock import exclusive
 
 
 async def run_settlement(

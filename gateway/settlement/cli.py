@@ -18,7 +18,7 @@ import trio
 
 from gateway.settlement.app import run_settlement
 from gateway.settlement.audit import NOT_BOOKED_ANEW, audit
-from gateway.settlement.copies import Found, back_up, look_at, missing_log
+from gateway.settlement.backups import Found, back_up, look_at, missing_log
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.products import cashier_names
 from gateway.settlement.report import ledger_report
@@ -26,19 +26,19 @@ from gateway.settlement.service import BatchTaken
 from gateway.settlement.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, Door
 from gateway.settlement.show import shown
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock_lines import stock_lines, stock_report, stock_rows, taker_rows
+from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, taker_rows
 from gateway.settlement.takings import takings
-from gateway.settlement.takings_lines import cash_lines, lines, product_lines, product_rows, rows, wristband_rows
+from gateway.settlement.takings_report import cash_lines, lines, product_lines, product_rows, rows, wristband_rows
 from mesh.commands.output import errors_shown, say
 from mesh.errors import LocalError, StorageError
-from mesh.shell.files import require_absent, write_new_file
-from mesh.shell.keys import load_identity
-from mesh.shell.network import Endpoint
-from mesh.shell.output import Output
-from mesh.shell.program import EndpointType
-from mesh.shell.standard_output import queue_standard_output
-from mesh.shell.status_lines import TEST_EVENT
-from mesh.shell.surroundings import REAL
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.network import Endpoint
+from mesh.shell.service.program import EndpointType
+from mesh.shell.service.status_text import TEST_EVENT
+from mesh.shell.system.files import require_absent, write_new_file
+from mesh.shell.system.output import Output
+from mesh.shell.system.runtime import REAL
+from mesh.shell.system.standard_output import queue_standard_output
 
 _DIRECTORY = click.option(
     "--dir",

@@ -7,21 +7,21 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from gateway.settlement.answers import BorneByVenue, Sold, TillCash, UsedTwice, VoucherSale
-from gateway.settlement.books import Books
+from gateway.settlement.accounts import Books
 from gateway.settlement.ledger import CASH, SALES, Account
 from gateway.settlement.logs import HeldLogs
+from gateway.settlement.results import BorneByVenue, Sold, TillCash, UsedTwice, VoucherSale
 from gateway.settlement.rows import Rows
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
-from mesh.views.caps import Beyond, CashView
-from mesh.views.devices import DevicesView
-from mesh.views.ends import EndsView
-from mesh.views.open_bars import OpenBar, OpenBarsView
-from mesh.views.tap_entry import decode_taps
-from mesh.views.tap_rules import judge_taps
-from mesh.views.voucher_number import grouped
-from mesh.views.vouchers import MARK, VouchersView
+from mesh.entries.tap_body import decode_taps
+from mesh.entries.tap_validation import judge_taps
+from mesh.views.membership.devices import DevicesView
+from mesh.views.monitoring.open_bars import OpenBar, OpenBarsView
+from mesh.views.monitoring.shutdowns import EndsView
+from mesh.views.register.voucher_number import grouped
+from mesh.views.register.vouchers import MARK, VouchersView
+from mesh.views.wristbands.caps import Beyond, CashView
 
 
 def cash_by_till(rows: Rows, logs: HeldLogs) -> list[TillCash]:

@@ -5,7 +5,7 @@ read; the WAL is written out and truncated at every opening, because after a fai
 were never synced. Any error of a transaction is a :class:`StorageError`: the process ends.
 
 While the service runs, the newest entries are in ``settlement.db-wal`` alone. When it ends the file is whole by itself
-and says so in its header, so that a copy without its WAL can be told (:mod:`gateway.settlement.copies`).
+and says so in its header, so that a copy without its WAL can be told (:mod:`gateway.settlement.backups`).
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from urllib.parse import quote
 import apsw
 
 from gateway.settlement.rows import LedgerDamaged
-from mesh.core.receipt import STORE_EPOCH_BYTES
+from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.errors import LocalError, StorageError
-from mesh.shell.wal import write_out
+from mesh.shell.system.wal import write_out
 
 DATABASE_FILE: Final = "settlement.db"
 APPLICATION_ID: Final = 0x74617073  # "taps"

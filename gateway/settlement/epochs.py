@@ -10,8 +10,8 @@ from contextlib import suppress
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import SuccessionRequest
+from mesh.core.acknowledgement import verify_receipt
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.receipt import verify_receipt
 from mesh.core.succession import verify_succession
 from mesh.errors import PeerError
 

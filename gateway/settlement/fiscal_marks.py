@@ -19,13 +19,13 @@ import apsw
 
 from gateway.settlement.database import BUSY_MS, DATABASE_FILE, select
 from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import VenueRoot
 from mesh.core.fiscal_mark import FiscalMark, read_kept_mark
 from mesh.core.kinds import Kind, Lane
-from mesh.core.receipt import STORE_EPOCH_BYTES
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.limits import RECEIPTS_PER_ANSWER_MAX
-from mesh.views.fiscal_marks import FiscalMarksView
+from mesh.views.settlement.fiscal_marks import FiscalMarksView
 
 MARKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """

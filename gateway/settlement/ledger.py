@@ -16,8 +16,9 @@ Lines are double entry: a positive amount is a debit, a negative one a credit, a
 | debits beyond credits, chain known without holes | loss | card liability |
 | debits beyond credits, entries of the chain missing | suspense | card liability: unknown is no accusation |
 
-Which taps count is decided by the same code as on every reader: `mesh.views.tap_rules` and `mesh.views.card_account`;
-whether entries are missing, by `mesh.views.holes`.
+Which taps count is decided by the same code as on every reader: `mesh.entries.tap_validation` and
+`mesh.views.wristbands.account`;
+whether entries are missing, by `mesh.views.wristbands.missing_writes`.
 A tap that its device aborted books nothing. :func:`book_card` makes the books of a card from all its taps, so the order
 of arrival cannot matter. Most taps change nothing about the others of their card: such a tap adds its own lines, and
 :func:`stands_alone` says which ones may.
@@ -33,22 +34,15 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
-from mesh.views.borne import Claim, bear
-from mesh.views.card_account import (
-    CORRECTED,
-    HASH_PREFIX_BYTES,
-    MOVED_AWAY,
-    Branches,
-    CardAccount,
-    TapFact,
-    settle_card,
-)
-from mesh.views.holes import has_holes
-from mesh.views.lone_word import without_lone_words
-from mesh.views.money_rules import FIRST, LONE_WORDS
-from mesh.views.tap_entry import ABOUT_BYTES, AbortBody
-from mesh.views.tap_rules import Author, undoes
-from mesh.views.trust import TrustView
+from mesh.entries.rules import FIRST, LONE_WORDS
+from mesh.entries.tap_body import ABOUT_BYTES, AbortBody
+from mesh.entries.tap_validation import Author, undoes
+from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, TapFact
+from mesh.views.membership.trust import TrustView
+from mesh.views.wristbands.account import Branches, CardAccount, settle_card
+from mesh.views.wristbands.missing_writes import has_holes
+from mesh.views.wristbands.reimbursements import Claim, bear
+from mesh.views.wristbands.uncorroborated import without_lone_words
 
 
 class Account(IntEnum):
@@ -103,7 +97,8 @@ class LogStanding:
         return self.trust.is_revoked(self.log_id)
 
     def revision(self, seq: int, entry_id: bytes) -> int:
-        """How much was heard about the standing of an entry (:meth:`mesh.views.trust.TrustView.revision`)."""
+        """How much was heard about the standing of an entry
+        (:meth:`mesh.views.membership.trust.TrustView.revision`)."""
         return self.trust.revision(self.log_id, seq, entry_id)
 
     def is_contested(self, seq: int, entry_id: bytes) -> bool:
@@ -149,7 +144,7 @@ class CardBooks:
     """Of what counts. What the card spent beyond its credits is judged when somebody asks: :func:`beyond_credits`."""
     account: CardAccount
     has_holes: bool
-    """Some tap read a record whose writing is not known here (mesh.views.holes)."""
+    """Some tap read a record whose writing is not known here (mesh.views.wristbands.missing_writes)."""
 
     @property
     def is_plain(self) -> bool:
@@ -171,7 +166,8 @@ def book_card(
 ) -> CardBooks:
     """The books of one card from all its facts, and from what tills say that the venue bears of it.
 
-    `rules` are the event's (mesh.views.money_rules); `record_read` is that of :func:`mesh.views.holes.has_holes`.
+    `rules` are the event's (mesh.views.membership.rules_version); `record_read` is that of
+    :func:`mesh.views.wristbands.missing_writes.has_holes`.
     """
     aborted = {fact for fact in facts if is_aborted(fact.tap_id, fact, aborts, logs)}
     contested = {f for f in facts if logs[f.log].is_contested(f.seq, f.entry_id)}

@@ -14,19 +14,19 @@ from gateway.settlement.ledger import LogStanding
 from gateway.settlement.rows import ForkedRow, HeadRow, LedgerDamaged, LogRow, RevocationRow, Rows
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
-from mesh.core.entry import NO_PREV, decode_entry
-from mesh.core.frontier import Position
+from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import Statement, parse_statement
+from mesh.entries.catalogue import decode_catalogue
+from mesh.entries.rules import FIRST
+from mesh.entries.tap_body import TapBody, decode_tap
+from mesh.entries.tap_validation import author_of
+from mesh.entries.transaction import TapFact
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
-from mesh.views.card_account import TapFact
-from mesh.views.catalogue import CatalogueView, decode_catalogue
-from mesh.views.money_rules import FIRST
-from mesh.views.stock import StockView
-from mesh.views.tap_entry import TapBody, decode_tap
-from mesh.views.tap_rules import author_of
-from mesh.views.trust import TrustView
-from mesh.views.venue_document import VenueDocumentView
+from mesh.views.config.document import VenueDocumentView
+from mesh.views.lists.catalogue import CatalogueView
+from mesh.views.lists.stock import StockView
+from mesh.views.membership.trust import TrustView
 
 OFFICE: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
 """What managers decide, in their control logs: few entries, which the ledger reads at every start."""

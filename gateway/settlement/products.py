@@ -13,17 +13,17 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from gateway.settlement.ledger import Account
+from gateway.settlement.posted_amounts import Worth
 from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement.worth import Worth
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.catalogue import Catalogue, decode_catalogue
 from mesh.entries.sale import SaleBody, TenderKind, decode_sale
+from mesh.entries.staff import decode_staff
+from mesh.entries.transaction import TapFact
 from mesh.errors import PeerError
-from mesh.views.card_account import TapFact
-from mesh.views.catalogue import Catalogue, decode_catalogue
-from mesh.views.staff import decode_staff
-from mesh.views.till_sold import TYPED, Sum
+from mesh.views.register.sales import TYPED, Sum
 
 
 @dataclass(frozen=True, slots=True)

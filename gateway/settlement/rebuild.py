@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from gateway.settlement.books import Books
-from gateway.settlement.intake import BAD_SIGNATURE, Intake
+from gateway.settlement.accounts import Books
+from gateway.settlement.ingest import BAD_SIGNATURE, Intake
 from gateway.settlement.logs import HeldLog, HeldLogs
 from gateway.settlement.rows import LedgerDamaged, Rows, RulesRow
 from mesh.errors import PeerError

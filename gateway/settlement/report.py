@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Final
 
-from gateway.settlement.answers import BookedConflict, NamedDevice, Totals
 from gateway.settlement.ledger import Account
+from gateway.settlement.results import BookedConflict, NamedDevice, Totals
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.views.money_rules import NEWEST
-from mesh.views.wristband_number import number_of
+from mesh.entries.rules import NEWEST
+from mesh.views.wristbands.number import number_of
 
 LISTED_MAX: Final = 1000
 """Conflicts, contested logs and entries set aside that one report lists."""

@@ -13,12 +13,13 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from gateway.settlement.checks import Question
+from gateway.settlement.authorisation import Question
 from gateway.settlement.ledger import Abort, Account, Lines
+from mesh.entries.transaction import TapFact
 from mesh.errors import StorageError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.card_account import Branches, TapFact
-from mesh.views.stock import Taken
+from mesh.views.lists.stock import Taken
+from mesh.views.wristbands.account import Branches
 
 
 class LedgerDamaged(StorageError):
@@ -76,7 +77,8 @@ class RefusedForkRow(NamedTuple):
 
 
 class ClaimRow(NamedTuple):
-    """What a till says that the venue bears: a card, and the fields of :class:`mesh.views.borne.Claim`."""
+    """What a till says that the venue bears: a card, and the fields of
+    :class:`mesh.views.wristbands.reimbursements.Claim`."""
 
     card: bytes
     consumed: bytes

@@ -23,10 +23,10 @@ from mesh.limits import (
     SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX,
     UPSTREAM_BATCH_BYTES_MAX,
 )
-from mesh.shell.keys import Identity
-from mesh.shell.serving import OneConnection
-from mesh.shell.tls import HandshakeRefused, handshake, server_context
-from mesh.web.crowd import Crowd
+from mesh.shell.identity.keys import Identity
+from mesh.shell.net.connection import OneConnection
+from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
+from mesh.web.connection_limit import Crowd
 from mesh.web.http import Request, Response, serve_connection
 
 SETTLEMENT_HANDSHAKES_MAX: Final = 512

@@ -25,11 +25,11 @@ from typing import Final, TypeVar
 
 import trio
 
-from gateway.settlement.answers import HeadState, Unverified
-from gateway.settlement.checks import Question
+from gateway.settlement.authorisation import Question
 from gateway.settlement.epochs import DuplicateService, EpochKeeper
 from gateway.settlement.fiscal_marks import FiscalMarks
 from gateway.settlement.report import ledger_report, status_report
+from gateway.settlement.results import HeadState, Unverified
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock import Wanted
@@ -45,12 +45,12 @@ from gateway.settlement_api import (
     encode_heads,
     encode_receipts,
 )
+from mesh.core.acknowledgement import Receipt, sign_receipt
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.check import CheckAnswer, sign_check_answer
 from mesh.core.entry import verify_signature
 from mesh.core.fiscal_mark import sign_mark
 from mesh.core.kinds import Role
-from mesh.core.receipt import Receipt, sign_receipt
+from mesh.core.online_check import CheckAnswer, sign_check_answer
 from mesh.core.signing import SignStatement
 from mesh.core.succession import sign_succession
 from mesh.errors import PeerError, StorageError

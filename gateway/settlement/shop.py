@@ -35,9 +35,9 @@ from gateway.settlement.service import SettlementService, not_allowed, refusal
 from gateway.settlement.stock import AnotherOrder, CannotOrder, OrderState, Wanted
 from mesh.errors import LocalError
 from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
-from mesh.shell.files import AlreadyThere, read_private_file, write_new_file
-from mesh.shell.serving import OneConnection
-from mesh.web.crowd import Crowd
+from mesh.shell.net.connection import OneConnection
+from mesh.shell.system.files import AlreadyThere, read_private_file, write_new_file
+from mesh.web.connection_limit import Crowd
 from mesh.web.http import JSON, Request, Response, serve_connection
 
 SHOP_PORT: Final = 7444

@@ -6,17 +6,17 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from gateway.settlement.answers import BorneByVenue, MissingTaps, Totals, UsedTwice
 from gateway.settlement.audit import NOT_BOOKED_ANEW
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import LISTED_MAX, to_be_looked_at
+from gateway.settlement.results import BorneByVenue, MissingTaps, Totals, UsedTwice
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
-from mesh.shell.status_lines import span
-from mesh.views.caps import beyond_text
-from mesh.views.open_bars import OpenBar
-from mesh.views.venue_document import VenueDocument
-from mesh.views.wristband_number import number_of
+from mesh.shell.service.status_text import span
+from mesh.views.config.document import VenueDocument
+from mesh.views.monitoring.open_bars import OpenBar
+from mesh.views.wristbands.caps import beyond_text
+from mesh.views.wristbands.number import number_of
 
 _LEFT_SHOWN: Final = 5
 

@@ -11,7 +11,7 @@ from typing import Final
 import apsw
 
 from gateway.settlement import rows
-from gateway.settlement.checks import Question
+from gateway.settlement.authorisation import Question
 from gateway.settlement.database import (
     SCHEMA_VERSION,
     begin_epoch,
@@ -27,10 +27,11 @@ from gateway.settlement.schema import empty_the_books, make_later_tables
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
 from mesh.core.codec import encode
+from mesh.entries.transaction import TapFact
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.card_account import Branches, TapFact
-from mesh.views.stock import Taken
+from mesh.views.lists.stock import Taken
+from mesh.views.wristbands.account import Branches
 
 _HELD: Final[dict[type, str]] = {
     rows.LogRow: "SELECT number, log_id, genesis, contested_from, entries, changed FROM log ORDER BY number",

@@ -8,20 +8,20 @@ from pathlib import Path
 
 import trio
 
-from gateway.settlement.copies import Found, look_at, missing_log
+from gateway.settlement.backups import Found, look_at, missing_log
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.service import SettlementService
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.shell.alerts import Alert, alerts_json
-from mesh.shell.keys import Identity
-from mesh.shell.notice_lines import unix_ms
-from mesh.shell.output import Json
-from mesh.shell.quota_alerts import quota_alerts
-from mesh.shell.standard_output import output_alerts
-from mesh.shell.status import status_without_mesh
-from mesh.shell.status_socket import NoSocket, answering
+from mesh.shell.devices.quota_alerts import quota_alerts
+from mesh.shell.identity.keys import Identity
+from mesh.shell.service.notice_text import unix_ms
+from mesh.shell.service.status import status_without_mesh
+from mesh.shell.service.status_socket import NoSocket, answering
+from mesh.shell.system.alerts import Alert, alerts_json
+from mesh.shell.system.output import Json
+from mesh.shell.system.standard_output import output_alerts
 
 
 async def serve_status(

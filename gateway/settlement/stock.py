@@ -4,7 +4,7 @@ What receipts took is a row for each, written in the transaction that books thei
 entries of managers. A signed sale takes from the stock whatever becomes of its log: what was handed out is gone, as the
 bar is paid. The orders of the shop follow from no entry: they are kept when the books are made anew, and in backups.
 
-Who is oversold, and why the order of arrival cannot matter, is said in :mod:`mesh.views.stock`.
+Who is oversold, and why the order of arrival cannot matter, is said in :mod:`mesh.views.lists.stock`.
 """
 
 from __future__ import annotations
@@ -17,10 +17,11 @@ from gateway.settlement.logs import HeldLogs
 from gateway.settlement.rows import OrderRow, Rows
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import SELLING
+from mesh.entries.stock import Place
 from mesh.errors import PeerError
 from mesh.limits import SHOP_ORDERS_MAX
-from mesh.views.catalogue import product_name
-from mesh.views.stock import Level, Place, lined_up, not_there
+from mesh.views.lists.catalogue import product_name
+from mesh.views.lists.stock import Level, lined_up, not_there
 
 
 class CannotOrder(PeerError):

@@ -1,6 +1,7 @@
 """What each device took: by hour for the whole venue, and what is left on each wristband. Pure.
 
-Each tap counts as what it is worth now (gateway.settlement.worth), so the sums are the ledger's. Hours are those of the
+Each tap counts as what it is worth now (gateway.settlement.posted_amounts), so the sums are the ledger's. Hours are
+those of the
 device's own clock: they inform people, and decide about no money.
 """
 
@@ -11,13 +12,13 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from gateway.settlement.ledger import Account
+from gateway.settlement.posted_amounts import LOSS, worths
 from gateway.settlement.products import Products, Receipt, Receipts
 from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement.worth import LOSS, worths
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation
 from mesh.entries.sale import TenderKind
-from mesh.views.wristband_number import number_of
+from mesh.views.wristbands.number import number_of
 
 BACK = frozenset({Operation.VOID, Operation.REFUND})
 

@@ -7,7 +7,14 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from gateway.settlement import closing
-from gateway.settlement.answers import (
+from gateway.settlement.accounts import Books
+from gateway.settlement.ingest import BAD_SIGNATURE, Intake
+from gateway.settlement.logs import Head, HeldLog, HeldLogs
+from gateway.settlement.missing_taps import missing_taps
+from gateway.settlement.online_checks import Questions
+from gateway.settlement.posted_amounts import Card
+from gateway.settlement.rebuild import read_entries_anew, todays_rules
+from gateway.settlement.results import (
     AnsweredQuestions,
     BookedConflict,
     BorneByVenue,
@@ -25,29 +32,22 @@ from gateway.settlement.answers import (
     Unverified,
     UsedTwice,
 )
-from gateway.settlement.books import Books
-from gateway.settlement.intake import BAD_SIGNATURE, Intake
-from gateway.settlement.logs import Head, HeldLog, HeldLogs
-from gateway.settlement.missing import missing_taps
-from gateway.settlement.questions import Questions
-from gateway.settlement.rebuild import read_entries_anew, todays_rules
 from gateway.settlement.rows import OrderRow, RefusedForkRow, Rows, RulesRow
 from gateway.settlement.stock import Shelf, Stock, Wanted
 from gateway.settlement.usage import heads_that_fit
-from gateway.settlement.worth import Card
 from gateway.settlement_api import LogHeads, OfferedRun, Outcome
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Quotas
+from mesh.entries.catalogue import Catalogue
+from mesh.entries.transaction import TapFact
 from mesh.errors import PeerError
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
-from mesh.views.caps import Beyond
-from mesh.views.card_account import TapFact
-from mesh.views.catalogue import Catalogue
-from mesh.views.corroboration import Alone, uncorroborated, unexplained
-from mesh.views.open_bars import OpenBar
-from mesh.views.venue_document import VenueDocument
+from mesh.views.config.document import VenueDocument
+from mesh.views.monitoring.open_bars import OpenBar
+from mesh.views.wristbands.caps import Beyond
+from mesh.views.wristbands.corroboration import Alone, uncorroborated, unexplained
 
 
 class VenueLedger:

@@ -12,7 +12,7 @@ from urllib.parse import SplitResult, unquote, unquote_plus, urlsplit
 
 from gateway.upstreams.settlement import BadUpstream, UpstreamAddress, parse_upstream
 from mesh.redaction import PUBLIC_PARAMETERS, redact_address
-from mesh.shell.network import Endpoint
+from mesh.shell.net.network import Endpoint
 
 _JSON: Final = "json+"
 _POSTGRES: Final = ("postgresql", "postgres")

@@ -16,12 +16,12 @@ from urllib.parse import urlsplit
 import h11
 import trio
 
-from gateway.epochs import SuccessionRefused
 from gateway.settlement_api import (
     HeadsAnswer,
     OfferedRun,
     ReceiptsAnswer,
     RunsAnswer,
+    SuccessionRefused,
     SuccessionRequest,
     decode_answer,
     decode_heads,
@@ -33,9 +33,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
 from mesh.limits import HANDSHAKE_S_MAX, UPSTREAM_BATCH_BYTES_MAX
-from mesh.shell.keys import Identity
-from mesh.shell.network import Endpoint
-from mesh.shell.tls import client_context, handshake
+from mesh.shell.identity.keys import Identity
+from mesh.shell.net.network import Endpoint
+from mesh.shell.net.tls import client_context, handshake
 from mesh.web.http import BadHttp, Request, Response, exchange
 
 _CLOSE_S: Final = 1.0

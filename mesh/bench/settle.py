@@ -22,7 +22,7 @@ from mesh.core.chain import encode_run
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX, VERIFY_ENTRIES_PER_STEP_MAX
-from mesh.shell.store import REPLICA_FILE, Durability, RunStore
+from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
 
 ENTRIES_PER_LOG: Final = 625
 READERS_MAX: Final = 40

@@ -22,11 +22,11 @@ import trio
 from mesh.core.chain import check_run, encode_run, split_run
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind
-from mesh.shell.collector import leave_loaded_alone
-from mesh.shell.device import Device, open_device
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.store import REPLICA_FILE, Durability, RunStore
-from mesh.views.tap_entry import decode_taps
+from mesh.entries.tap_body import decode_taps
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
+from mesh.shell.system.garbage_collector import leave_loaded_alone
 
 LOOPBACK = "127.0.0.1"
 

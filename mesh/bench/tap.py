@@ -26,8 +26,8 @@ from mesh.bench.workload import EVENT, Bench, Scale, Wristband
 from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.shell.store import OWN_FILE, REPLICA_FILE
-from mesh.views.automerge_document import CARD_ID_KEY_BYTES, DocumentFields
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
+from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, DocumentFields
 from reader.card import card_id
 from reader.chips.image import blank_image
 from reader.chips.timing import LAYOUTS, Chip

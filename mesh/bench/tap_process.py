@@ -32,27 +32,28 @@ import trio
 from mesh.bench.disk import FLASH_VFS, flash_vfs
 from mesh.bench.wristband import ActiveChip, driver_for, issued_image
 from mesh.core.kinds import Operation
+from mesh.entries.catalogue import Product
+from mesh.entries.latency_body import STAGES, Measure, TapTimes
 from mesh.errors import LocalError
-from mesh.shell.collector import Pauses
-from mesh.shell.device import Device, open_device
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.notice_lines import author_name
-from mesh.shell.precedence import Precedence
-from mesh.shell.surroundings import REAL, Surroundings
-from mesh.views.catalogue import Product
-from mesh.views.latency_body import STAGES, Measure, TapTimes
-from reader.app import identity_of
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.tap_priority import Precedence
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.service.notice_text import author_name
+from mesh.shell.system.garbage_collector import Pauses
+from mesh.shell.system.runtime import REAL, Surroundings
 from reader.chips.image import CardImage
 from reader.chips.profile import ChipProfile, Found
 from reader.chips.timing import Chip, activation, tap_commands
 from reader.chips.timing import command as cost_of
-from reader.journal import open_journal
-from reader.order import Priced
-from reader.recorder import Recorder
-from reader.tap_events import Amber, Green, Red, Screen
-from reader.terminal import Command, Ring, Terminal
-from reader.venue import VenueViews
-from reader.warm import warm
+from reader.orders.pricing import Priced
+from reader.program.app import identity_of
+from reader.program.journal import open_journal
+from reader.program.tap_loop import Terminal
+from reader.program.warm_up import warm
+from reader.tap.commands import Command, Ring
+from reader.tap.events import Amber, Green, Red, Screen
+from reader.tap.latency_recorder import Recorder
+from reader.tap.venue_views import VenueViews
 
 _Result = TypeVar("_Result")
 

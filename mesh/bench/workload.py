@@ -18,13 +18,11 @@ from nacl.signing import SigningKey
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
 from mesh.core.chain import check_run, encode_genesis
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
-from mesh.core.issue import issue_device, issue_root
+from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.limits import RUN_ENTRIES_MAX
-from mesh.shell.keys import CERTIFICATE_FILE, LINK_KEY_FILE, LOG_KEY_FILE, ROOT_FILE, create_key_file, write_certificate
-from mesh.shell.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
-from mesh.views.automerge_document import DocumentFields, first_document
-from mesh.views.card_record import (
+from mesh.entries.packed_record import mac
+from mesh.entries.tap_body import TapBody
+from mesh.entries.wristband_record import (
     NO_PARENT,
     PACKED_VERSION,
     RECORD_VERSION,
@@ -35,8 +33,17 @@ from mesh.views.card_record import (
     reader_field,
     record_hash,
 )
-from mesh.views.packed_record import mac
-from mesh.views.tap_entry import TapBody
+from mesh.limits import RUN_ENTRIES_MAX
+from mesh.shell.identity.keys import (
+    CERTIFICATE_FILE,
+    LINK_KEY_FILE,
+    LOG_KEY_FILE,
+    ROOT_FILE,
+    create_key_file,
+    write_certificate,
+)
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
+from mesh.views.config.automerge_document import DocumentFields, first_document
 
 NOON_MS: Final = 1_790_000_000_000
 TAPS_PER_S: Final = 89

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from mesh.views.packed_record import CARD_MAC_KEY_BYTES
+from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from reader.card import record_of
 from reader.chips.emulator import activated
 from reader.chips.image import CardImage, blank_image

@@ -14,14 +14,14 @@ from mesh.commands.document_warnings import chip_amount_lines
 from mesh.commands.output import errors_shown, say
 from mesh.commands.publish import network_options, tell_if_near
 from mesh.core.currency import Currency
-from mesh.core.price_rows import Rules, read_prices
+from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import PRICES_CSV_BYTES_MAX
-from mesh.shell.files import read_file
-from mesh.shell.network import Endpoint
-from mesh.shell.prices import known_prices, record_prices
-from mesh.shell.venue import edit_document
-from mesh.views.automerge_document import Edit, Fiscal
-from mesh.views.catalogue import Catalogue, Product
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.prices import known_prices, record_prices
+from mesh.shell.office.venue import edit_document
+from mesh.shell.system.files import read_file
+from mesh.spreadsheets.prices import Rules, read_prices
+from mesh.views.config.automerge_document import Edit, Fiscal
 
 PRICES_GROUP: Final = "tapmesh.prices"
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")

@@ -8,21 +8,21 @@ import click
 
 from mesh.commands.history import history_command
 from mesh.commands.output import errors_shown, say
-from mesh.commands.set_aside import set_aside
+from mesh.commands.quarantine import set_aside
 from mesh.commands.settings import settings_command
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import parse_starter
 from mesh.limits import ENROLMENT_BYTES_MAX
-from mesh.shell.brought import hand_over
-from mesh.shell.device_directory import DeviceDirectory
-from mesh.shell.enrolment import REQUEST_FILE, make_device
-from mesh.shell.files import read_file
-from mesh.shell.keys import load_identity
-from mesh.shell.lock import StoreInUse
-from mesh.shell.pkcs11_uri import parse_token_uri
-from mesh.shell.starter import import_starter
-from mesh.shell.venue import accept_answer
+from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.pkcs11_uri import parse_token_uri
+from mesh.shell.office.venue import accept_answer
+from mesh.shell.service.bootstrap_import import hand_over
+from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.storage.bootstrap import import_starter
+from mesh.shell.system.files import read_file
+from mesh.shell.system.lock import StoreInUse
 
 DIRECTORY = DeviceDirectory()
 FILE = click.Path(path_type=Path, dir_okay=False)

@@ -13,23 +13,23 @@ import click
 
 from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, say
 from mesh.core.kinds import Role
-from mesh.shell import doctor_device, doctor_network
-from mesh.shell.device_directory import DeviceDirectory
-from mesh.shell.doctor import NOT_READY, READY, Check, CheckUp, Outcome, Patient, is_ready
-from mesh.shell.output import Json
+from mesh.shell.doctor import device, network
+from mesh.shell.doctor.checks import NOT_READY, READY, Check, CheckUp, Outcome, Patient, is_ready
+from mesh.shell.service.device_directory import DeviceDirectory
+from mesh.shell.system.output import Json
 
 CHECKS_GROUP: Final = "tapmesh.checks"
 _LOAD_ERRORS: Final = (ImportError, AttributeError, SyntaxError)
 _OWN: Final[tuple[CheckUp, ...]] = (
-    doctor_device.identity,
-    doctor_device.settings,
-    doctor_device.stores,
-    doctor_device.venue,
-    doctor_device.peers_seen,
-    doctor_device.clock,
-    doctor_device.disk,
-    doctor_device.versions,
-    doctor_device.running,
+    device.identity,
+    device.settings,
+    device.stores,
+    device.venue,
+    device.peers_seen,
+    device.clock,
+    device.disk,
+    device.versions,
+    device.running,
 )
 
 
@@ -82,7 +82,7 @@ def _check_ups(patient: Patient, *, no_network: bool) -> Iterator[CheckUp]:
             text, name = f"its check cannot be loaded ({type(error).__name__}: {error})", point.name
             yield lambda patient: [Check(name, Outcome.BAD, text, "install the program again")]  # noqa: B023
     if not no_network and not patient.has_role(Role.SETTLEMENT):
-        yield doctor_network.network
+        yield network.network
 
 
 def _say_check(check: Check) -> None:

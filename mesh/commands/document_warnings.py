@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.views.card_record import PACKED_AMOUNT_MINOR_MAX
-from mesh.views.document_history import ZONE_PREFIX, differences, field_values, lost_edits
-from mesh.views.venue_document import VenueDocument, VenueDocumentView
+from mesh.entries.wristband_record import PACKED_AMOUNT_MINOR_MAX
+from mesh.views.config.document import VenueDocument, VenueDocumentView
+from mesh.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
 
 _LABELS: Final = {
     "per_tap_cap_minor": "--per-tap-cap",

@@ -10,10 +10,10 @@ from pathlib import Path
 import click
 
 from mesh.commands.output import errors_shown, say
-from mesh.entries.meaning import Shown as Field
+from mesh.entries.definition import Shown as Field
 from mesh.errors import StorageError
-from mesh.shell.history import History, history_of
-from mesh.views.recovered import Hearsay, LogLeft, Recovered, Shown, Sum
+from mesh.shell.devices.lost_disk import History, history_of
+from mesh.views.monitoring.lost_devices import Hearsay, LogLeft, Recovered, Shown, Sum
 
 
 class NotWhole(StorageError):

@@ -19,23 +19,23 @@ from mesh.commands.running import run_interruptible
 from mesh.core.device_name import plain_name
 from mesh.core.join import Place, Standing, standing
 from mesh.core.join_code import parse_code
-from mesh.core.join_rows import read_rows
 from mesh.core.kinds import Role
 from mesh.limits import JOIN_CSV_BYTES_MAX
-from mesh.shell.authority import MANAGER_DIRECTORY
-from mesh.shell.files import read_file, require_absent, write_new_file
-from mesh.shell.join_device import Joined, join_venue
-from mesh.shell.join_office import Invited, open_office
-from mesh.shell.join_page import codes_page
-from mesh.shell.join_welcome import WELCOME_PORT, WelcomeOptions, run_welcome
-from mesh.shell.keys import load_identity
-from mesh.shell.network import Endpoint
-from mesh.shell.output import Output
-from mesh.shell.pkcs11_uri import parse_token_uri
-from mesh.shell.program import EVERY_INTERFACE, EndpointType
-from mesh.shell.standard_output import queue_standard_output
-from mesh.shell.venue import edit_document
-from mesh.views.automerge_document import Edit
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.pkcs11_uri import parse_token_uri
+from mesh.shell.join.client import Joined, join_venue
+from mesh.shell.join.code_sheet import codes_page
+from mesh.shell.join.server import WELCOME_PORT, WelcomeOptions, run_welcome
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.authority import MANAGER_DIRECTORY
+from mesh.shell.office.join_codes import Invited, open_office
+from mesh.shell.office.venue import edit_document
+from mesh.shell.service.program import EVERY_INTERFACE, EndpointType
+from mesh.shell.system.files import read_file, require_absent, write_new_file
+from mesh.shell.system.output import Output
+from mesh.shell.system.standard_output import queue_standard_output
+from mesh.spreadsheets.devices import read_rows
+from mesh.views.config.automerge_document import Edit
 
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 _HOUR_S: Final = 3600

@@ -11,15 +11,16 @@ from typing import Final
 
 import click
 
-from mesh.commands.looking import device_directory, looks_at_a_device, show_json, show_lines
+from mesh.commands.inspection import device_directory, looks_at_a_device, show_json, show_lines
 from mesh.commands.output import errors_shown
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
+from mesh.entries.latency import TAIL, Latency
+from mesh.entries.latency_body import CAUSES, STAGES, Measure
 from mesh.errors import LocalError, StorageError
-from mesh.shell.looking import look_into
-from mesh.shell.output import Json
-from mesh.views.latency import TAIL, Latency, LatencyView, ReaderLatency
-from mesh.views.latency_body import CAUSES, STAGES, Measure
+from mesh.shell.storage.read_only import look_into
+from mesh.shell.system.output import Json
+from mesh.views.monitoring.latency import LatencyView, ReaderLatency
 
 FOLLOW_S: Final = 2.0
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}

@@ -13,16 +13,16 @@ import trio
 from mesh.commands.device import DIRECTORY
 from mesh.commands.document_warnings import chip_limit_lines
 from mesh.commands.output import errors_shown, say
-from mesh.core.allowance import USUAL, StatedLimits
 from mesh.core.currency import Currency, currency_of
+from mesh.core.offline_limits import USUAL, StatedLimits
 from mesh.errors import LocalError
 from mesh.limits import ALLOWANCE_PERIOD_MAX
+from mesh.planning.draft import parse_velocity
 from mesh.planning.plan import format_length, parse_length
 from mesh.planning.profile import Profile, suggest
-from mesh.planning.written import parse_velocity
-from mesh.shell.venue import edit_document
-from mesh.views.automerge_document import Edit
-from mesh.views.venue_document import VenueDocument
+from mesh.shell.office.venue import edit_document
+from mesh.views.config.automerge_document import Edit
+from mesh.views.config.document import VenueDocument
 
 _AMOUNTS: Final = {
     "ceiling": "offline_ceiling_minor",

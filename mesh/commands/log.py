@@ -11,13 +11,13 @@ import click
 from mesh.commands.output import errors_shown, say
 from mesh.commands.verify import finding_fields, finding_line, progress, raise_verdict, verdict_fields
 from mesh.core.certificate import parse_venue_root
-from mesh.entries.meaning import Shown
+from mesh.entries.definition import Shown
 from mesh.entries.table import entry_fields, kind_name
 from mesh.errors import StorageError
-from mesh.shell.keys import read_certificate
-from mesh.shell.looking import Look, SeenEntry, SeenLog, find_log, look_into
-from mesh.shell.verify import verify_store
-from mesh.views.trust import LogTrust
+from mesh.shell.identity.keys import read_certificate
+from mesh.shell.storage.read_only import Look, SeenEntry, SeenLog, find_log, look_into
+from mesh.shell.storage.verify import verify_store
+from mesh.views.membership.trust import LogTrust
 
 _DIRECTORY = click.option(
     "--dir",

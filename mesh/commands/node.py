@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 
 from mesh.commands.output import errors_shown
-from mesh.shell.notice_lines import device_name
-from mesh.shell.program import Options, Program, device_options, run_program
+from mesh.shell.service.notice_text import device_name
+from mesh.shell.service.program import Options, Program, device_options, run_program
 
 
 @click.group()

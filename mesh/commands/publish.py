@@ -17,14 +17,14 @@ from mesh.commands.output import errors_shown, say
 from mesh.commands.publish_report import unknown_zone_lines, unreached_lines
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.shell.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.learning import Learned, ask_manager, go_on_here, learn
-from mesh.shell.network import Endpoint
-from mesh.shell.output import Output
-from mesh.shell.program import EndpointType, Options, Program, run_program
-from mesh.shell.publishing import PublishingRound
-from mesh.shell.venue import edit_document, starter
-from mesh.views.automerge_document import Edit
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.office.publishing import PublishingRound
+from mesh.shell.office.registry_recovery import Learned, ask_manager, go_on_here, learn
+from mesh.shell.office.venue import edit_document, starter
+from mesh.shell.service.program import EndpointType, Options, Program, run_program
+from mesh.shell.system.output import Output
+from mesh.views.config.automerge_document import Edit
 
 _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 """Not printed: with three lines for each device they would bury the result."""

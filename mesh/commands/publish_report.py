@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from mesh.commands.output import LINE_CHARS
 from mesh.core.zone import plain_zone
-from mesh.shell.publishing import PublishingRound
+from mesh.shell.office.publishing import PublishingRound
 
 
 def unreached_lines(result: PublishingRound) -> Iterator[str]:

@@ -13,16 +13,16 @@ from typing import Final
 
 import click
 
-from mesh.commands.looking import device_directory
+from mesh.commands.inspection import device_directory
 from mesh.commands.output import errors_shown, say
 from mesh.core.currency import Currency
 from mesh.entries.sale import TenderKind
 from mesh.errors import LocalError, PeerError, StorageError
-from mesh.shell.files import require_absent, write_new_file
-from mesh.shell.status_lines import cut
-from mesh.shell.till_books import Books, Library, read_books
-from mesh.views import till_report
-from mesh.views.till_sold import Place, Reckoned, Sum, plain, rows, sums
+from mesh.shell.service.status_text import cut
+from mesh.shell.storage.register_logs import Books, Library, read_books
+from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.register import z_report
+from mesh.views.register.sales import Place, Reckoned, Sum, plain, rows, sums
 
 _NAME_CHARS: Final = 28
 _DAY_CHARS: Final = 24
@@ -123,7 +123,7 @@ def _lines(books: Books, library: Library, number: int | None) -> Iterator[str]:
         shown = next((one for one in books.days if one.signed is not None and one.day.z == number), None)
         if shown is None:
             raise NoSuchDay(f"{books.register.name} signed no Z {number} that is known here")
-        yield from till_report.lines(shown.day, _heading(books, library), currency)
+        yield from z_report.lines(shown.day, _heading(books, library), currency)
     if shown is not None:
         yield ""
         yield from _sold(shown, library)
@@ -132,7 +132,7 @@ def _lines(books: Books, library: Library, number: int | None) -> Iterator[str]:
 def _table(days: Sequence[Reckoned], currency: Currency) -> Iterator[str]:
     """A line for each day, then their sum."""
     used = sorted({kind for one in days for kind, paid in one.day.tenders.items() if paid.in_minor or paid.back_minor})
-    heads = ("sold", "VAT", *(till_report.TENDERS[kind].lower() for kind in used), "difference")
+    heads = ("sold", "VAT", *(z_report.TENDERS[kind].lower() for kind in used), "difference")
     yield f"{'':<{_DAY_CHARS}}{'receipts':>9}" + "".join(f"{head:>11}" for head in heads)
 
     def row(name: str, some: Sequence[Reckoned], difference: int | None) -> str:
@@ -196,8 +196,8 @@ def _rate(place: Place) -> str:
     return "none stated" if place.rate < 0 else f"{place.rate / 100:g} %"
 
 
-def _heading(books: Books, library: Library) -> till_report.Heading:
-    return till_report.Heading(books.register.name, _moment, library.cashier)
+def _heading(books: Books, library: Library) -> z_report.Heading:
+    return z_report.Heading(books.register.name, _moment, library.cashier)
 
 
 def _moment(time_ms: int) -> str:
@@ -222,7 +222,7 @@ def _time(time_ms: int, form: str) -> str:
 
 def _say_json(books: Books, library: Library) -> None:
     for one in books.days:
-        fields = till_report.fields(one.day, _heading(books, library))
+        fields = z_report.fields(one.day, _heading(books, library))
         standing = {"ties_out": one.ties_out, "missing_entries": books.missing, "not_counted": books.not_counted}
         say(json.dumps({**fields, "fingerprint": books.register.fingerprint, **standing}, ensure_ascii=False))
 

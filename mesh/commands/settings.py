@@ -1,4 +1,5 @@
-"""Options that may also be set by the environment or a file: how the command line takes them (mesh.shell.settings).
+"""Options that may also be set by the environment or a file: how the command line takes them
+(mesh.shell.service.settings).
 
 Applied to every command as it is loaded, so that no program has to say it again: an option of a known name reads its
 variable and the files, and `--dir`, which says which device's file that is, is read before the others.
@@ -16,7 +17,7 @@ import click
 
 from mesh.commands.output import errors_shown, say
 from mesh.redaction import redact, redact_address
-from mesh.shell.settings import (
+from mesh.shell.service.settings import (
     BY_PARAMETER,
     DIRECTORY_VARIABLE,
     KNOWN,

@@ -11,12 +11,12 @@ from mesh.commands.device import DIRECTORY
 from mesh.commands.output import errors_shown, say
 from mesh.commands.publish import NobodyMet, network_options, tell_devices
 from mesh.core.kinds import Role
-from mesh.core.staff_rows import read_staff
 from mesh.limits import STAFF_CSV_BYTES_MAX
-from mesh.shell.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.files import read_file
-from mesh.shell.network import Endpoint
-from mesh.shell.staff import known_staff, record_staff
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.staff import known_staff, record_staff
+from mesh.shell.system.files import read_file
+from mesh.spreadsheets.staff import read_staff
 
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 

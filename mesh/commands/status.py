@@ -9,13 +9,13 @@ from typing import Final
 
 import click
 
-from mesh.commands.looking import device_directory, looks_at_a_device, show_json, show_lines
+from mesh.commands.inspection import device_directory, looks_at_a_device, show_json, show_lines
 from mesh.commands.output import errors_shown
-from mesh.shell.doctor import Patient
-from mesh.shell.notice_lines import unix_ms
-from mesh.shell.status import status_on_disk
-from mesh.shell.status_lines import Document, lines_of
-from mesh.shell.status_socket import NoAnswer, NotRunning, asking
+from mesh.shell.doctor.checks import Patient
+from mesh.shell.service.notice_text import unix_ms
+from mesh.shell.service.status import status_on_disk
+from mesh.shell.service.status_socket import NoAnswer, NotRunning, asking
+from mesh.shell.service.status_text import Document, lines_of
 
 PATIENCE_S: Final = 10.0
 FOLLOW_S: Final = 1.0

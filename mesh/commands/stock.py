@@ -11,12 +11,12 @@ import trio
 from mesh.commands.device import DIRECTORY
 from mesh.commands.output import errors_shown, say
 from mesh.commands.publish import network_options, tell_if_near
-from mesh.core.stock_rows import read_stock
 from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
-from mesh.shell.files import read_file
-from mesh.shell.network import Endpoint
-from mesh.shell.stock import known_stock, record_delivery
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.stock import known_stock, record_delivery
+from mesh.shell.system.files import read_file
+from mesh.spreadsheets.stock import read_stock
 
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 

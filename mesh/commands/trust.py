@@ -17,13 +17,13 @@ from mesh.commands.publish import learn_first, say_learned
 from mesh.core.enrolment import make_starter
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.kinds import Operation
+from mesh.entries.transaction import TapFact
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.shell.bundle_key import Rotated
-from mesh.shell.files import require_absent, write_new_file
-from mesh.shell.revoke import CutWish, Outcome, Place, Wish, retire, revoke, rotate_bundle_key
-from mesh.shell.venue import NoDocument, edit_document, starter
-from mesh.views.automerge_document import Edit
-from mesh.views.card_account import TapFact
+from mesh.shell.devices.key_distribution import Rotated
+from mesh.shell.office.revoke import CutWish, Outcome, Place, Wish, retire, revoke, rotate_bundle_key
+from mesh.shell.office.venue import NoDocument, edit_document, starter
+from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.config.automerge_document import Edit
 
 _PLACE: Final = re.compile(rf"([0-9a-f]{{4,{2 * LOG_ID_BYTES}}}):([0-9]{{1,10}})(?::([0-9a-f]{{4,{2 * ID_BYTES}}}))?")
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")

@@ -22,12 +22,11 @@ from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import make_starter
 from mesh.core.kinds import Role
+from mesh.entries.rules import NEWEST
 from mesh.errors import LocalError
-from mesh.shell.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
-from mesh.shell.files import require_absent, write_new_file
-from mesh.shell.status_lines import TEST_EVENT
-from mesh.shell.venue import (
+from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
+from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.office.venue import (
     accept_answer,
     allow_small_chips,
     answer_again,
@@ -37,9 +36,10 @@ from mesh.shell.venue import (
     starter,
     take_newest_rules,
 )
-from mesh.views.automerge_document import NO_FISCAL, DocumentFields, Edit, Fiscal
-from mesh.views.money_rules import NEWEST
-from mesh.views.venue_document import VenueDocument
+from mesh.shell.service.status_text import TEST_EVENT
+from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.config.automerge_document import NO_FISCAL, DocumentFields, Edit, Fiscal
+from mesh.views.config.document import VenueDocument
 
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 _OUT = click.option("--out", type=FILE, required=True, help="New file to write.")

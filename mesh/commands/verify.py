@@ -9,8 +9,8 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from mesh.errors import PeerError, StorageError
-from mesh.shell.output import Json
-from mesh.shell.verify import Blame, Finding, Verdict
+from mesh.shell.storage.verify import Blame, Finding, Verdict
+from mesh.shell.system.output import Json
 
 
 class AuthorsAtFault(PeerError):

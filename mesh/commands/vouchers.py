@@ -10,9 +10,9 @@ import trio
 from mesh.commands.device import DIRECTORY, FILE
 from mesh.commands.output import errors_shown, say
 from mesh.limits import VOUCHERS_MAX
-from mesh.shell.files import require_absent, write_new_file
-from mesh.shell.vouchers import make_vouchers
-from mesh.views.voucher_number import grouped
+from mesh.shell.office.vouchers import make_vouchers
+from mesh.shell.system.files import require_absent, write_new_file
+from mesh.views.register.voucher_number import grouped
 
 
 @click.command()

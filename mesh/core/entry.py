@@ -128,3 +128,11 @@ def verify_signature(data: bytes, log_key: bytes) -> None:
         nacl.bindings.crypto_sign_open(message, log_key)
     except nacl.exceptions.BadSignatureError as error:
         raise BadSignature("an entry's signature does not verify under its log's key") from error
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Position:
+    """One entry of a log, by seq and id."""
+
+    seq: int
+    id: bytes

@@ -21,7 +21,7 @@ from mesh.core.certificate import SERIAL_BITS_MAX, DeviceCertificate, VenueRoot
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.revocation import encode_serial
-from mesh.core.settlement_word import fields_of_word, sign_word, signer_of_word
+from mesh.core.settlement_signature import fields_of_word, sign_word, signer_of_word
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
 from mesh.limits import (

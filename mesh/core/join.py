@@ -31,7 +31,7 @@ from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import Request
 from mesh.core.join_code import SECRET_BYTES, secret_digest
 from mesh.core.kinds import Role
-from mesh.core.printable import printable
+from mesh.core.text import printable
 from mesh.core.zone import plain_zone
 from mesh.errors import PeerError
 from mesh.limits import (

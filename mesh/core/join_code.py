@@ -27,7 +27,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
-from mesh.core.issue import NOT_AFTER, NOT_BEFORE
+from mesh.core.issuance import NOT_AFTER, NOT_BEFORE
 from mesh.errors import LocalError, PeerError
 from mesh.limits import CERTIFICATE_BYTES_MAX
 

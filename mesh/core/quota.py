@@ -21,7 +21,7 @@ from typing import Final
 from mesh import limits
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Genesis, Run
-from mesh.core.frontier import Position
+from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.core.revocation import Revocations
 

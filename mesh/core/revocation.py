@@ -31,8 +31,7 @@ import nacl.exceptions
 
 from mesh.core.certificate import SERIAL_BITS_MAX, VenueRoot
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES
-from mesh.core.frontier import Position
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES, Position
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 

@@ -22,8 +22,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Final, TypeAlias
 
-from mesh.core.entry import LOG_ID_BYTES, NO_PREV, SIGNATURE_DOMAIN, encode_payload, entry_id
-from mesh.core.frontier import Position
+from mesh.core.entry import LOG_ID_BYTES, NO_PREV, SIGNATURE_DOMAIN, Position, encode_payload, entry_id
 from mesh.core.kinds import Kind
 from mesh.errors import LocalError
 from mesh.limits import LOGS_PER_SIGNER_MAX

@@ -15,10 +15,10 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
-from mesh.core.receipt import STORE_EPOCH_BYTES
-from mesh.core.settlement_word import fields_of_word, sign_word, signer_of_word
+from mesh.core.settlement_signature import fields_of_word, sign_word, signer_of_word
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
 from mesh.limits import RECEIPT_BYTES_MAX, STORE_EPOCHS_MAX

@@ -11,9 +11,9 @@ from enum import IntEnum
 from typing import Final
 
 from mesh.core.kinds import Lane
-from mesh.core.node import Node
 from mesh.courier.parcels import Name
 from mesh.limits import PARCELS_PER_PHONE_MAX
+from mesh.replication.node import Node
 
 URGENT_PIECES_PER_AUTHOR_MAX: Final = 512
 """Further key pieces count against the manager's ordinary share."""

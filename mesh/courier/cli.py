@@ -12,11 +12,11 @@ import click
 
 from mesh.commands.output import errors_shown, say
 from mesh.core.kinds import Role
-from mesh.core.text_file import decode_text
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
-from mesh.shell.files import read_file, write_new_file
-from mesh.shell.program import Options, Program, check_zone, device_options, run_program
+from mesh.shell.service.program import Options, Program, check_zone, device_options, run_program
+from mesh.shell.system.files import read_file, write_new_file
 
 
 @click.group()

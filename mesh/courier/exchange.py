@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
-from mesh.core.events import Brought
-from mesh.core.frontier import Frontier
-from mesh.core.node import Node
 from mesh.courier.capacity import select_pieces
+from mesh.courier.chunk_index import Piece, Shelf, outdated, to_take
 from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import Name
-from mesh.courier.shelf import Piece, Shelf, outdated, to_take
+from mesh.replication.events import Brought
+from mesh.replication.frontier import Frontier
+from mesh.replication.node import Node
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """Which key a device seals each parcel under, and which parcels it can open. Pure.
 
-* A *key piece* (mesh.courier.shelf) is sealed under the *bootstrap key*, which every device derives from the venue
+* A *key piece* (mesh.courier.chunk_index) is sealed under the *bootstrap key*, which every device derives from the
+venue
   document. So a device can open it however many rotations it missed. A revoked device can too, and finds only
   certificates, revocations and boxes for others.
 * An ordinary piece that holds a rotation and nothing confidential is sealed under the previous bundle key. Released
@@ -24,13 +25,13 @@ from mesh.core.bundle_key import KeyName, SealedKeys, decode_sealed_keys, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, encode_run
 from mesh.core.entry import Entry, decode_entry
-from mesh.core.events import Brought
 from mesh.core.kinds import Kind
+from mesh.courier.chunk_index import KEY_PIECE_KINDS, is_manager_log
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, is_envelope, make_envelope_key, unwrap
 from mesh.courier.parcels import NONCE_BYTES, Name, seal, unseal
-from mesh.courier.shelf import KEY_PIECE_KINDS, is_manager_log
 from mesh.errors import PeerError
-from mesh.views.everything import Views
+from mesh.replication.events import Brought
+from mesh.views.device_views import Views
 
 _BOOTSTRAP_DOMAIN: Final = b"tapmesh/bootstrap-key/1"
 

@@ -24,9 +24,9 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Run, check_run, first_bad_signature, parse_genesis, split_run
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id
-from mesh.core.events import Brought
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BYTES_MAX, ENTRY_SEQ_MAX, PARCEL_BYTES_MAX
+from mesh.replication.events import Brought
 
 PARCEL_VERSION: Final = 1
 NONCE_BYTES: Final = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_NPUBBYTES

@@ -1,6 +1,6 @@
 "use strict";
 // Carries sealed pieces of logs between places that cannot reach each other. The place decides what is handed over and
-// what is taken; this page only keeps bytes, so a phone needs no key. mesh/courier/phones.py has the other side.
+// what is taken; this page only keeps bytes, so a phone needs no key. mesh/courier/server.py has the other side.
 
 const ASK_MS = 1500, SILENCE_MS = 3000, BOOKING_MS = 10000, NEAR_MS = 1000, AWAY_MS = 500;
 const NAMES_MAX = 7000; // These fit into one request. An overfull phone lists the rest after it has dropped some.

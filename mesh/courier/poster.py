@@ -11,7 +11,7 @@ from string import Template
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.shell.program import ACCESS_POINT
+from mesh.shell.service.program import ACCESS_POINT
 from mesh.web.qr import qr_svg
 
 _ESCAPED: Final = str.maketrans({character: f"\\{character}" for character in '\\;,":'})

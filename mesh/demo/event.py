@@ -13,10 +13,10 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.demo.processes import run
-from mesh.shell.enrolment import make_device
-from mesh.shell.keys import load_identity
-from mesh.shell.starter import import_starter
-from mesh.shell.venue import accept_answer, enrol, starter
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.venue import accept_answer, enrol, starter
+from mesh.shell.storage.bootstrap import import_starter
 
 NORTH: Final = "north"
 SOUTH: Final = "south"

@@ -12,11 +12,11 @@ from mesh.core.chain import check_run, parse_genesis
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.demo.acts import READERS, Told
 from mesh.demo.event import Event
-from mesh.shell.device import open_device
-from mesh.shell.keys import load_identity
-from mesh.shell.store import OWN_FILE, Durability, RunStore
-from mesh.views.evidence import check_case
-from mesh.views.tap_entry import decode_tap
+from mesh.entries.tap_body import decode_tap
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
+from mesh.views.wristbands.evidence import check_case
 
 
 @dataclass(frozen=True, slots=True)

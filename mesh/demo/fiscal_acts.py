@@ -12,8 +12,8 @@ import trio
 from mesh.demo.acts import LOCAL
 from mesh.demo.event import LOOPBACK, money
 from mesh.demo.fiscal_event import FIELD, REGISTERS, VILLAGE, FiscalEvent, set_up, set_up_company
-from mesh.demo.moved_clock import move_on
 from mesh.demo.processes import Child, Children, DemoFailed, Said, Wanted, event, run
+from mesh.demo.shifted_clock import move_on
 from mesh.demo.stage import Stage
 
 BURNS: Final = "Bar C"
@@ -176,7 +176,7 @@ class Day:
         """A device's program, by clocks that are moved on."""
         hours = str(self.event.hours)
         where = ("--dir", str(self.event.of("Settlement" if name == "Agent" else name)))
-        child = await self.children.start(name, hours, *command, *where, module="mesh.demo.moved_clock")
+        child = await self.children.start(name, hours, *command, *where, module="mesh.demo.shifted_clock")
         (self.registers if name in REGISTERS else self.others)[name] = child
         return await child.hears(event("ready"), "it is ready")
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from mesh.demo.event import PER_TAP_CAP
-from mesh.demo.moved_clock import move_on
 from mesh.demo.processes import run
+from mesh.demo.shifted_clock import move_on
 
 FIELD: Final = "field"
 VILLAGE: Final = "village"
@@ -45,7 +45,7 @@ class FiscalEvent:
 
     @property
     def hours(self) -> Path:
-        """How much later it is; see :mod:`mesh.demo.moved_clock`."""
+        """How much later it is; see :mod:`mesh.demo.shifted_clock`."""
         return self.directory / "hours"
 
     def order(self) -> str:

@@ -13,12 +13,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from mesh.core.events import Located, Serve
-from mesh.core.frontier import Segment
-from mesh.core.messages import Plan, RunMessage, encode_message
-from mesh.device.pieces import split_piece, take_piece
+from mesh.device.chunks import split_piece, take_piece
 from mesh.limits import FRAME_BYTES_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.ports import Piece, StoredRuns
+from mesh.replication.events import Located, Serve
+from mesh.replication.frontier import Segment
+from mesh.replication.messages import Plan, RunMessage, encode_message
 
 TOGETHER_BYTES: Final = 64 * 1024
 """Pieces join what leaves already until it is this large."""

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias
 
 from mesh.core.certificate import VenueRoot
-from mesh.core.events import SignatureFailed
 from mesh.limits import CASE_TAPS_MAX
-from mesh.views.cards import Conflict, TapRef
-from mesh.views.evidence import Case, is_tap, prove_case
+from mesh.replication.events import SignatureFailed
+from mesh.views.wristbands.evidence import Case, is_tap, prove_case
+from mesh.views.wristbands.view import Conflict, TapRef
 
 SignedTap: TypeAlias = tuple[bytes, bytes]
 """The genesis of a log, and the entry of a tap in it."""

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable
 
 from mesh.core.chain import PackedRun, Run
 from mesh.core.entry import NO_PREV
-from mesh.core.events import Accepted
-from mesh.core.frontier import Frontier
 from mesh.ports import Store
+from mesh.replication.events import Accepted
+from mesh.replication.frontier import Frontier
 
 
 def write_runs(store: Store, runs: Iterable[Run]) -> None:

@@ -2,11 +2,69 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.meaning import Meaning, Shown, head_shown
-from mesh.views.ends import EndBody, decode_end
+from mesh.core.chain import KnownHead, parse_known_head
+from mesh.core.codec import Value, decode_array, encode
+from mesh.core.kinds import SELLING, Kind, Lane, Operation
+from mesh.entries.definition import Meaning, Shown, head_shown
+from mesh.entries.tap_body import TAP_ID_BYTES
+from mesh.entries.wristband_record import CARD_BYTES
+from mesh.errors import PeerError
+from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, UNFINISHED_PER_END_MAX
+
+
+class BadEnd(PeerError):
+    """The body of an END entry does not have its shape; the entry counts for nothing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unfinished:
+    """A tap whose wristband never came back."""
+
+    tap_id: bytes
+    operation: Operation
+    amount_minor: int
+    card: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class EndBody:
+    """The last word of one process start. What has no room in one entry is in another one of the same log."""
+
+    money: KnownHead | None
+    """Where the start's money log ends; `None` where nothing was sold."""
+    unfinished: tuple[Unfinished, ...]
+
+    def encode(self) -> bytes:
+        money = None if self.money is None else self.money.as_value()
+        taps: list[Value] = [[tap.tap_id, int(tap.operation), tap.amount_minor, tap.card] for tap in self.unfinished]
+        return encode([money, taps])
+
+
+def decode_end(body: bytes) -> EndBody:
+    """Parse an END body strictly, or raise :class:`BadEnd` or what reads its parts (all `PeerError`)."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [money, list(taps)] if len(taps) <= UNFINISHED_PER_END_MAX:
+            return EndBody(None if money is None else parse_known_head(money), tuple(map(_unfinished, taps)))
+        case _:
+            raise BadEnd(f"an end's body is [money, taps], with {UNFINISHED_PER_END_MAX} taps at most")
+
+
+def _unfinished(value: Value) -> Unfinished:
+    match value:
+        case [bytes(tap_id), int(operation), int(amount), bytes(card)] if (
+            len(tap_id) == TAP_ID_BYTES
+            and len(card) == CARD_BYTES
+            and type(operation) is type(amount) is int  # a truth value would pass for one
+            and 0 <= operation <= max(Operation)
+            and 0 <= amount <= AMOUNT_MINOR_MAX
+        ):
+            return Unfinished(tap_id, Operation(operation), amount, card)
+        case _:
+            raise BadEnd("an unfinished tap is [tap_id(16), operation, amount, card(8)]")
 
 
 def _show(end: EndBody) -> dict[str, Shown]:
@@ -23,3 +81,9 @@ def _show(end: EndBody) -> dict[str, Shown]:
 
 
 END: Final = Meaning(Kind.END, Lane.CONTROL, lambda body, root: decode_end(body), _show, SELLING)
+
+
+def end_bodies(money: KnownHead | None, unfinished: Sequence[Unfinished]) -> list[EndBody]:
+    """As many bodies as it takes; one at least."""
+    starts = range(0, max(1, len(unfinished)), UNFINISHED_PER_END_MAX)
+    return [EndBody(money, tuple(unfinished[at : at + UNFINISHED_PER_END_MAX])) for at in starts]

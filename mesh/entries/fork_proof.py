@@ -6,7 +6,7 @@ from typing import Final
 
 from mesh.core.fork import ForkProof, check_fork_proof
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.meaning import Meaning, Shown
+from mesh.entries.definition import Meaning, Shown
 
 
 def _show(proof: ForkProof) -> dict[str, Shown]:

@@ -7,8 +7,8 @@ from typing import Final
 from mesh.core.bundle_key import SealedKeys, decode_sealed_keys
 from mesh.core.certificate import parse_device_certificate
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.meaning import Meaning, Shown, device_shown
-from mesh.views.automerge_change import Change, parse_change
+from mesh.entries.automerge_change import Change, parse_change
+from mesh.entries.definition import Meaning, Shown, device_shown
 
 _MANAGER: Final = frozenset({Role.MANAGER})
 

@@ -7,7 +7,7 @@ from typing import Final
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import Statement, parse_statement
-from mesh.entries.meaning import Meaning, Shown, head_shown
+from mesh.entries.definition import Meaning, Shown, head_shown
 
 
 def _show(statement: Statement) -> dict[str, Shown]:

@@ -23,10 +23,10 @@ from typing import Final, TypeGuard
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.meaning import Meaning, Shown
+from mesh.entries.definition import Meaning, Shown
+from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
-from mesh.views.tap_entry import TAP_ID_BYTES
 
 SALE_VERSION: Final = 1
 NONCE_BYTES: Final = 16

@@ -8,12 +8,12 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Final
 
-from mesh.core.check import CheckRequest, VerifiedAnswer, decode_check_request, verify_check_answer
+from mesh.core.acknowledgement import VerifiedReceipt, verify_receipt
 from mesh.core.fiscal_mark import VerifiedMark, verify_mark
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.core.receipt import VerifiedReceipt, verify_receipt
+from mesh.core.online_check import CheckRequest, VerifiedAnswer, decode_check_request, verify_check_answer
 from mesh.core.succession import Succession, verify_succession
-from mesh.entries.meaning import Meaning, Shown
+from mesh.entries.definition import Meaning, Shown
 
 
 def _receipt(verified: VerifiedReceipt) -> dict[str, Shown]:

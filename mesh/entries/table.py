@@ -13,22 +13,21 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.abort import ABORT
-from mesh.entries.borne import BORNE
-from mesh.entries.carried import CARRIED
 from mesh.entries.catalogue import CATALOGUE
+from mesh.entries.courier_pickup import CARRIED
+from mesh.entries.definition import CountsForNothing, Meaning, Shown, device_shown, head_shown
 from mesh.entries.end import END
 from mesh.entries.fork_proof import FORK_PROOF
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
-from mesh.entries.meaning import CountsForNothing, Meaning, Shown, device_shown, head_shown
+from mesh.entries.reimbursement import BORNE
 from mesh.entries.revocation import REVOCATION
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
 from mesh.entries.settlement import CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
 from mesh.entries.staff import STAFF
 from mesh.entries.stock import STOCK
-from mesh.entries.tap import TAP
+from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
 from mesh.errors import PeerError
 

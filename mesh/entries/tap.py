@@ -1,4 +1,4 @@
-"""TAP: what a reader did to a wristband. `mesh.views.tap_rules` decides whether it counts, and as what."""
+"""TAP: what a reader did to a wristband. `mesh.entries.tap_validation` decides whether it counts, and as what."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.meaning import Meaning, Shown
-from mesh.views.card_record import RECORD_BYTES, decode_record, record_hash
-from mesh.views.tap_entry import TapBody, decode_tap
-from mesh.views.tap_rules import Refusal, author_of, read_tap
+from mesh.entries.definition import Meaning, Shown
+from mesh.entries.tap_body import AbortBody, TapBody, decode_abort, decode_tap
+from mesh.entries.tap_validation import Refusal, author_of, read_tap
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 
 
 def _show(tap: TapBody) -> dict[str, Shown]:
@@ -41,3 +41,10 @@ def _judge(body: bytes, author: DeviceCertificate) -> str | None:
 
 
 TAP: Final = Meaning(Kind.TAP, Lane.MONEY, lambda body, root: decode_tap(body), _show, judge=_judge)
+
+
+def _show_abort(abort: AbortBody) -> dict[str, Shown]:
+    return {"tap": abort.tap_id.hex(), "written_hash": abort.written_hash.hex()}
+
+
+ABORT: Final = Meaning(Kind.ABORT, Lane.MONEY, lambda body, root: decode_abort(body), _show_abort)

@@ -17,7 +17,7 @@ from typing import Final, TypeGuard
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.meaning import Meaning, Shown
+from mesh.entries.definition import Meaning, Shown
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX
 

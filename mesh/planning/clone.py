@@ -2,7 +2,7 @@
 
 At second 0 the wristband is used at one reader. Its copy, which still shows the record from before, is first shown at
 another reader `pace` (same zone) or `travel` (another zone) later; both readers are drawn, each as likely as any other.
-What a reader refuses is what `mesh.views.cards` refuses:
+What a reader refuses is what `mesh.views.wristbands.view` refuses:
 
 * a record that a known tap has consumed: the copy shows one to every reader that has heard of the first tap;
 * right after the copy's first own tap, a record whose parent a known tap consumed otherwise: the same readers;

@@ -19,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from mesh.core.allowance import OfflineLimits
+from mesh.core.offline_limits import OfflineLimits
 
 
 class Lever(Enum):

@@ -23,7 +23,8 @@ from mesh.limits import (
 )
 
 GOSSIP_S: Final = 0.25
-"""From one device to the others it has links to. The node's own clock ticks four times a second (`mesh.core.node`,
+"""From one device to the others it has links to. The node's own clock ticks four times a second
+(`mesh.replication.node`,
 `Node.deadline`) and announces news within hundredths of one: this is what a busy zone takes, not its best."""
 MEETING_S: Final = 2.0
 """From being in reach of each other to having compared and caught up: mDNS shows a joiner within 1.1 to 1.3 s, the TLS

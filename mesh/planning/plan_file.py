@@ -13,11 +13,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from mesh.core.allowance import StatedLimits
-from mesh.core.text_file import decode_text
+from mesh.core.offline_limits import StatedLimits
+from mesh.core.text import decode_text
 from mesh.limits import PLAN_SAMPLES_MAX, PLAN_SEED_MAX
+from mesh.planning.draft import SAMPLES, SEED, Copies, Written, parse_outage, parse_velocity
 from mesh.planning.plan import ANYWHERE, BadPlan, Courier, Outage, Thief, Zone, parse_length
-from mesh.planning.written import SAMPLES, SEED, Copies, Written, parse_outage, parse_velocity
 
 EXAMPLE: Final = """\
 # A venue for `tapmesh plan`. Save it, change it to yours, and run: tapmesh plan venue-plan.toml

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from math import exp
 from typing import Final
 
-from mesh.core.allowance import USUAL_VELOCITY_TAPS, USUAL_VELOCITY_WINDOW_S, StatedLimits
+from mesh.core.offline_limits import USUAL_VELOCITY_TAPS, USUAL_VELOCITY_WINDOW_S, StatedLimits
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.planning.plan import BadPlan
 

@@ -25,7 +25,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from mesh.core.allowance import USUAL, Caps, OfflineLimits, StatedLimits
+from mesh.core.offline_limits import USUAL, Caps, OfflineLimits, StatedLimits
 from mesh.planning.exposure import Halving, Lever
 
 

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.testing.adversaries import let_in
-from mesh.testing.checks import Violation, examine, unfinished
-from mesh.testing.faults import Faults
-from mesh.testing.liveness import LivenessProbe
-from mesh.testing.operator_actions import Operator
-from mesh.testing.people import Crowd
+from mesh.testing.invariants.checks import Violation, examine, unfinished
+from mesh.testing.invariants.liveness import LivenessProbe
 from mesh.testing.scenario import Scenario
-from mesh.testing.world import World
-from reader.tap_events import Notice
+from mesh.testing.venue_sim.faults import Faults
+from mesh.testing.venue_sim.operator_actions import Operator
+from mesh.testing.venue_sim.people import Crowd
+from mesh.testing.venue_sim.world import World
+from reader.tap.events import Notice
 
 LOOKS_EVERY_S: Final = 1.0
 """How often the liveness phase looks whether all have come together."""

@@ -35,10 +35,24 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hints
 
-from mesh.core.overlay import LINKS_WANTED
-from mesh.core.text_file import decode_text
+from mesh.core.text import decode_text
 from mesh.errors import LocalError
-from mesh.testing.network import Quality
+from mesh.replication.overlay import LINKS_WANTED
+
+
+@dataclass(frozen=True, slots=True)
+class Quality:
+    """How good a network is."""
+
+    latency_ms: tuple[float, float] = (2.0, 8.0)
+    """Least and most, one way."""
+    loss: float = 0.0
+    """Share of parcels that stall: the first loss is made good after `stall_ms`, behind it everything waits."""
+    stall_ms: float = 200.0
+    rate_kbit_s: float = 50_000.0
+    split: float = 0.2
+    """Share of parcels that arrive in two."""
+
 
 SCENARIO_BYTES_MAX: Final = 64 * 1024
 DEVICES_MAX: Final = 2000
@@ -262,7 +276,7 @@ class Scenario:
     actions_at_once: int = 0
     """How many kinds of action each seed draws; 0 for all. A later action can mask what an earlier one broke."""
     liveness_s: float = 0.0
-    """The time bound of the liveness check (:mod:`mesh.testing.liveness`); 0 disables the check."""
+    """The time bound of the liveness check (:mod:`mesh.testing.invariants.liveness`); 0 disables the check."""
 
     @property
     def devices(self) -> int:

@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.shell.collector import leave_loaded_alone
+from mesh.shell.system.garbage_collector import leave_loaded_alone
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Scenario
 

@@ -83,7 +83,8 @@ async def serve_connection(
 ) -> Callable[[], Awaitable[None]] | None:
     """Answer requests on one connection until it ends, is idle for too long, or breaks a rule.
 
-    `refuse` makes the response to what never became a request. To be called inside `mesh.shell.serving.OneConnection`.
+    `refuse` makes the response to what never became a request. To be called inside
+    `mesh.shell.net.connection.OneConnection`.
     Where the connection is to speak another protocol, this returns what speaks it.
     `reserve` is entered with the size of each request body before it is read, and exited when `handle` has returned.
     """

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
+from mesh.entries.packed_record import expand
+from mesh.entries.wristband_record import RECORD_BYTES, SEALED_BYTES, BadCardRecord, CardRecord, decode_record
 from mesh.errors import LocalError, PeerError
 from mesh.limits import CARD_IMAGE_BYTES_MAX, CARD_IMAGE_HISTORY_MAX
-from mesh.views.card_record import RECORD_BYTES, SEALED_BYTES, BadCardRecord, CardRecord, decode_record
-from mesh.views.packed_record import expand
 from reader.chips.iso_dep import FILE_BYTES, NDEF_BYTES, SERIAL_BYTES, SLOTS
 from reader.chips.ntag21x import PAGE_BYTES
 from reader.chips.ntag_memory import factory_memory, slots_of

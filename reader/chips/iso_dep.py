@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from mesh.views.card_record import SEALED_BYTES
+from mesh.entries.wristband_record import SEALED_BYTES
 from reader.chips.profile import CardOfEvent, ChipIdentity, ChipRefused, SealKind
 
 AID: Final = b"\xf0TAPMESH"

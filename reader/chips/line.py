@@ -3,7 +3,8 @@
 For every exchange nfcpy's driver of the PN531, PN532 and PN533 reads three registers, writes them back, and sets the
 time limit: four commands over USB or a serial line where one is enough, and a tap of a chip with pages has ten
 exchanges. Here the first exchange of an activation goes through nfcpy as it is; those after it with the same time limit
-go straight to the command that does the work. Other drivers are used as they are. `tests/unit/test_nfc_hardware.py`
+go straight to the command that does the work. Other drivers are used as they are.
+`tests/unit/reader/chips/test_nfc_hardware.py`
 counts.
 """
 

@@ -6,7 +6,7 @@ A page has 4 bytes and is what a write programs. Addresses are those of the data
 |---|---|---|---|
 | 00-03 | 00-03 | 00-03 | serial number, lock bits, capability container: never written, so phones see a valid tag |
 | 04-1B | 04-75 | 04-D5 | free for an NDEF message, a link for phones: never written |
-| 1C-27 | 76-81 | D6-E1 | slot 0 and slot 1: one packed record each (mesh.views.packed_record) |
+| 1C-27 | 76-81 | D6-E1 | slot 0 and slot 1: one packed record each (mesh.entries.packed_record) |
 | 29 | 83 | E3 | CFG0 with AUTH0, the first page that needs the password: slot 0, from the first record on |
 | 2B-2C | 85-86 | E5-E6 | the password, and the word that the chip answers to it: can be written, never read |
 
@@ -24,7 +24,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.views.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, card_password, expand, pack
+from mesh.entries.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, card_password, expand, pack
 from reader.chips.profile import CardOfEvent, ChipIdentity, ChipLost, ChipRefused, SealKind
 
 PAGE_BYTES: Final = 4

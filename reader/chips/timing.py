@@ -5,7 +5,8 @@ Nothing here waits. The emulator sleeps for these times; `tapmesh bench tap` add
 Frames are those of ISO/IEC 14443-3 type A at 106 kbit/s: a bit lasts 128 periods of the carrier, a byte is 9 bits, and
 frames have 3 bits (reader) or 2 bits (chip) around them. That gives the times which the data sheet NTAG213/215/216
 (NXP, rev. 3.2, section 10) prints to the microsecond: GET_VERSION 283 and 868, READ 368 and 1548, WRITE 708 and 57.
-`tests/unit/test_chip_timing.py` holds them against each other. (For PWD_AUTH's answer it prints 274, which is three
+`tests/unit/reader/chips/test_chip_timing.py` holds them against each other. (For PWD_AUTH's answer it prints 274, which
+is three
 bytes; there are four, so 359 is reckoned here.)
 
 Programming a page of a Type 2 chip takes 4110 us (NXP, NTAG203, rev. 3.0, figure 17; the newer data sheet says only

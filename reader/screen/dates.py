@@ -9,11 +9,11 @@ from datetime import UTC, datetime
 import trio
 
 from mesh.core.entry import decode_entry
-from mesh.shell.device import Device
-from reader.account_lines import AccountLine
-from reader.register import Told
+from mesh.shell.devices.device import Device
+from reader.register.commands import Told
 from reader.screen.live import Live
-from reader.tap_events import Balance, Screen
+from reader.tap.events import Balance, Screen
+from reader.wristbands.statement import AccountLine
 
 
 def time_of_day(time_ms: int, now_ms: int) -> str:

@@ -9,11 +9,11 @@ from typing import Final
 import trio
 
 from mesh.core.currency import Currency
-from reader.register import Told
-from reader.screen.panel import decided, passing, remark, sound, standing, without_wristbands
-from reader.screen.panel_parts import Choice, Panel, Shown, Sound
-from reader.tap import Machine
-from reader.tap_events import Amber, Balance, Notice, Screen
+from reader.display.panel_parts import Choice, Panel, Shown, Sound
+from reader.display.panels import decided, passing, remark, sound, standing, without_wristbands
+from reader.register.commands import Told
+from reader.tap.events import Amber, Balance, Notice, Screen
+from reader.tap.machine import Machine
 
 LOOK_AGAIN_S: Final = 1.0
 """Where the terminal stands also changes without a tap: the venue document arrives, a role is revoked."""

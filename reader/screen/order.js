@@ -22,7 +22,7 @@ export class Prices {
     return this.sold.some(({ hours }) => hours.length > 0);
   }
 
-  // As Product.price_at in mesh/views/catalogue.py.
+  // As Product.price_at in mesh/views/lists/catalogue.py.
   at(product, minute) {
     for (const [from, until, price] of product.hours) {
       if ((from <= minute && minute < until) || (until < from && !(until <= minute && minute < from))) return price;
@@ -93,7 +93,7 @@ export class Order {
     return this.lines().reduce((sum, [, , , amount]) => sum + amount, 0);
   }
 
-  // As reader/order.py reads it; `money` writes an amount.
+  // As reader/orders/pricing.py reads it; `money` writes an amount.
   command(money) {
     const said = [...this.goods].map(([{ number }, many]) => `${many} #${number}`);
     said.push(...[...this.back].map(([{ number }, many]) => `${many} #${number} back`));

@@ -30,12 +30,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
+from mesh.entries.catalogue import Catalogue
 from mesh.errors import PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
-from mesh.views.catalogue import Catalogue
 from mesh.web.http import Request
 from mesh.web.pages import LOOK
-from reader.screen.panel_parts import Choice, Shown
+from reader.display.panel_parts import Choice, Shown
 
 LIVE_PATH: Final = "/live"
 PRICES_PATH: Final = "/prices"

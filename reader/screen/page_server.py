@@ -37,15 +37,16 @@ from mesh.limits import (
     SCREEN_TAKE_S_MAX,
     SCREEN_VIEWERS_MAX,
 )
-from mesh.shell.files import read_private_file, write_new_file
-from mesh.shell.listeners import open_listeners
-from mesh.shell.output import to_the_log
-from mesh.shell.serving import OneConnection
-from mesh.web.crowd import Crowd
+from mesh.shell.net.connection import OneConnection
+from mesh.shell.net.listeners import open_listeners
+from mesh.shell.system.files import read_private_file, write_new_file
+from mesh.shell.system.output import to_the_log
+from mesh.web.connection_limit import Crowd
 from mesh.web.http import JSON, Request, Response, Switch, serve_connection
 from mesh.web.pages import HEADERS, LOOK, load_files, refused
-from reader.screen.about import Besides
+from reader.display.translation import ENGLISH, Texts
 from reader.screen.live import Live
+from reader.screen.page_info import Besides
 from reader.screen.page_protocol import (
     ABOUT_PATH,
     FILES,
@@ -68,7 +69,6 @@ from reader.screen.page_protocol import (
     state_text,
 )
 from reader.screen.tablets import Guest, Tablets
-from reader.texts import ENGLISH, Texts
 
 LOOPBACK: Final = "127.0.0.1"
 KEY_FILE: Final = "screen.key"

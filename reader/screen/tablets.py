@@ -42,10 +42,10 @@ from cryptography.x509.oid import NameOID
 
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
-from mesh.shell.files import read_private_file, write_new_file
-from mesh.shell.listeners import open_listeners
-from mesh.shell.network import Endpoint
-from mesh.shell.output import to_the_log
+from mesh.shell.net.listeners import open_listeners
+from mesh.shell.net.network import Endpoint
+from mesh.shell.system.files import read_private_file, write_new_file
+from mesh.shell.system.output import to_the_log
 from mesh.web.qr import qr_svg
 
 CERTIFICATE_FILE: Final = "tablets.pem"

@@ -18,9 +18,9 @@ from rich.segment import Segment, Segments
 from rich.text import Text
 
 from mesh.errors import LocalError
-from mesh.shell.standard_output import drain_standard_output
+from mesh.shell.system.standard_output import drain_standard_output
+from reader.display.panel_parts import Light, Shown, Sound, typed
 from reader.screen.live import Live
-from reader.screen.panel_parts import Light, Shown, Sound, typed
 
 TYPING_ROWS: Final = 2
 ROWS_MIN: Final = 8

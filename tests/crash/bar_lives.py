@@ -1,7 +1,7 @@
 """One reader at a bar, on a simulated disk: opened, selling, without power, and opened again.
 
 What runs is the product from the disk to the antenna: `open_device`, `OwnJournal`, `Terminal`, and the chip's profile
-talking to its emulator. Simulated are the disk under it, the power, and time (:mod:`mesh.testing.shell_machine`).
+talking to its emulator. Simulated are the disk under it, the power, and time (:mod:`mesh.testing.shell.machine`).
 """
 
 from __future__ import annotations
@@ -17,22 +17,23 @@ import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import StorageError
-from mesh.shell.device import Device, open_device
+from mesh.shell.devices.device import Device, open_device
 from mesh.testing.disk import Disk, DiskVfs, Image
-from mesh.testing.shell_counter import Band, Counter, Pull
-from mesh.testing.shell_machine import Machine
-from mesh.testing.trace import Trace
-from mesh.testing.venue import Venue
-from mesh.views.automerge_document import DocumentFields, first_document
-from reader.app import COMMANDS_WAITING_MAX, identity_of
+from mesh.testing.shell.checkout import Band, Counter, Pull
+from mesh.testing.shell.machine import Machine
+from mesh.testing.virtual.authority import Venue
+from mesh.testing.virtual.trace import Trace
+from mesh.views.config.automerge_document import DocumentFields, first_document
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
-from reader.intent import OpenIntent
-from reader.journal import open_journal
-from reader.storage import watch
-from reader.tap_events import Screen
-from reader.terminal import Command, Ring, Terminal
-from reader.venue import VenueViews
+from reader.orders.intent import OpenIntent
+from reader.program.app import COMMANDS_WAITING_MAX, identity_of
+from reader.program.disk_check import watch
+from reader.program.journal import open_journal
+from reader.program.tap_loop import Terminal
+from reader.tap.commands import Command, Ring
+from reader.tap.events import Screen
+from reader.tap.venue_views import VenueViews
 
 START_MINOR: Final = 2_000
 """On the wristband when the doors open."""

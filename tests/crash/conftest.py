@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.shell.keys import Identity, load_identity
+from mesh.shell.identity.keys import Identity, load_identity
 from mesh.testing.disk import DiskVfs, simulated_disk
 from tests.factory import Venue
 

@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from gateway.settlement.answers import Totals
+from gateway.settlement.results import Totals
 from gateway.settlement.service import bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedRun, OutcomeCode

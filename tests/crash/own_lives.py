@@ -20,9 +20,9 @@ from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import Draft
 from mesh.errors import StorageError
-from mesh.shell.keys import LOG_KEY_FILE, Identity, load_signer
-from mesh.shell.own_logs import OwnLogs, Pen
-from mesh.shell.store import Durability, RunStore
+from mesh.shell.identity.keys import LOG_KEY_FILE, Identity, load_signer
+from mesh.shell.storage.own_logs import OwnLogs, Pen
+from mesh.shell.storage.store import Durability, RunStore
 from mesh.testing.disk import Disk, DiskVfs
 from tests.crash.sweep import Broken, require
 

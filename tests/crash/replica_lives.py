@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.chain import check_run, parse_genesis, split_run
-from mesh.core.events import Accepted, AppendProof, Attached, Effect, Event, Relabel
-from mesh.core.frontier import Frontier
 from mesh.core.kinds import Kind, Role
 from mesh.errors import PeerError, StorageError
-from mesh.shell.store import Durability, RunStore
+from mesh.replication.events import Accepted, AppendProof, Attached, Effect, Event, Relabel
+from mesh.replication.frontier import Frontier
+from mesh.shell.storage.store import Durability, RunStore
 from mesh.testing.disk import Disk, DiskVfs
 from tests.crash.sweep import Broken, require
 from tests.factory import LogWriter, Venue, VenueDevice

@@ -15,18 +15,18 @@ from mesh.core.chain import check_run, parse_genesis
 from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
+from mesh.entries.tap_body import TAP_ID_BYTES, TapBody, decode_abort, decode_tap
+from mesh.entries.wristband_record import key_id
 from mesh.testing.disk import Disk, Error, Failure, Fate, Image
 from mesh.testing.medium import Medium
-from mesh.testing.shell_checks import whole_logs
-from mesh.testing.shell_counter import Band, Counter, Pull
-from mesh.views.card_record import key_id
-from mesh.views.cards import CardsView
-from mesh.views.tap_entry import TAP_ID_BYTES, TapBody, decode_abort, decode_tap
+from mesh.testing.shell.checkout import Band, Counter, Pull
+from mesh.testing.shell.invariants import whole_logs
+from mesh.views.wristbands.view import CardsView
 from reader.card import Shown, card_id, next_record, read_card, seal
 from reader.chips.profile import CardOfEvent, ChipProfile
-from reader.intent import OpenIntent
-from reader.tap_events import Amber, Cancel, Green, Notice, NotServed, Screen, Served
-from reader.terminal import Ring
+from reader.orders.intent import OpenIntent
+from reader.tap.commands import Ring
+from reader.tap.events import Amber, Cancel, Green, Notice, NotServed, Screen, Served
 from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, START_MINOR, Bar, Evening, Life
 from tests.factory import NO_DOCUMENT, LogWriter
 

@@ -12,10 +12,10 @@ import trio
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
-from mesh.shell.keys import Identity
-from mesh.shell.own_logs import OwnLogs, Pen
-from mesh.shell.replica import Replica
-from mesh.shell.store import Durability, RunStore
+from mesh.shell.identity.keys import Identity
+from mesh.shell.storage.own_logs import OwnLogs, Pen
+from mesh.shell.storage.replica import Replica
+from mesh.shell.storage.store import Durability, RunStore
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure
 from tests.factory import LogWriter, Venue
 from tests.harness import runs_of

@@ -16,8 +16,8 @@ from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Role
 from mesh.errors import StorageError
 from mesh.limits import REPLICA_SYNC_S
-from mesh.shell.replica import Heights, Replica
-from mesh.shell.store import Durability, RunStore
+from mesh.shell.storage.replica import Heights, Replica
+from mesh.shell.storage.store import Durability, RunStore
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from tests.factory import LogWriter, Venue
 from tests.harness import runs_of

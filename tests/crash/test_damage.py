@@ -16,14 +16,14 @@ import trio
 from mesh.core.chain import check_run
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.carrying_over import Carried
-from mesh.shell.damage import StoreGone, open_own
-from mesh.shell.device import open_device
-from mesh.shell.keys import load_identity
-from mesh.shell.lock import StoreInUse
-from mesh.shell.setting_aside import NothingToSetAside, set_replica_aside
-from mesh.shell.store import Durability, RunStore
-from mesh.shell.store_file import StoreDamaged
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.damage import StoreGone, open_own
+from mesh.shell.storage.quarantine import NothingToSetAside, set_replica_aside
+from mesh.shell.storage.salvage import Carried
+from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store_file import StoreDamaged
+from mesh.shell.system.lock import StoreInUse
 from tests.factory import LogWriter, Venue, VenueDevice
 from tests.ondisk.reading import OWN, REPLICA, describe
 from tests.programs import run

@@ -13,16 +13,16 @@ import pytest
 import trio
 
 from mesh.core.entry import decode_entry
-from mesh.core.frontier import Segment
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import StorageError
-from mesh.shell.device import Device, open_device
+from mesh.replication.frontier import Segment
+from mesh.shell.devices.device import Device, open_device
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
-from mesh.views.card_record import RECORD_BYTES, decode_record
-from mesh.views.tap_entry import decode_tap
-from reader.counter import aborting, committing, forgetting, opening
-from reader.intent import Intent, IntentDraft, OpenIntent
-from reader.journal import OwnJournal, open_journal
+from reader.orders.intent import Intent, IntentDraft, OpenIntent
+from reader.program.journal import OwnJournal, open_journal
+from reader.tap.checkout import aborting, committing, forgetting, opening
 from tests.factory import NO_DOCUMENT, LogWriter, Venue, VenueDevice, Wristband
 
 CUTS_APART = 9

@@ -11,17 +11,17 @@ from typing import Any
 import nacl.bindings
 import pytest
 
-from mesh.core.allowance import StatedLimits
 from mesh.core.kinds import Kind, Lane
 from mesh.core.kinds import Operation as Money
+from mesh.core.offline_limits import StatedLimits
 from mesh.testing.disk import DiskVfs, Operation
-from mesh.views.automerge_document import DocumentFields, first_document
-from reader.app import identity_of
+from mesh.views.config.automerge_document import DocumentFields, first_document
 from reader.chips.timing import Chip
-from reader.tap_events import Green
-from reader.terminal import Ring
-from reader.venue import VenueViews
-from reader.warm import warm
+from reader.program.app import identity_of
+from reader.program.warm_up import warm
+from reader.tap.commands import Ring
+from reader.tap.events import Green
+from reader.tap.venue_views import VenueViews
 from tests.crash.bar_lives import CARD_ID_KEY, EVENT, Bar, Life, before_doors
 
 

@@ -9,8 +9,8 @@ import apsw
 import pytest
 
 from mesh.errors import StorageError
-from mesh.shell.store import Durability, RunStore
-from mesh.shell.store_file import SCHEMA_VERSION, StoreDamaged
+from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store_file import SCHEMA_VERSION, StoreDamaged
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation
 
 CASE = b"a case that holds a card"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from mesh.shell.keys import Identity
+from mesh.shell.identity.keys import Identity
 from mesh.testing.disk import DiskVfs, Error, Fate
 from tests.crash.own_lives import OwnLives
 from tests.crash.sweep import Liar, failures, keeps_its_promises, power_cuts, power_cuts_in_recovery

@@ -1,7 +1,7 @@
 """An order that is paid in three parts, whose power goes at any operation of the disk.
 
 Whatever was durable then: no part is paid twice, the order is not lost, and nobody is asked for cash twice. Staff and
-guests do what the screen says (:mod:`mesh.testing.shell_deals`), and know nothing else.
+guests do what the screen says (:mod:`mesh.testing.shell.split_payments`), and know nothing else.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Final
 import pytest
 
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from mesh.testing.shell_counter import Band
-from mesh.testing.shell_deals import CardReader, InParts, Place, Staff, Way
-from mesh.views.voucher_number import make_number
+from mesh.testing.shell.checkout import Band
+from mesh.testing.shell.split_payments import CardReader, InParts, Place, Staff, Way
+from mesh.views.register.voucher_number import make_number
 from reader.chips.timing import Chip
-from reader.tap_events import PayCard, PayCash, PayVoucher, Screen
+from reader.tap.events import PayCard, PayCash, PayVoucher, Screen
 from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, Evening, Life, before_doors
 
 AMOUNT_MINOR: Final = 1000

@@ -10,13 +10,13 @@ import trio
 
 from mesh.core.kinds import Operation
 from mesh.testing.disk import Disk, DiskVfs
-from mesh.testing.shell_counter import Band, Pull
+from mesh.testing.shell.checkout import Band, Pull
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
-from reader.risk import Decline
-from reader.storage import FREE_BYTES_MIN, LOOK_S
-from reader.tap_events import Green, Red
-from reader.terminal import Ring
+from reader.program.disk_check import FREE_BYTES_MIN, LOOK_S
+from reader.tap.commands import Ring
+from reader.tap.events import Green, Red
+from reader.wristbands.authorisation import Decline
 from tests.crash.bar_lives import START_MINOR, Bar, Evening, Life, before_doors
 
 WELL_S: Final = (0.001, 0.012)
@@ -114,7 +114,7 @@ def test_one_slow_write_refuses_nobody(bar: Bar, evening: Evening) -> None:
 def test_more_open_taps_than_a_reader_can_mean_refuse_the_next_order_and_end_no_program(
     bar: Bar, evening: Evening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("reader.tap.OPEN_INTENTS_MAX", 1)
+    monkeypatch.setattr("reader.tap.machine.OPEN_INTENTS_MAX", 1)
     other = Band("another guest's", blank_image(b"serial 2"))
 
     async def night(life: Life) -> None:

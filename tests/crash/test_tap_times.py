@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from mesh.core.allowance import USUAL_VELOCITY_TAPS
 from mesh.core.kinds import Operation
+from mesh.core.offline_limits import USUAL_VELOCITY_TAPS
+from mesh.entries.latency_body import Measure
 from mesh.testing.disk import DiskVfs
-from mesh.testing.shell_counter import Pull
-from mesh.views.latency_body import Measure
+from mesh.testing.shell.checkout import Pull
 from reader.chips.timing import Chip
-from reader.recorder import Recorder
-from reader.tap_events import Amber, Green, Notice
-from reader.terminal import Ring
+from reader.tap.commands import Ring
+from reader.tap.events import Amber, Green, Notice
+from reader.tap.latency_recorder import Recorder
 from tests.crash.bar_lives import Bar, Life, before_doors
 
 WAIT_US = 2_000

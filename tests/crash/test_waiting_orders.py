@@ -9,9 +9,9 @@ import trio
 from mesh.core.kinds import Operation
 from mesh.testing.disk import DiskVfs
 from reader.chips.timing import Chip
-from reader.tap import ORDER_WAITS_S
-from reader.tap_events import Balance, Green, Notice
-from reader.terminal import Ring, TakeBackLast
+from reader.tap.commands import Ring, TakeBackLast
+from reader.tap.events import Balance, Green, Notice
+from reader.tap.machine import ORDER_WAITS_S
 from tests.counter import greens, notices
 from tests.crash.bar_lives import ANSWER_S, START_MINOR, Bar, Life, before_doors
 

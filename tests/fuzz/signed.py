@@ -11,22 +11,22 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from mesh.core.acknowledgement import verify_receipt
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.codec import NotCanonical, decode_array, encode
 from mesh.core.enrolment import make_request, parse_request
 from mesh.core.entry import SIGNATURE_BYTES, decode_entry, entry_id
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Role
-from mesh.core.receipt import verify_receipt
 from mesh.core.signing import Domain
+from mesh.entries.automerge_change import HASH_BYTES, parse_change
 from mesh.entries.table import body_fields
-from mesh.views.automerge_change import HASH_BYTES, parse_change
-from mesh.views.automerge_document import DocumentFields, Edit, first_document, make_change
-from mesh.views.card_record import RECORD_BYTES, SEALED_BYTES, key_id
-from mesh.views.evidence import check_case
-from mesh.views.tap_entry import decode_tap
-from mesh.views.tap_rules import CountedTap, author_of, read_tap
-from mesh.views.venue_document import VenueDocumentView
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.tap_validation import CountedTap, author_of, read_tap
+from mesh.entries.wristband_record import RECORD_BYTES, SEALED_BYTES, key_id
+from mesh.views.config.automerge_document import DocumentFields, Edit, first_document, make_change
+from mesh.views.config.document import VenueDocumentView
+from mesh.views.wristbands.evidence import check_case
 from reader.card import Blank, Shown, is_child, read_card
 from tests.factory import VenueDevice, seal
 from tests.fuzz.targets import RECEIPT, WORLD, A, B, Target

@@ -12,8 +12,10 @@ from typing import Final
 
 from mesh.core.chain import check_run, encode_run
 from mesh.core.codec import encode
-from mesh.core.entry import entry_id
-from mesh.core.events import (
+from mesh.core.entry import Position, entry_id
+from mesh.errors import PeerError
+from mesh.limits import BRANCHES_PER_LOG_MAX, FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
+from mesh.replication.events import (
     Accepted,
     Attached,
     Close,
@@ -31,8 +33,8 @@ from mesh.core.events import (
     Serve,
     Tick,
 )
-from mesh.core.frontier import Island, LogSummary, Position
-from mesh.core.messages import (
+from mesh.replication.frontier import Island, LogSummary
+from mesh.replication.messages import (
     Announce,
     Buckets,
     Bye,
@@ -46,10 +48,8 @@ from mesh.core.messages import (
     Want,
     encode_message,
 )
-from mesh.core.node import Node
-from mesh.core.session import Session, State
-from mesh.errors import PeerError
-from mesh.limits import BRANCHES_PER_LOG_MAX, FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
+from mesh.replication.node import Node
+from mesh.replication.session import Session, State
 from tests.factory import LogWriter
 from tests.fuzz.targets import WORLD, Target
 from tests.harness import MemoryStore

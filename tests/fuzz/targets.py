@@ -34,10 +34,17 @@ from gateway.settlement_api import (
     encode_runs,
     encode_succession_request,
 )
-from mesh.core.allowance import Limit
+from mesh.core.acknowledgement import Receipt, decode_receipt, sign_receipt
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.chain import KnownHead, check_run, encode_genesis, encode_run, parse_genesis, split_run
-from mesh.core.check import (
+from mesh.core.codec import decode, encode
+from mesh.core.enrolment import make_answer, make_request, make_starter, parse_answer, parse_request, parse_starter
+from mesh.core.entry import LOG_ID_BYTES, SIGNATURE_BYTES, Entry, Position, decode_entry, entry_id
+from mesh.core.fiscal_mark import Begun, FiscalState, decode_mark, sign_mark
+from mesh.core.fork import check_fork_proof
+from mesh.core.kinds import Operation, Role
+from mesh.core.offline_limits import Limit
+from mesh.core.online_check import (
     CheckAnswer,
     CheckRequest,
     Verdict,
@@ -45,27 +52,19 @@ from mesh.core.check import (
     decode_check_request,
     sign_check_answer,
 )
-from mesh.core.codec import decode, encode
-from mesh.core.enrolment import make_answer, make_request, make_starter, parse_answer, parse_request, parse_starter
-from mesh.core.entry import LOG_ID_BYTES, SIGNATURE_BYTES, Entry, decode_entry, entry_id
-from mesh.core.fiscal_mark import Begun, FiscalState, decode_mark, sign_mark
-from mesh.core.fork import check_fork_proof
-from mesh.core.frontier import Position
-from mesh.core.kinds import Operation, Role
-from mesh.core.messages import decode_message, encode_message
-from mesh.core.receipt import Receipt, decode_receipt, sign_receipt
 from mesh.core.succession import sign_succession, verify_succession
+from mesh.entries.end import EndBody, Unfinished, decode_end
+from mesh.entries.reimbursement import BorneBody, decode_borne
+from mesh.entries.rules import NEWEST, decode_rules, encode_rules
 from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind, decode_sale, open_line
+from mesh.entries.stock import Delivery, decode_delivery
+from mesh.entries.tap_body import decode_abort, decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX
-from mesh.views.borne import BorneBody, decode_borne
-from mesh.views.card_record import RECORD_BYTES, decode_record
-from mesh.views.ends import EndBody, Unfinished, decode_end
-from mesh.views.evidence import check_case, make_case
-from mesh.views.money_rules import NEWEST, decode_rules, encode_rules
-from mesh.views.stock import Delivery, decode_delivery
-from mesh.views.tap_entry import decode_abort, decode_tap
-from reader import caisse_ap
+from mesh.replication.messages import decode_message, encode_message
+from mesh.views.wristbands.evidence import check_case, make_case
+from reader.bank_cards import caisse_ap
 from tests.vectors.fiscal_marks import OUTAGE, RECORD, mark_about
 from tests.vectors.make import BAR_A, SETTLEMENT, TILL, VENUE, World, messages
 

@@ -11,9 +11,11 @@ from typing import Final
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.frontier import Island, LogSummary, Position
+from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.messages import (
+from mesh.limits import HOPS_MAX, WANT_RETRY_S
+from mesh.replication.frontier import Island, LogSummary
+from mesh.replication.messages import (
     Announce,
     BucketLogs,
     Buckets,
@@ -28,7 +30,6 @@ from mesh.core.messages import (
     Tell,
     Want,
 )
-from mesh.limits import HOPS_MAX, WANT_RETRY_S
 from tests.factory import LogWriter, Venue
 from tests.harness import Puppet, World, runs_of
 

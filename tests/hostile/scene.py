@@ -16,12 +16,12 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.messages import WIRE_VERSION, Hello, Message, RunMessage, Want, decode_message, encode_message
-from mesh.shell.device import Device, Notice, PeerParted, open_device
-from mesh.shell.keys import load_identity
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.tls import client_context
-from mesh.views.tap_entry import AbortBody
+from mesh.entries.tap_body import AbortBody
+from mesh.replication.messages import WIRE_VERSION, Hello, Message, RunMessage, Want, decode_message, encode_message
+from mesh.shell.devices.device import Device, Notice, PeerParted, open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.net.tls import client_context
 from tests.factory import LogWriter, Venue, VenueDevice
 
 PATIENCE_S: Final = 30

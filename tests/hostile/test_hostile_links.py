@@ -12,10 +12,8 @@ import trio
 
 from mesh.core.chain import encode_run
 from mesh.core.codec import encode
-from mesh.core.entry import decode_entry
-from mesh.core.frontier import Position
+from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.core.messages import Announce, Buckets, Digest, Hello, Message, Plan, RunMessage, Want, encode_message
 from mesh.limits import (
     ANNOUNCE_LOGS_PER_FRAME_MAX,
     BRANCHES_PER_LOG_MAX,
@@ -25,9 +23,10 @@ from mesh.limits import (
     RUN_ENTRIES_MAX,
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
-from mesh.shell.device import Planned
-from mesh.shell.keys import load_identity
-from mesh.shell.tls import client_context
+from mesh.replication.messages import Announce, Buckets, Digest, Hello, Message, Plan, RunMessage, Want, encode_message
+from mesh.shell.devices.device import Planned
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.tls import client_context
 from tests.factory import LogWriter, Venue, VenueDevice
 from tests.hostile.scene import Raw, Scene, hello, runs, scene
 

@@ -10,12 +10,12 @@ from typing import Final
 import pytest
 import trio
 
-from mesh.core.frontier import Position
+from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane
-from mesh.core.messages import Bye, Want
-from mesh.shell.keys import load_identity
-from mesh.shell.links import Link
-from mesh.shell.tls import client_context
+from mesh.replication.messages import Bye, Want
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.link import Link
+from mesh.shell.net.tls import client_context
 from tests.hostile.scene import Raw, hello, scene
 
 pytestmark = pytest.mark.proves("M7")

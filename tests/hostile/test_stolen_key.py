@@ -6,12 +6,11 @@ from pathlib import Path
 
 import trio
 
-from mesh.core.entry import entry_id
-from mesh.core.frontier import Position
+from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.messages import Announce
-from mesh.shell.device import Device, open_device
-from mesh.views.tap_entry import AbortBody
+from mesh.entries.tap_body import AbortBody
+from mesh.replication.messages import Announce
+from mesh.shell.devices.device import Device, open_device
 from tests.factory import LogWriter, Venue
 from tests.hostile.scene import OWN_ENTRIES, ZONE, Scene, runs, scene
 

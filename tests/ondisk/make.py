@@ -27,10 +27,10 @@ from mesh.core.codec import encode
 from mesh.core.entry import NO_PREV
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.shell.store import Durability, RunStore
-from mesh.views.card_record import decode_record
-from mesh.views.evidence import make_case
-from reader.intent import IntentDraft
+from mesh.entries.wristband_record import decode_record
+from mesh.shell.storage.store import Durability, RunStore
+from mesh.views.wristbands.evidence import make_case
+from reader.orders.intent import IntentDraft
 from tests.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.ondisk.reading import DEVICE, LEDGER, OWN, REPLICA, ROOT, describe

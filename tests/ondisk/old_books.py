@@ -12,14 +12,15 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from mesh.core.allowance import Limit
+from mesh.core.check import CheckRequest
+from mesh.views.card_record import record_hash
+
 from gateway.settlement.service import bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedRun
-from mesh.core.allowance import Limit
-from mesh.core.check import CheckRequest
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.views.card_record import record_hash
 from tests.factory import LogWriter, Venue, Wristband
 
 EPOCH: Final = b"an old ledger..."

@@ -9,12 +9,12 @@ from typing import Final, TypeAlias
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_device_certificate, parse_venue_root
-from mesh.core.events import Revoked
-from mesh.shell.device import Device
-from mesh.shell.keys import Identity, create_key_file, read_certificate
-from mesh.shell.replica import Replica
-from mesh.shell.store import Durability, RunStore
-from reader.intent import decode_open_intents
+from mesh.replication.events import Revoked
+from mesh.shell.devices.device import Device
+from mesh.shell.identity.keys import Identity, create_key_file, read_certificate
+from mesh.shell.storage.replica import Replica
+from mesh.shell.storage.store import Durability, RunStore
+from reader.orders.intent import decode_open_intents
 
 OWN: Final = "own.db"
 REPLICA: Final = "replica.db"

@@ -13,10 +13,10 @@ import pytest
 from gateway.settlement.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_venue_root
-from mesh.shell.keys import read_certificate
-from mesh.shell.looking import look_into
-from mesh.shell.store import Durability, RunStore
-from mesh.shell.store_file import StoreDamaged
+from mesh.shell.identity.keys import read_certificate
+from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store_file import StoreDamaged
 from tests.ondisk.reading import LEDGER, OWN, REPLICA, ROOT, describe
 
 FIXTURES: Final = sorted(path.parent for path in Path(__file__).parent.glob("*/expected.json"))

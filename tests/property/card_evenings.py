@@ -18,8 +18,8 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import Run, parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.views.cards import CardStatus, CardsView, Conflict
-from mesh.views.tap_entry import TapBody
+from mesh.entries.tap_body import TapBody
+from mesh.views.wristbands.view import CardStatus, CardsView, Conflict
 from tests.factory import LogWriter, Venue, VenueDevice, Wristband
 from tests.harness import runs_of
 
@@ -74,7 +74,7 @@ class Expected:
 
 
 def read(entry: bytes, log: LogWriter) -> list[Tap]:
-    """The rules of mesh.views.tap_rules, written again: what counts, as one fact or as two."""
+    """The rules of mesh.entries.tap_validation, written again: what counts, as one fact or as two."""
     _, _, seq, _, _, _, body = cbor2.loads(entry[:-64])
     try:
         tap_id, operation, amount, witness, written, _, *about = cbor2.loads(body)

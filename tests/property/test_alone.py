@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from mesh.core.acknowledgement import Receipt, sign_receipt
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.core.receipt import Receipt, sign_receipt
-from mesh.views.alone import Alone, alone_of
-from mesh.views.receipts import ReceiptsView
-from mesh.views.tap_entry import AbortBody, TapBody
+from mesh.entries.tap_body import AbortBody, TapBody
+from mesh.views.monitoring.money_at_risk import Alone, alone_of
+from mesh.views.settlement.acknowledgements import ReceiptsView
 from tests.factory import LogWriter, Venue
 
 VENUE: Final = Venue()

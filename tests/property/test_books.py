@@ -24,10 +24,10 @@ from mesh.core.chain import encode_run, parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.fork import check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.views.borne import BorneBody
-from mesh.views.card_record import decode_record, is_parent, is_writer, key_id, record_hash
-from mesh.views.everything import Views
-from mesh.views.tap_entry import decode_abort, decode_tap
+from mesh.entries.reimbursement import BorneBody
+from mesh.entries.tap_body import decode_abort, decode_tap
+from mesh.entries.wristband_record import decode_record, is_parent, is_writer, key_id, record_hash
+from mesh.views.device_views import Views
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.memory_rows import MemoryRows

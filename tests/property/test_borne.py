@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind, Role
-from mesh.views.borne import BorneBody
-from mesh.views.card_record import RECORD_BYTES
-from mesh.views.cards import CardStatus, CardsView
-from mesh.views.moved_accounts import record_after
-from mesh.views.tap_entry import AbortBody, TapBody
+from mesh.entries.reimbursement import BorneBody
+from mesh.entries.tap_body import AbortBody, TapBody
+from mesh.entries.wristband_record import RECORD_BYTES
+from mesh.views.wristbands.reissues import record_after
+from mesh.views.wristbands.view import CardStatus, CardsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
 from tests.property.card_evenings import BARS, TILL, VENUE, evenings, pieces, taps_in, view_of

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import Run
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.views.cards import CardStatus, CardsView
+from mesh.views.wristbands.view import CardStatus, CardsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
 from tests.property.card_evenings import (

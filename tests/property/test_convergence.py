@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from mesh.core.chain import Run
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane, Role
-from mesh.core.messages import Announce, Digest, Hello
+from mesh.replication.messages import Announce, Digest, Hello
 from tests.factory import LogWriter, Venue, VenueDevice, Wristband
 from tests.harness import Mote, Puppet, World, runs_of
 

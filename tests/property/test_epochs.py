@@ -4,13 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from mesh.core.acknowledgement import Receipt, decode_receipt, sign_receipt
 from mesh.core.kinds import Role
-from mesh.core.receipt import Receipt, decode_receipt, sign_receipt
 from mesh.core.revocation import parse_statement
 from mesh.core.succession import sign_succession
 from mesh.limits import STORE_EPOCHS_MAX
-from mesh.views.receipts import ReceiptsView
-from mesh.views.trust import TrustView
+from mesh.views.membership.trust import TrustView
+from mesh.views.settlement.acknowledgements import ReceiptsView
 from tests.factory import Venue
 
 VENUE = Venue()

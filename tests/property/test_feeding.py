@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Lane, Role
-from mesh.core.messages import Quiet, RunMessage
-from mesh.core.news import REMIND_PAUSE_S
+from mesh.replication.announcements import REMIND_PAUSE_S
+from mesh.replication.messages import Quiet, RunMessage
 from tests.factory import LogWriter, Venue
 from tests.harness import Mote, Puppet, World, runs_of
 

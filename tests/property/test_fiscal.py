@@ -19,14 +19,14 @@ from gateway.fiscal.order import MoneyLog, in_order
 from gateway.fiscal.phases import Accepted, Connected, Due, Live, NoAnswer, NotSent, Outage, Stopped
 from gateway.fiscal.records import FiscalRecord, Place, Step, records_of
 from gateway.fiscal.requests import Request
+from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.state import Chain
-from gateway.fiscal.stored import decode_chain, encode_chain
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import Line, SaleBody
 from tests.factory import LogWriter, Venue
-from tests.unit.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
+from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)

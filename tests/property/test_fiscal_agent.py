@@ -13,7 +13,7 @@ import trio
 from trio.testing import MockClock
 
 from gateway.fiscal.lookup import held_records
-from gateway.fiscal.waiting import OtherAgent
+from gateway.fiscal.pending import OtherAgent
 from tests.fiscal_world import HOUR_MS, Agent, Api, Register
 
 SALES = 12

@@ -12,7 +12,7 @@ from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.fiscal_mark import FiscalMark, FiscalState, sign_mark
 from mesh.core.kinds import Role
 from mesh.limits import FISCAL_CLAIMS_MAX
-from mesh.views.fiscal_marks import FiscalMarksView
+from mesh.views.settlement.fiscal_marks import FiscalMarksView
 from tests.factory import Venue
 from tests.vectors.fiscal_marks import mark_about
 from tests.vectors.make import STRANGERS

@@ -16,7 +16,7 @@ from gateway.fiscal.formats import stamp
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import records_of
 from gateway.fiscal.settings import Settings, WristbandPayment
-from gateway.fiscal_trial.ready import begin, set_up_venue
+from gateway.fiscal_trial.initial_state import begin, set_up_venue
 from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
 from gateway.fiscal_trial.rules import Around, answer
 from gateway.fiscal_trial.wire import Request
@@ -24,8 +24,8 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind
 from mesh.limits import SALE_LINES_MAX, SALE_TENDERS_MAX
-from mesh.views.vat import nets
-from tests.unit.test_fiscal_records import DECLARED, PRICES, SOLD_MS
+from mesh.views.register.vat import nets
+from tests.unit.gateway.fiscal.test_fiscal_records import DECLARED, PRICES, SOLD_MS
 
 RATES: Final = {1: 2000, 2: 1000, 3: None, 5: 550}
 

@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mesh.core.overlay import LINKS_ACROSS_WANTED, LINKS_WANTED, ROTATE_S, Overlay
-from mesh.core.overlay_events import (
+from mesh.limits import DIALS_MAX
+from mesh.replication.overlay import LINKS_ACROSS_WANTED, LINKS_WANTED, ROTATE_S, Overlay
+from mesh.replication.overlay_events import (
     Dial,
     DialFailed,
     Drop,
@@ -24,7 +25,6 @@ from mesh.core.overlay_events import (
     Parted,
     Tick,
 )
-from mesh.limits import DIALS_MAX
 from tests.overlays import SILENCE_S, Overlays
 
 MOST = 2 * LINKS_WANTED

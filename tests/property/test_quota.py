@@ -6,9 +6,9 @@ from hypothesis import strategies as st
 
 from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedRun
-from mesh.core.events import Brought
 from mesh.core.kinds import Lane
-from mesh.core.messages import Digest, FrontierPart
+from mesh.replication.events import Brought
+from mesh.replication.messages import Digest, FrontierPart
 from tests.factory import LogWriter, Wristband
 from tests.harness import World, runs_of
 from tests.memory_rows import MemoryRows

@@ -32,11 +32,11 @@ from mesh.core.entry import BadSignature, Entry, decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_statement
-from mesh.views.automerge_document import DocumentFields, first_document
-from mesh.views.card_record import key_id
-from mesh.views.everything import Views
-from mesh.views.money_rules import FIRST, NEWEST
-from mesh.views.moved_accounts import record_after
+from mesh.entries.rules import FIRST, NEWEST
+from mesh.entries.wristband_record import key_id
+from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.device_views import Views
+from mesh.views.wristbands.reissues import record_after
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.card_evenings import VENUE, evenings
 from tests.property.test_books import Evening

@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import Run, check_run, parse_genesis
 from mesh.core.kinds import Operation, Role
-from mesh.views.cards import CardsView
-from mesh.views.devices import DevicesView
-from mesh.views.recovered import RecoveredView
+from mesh.views.membership.devices import DevicesView
+from mesh.views.monitoring.lost_devices import RecoveredView
+from mesh.views.wristbands.view import CardsView
 from tests.factory import LogWriter, Venue, Wristband
 
 VENUE: Final = Venue("Recovered")

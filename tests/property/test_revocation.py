@@ -25,12 +25,11 @@ from gateway.settlement.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedRun, OutcomeCode
 from mesh.core.chain import Run, encode_run, parse_genesis
-from mesh.core.entry import entry_id
-from mesh.core.frontier import Position
+from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_statement, sign_statement
-from mesh.views.cards import CardsView
-from mesh.views.trust import TrustView
+from mesh.views.membership.trust import TrustView
+from mesh.views.wristbands.view import CardsView
 from tests.factory import LogWriter, Venue, VenueDevice, Wristband
 from tests.harness import Mote, World, runs_of
 from tests.property.card_evenings import (

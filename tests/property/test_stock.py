@@ -15,7 +15,8 @@ import pytest
 from gateway.settlement.stock import OrderState, Wanted
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.entries.sale import SaleBody
-from mesh.views.stock import Delivery, left_at
+from mesh.entries.stock import Delivery
+from mesh.views.lists.stock import left_at
 from tests.factory import LogWriter, Venue
 from tests.memory_rows import MemoryRows
 from tests.stocked import PRODUCTS, Office, Register, offered

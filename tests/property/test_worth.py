@@ -15,11 +15,11 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.backends.books import DeviceBooks, open_books
 from gateway.backends.event import Event
+from gateway.backends.local_ledger import DeviceBooks, open_books
 from gateway.settlement.ledger import Account
+from gateway.settlement.posted_amounts import LOSS, Worth
 from gateway.settlement.service import bad_signatures
-from gateway.settlement.worth import LOSS, Worth
 from gateway.settlement_api import OfferedRun, OutcomeCode
 from mesh.core.chain import Run, encode_run
 from tests.property.test_reckoning import Night, cut, nights

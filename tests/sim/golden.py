@@ -9,7 +9,7 @@ import json
 from pathlib import Path
 from typing import Final
 
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 
 FILE: Final = Path(__file__).with_name("golden.json")

@@ -22,13 +22,13 @@ from mesh.planning import contacts
 from mesh.planning.clone import Sample
 from mesh.planning.figures import Quantiles, draw
 from mesh.planning.plan import Courier, Money, Plan, Thief, Zone, format_length
-from mesh.testing.packaged import find_scenario
-from mesh.testing.phones import Stay
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Scenario
 from mesh.testing.sweep import cores, players
-from mesh.testing.truth import Paid
-from mesh.testing.world import World
+from mesh.testing.venue_sim.ground_truth import Paid
+from mesh.testing.venue_sim.phones import Stay
+from mesh.testing.venue_sim.world import World
 
 SAMPLES: Final = 4_000
 

@@ -13,14 +13,14 @@ import pytest
 from mesh.core.chain import KnownHead
 from mesh.core.entry import decode_entry
 from mesh.core.fork import check_fork_proof
-from mesh.core.frontier import LogState, Segment
 from mesh.core.kinds import Kind, Lane
 from mesh.limits import BRANCHES_PER_LOG_MAX
-from mesh.testing.device import Device
-from mesh.testing.process import Process
+from mesh.replication.frontier import LogState, Segment
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Adversary, Scenario, parse_scenario
-from mesh.testing.world import World
+from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.world import World
 from tests.tiers import first_is_quick
 
 SEEDS = (1, 2)

@@ -19,8 +19,7 @@ from typing import Final, TypeAlias
 import pytest
 
 from mesh.core.chain import check_run
-from mesh.core.entry import entry_id, sign_entry
-from mesh.core.frontier import Branch, Position, Segment
+from mesh.core.entry import Position, entry_id, sign_entry
 from mesh.core.kinds import Lane, Operation
 from mesh.limits import (
     BRANCHES_PER_LOG_MAX,
@@ -28,16 +27,17 @@ from mesh.limits import (
     OUTBOX_BYTES_MAX,
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
-from mesh.testing.checks import CHECKS, Check, examine
-from mesh.testing.device import Device
-from mesh.testing.people import card_of
-from mesh.testing.process import Process
+from mesh.replication.frontier import Branch, Segment
+from mesh.testing.invariants.checks import CHECKS, Check, examine
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.testing.store import MemoryStore
-from mesh.testing.truth import Paid
-from mesh.testing.world import World
-from mesh.views.everything import Views
+from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.ground_truth import Paid
+from mesh.testing.venue_sim.people import card_of
+from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.world import World
+from mesh.testing.virtual.store import MemoryStore
+from mesh.views.device_views import Views
 from tests.programs import run
 
 SEEDS: Final = range(1, 30)

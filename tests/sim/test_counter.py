@@ -5,9 +5,9 @@ from __future__ import annotations
 from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.testing.world import World
-from reader.tap import ORDER_WAITS_S
-from reader.tap_phases import Armed, Idle
+from mesh.testing.venue_sim.world import World
+from reader.tap.machine import ORDER_WAITS_S
+from reader.tap.phases import Armed, Idle
 from tests.sim.test_determinism import SHORT
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from tests.sim.golden import committed

@@ -10,7 +10,7 @@ import pytest
 from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.testing.world import World
+from mesh.testing.venue_sim.world import World
 
 EVENING: Final = """
 name = "errands"

@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Scenario
 

@@ -8,17 +8,17 @@ import pytest
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.kinds import Role
-from mesh.testing.checks import Check
-from mesh.testing.office import Office
-from mesh.testing.packaged import find_scenario
-from mesh.testing.phones import Place
+from mesh.testing.command.packaged import find_scenario
+from mesh.testing.command.shrink import shrink
+from mesh.testing.invariants.checks import Check
 from mesh.testing.run import play
 from mesh.testing.scenario import Action, Zone, drawn
-from mesh.testing.shrink import shrink
 from mesh.testing.sweep import replay_command
-from mesh.testing.waiting import drive, sleep
-from mesh.views.receipts import ReceiptsView
-from mesh.views.venue_document import VenueDocumentView
+from mesh.testing.venue_sim.office import Office
+from mesh.testing.venue_sim.phones import Place
+from mesh.testing.virtual.coroutines import drive, sleep
+from mesh.views.config.document import VenueDocumentView
+from mesh.views.settlement.acknowledgements import ReceiptsView
 
 SCENARIO = find_scenario("operator-actions")
 SEEDS = range(1, 31)
@@ -105,7 +105,7 @@ def test_missing_acknowledgement_is_reported(monkeypatch):
 
 
 def test_offline_limits_that_do_not_renew_are_reported(monkeypatch):
-    monkeypatch.setattr("reader.risk._is_backed", lambda backing: False)
+    monkeypatch.setattr("reader.wristbands.authorisation._is_backed", lambda backing: False)
     assert "bar forest 1 has not renewed the offline limits" in reported(play_small())
 
 

@@ -10,17 +10,17 @@ import pytest
 
 from mesh.core.chain import Run, check_run, parse_genesis, split_run
 from mesh.core.kinds import Kind, Lane
-from mesh.testing.checks import connected
-from mesh.testing.device import Device
-from mesh.testing.packaged import find_scenario
+from mesh.entries.tap_body import TapBody, decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, decode_record
+from mesh.testing.command.packaged import find_scenario
+from mesh.testing.invariants.checks import connected
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault, Scenario
-from mesh.testing.world import World
-from mesh.views.card_record import RECORD_BYTES, CardRecord, decode_record
-from mesh.views.cards import CardsView
-from mesh.views.devices import DevicesView
-from mesh.views.recovered import RecoveredView
-from mesh.views.tap_entry import TapBody, decode_tap
+from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.world import World
+from mesh.views.membership.devices import DevicesView
+from mesh.views.monitoring.lost_devices import RecoveredView
+from mesh.views.wristbands.view import CardsView
 
 SEEDS: Final = range(1, 13)
 LOST: Final = 3

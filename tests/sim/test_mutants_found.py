@@ -10,9 +10,9 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.packaged import packaged
+from mesh.testing.command.packaged import packaged
 from mesh.testing.scenario import Adversary, Fault
-from mesh.testing.shell import run_shell
+from mesh.testing.shell.run import run_shell
 from tools.mutants import MUTANTS, read_mutant
 from tools.simulated_mutants import NOT_CONCERNED, find
 

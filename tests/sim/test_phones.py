@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from mesh.planning.plan import MEETING_S
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import Scenario, parse_scenario
 from tests.sim.phones_evening import evening, evenings, planned, together

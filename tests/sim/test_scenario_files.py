@@ -9,9 +9,9 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.checks import Check
-from mesh.testing.network import Quality
-from mesh.testing.packaged import find_scenario, packaged, packaged_text
+from mesh.testing.command.packaged import find_scenario, packaged, packaged_text
+from mesh.testing.command.scenario_text import as_toml
+from mesh.testing.invariants.checks import Check
 from mesh.testing.scenario import (
     Action,
     Adversary,
@@ -21,12 +21,12 @@ from mesh.testing.scenario import (
     Fault,
     People,
     Phones,
+    Quality,
     Scenario,
     Zone,
     load_scenario,
     parse_scenario,
 )
-from mesh.testing.scenario_text import as_toml
 
 TREE: Final = Path(__file__).resolve().parents[2]
 PAGE: Final = (TREE / "docs" / "SIMULATOR.md").read_text(encoding="utf-8")

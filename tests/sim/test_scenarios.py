@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import pytest
 
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Adversary, Fault, Scenario, drawn, parse_scenario
 from mesh.testing.sweep import Played, cores, replay_command, sweep

@@ -1,4 +1,5 @@
-"""The canary of mesh.testing.scheduling: red with the first release of trio that its two private names no longer rule.
+"""The canary of mesh.testing.shell.determinism: red with the first release of trio that its two private names no longer
+rule.
 
 What must repeat is the order of tasks that trio holds in sets, which is the order of memory addresses: those that one
 cancelled scope wakes, and those of a nursery that is cancelled.
@@ -19,7 +20,7 @@ import trio
 import trio.testing
 from trio._core import _run
 
-from mesh.testing.scheduling import deterministic_scheduling, run_deterministically
+from mesh.testing.shell.determinism import deterministic_scheduling, run_deterministically
 
 TREE = Path(__file__).resolve().parents[2]
 TASKS = 40

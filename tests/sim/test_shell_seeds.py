@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.shell import Violation, run_shell
-from mesh.testing.shell_checks import DURABLE_BEFORE_VISIBLE
+from mesh.testing.shell.invariants import DURABLE_BEFORE_VISIBLE
+from mesh.testing.shell.run import Violation, run_shell
 from tests.tiers import first_is_quick
 
 GOLDEN: Final[dict[str, str]] = json.loads(Path(__file__).with_name("shell_golden.json").read_text(encoding="utf-8"))

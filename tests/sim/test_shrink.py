@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.testing.packaged import find_scenario
+from mesh.testing.command.packaged import find_scenario
+from mesh.testing.command.scenario_text import as_toml
+from mesh.testing.command.shrink import reductions, shrink
 from mesh.testing.scenario import BadScenario, Fault, Scenario, check, parse_scenario
-from mesh.testing.scenario_text import as_toml
-from mesh.testing.shrink import reductions, shrink
 
 Breaks = Callable[[Scenario], bool]
 

@@ -13,13 +13,13 @@ from typing import Any, Final
 import pytest
 from click.testing import CliRunner, Result
 
-from mesh.testing.checks import Check, Violation
-from mesh.testing.cli import sim
-from mesh.testing.packaged import packaged, packaged_text
-from mesh.testing.report import Shown, as_json, in_words, shrunk_text
+from mesh.testing.command.cli import sim
+from mesh.testing.command.packaged import packaged, packaged_text
+from mesh.testing.command.report import Shown, as_json, in_words, shrunk_text
+from mesh.testing.command.shrink import Shrunk
+from mesh.testing.invariants.checks import Check, Violation
 from mesh.testing.run import Outcome, play
 from mesh.testing.scenario import Scenario, parse_scenario
-from mesh.testing.shrink import Shrunk
 from mesh.testing.sweep import Played, players, result
 
 TREE: Final = Path(__file__).resolve().parents[2]

@@ -6,8 +6,8 @@ import click
 
 from mesh.commands.output import errors_shown
 from mesh.core.kinds import Kind, Lane
-from mesh.shell.program import Options, Program, device_options, run_program
-from mesh.views.tap_entry import AbortBody
+from mesh.entries.tap_body import AbortBody
+from mesh.shell.service.program import Options, Program, device_options, run_program
 
 
 @click.command()

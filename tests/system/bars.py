@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Kind
-from mesh.shell.looking import look_into
-from mesh.views.tap_entry import decode_tap
+from mesh.entries.tap_body import decode_tap
+from mesh.shell.storage.read_only import look_into
 from tests.programs import Line, Program, run
 from tests.system.lan import Host
 from tests.system.processes import status

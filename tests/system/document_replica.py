@@ -3,10 +3,11 @@
 import json
 import sys
 
-from mesh.core.kinds import Role
 from mesh.views.automerge_change import parse_change
 from mesh.views.automerge_document import BadEdit, Edit, make_change
 from mesh.views.venue_document import VenueDocumentView
+
+from mesh.core.kinds import Role
 
 
 def merge_and_edit(changes, actor, edit):

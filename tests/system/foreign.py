@@ -13,7 +13,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final
 
-from mesh.shell.discovery import SERVICE_TYPE
+from mesh.shell.net.discovery import SERVICE_TYPE
 from tests.system.lan import INTERFACE, Host
 
 PROGRAMS: Final = ("dbus-daemon", "avahi-daemon", "avahi-browse", "unshare", "mount")

@@ -14,9 +14,9 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.device import open_device
-from mesh.testing import venue as issued
-from mesh.views.tap_entry import AbortBody
+from mesh.entries.tap_body import AbortBody
+from mesh.shell.devices.device import open_device
+from mesh.testing.virtual import authority as issued
 from tests.factory import Venue
 from tests.programs import Line, Program, run
 

@@ -18,10 +18,10 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.shell.device import open_device
-from mesh.testing.venue import Venue
-from mesh.views.automerge_document import DocumentFields, first_document
-from mesh.views.tap_entry import TapBody
+from mesh.entries.tap_body import TapBody
+from mesh.shell.devices.device import open_device
+from mesh.testing.virtual.authority import Venue
+from mesh.views.config.automerge_document import DocumentFields, first_document
 from tests.factory import Wristband
 from tests.programs import PATIENCE_S, TREE
 from tests.system.processes import Enrolled

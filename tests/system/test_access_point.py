@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from mesh.courier.poster import NoAccessPoint, poster
-from mesh.shell.program import ACCESS_POINT
+from mesh.shell.service.program import ACCESS_POINT
 from tests.programs import PATIENCE_S, TREE
 from tests.system.lan import INTERFACE, Host, Lan
 

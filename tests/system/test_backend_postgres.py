@@ -19,7 +19,7 @@ from gateway.backends.event import Event
 from gateway.backends.postgres import PostgresTable
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.core.currency import currency_of
-from mesh.views.venue_document import VenueDocument
+from mesh.views.config.document import VenueDocument
 from tests.system.postgres import Server, postgres
 from tests.system.processes import own_venue
 from tests.system.shop import BAR, PAGE, Bar

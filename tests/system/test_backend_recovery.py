@@ -10,8 +10,8 @@ import trio
 
 from gateway.backends import postgres as backend
 from gateway.backends.delivery import Delivery
-from gateway.backends.keeper import keeping
-from gateway.backends.teller import RolledBack, Teller, Waiting
+from gateway.backends.ledger_updater import keeping
+from gateway.backends.worker import RolledBack, Teller, Waiting
 from gateway.settlement_api import OfferedRun
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.core.kinds import Role
@@ -125,7 +125,7 @@ async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(s
         await gate.deliver(1, 2)
         await gate.top_up(3)
         with monkeypatch.context() as killed_before_recording:
-            killed_before_recording.setattr("gateway.backends.books.DeviceBooks.taken", lambda *_: None)
+            killed_before_recording.setattr("gateway.backends.local_ledger.DeviceBooks.taken", lambda *_: None)
             await gate.teller.round()
     async with gateway(tmp_path / "a", server.address()) as gate:
         await gate.deliver()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.backends.books import BOOKS_FILE
+from gateway.backends.local_ledger import BOOKS_FILE
 from gateway.backends.secret import SECRET_FILE
 from tests.programs import Program, run
 from tests.system import test_nfc_reader as nfc

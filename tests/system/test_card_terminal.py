@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from mesh.core.currency import currency_of
-from mesh.shell.network import Endpoint
-from reader import card_terminal
-from reader.card_terminal import Answer, CardTerminal, Outcome
+from mesh.shell.net.network import Endpoint
+from reader.bank_cards import terminal as card_terminal
+from reader.bank_cards.terminal import Answer, CardTerminal, Outcome
 from tests.programs import Program
 
 EUR = currency_of("EUR")

@@ -11,18 +11,18 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.messages import Bye
-from mesh.core.overlay import NEWER_LINK
-from mesh.shell import network as network_module
-from mesh.shell.device import open_device
-from mesh.shell.doctor import Outcome, Patient
-from mesh.shell.doctor_network import network as check_network
-from mesh.shell.duplicates import DUPLICATE_WARNING_S, DuplicateDetector
-from mesh.shell.keys import load_identity
-from mesh.shell.links import Link
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.probe import Prober, Verdict
-from mesh.shell.tls import client_context
+from mesh.replication.messages import Bye
+from mesh.replication.overlay import NEWER_LINK
+from mesh.shell.devices.device import open_device
+from mesh.shell.doctor.checks import Outcome, Patient
+from mesh.shell.doctor.network import network as check_network
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net import network as network_module
+from mesh.shell.net.duplicate_identity import DUPLICATE_WARNING_S, DuplicateDetector
+from mesh.shell.net.link import Link
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.net.probe import Prober, Verdict
+from mesh.shell.net.tls import client_context
 from tests.factory import Venue
 from tests.hostile.scene import Raw
 from tests.programs import PATIENCE_S, Program

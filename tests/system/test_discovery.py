@@ -13,11 +13,11 @@ import trio
 import trio.testing
 from zeroconf import EventLoopBlocked, ServiceInfo, ServiceStateChange, Zeroconf
 
-import mesh.shell.discovery
+import mesh.shell.net.discovery
 from mesh.core.kinds import Role
 from mesh.core.zone import accepts_zone
 from mesh.limits import PEER_ADDRESSES_MAX
-from mesh.shell.discovery import (
+from mesh.shell.net.discovery import (
     SERVICE_TYPE,
     Announcement,
     NoNetwork,
@@ -33,7 +33,7 @@ from mesh.shell.discovery import (
     peer_of,
     service_info,
 )
-from mesh.shell.mdns import OwnAddress, beside
+from mesh.shell.net.mdns import OwnAddress, beside
 
 LOOPBACK = ["127.0.0.1"]
 DEADLINE_S = 30
@@ -169,7 +169,7 @@ async def test_name_that_changes_while_it_is_looked_up_is_looked_up_again(monkey
         both.wait()
         return service_info(BAR_B)
 
-    monkeypatch.setattr(mesh.shell.discovery, "_request", request)
+    monkeypatch.setattr(mesh.shell.net.discovery, "_request", request)
     heard = _Heard(())
     send, notices = trio.open_memory_channel[Notice](0)
     with trio.fail_after(DEADLINE_S), closing(Zeroconf(interfaces=LOOPBACK)) as zeroconf:

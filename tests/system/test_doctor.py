@@ -16,13 +16,13 @@ import pytest
 import trio
 
 from mesh.core.kinds import Role
-from mesh.shell import doctor_network
-from mesh.shell.device import open_device
-from mesh.shell.doctor import Outcome, Patient
-from mesh.shell.doctor_device import BEHIND_S_MAX, clock, measure_fsync
-from mesh.shell.doctor_network import Surroundings
-from mesh.shell.mdns import OwnAddress
-from mesh.shell.program import RELEASE_YEAR
+from mesh.shell.devices.device import open_device
+from mesh.shell.doctor import network
+from mesh.shell.doctor.checks import Outcome, Patient
+from mesh.shell.doctor.device import BEHIND_S_MAX, clock, measure_fsync
+from mesh.shell.doctor.network import Surroundings
+from mesh.shell.net.mdns import OwnAddress
+from mesh.shell.service.program import RELEASE_YEAR
 from tests.joining import LOOPBACK, make_event, open_for_joining
 from tests.programs import free_udp_port, run
 from tests.system.processes import Enrolled, aborts, own_venue
@@ -198,13 +198,13 @@ def test_interface_that_is_not_there_is_named(bar: Path) -> None:
 
 def test_machine_without_a_usable_address_is_told_so(bar: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (bar / "device.toml").write_text('zone = "north"\n', encoding="utf-8")
-    monkeypatch.setattr(doctor_network, "look_around", lambda *around: Surroundings(True, (), {}))
+    monkeypatch.setattr(network, "look_around", lambda *around: Surroundings(True, (), {}))
     for address, outcome, said in (
         (OwnAddress(1, IPv4Address("127.0.0.1"), 8), Outcome.BAD, "no network to find other devices on"),
         (OwnAddress(2, IPv6Address("fe80::1%2"), 64), Outcome.REMARK, "no IPv4 address"),
     ):
-        monkeypatch.setattr(doctor_network, "own_addresses", lambda wanted, address=address: (address,))
-        found = doctor_network.network(Patient(bar, None, 0.0))[0]
+        monkeypatch.setattr(network, "own_addresses", lambda wanted, address=address: (address,))
+        found = network.network(Patient(bar, None, 0.0))[0]
         assert (found.outcome, said in found.found) == (outcome, True)
 
 

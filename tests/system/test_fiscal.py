@@ -16,10 +16,10 @@ from gateway.settlement.fiscal_marks import MARKS_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedRun, OutcomeCode
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.surroundings import REAL
+from mesh.shell.system.runtime import REAL
 from tests.factory import LogWriter, Venue
 from tests.programs import Program, run
-from tests.unit.test_fiscal_records import BEERS, PRICES, sold
+from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, PRICES, sold
 
 FISCAL: Final = "gateway.fiscal.cli:fiscal"
 TRIAL: Final = "gateway.fiscal_trial.__main__:fiscal_trial"

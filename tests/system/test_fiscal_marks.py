@@ -15,9 +15,9 @@ from gateway.settlement.fiscal_marks import FiscalMarks
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.fiscal_mark import FiscalMark, FiscalState
 from mesh.core.kinds import Kind, Lane
-from mesh.demo.moved_clock import move_on
+from mesh.demo.shifted_clock import move_on
 from mesh.entries.sale import decode_sale
-from mesh.shell.keys import load_identity
+from mesh.shell.identity.keys import load_identity
 from tests.programs import Line, Program, run
 from tests.system.processes import COURIER, until_in_step
 
@@ -49,7 +49,7 @@ class Field:
 
     def bar(self) -> Program:
         reader = ("reader", "run", "--dir", self.directory / "bar", "--device", "none", *ALONE)
-        return self.stack.enter_context(Program("mesh.demo.moved_clock:main", self.hours_on, *reader))
+        return self.stack.enter_context(Program("mesh.demo.shifted_clock:main", self.hours_on, *reader))
 
     def walks_to(self, other: Program, name: str) -> None:
         """The courier takes what is new there, and gives what it has."""

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.shell.discovery import SERVICE_TYPE
+from mesh.shell.net.discovery import SERVICE_TYPE
 from tests.factory import Venue
 from tests.programs import Program
 from tests.system.foreign import PROGRAMS, avahi

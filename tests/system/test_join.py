@@ -15,13 +15,13 @@ import trio
 from mesh.core.join import JoinRefused
 from mesh.core.join_code import parse_code
 from mesh.errors import PeerError
-from mesh.shell.device import open_device
-from mesh.shell.join_device import NoOffice, OtherDevice
-from mesh.shell.keys import load_identity
-from mesh.shell.lock import exclusive
-from mesh.shell.network import Endpoint
-from mesh.shell.revoke import retire
-from mesh.shell.store import REPLICA_FILE
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.join.client import NoOffice, OtherDevice
+from mesh.shell.net.network import Endpoint
+from mesh.shell.office.revoke import retire
+from mesh.shell.storage.store import REPLICA_FILE
+from mesh.shell.system.lock import exclusive
 from tests.joining import LOOPBACK, PATIENCE_S, make_event, open_for_joining, wire_to
 from tests.programs import Program, run
 

@@ -12,8 +12,8 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import RUN_ENTRIES_MAX
-from mesh.shell.status_socket import SOCKET_FILE
-from mesh.shell.store import Durability, RunStore
+from mesh.shell.service.status_socket import SOCKET_FILE
+from mesh.shell.storage.store import Durability, RunStore
 from tests.factory import LogWriter, Venue, VenueDevice, Wristband
 from tests.harness import runs_of
 from tests.programs import run

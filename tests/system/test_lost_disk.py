@@ -10,8 +10,8 @@ from typing import Final
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from mesh.shell.keys import load_identity
-from mesh.views.tap_entry import TapBody
+from mesh.entries.tap_body import TapBody
+from mesh.shell.identity.keys import load_identity
 from tests.factory import LogWriter, Wristband
 from tests.office import write_office
 from tests.programs import Line, Program, run

@@ -13,10 +13,10 @@ from mesh.core.chain import check_run
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Role
 from mesh.limits import TIME_MS_MAX
-from mesh.shell.device import Device, PeerInStep, open_device
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.program import RELEASE_YEAR, clock_remark
-from mesh.shell.store import OWN_FILE, Durability, RunStore
+from mesh.shell.devices.device import Device, PeerInStep, open_device
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.service.program import RELEASE_YEAR, clock_remark
+from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
 from tests.factory import LogWriter, Wristband
 from tests.programs import Program, run
 from tests.system.processes import NODE, Enrolled, aborts, own_venue, status, stop, until_held, until_note

@@ -16,7 +16,7 @@ import nfc.clf.udp
 import pytest
 from nfc.clf import RemoteTarget
 
-from mesh.views.card_record import SEALED_BYTES
+from mesh.entries.wristband_record import SEALED_BYTES
 from reader.chips.image import load_image
 from reader.chips.loopback import LoopbackReader
 from reader.chips.profile import ChipLost, ChipProfile, Found, NoReaderDevice, SealKind

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.shell.looking import look_into
-from mesh.shell.store import OWN_FILE, Durability, RunStore
+from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
 from tests.programs import Line, Program, free_udp_port, run
 from tests.system.wristbands import until_gone
 

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from mesh.shell.join_stream import device_context
-from mesh.shell.keys import load_identity
-from mesh.shell.status_socket import SOCKET_FILE, asking
-from mesh.shell.tls import client_context
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.join.stream import device_context
+from mesh.shell.net.tls import client_context
+from mesh.shell.service.status_socket import SOCKET_FILE, asking
 from tests.programs import PATIENCE_S, Program, free_udp_port, run
 
 VENUE, READER, SETTLEMENT = "mesh.commands.venue:venue", "reader.cli:reader", "gateway.settlement.cli:settlement"

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from mesh.shell.program import ACCESS_POINT
+from mesh.shell.service.program import ACCESS_POINT
 from tests.ondisk.event import wait_until
 from tests.programs import run
 from tests.system.bars import clone, enrol, make_venue, open_all

@@ -17,7 +17,7 @@ from typing import Final
 
 import pytest
 
-from mesh.shell.program import ACCESS_POINT
+from mesh.shell.service.program import ACCESS_POINT
 from tests.chromium import Chromium, Page
 from tests.programs import run
 from tests.system.bars import NFC_PORT, READER, VENUE, Bar, clone, enrol, held, make_venue, stop, taps_held

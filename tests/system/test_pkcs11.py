@@ -18,8 +18,8 @@ import pytest
 
 from mesh.core.certificate import parse_device_certificate, parse_venue_root
 from mesh.core.entry import verify_signature
-from mesh.shell.keys import read_certificate
-from mesh.shell.pkcs11_uri import parse_token_uri
+from mesh.shell.identity.keys import read_certificate
+from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from tests.programs import TREE, Line, Program, free_udp_port, run
 from tests.system.wristbands import until_gone
 
@@ -211,7 +211,7 @@ import sys
 from pathlib import Path
 import pkcs11
 from pkcs11 import Attribute, ObjectClass
-from mesh.shell.pkcs11_uri import parse_token_uri
+from mesh.shell.identity.pkcs11_uri import parse_token_uri
 uri = parse_token_uri((Path(sys.argv[1]) / "log.pkcs11").read_text().strip())
 token = pkcs11.lib(str(uri.module)).get_token(token_label=uri.token)
 session = token.open(rw=True, user_pin=uri.pin_source.read_text().strip())
@@ -239,7 +239,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from nacl.signing import VerifyKey
 from mesh.core.signing import Domain
-from mesh.shell.keys import load_log_signer
+from mesh.shell.identity.keys import load_log_signer
 signer, again = load_log_signer(Path(sys.argv[1])), load_log_signer(Path(sys.argv[1]))
 def seal(number):
     message = number.to_bytes(2, "big")

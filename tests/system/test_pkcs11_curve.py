@@ -17,7 +17,7 @@ UNKNOWN_CURVE = b"\x06\x03\x2b\x65\x01"
 PROGRAM = f"""
 import sys
 from mesh.shell import pkcs11
-from mesh.shell.pkcs11_uri import parse_token_uri
+from mesh.shell.identity.pkcs11_uri import parse_token_uri
 
 pkcs11.ED25519_PARAMETERS = ({UNKNOWN_CURVE!r}, pkcs11.ED25519_PARAMETERS[1])
 key = pkcs11.make_key(pkcs11.address_new_key(parse_token_uri(sys.argv[1]), "log key"))

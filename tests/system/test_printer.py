@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from mesh.errors import LocalError
-from reader.printer import NO_PAPER, NOT_TAKEN, NOT_THERE, WENT_AWAY, Printer
+from reader.register.printer import NO_PAPER, NOT_TAKEN, NOT_THERE, WENT_AWAY, Printer
 
 LOOPBACK: Final = "127.0.0.1"
 ASKED: Final = b"\x10\x04\x04"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.shell.device import open_device
+from mesh.shell.devices.device import open_device
 from tests.joining import LOOPBACK
 from tests.programs import Program, run
 from tests.system.processes import stop

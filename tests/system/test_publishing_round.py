@@ -5,12 +5,12 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.limits import KEPT_HOLDERS_MAX
-from mesh.shell.device import PeerInStep, open_device
-from mesh.shell.enrolment import make_device
-from mesh.shell.network import Endpoint, Network, Settings
-from mesh.shell.publishing import PublishingRound
-from mesh.shell.venue import accept_answer, create_venue, edit_document, enrol
-from mesh.views.automerge_document import DocumentFields, Edit
+from mesh.shell.devices.device import PeerInStep, open_device
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.office.publishing import PublishingRound
+from mesh.shell.office.venue import accept_answer, create_venue, edit_document, enrol
+from mesh.views.config.automerge_document import DocumentFields, Edit
 
 HERE = "127.0.0.1"
 

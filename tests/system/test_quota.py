@@ -9,10 +9,10 @@ from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import Draft, OpenLogs
 from mesh.device.writing import write_runs
 from mesh.limits import QUOTA_MONEY_LOGS_MAX, QUOTA_STOP_SHARE
-from mesh.shell.keys import load_identity
-from mesh.shell.looking import look_into
-from mesh.shell.status import status_on_disk
-from mesh.shell.store import OWN_FILE, Durability, RunStore
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.service.status import status_on_disk
+from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
 from tests.ondisk.event import wait_until
 from tests.pieces import FILLER
 from tests.programs import TREE, Program

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from mesh.views.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import DocumentFields, first_document
 from tests.programs import Program
 from tests.released import RELEASES, unpack
 from tests.system import document_replica

@@ -9,19 +9,19 @@ from random import Random
 import pytest
 import trio
 
-from gateway.app import DeviceLogs
-from gateway.epochs import OVERDUE_S, EpochTracker, SuccessionRefused
-from gateway.sender import Sender
+from gateway.forwarding.epochs import OVERDUE_S, EpochTracker
+from gateway.forwarding.sender import Sender
+from gateway.forwarding.settlement import DeviceLogs
 from gateway.settlement.app import run_settlement
-from gateway.settlement.copies import back_up
-from gateway.settlement_api import SuccessionRequest
+from gateway.settlement.backups import back_up
+from gateway.settlement_api import SuccessionRefused, SuccessionRequest
 from gateway.upstreams.settlement import SettlementClient, UpstreamAddress
+from mesh.core.acknowledgement import Receipt, sign_receipt
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.receipt import Receipt, sign_receipt
 from mesh.core.succession import sign_succession
 from mesh.limits import RECEIPT_PATIENCE_S, STORE_EPOCHS_MAX
-from mesh.shell.device import open_device
-from mesh.shell.keys import load_identity
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import load_identity
 from tests.factory import Venue
 
 

@@ -18,9 +18,9 @@ import trio
 
 from mesh.core.kinds import Kind
 from mesh.entries.sale import decode_sale
-from mesh.shell.looking import look_into
-from mesh.views.tap_entry import decode_tap
-from reader.texts import catalogue
+from mesh.entries.tap_body import decode_tap
+from mesh.shell.storage.read_only import look_into
+from reader.display.translation import catalogue
 from tests.browser import Socket
 from tests.chromium import Chromium
 from tests.fingers import Fingers

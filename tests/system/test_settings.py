@@ -16,7 +16,7 @@ import pytest
 from mesh.cli import main
 from mesh.commands.examples import EXAMPLES
 from mesh.core.kinds import Role
-from mesh.shell.settings import KNOWN, BadSettings, machine_file, read_settings
+from mesh.shell.service.settings import KNOWN, BadSettings, machine_file, read_settings
 from tests.programs import PATIENCE_S, TREE
 from tests.system.processes import LOOPBACK, Enrolled, own_venue
 

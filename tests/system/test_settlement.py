@@ -22,13 +22,13 @@ from gateway.upstreams.settlement import (
     UpstreamUnavailable,
     parse_upstream,
 )
+from mesh.core.acknowledgement import decode_receipt, verify_receipt
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.receipt import decode_receipt, verify_receipt
+from mesh.entries.rules import NEWEST
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
-from mesh.shell.device import open_device
-from mesh.shell.keys import load_identity
-from mesh.shell.tls import HandshakeRefused, client_context, server_context
-from mesh.views.money_rules import NEWEST
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
 from mesh.web.http import Response
 from tests.factory import LogWriter, Venue, VenueDevice, Wristband
 from tests.programs import Line, Program, run

@@ -12,8 +12,8 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from mesh.shell.standard_input import take_fifo_backlog
-from mesh.shell.status_socket import NotRunning, asking
+from mesh.shell.service.status_socket import NotRunning, asking
+from mesh.shell.system.standard_input import take_fifo_backlog
 from tests.programs import PATIENCE_S, Program, free_udp_port, run
 from tests.system.bars import VENUE, WRISTBAND, make_venue
 
@@ -94,7 +94,7 @@ def test_program_that_cannot_print_its_error_still_exits_with_its_code(tmp_path,
 
 def test_both_streams_keep_their_order_and_are_flushed_at_exit():
     script = (
-        "import sys; from mesh.shell.standard_output import queue_standard_output\n"
+        "import sys; from mesh.shell.system.standard_output import queue_standard_output\n"
         "queue_standard_output(as_json=False)\n"
         "for number in range(30_000): print(number, file=sys.stderr if number % 2 else sys.stdout)"
     )

@@ -16,9 +16,9 @@ from gateway.settlement_api import OfferedRun, OutcomeCode
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
 from mesh.core.chain import encode_run
 from mesh.core.kinds import Kind, Lane
-from mesh.shell.device import open_device
-from mesh.shell.keys import load_identity
-from mesh.shell.looking import look_into
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.storage.read_only import look_into
 from tests.programs import PATIENCE_S, Program, run
 from tests.stocked import cash_sale
 

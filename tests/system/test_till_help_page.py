@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from mesh.views.wristband_number import number_of
-from reader.screen.panel import passing
-from reader.screen.panel_parts import Choice
+from mesh.views.wristbands.number import number_of
+from reader.display.panel_parts import Choice
+from reader.display.panels import passing
 from tests.chromium import Chromium
 from tests.counter import EUR, World
 from tests.fingers import Fingers
 from tests.still_page import still_page
-from tests.unit.test_till_help import copied, refused
+from tests.unit.reader.display.test_till_help import copied, refused
 
 
 @pytest.mark.proves("C3")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from reader.risk import Decline
+from reader.wristbands.authorisation import Decline
 from tests.counter import Chip, Counter, World, greens, reds
 
 SCENARIOS: Final[list[Callable[[World, Counter], None]]] = []

@@ -23,25 +23,30 @@ PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 FOUNDATION: Final = ("mesh.errors", "mesh.limits", "mesh.redaction")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
-PURE: Final = (
-    *("mesh.core", "mesh.entries", "mesh.views", "mesh.device", *FOUNDATION),
-    *("reader.card", "reader.risk", "reader.tap", "reader.counter", "reader.venue", "gateway.forward"),
-    *("reader.allowance", "reader.caisse_ap", "reader.checks", "reader.operations", "reader.receipt", "reader.escpos"),
-    "reader.unsent",
-    *(f"gateway.settlement.{name}" for name in "books checks closing contents intake ledger logs missing".split()),
-    *(f"gateway.settlement.{name}" for name in "moved questions rebuild rows stock venue_ledger".split()),
-    *("gateway.settlement.worth", "gateway.backends.event", "gateway.backends.delivery"),
-    *(f"gateway.fiscal.{name}" for name in "answers canonical chain formats making order payments phases".split()),
-    *(
-        f"gateway.fiscal.{name}"
-        for name in "receipt records replay_hash requests settings state stored takeover".split()
-    ),
-    *(f"gateway.fiscal_trial.{name}" for name in "canonical clock form journal ready record_shapes records".split()),
-    *(f"gateway.fiscal_trial.{name}" for name in "replay replay_hash resources rules settings setup_shapes".split()),
-    *(f"gateway.fiscal_trial.{name}" for name in "shape state tokens trouble vat wire".split()),
-    *("reader.screen.words", "reader.screen.panel", "reader.screen.page_protocol"),
-    *("mesh.planning.changes", "mesh.planning.clone", "mesh.planning.outcome"),
-    *("mesh.planning.plan", "mesh.planning.settle", "mesh.planning.exposure", "mesh.planning.stolen"),
+PURE: Final = tuple(
+    """
+    gateway.backends.delivery gateway.backends.event gateway.fiscal.canonical gateway.fiscal.chain
+    gateway.fiscal.formats gateway.fiscal.order gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.receipt
+    gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.requests
+    gateway.fiscal.responses gateway.fiscal.serialisation gateway.fiscal.settings gateway.fiscal.state
+    gateway.fiscal.takeover gateway.fiscal_trial.canonical gateway.fiscal_trial.clock gateway.fiscal_trial.faults
+    gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal gateway.fiscal_trial.record_shapes
+    gateway.fiscal_trial.records gateway.fiscal_trial.replay gateway.fiscal_trial.replay_hash
+    gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
+    gateway.fiscal_trial.settings gateway.fiscal_trial.setup_shapes gateway.fiscal_trial.shape
+    gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
+    gateway.forward gateway.settlement.accounts gateway.settlement.authorisation gateway.settlement.closing
+    gateway.settlement.ingest gateway.settlement.ledger gateway.settlement.log_contents gateway.settlement.logs
+    gateway.settlement.missing_taps gateway.settlement.online_checks gateway.settlement.posted_amounts
+    gateway.settlement.rebuild gateway.settlement.reissues gateway.settlement.rows gateway.settlement.stock
+    gateway.settlement.venue_ledger mesh.core mesh.device mesh.entries mesh.errors mesh.limits mesh.planning.changes
+    mesh.planning.clone mesh.planning.exposure mesh.planning.outcome mesh.planning.plan mesh.planning.settle
+    mesh.planning.stolen mesh.redaction mesh.replication mesh.spreadsheets mesh.views reader.bank_cards.caisse_ap
+    reader.card reader.display.lines reader.display.panels reader.orders.operations reader.register.escpos
+    reader.register.receipt reader.register.unsent_age reader.screen.page_protocol reader.tap.checkout
+    reader.tap.machine reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.offline_limits
+    reader.wristbands.online_checks
+    """.split()
 )
 
 # Where time, randomness, files, sockets and threads come in. `nacl.utils` is where PyNaCl keeps its random bytes.
@@ -86,18 +91,37 @@ ROWS: Final = (
         reason="the protocol is read, tested and simulated alone",
     ),
     Row(
+        ("mesh.replication",),
+        only=("mesh.replication", "mesh.core", *FOUNDATION, *CRYPTOGRAPHY),
+        reason="replication does not interpret entries",
+    ),
+    Row(
+        ("mesh.spreadsheets",),
+        only=("mesh.spreadsheets", "mesh.core", *FOUNDATION),
+        reason="parsing a list needs no device",
+    ),
+    Row(
         ("mesh.views", "mesh.entries"),
-        only=("mesh.views", "mesh.entries", "mesh.core", *FOUNDATION, *CRYPTOGRAPHY, "automerge", "ddsketch"),
+        only=(
+            "mesh.views",
+            "mesh.entries",
+            "mesh.replication",
+            "mesh.core",
+            *FOUNDATION,
+            *CRYPTOGRAPHY,
+            "automerge",
+            "ddsketch",
+        ),
         reason="a view is a fold over entries, and what an entry means is said without a disk or a network",
     ),
     Row(
         ("mesh.ports",),
-        only=("mesh.core", "mesh.views", *FOUNDATION),
+        only=("mesh.core", "mesh.replication", "mesh.views", *FOUNDATION),
         reason="a port speaks the core's language, not a library's",
     ),
     Row(
         ("mesh.device",),
-        only=("mesh.device", "mesh.ports", "mesh.core", "mesh.views", "mesh.entries", *FOUNDATION),
+        only=("mesh.device", "mesh.ports", "mesh.core", "mesh.replication", "mesh.views", "mesh.entries", *FOUNDATION),
         reason="what a device does is decided once, and the shell, the simulator and the tests carry it out",
     ),
     Row(
@@ -247,29 +271,29 @@ def test_every_package_is_looked_at() -> None:
         ("mesh.core.entry", "from mesh import ports"),
         ("mesh.core.entry", "from ..views.cards import Card"),
         ("mesh.core.entry", "import apsw"),
-        ("mesh.core.session", "def f() -> None:\n    import trio"),
-        ("mesh.views.cards", "from mesh.shell.store import Store"),
+        ("mesh.replication.session", "def f() -> None:\n    import trio"),
+        ("mesh.views.wristbands.view", "from mesh.shell.storage.store import Store"),
         ("mesh.ports", "import trio"),
-        ("mesh.device.own_logs", "from mesh.shell.store import RunStore"),
+        ("mesh.device.own_logs", "from mesh.shell.storage.store import RunStore"),
         ("mesh.device.own_logs", "import time"),
         ("mesh.shell.node", "from mesh.courier import bundle"),
         ("mesh.shell.node", "import mesh.commands.venue"),
         ("mesh.cli", "from reader.cli import reader"),
-        ("mesh.shell.device", "from mesh.testing import world"),
+        ("mesh.shell.devices.device", "from mesh.testing import world"),
         ("mesh.demo.cli", "import gateway.settlement"),
-        ("reader.app", "from gateway import forward"),
-        ("gateway.app", "import reader.card"),
-        ("reader.app", "from mesh.testing import world"),
-        ("gateway.app", "from experiments import ceiling"),
-        ("tests.unit.test_card", "import experiments"),
+        ("reader.program.app", "from gateway import forward"),
+        ("gateway.forwarding.settlement", "import reader.card"),
+        ("reader.program.app", "from mesh.testing import world"),
+        ("gateway.forwarding.settlement", "from experiments import ceiling"),
+        ("tests.unit.reader.test_card", "import experiments"),
         ("mesh.core.entry", "from datetime import datetime\nstamp = datetime.now()"),
         ("mesh.core.entry", "from nacl.signing import SigningKey\nkey = SigningKey.generate()"),
         ("mesh.core.entry", "from nacl import utils"),
-        ("mesh.views.cards", "import time"),
-        ("mesh.views.cards", "from os import urandom"),
-        ("reader.tap", "import secrets"),
+        ("mesh.views.wristbands.view", "import time"),
+        ("mesh.views.wristbands.view", "from os import urandom"),
+        ("reader.tap.machine", "import secrets"),
         ("reader.card", "from pathlib import Path"),
-        ("reader.risk", "import random"),
+        ("reader.wristbands.authorisation", "import random"),
         ("gateway.forward", "import sqlite3"),
         ("gateway.forward", "data = open('state').read()"),
         ("gateway.fiscal_trial.rules", "from gateway import forward"),
@@ -277,7 +301,9 @@ def test_every_package_is_looked_at() -> None:
     ],
 )
 def test_source_that_breaks_a_rule_is_named(module: str, source: str) -> None:
-    known = frozenset({"mesh.ports", "mesh.views.cards", "mesh.courier.bundle", "gateway.forward", "experiments"})
+    known = frozenset(
+        {"mesh.ports", "mesh.views.wristbands.view", "mesh.courier.bundle", "gateway.forward", "experiments"}
+    )
     found = violations(module, source, known=known)
     assert found
     assert all(sentence.startswith(f"{module}:") for sentence in found)
@@ -291,10 +317,10 @@ def test_source_that_breaks_a_rule_is_named(module: str, source: str) -> None:
             "import hashlib\nimport cbor2\nfrom nacl.signing import VerifyKey\nfrom mesh import limits",
         ),
         ("mesh.core.chain", "from .entry import Entry"),
-        ("mesh.views.cards", "from mesh.core.entry import Entry\nfrom ..limits import SEQ_MAX"),
+        ("mesh.views.wristbands.view", "from mesh.core.entry import Entry\nfrom ..limits import SEQ_MAX"),
         ("mesh.shell.clock", "import time\nimport trio\nfrom mesh.ports import Clock\nnow = time.monotonic()"),
-        ("reader.app", "from mesh.shell.node import Node\nimport nfc"),
-        ("mesh.testing.world", "from reader import tap\nfrom gateway import forward"),
+        ("reader.program.app", "from mesh.shell.node import Node\nimport nfc"),
+        ("mesh.testing.venue_sim.world", "from reader import tap\nfrom gateway import forward"),
         ("experiments.001_ceiling.run", "from mesh.core import entry\nimport gateway"),
     ],
 )

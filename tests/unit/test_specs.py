@@ -9,7 +9,8 @@ from typing import Final
 import pytest
 
 from mesh import limits
-from mesh.core import allowance, bundle_key, check, frontier, gossip, kinds, messages, overlay, revocation
+from mesh.core import bundle_key, kinds, offline_limits, online_check, revocation
+from mesh.replication import fetch_scheduler, frontier, messages, overlay
 
 SPECS: Final = Path(__file__).resolve().parents[2] / "docs" / "spec"
 
@@ -53,15 +54,15 @@ STATED: Final = {
         *(f"| {kind:d} |" for kind in kinds.Kind),
     ),
     "check.md": (
-        f"| {allowance.USUAL_CEILING_TAPS} times the per-tap cap |",
-        f"0 to {limits.ALLOWANCE_TAPS_MAX:,} | {allowance.USUAL_TAPS} |",
+        f"| {offline_limits.USUAL_CEILING_TAPS} times the per-tap cap |",
+        f"0 to {limits.ALLOWANCE_TAPS_MAX:,} | {offline_limits.USUAL_TAPS} |",
         f"1 to {limits.VELOCITY_WINDOW_S_MAX:,} |",
-        f"| {allowance.USUAL_VELOCITY_TAPS} in {allowance.USUAL_VELOCITY_WINDOW_S} s",
-        f"0 to {limits.ALLOWANCE_PERIOD_MAX} | {allowance.USUAL_PERIODS}, 0 |",
+        f"| {offline_limits.USUAL_VELOCITY_TAPS} in {offline_limits.USUAL_VELOCITY_WINDOW_S} s",
+        f"0 to {limits.ALLOWANCE_PERIOD_MAX} | {offline_limits.USUAL_PERIODS}, 0 |",
         f"At most {limits.CHECK_ANSWER_BYTES_MAX:,} bytes",
         f"at most {limits.CHECKS_PER_LOG_MAX:,} questions",
-        *(f"| {verdict:d} | {verdict.name} |" for verdict in check.Verdict),
-        *(f"{limit:d} {limit.name.lower()}" for limit in allowance.Limit),
+        *(f"| {verdict:d} | {verdict.name} |" for verdict in online_check.Verdict),
+        *(f"{limit:d} {limit.name.lower()}" for limit in offline_limits.Limit),
     ),
     "wire.md": (
         f"At most {limits.FRAME_BYTES_MAX:,} bytes",
@@ -77,7 +78,7 @@ STATED: Final = {
         f"({limits.LINK_SILENCE_S_MAX:.0f} s without",
         f"Every {limits.KEEPALIVE_S:g} s",
         f"for {limits.WANT_RETRY_S:.0f} s, it moves",
-        f"at most {gossip.WANTS_IN_FLIGHT_PER_LINK} are open",
+        f"at most {fetch_scheduler.WANTS_IN_FLIGHT_PER_LINK} are open",
         f"more than {limits.WANTS_IN_FLIGHT_PER_LINK_MAX:,} is closed",
     ),
     "revocation.md": (

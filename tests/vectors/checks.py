@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.allowance import Limit
-from mesh.core.check import CheckAnswer, CheckRequest, Verdict, sign_check_answer
 from mesh.core.codec import Value, encode
 from mesh.core.entry import SIGNATURE_BYTES
+from mesh.core.offline_limits import Limit
+from mesh.core.online_check import CheckAnswer, CheckRequest, Verdict, sign_check_answer
 from mesh.core.signing import Domain
 from mesh.limits import AMOUNT_MINOR_MAX
 from tests.factory import VenueDevice

@@ -14,11 +14,12 @@ from typing import Final
 
 from mesh.core.chain import encode_run
 from mesh.core.codec import Value, encode
-from mesh.core.entry import ENTRY_VERSION, NO_PREV, SIGNATURE_BYTES, SIGNATURE_DOMAIN, decode_entry, entry_id
+from mesh.core.entry import ENTRY_VERSION, NO_PREV, SIGNATURE_BYTES, SIGNATURE_DOMAIN, Position, decode_entry, entry_id
 from mesh.core.fork import prove_fork
-from mesh.core.frontier import Island, LogSummary, Position
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.messages import (
+from mesh.limits import BUCKETS_COUNT, ENTRY_BODY_BYTES_MAX, HOPS_MAX, RUN_ENTRIES_MAX, TIME_MS_MAX
+from mesh.replication.frontier import Island, LogSummary
+from mesh.replication.messages import (
     Announce,
     BucketLogs,
     Buckets,
@@ -36,8 +37,7 @@ from mesh.core.messages import (
     Want,
     encode_message,
 )
-from mesh.limits import BUCKETS_COUNT, ENTRY_BODY_BYTES_MAX, HOPS_MAX, RUN_ENTRIES_MAX, TIME_MS_MAX
-from mesh.views.evidence import make_case
+from mesh.views.wristbands.evidence import make_case
 from tests.factory import NOON_MS, LogWriter, Venue, VenueDevice, Wristband
 from tests.vectors.checks import check_vectors
 from tests.vectors.fiscal_marks import fiscal_mark_vectors

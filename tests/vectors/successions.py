@@ -1,6 +1,6 @@
 """Test vectors for epoch successions."""
 
-from mesh.core.settlement_word import sign_word
+from mesh.core.settlement_signature import sign_word
 from mesh.core.signing import Domain
 from mesh.limits import STORE_EPOCHS_MAX
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from mesh.core.codec import Value, encode
 from mesh.core.kinds import Operation
-from mesh.views.card_record import RECORD_BYTES
-from mesh.views.tap_entry import TapBody
+from mesh.entries.tap_body import TapBody
+from mesh.entries.wristband_record import RECORD_BYTES
 from tests.factory import LogWriter, Venue, VenueDevice, Wristband
 
 Vector = dict[str, object]

@@ -13,35 +13,35 @@ import pytest
 
 import mesh.core.certificate
 import mesh.core.chain
-import mesh.core.check
 import mesh.core.codec
 import mesh.core.entry
-import mesh.core.events
 import mesh.core.fiscal_mark
 import mesh.core.fork
-import mesh.core.messages
+import mesh.core.online_check
 import mesh.core.revocation
-import mesh.core.settlement_word
+import mesh.core.settlement_signature
 import mesh.core.succession
 import mesh.courier.parcels
 import mesh.errors
-import mesh.views.evidence
+import mesh.replication.events
+import mesh.replication.messages
+import mesh.views.wristbands.evidence
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import parse_venue_root
 from mesh.core.chain import Genesis, check_run, first_bad_signature, parse_genesis, split_run, verify_tip
-from mesh.core.check import decode_check_request, verify_check_answer
 from mesh.core.entry import LOG_ID_BYTES, decode_entry, entry_id, verify_signature
 from mesh.core.fiscal_mark import verify_mark
 from mesh.core.fork import check_fork_proof
-from mesh.core.messages import decode_message, encode_message
+from mesh.core.online_check import decode_check_request, verify_check_answer
 from mesh.core.revocation import parse_statement
 from mesh.core.succession import verify_succession
 from mesh.courier.parcels import parse_name, seal, unseal
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.tap_validation import CountedTap, Refusal, author_of, read_tap
 from mesh.errors import PeerError
-from mesh.views.cards import CardsView
-from mesh.views.evidence import check_case
-from mesh.views.tap_entry import decode_tap
-from mesh.views.tap_rules import CountedTap, Refusal, author_of, read_tap
+from mesh.replication.messages import decode_message, encode_message
+from mesh.views.wristbands.evidence import check_case
+from mesh.views.wristbands.view import CardsView
 from tests.vectors.make import DIRECTORY, make
 
 FILES: Final = (
@@ -66,18 +66,18 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
     for module in (
         mesh.core.certificate,
         mesh.core.chain,
-        mesh.core.check,
+        mesh.core.online_check,
         mesh.core.fiscal_mark,
         mesh.core.codec,
         mesh.core.entry,
         mesh.core.fork,
-        mesh.core.messages,
+        mesh.replication.messages,
         mesh.core.revocation,
-        mesh.core.settlement_word,
+        mesh.core.settlement_signature,
         mesh.courier.parcels,
         mesh.core.succession,
         mesh.errors,
-        mesh.views.evidence,
+        mesh.views.wristbands.evidence,
     )
     for name, error in vars(module).items()
     if isinstance(error, type) and issubclass(error, PeerError)
@@ -324,7 +324,7 @@ def test_succession_is_refused(vector):
         verify_succession(bytes.fromhex(vector["succession"]), root)
 
 
-def _unseal(name: str, parcel: str) -> mesh.core.events.Brought:
+def _unseal(name: str, parcel: str) -> mesh.replication.events.Brought:
     file = VECTORS["parcel.json"]
     key = bytes.fromhex(file["key"])
     root = parse_venue_root(bytes.fromhex(file["root"]))

@@ -1,7 +1,7 @@
 """Devices that behave badly for a whole run, each kind as a scenario counts it (`[adversaries] forger = 1`).
 
 Each is one device more, enrolled before doors like all others. All of them are bars that guests go to, but for the
-gateway. What each does is in its file; what must hold all the same is in :mod:`mesh.testing.checks`:
+gateway. What each does is in its file; what must hold all the same is in :mod:`mesh.testing.invariants.checks`:
 
 * :mod:`two_faced`: the equivocator.
 * :mod:`signers`: the forger, the brancher.
@@ -17,18 +17,18 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.testing.adversaries.breakers import Puppet, RuleBreaker
-from mesh.testing.adversaries.crooked import Crooked
+from mesh.testing.adversaries.base import Crooked
+from mesh.testing.adversaries.equivocator import Equivocator, walks
+from mesh.testing.adversaries.gossip_liars import Flooder, FrontierLiar, SilentAnnouncer
 from mesh.testing.adversaries.keys import GoesOn, copy_in_time, restore_in_time, revoke_in_time
+from mesh.testing.adversaries.protocol_violators import Puppet, RuleBreaker
 from mesh.testing.adversaries.signers import Brancher, Forger
 from mesh.testing.adversaries.swindler import Swindler
-from mesh.testing.adversaries.talkers import Flooder, FrontierLiar, SilentAnnouncer
-from mesh.testing.adversaries.two_faced import Equivocator, walks
-from mesh.testing.device import Device
-from mesh.testing.people import Crowd
-from mesh.testing.process import Process
 from mesh.testing.scenario import Adversary, BadScenario
-from mesh.testing.world import World
+from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.people import Crowd
+from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.world import World
 
 PROGRAMS: Final[dict[Adversary, type[Crooked]]] = {
     program.kind: program

@@ -12,21 +12,21 @@ from collections.abc import Callable
 from typing import Final
 
 from mesh.core.chain import Run
-from mesh.core.entry import decode_entry
-from mesh.core.events import Effect, Revoked
-from mesh.core.frontier import Position, Segment
+from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Lane
+from mesh.entries.tap_body import decode_tap
 from mesh.limits import RUN_ENTRIES_MAX
-from mesh.testing.adversaries.crooked import Crooked, dearer
-from mesh.testing.device import Device
-from mesh.testing.network import End
-from mesh.testing.people import Crowd
+from mesh.replication.events import Effect, Revoked
+from mesh.replication.frontier import Segment
+from mesh.testing.adversaries.base import Crooked, dearer
 from mesh.testing.scenario import Adversary
-from mesh.testing.storage import Storage
-from mesh.testing.store import MemoryStore
-from mesh.testing.venue import VenueDevice
-from mesh.testing.world import World
-from mesh.views.tap_entry import decode_tap
+from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.people import Crowd
+from mesh.testing.venue_sim.world import World
+from mesh.testing.virtual.authority import VenueDevice
+from mesh.testing.virtual.network import End
+from mesh.testing.virtual.storage import Storage
+from mesh.testing.virtual.store import MemoryStore
 
 REVOKED_AT: Final = (0.3, 0.5)
 BACKUP_AT: Final = (0.2, 0.4)

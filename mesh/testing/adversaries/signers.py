@@ -7,18 +7,18 @@ from collections.abc import Callable
 from typing import Final
 
 from mesh.core.chain import NONCE_BYTES, Run, encode_genesis
-from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, entry_id
-from mesh.core.frontier import Position, Segment
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position, entry_id
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, decode_record, key_id, record_hash
 from mesh.limits import RUN_ENTRIES_MAX
-from mesh.testing.adversaries.crooked import Crooked
+from mesh.replication.frontier import Segment
+from mesh.testing.adversaries.base import Crooked
 from mesh.testing.scenario import Adversary
-from mesh.testing.storage import Storage
-from mesh.testing.store import MemoryStore
-from mesh.testing.venue import VenueDevice
-from mesh.testing.world import World
-from mesh.views.card_record import RECORD_BYTES, CardRecord, decode_record, key_id, record_hash
-from mesh.views.tap_entry import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
+from mesh.testing.venue_sim.world import World
+from mesh.testing.virtual.authority import VenueDevice
+from mesh.testing.virtual.storage import Storage
+from mesh.testing.virtual.store import MemoryStore
 from reader.card import seal
 
 FORGES_EVERY_S: Final = (2.0, 10.0)

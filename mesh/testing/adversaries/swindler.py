@@ -1,7 +1,7 @@
 """The swindler: a bar that signs whatever might bring money, or somebody else into trouble, and counts for nothing.
 
 All of it is well-formed, properly chained and signed by its own key, so everybody takes it in and keeps it; that none
-of it counts is what :mod:`mesh.testing.audit` looks at, entry by entry.
+of it counts is what :mod:`mesh.testing.invariants.audit` looks at, entry by entry.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ from typing import Final
 
 from mesh.core.chain import NONCE_BYTES, KnownHead, encode_genesis, parse_genesis
 from mesh.core.codec import encode
-from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES, decode_entry, encode_payload, entry_id
-from mesh.core.frontier import Position, Segment
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES, Position, decode_entry, encode_payload, entry_id
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.revocation import sign_statement
+from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
+from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, decode_record, key_id, record_hash
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.testing.adversaries.crooked import Crooked
+from mesh.replication.frontier import Segment
+from mesh.testing.adversaries.base import Crooked
 from mesh.testing.scenario import Adversary
-from mesh.testing.storage import Storage
-from mesh.testing.venue import VenueDevice
-from mesh.testing.world import World
-from mesh.views.card_record import RECORD_BYTES, CardRecord, decode_record, key_id, record_hash
-from mesh.views.tap_entry import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
+from mesh.testing.venue_sim.world import World
+from mesh.testing.virtual.authority import VenueDevice
+from mesh.testing.virtual.storage import Storage
 from reader.card import seal
 
 SWINDLES_EVERY_S: Final = (2.0, 6.0)

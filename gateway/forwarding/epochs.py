@@ -1,0 +1,131 @@
+"""The gateway's side of epoch succession: keep what the mesh believes about one service consistent with its ledger.
+
+The mesh remembers the epochs that a restored ledger has forgotten. The gateway reports them to the service, and
+publishes the succession that the service signs. While the two agree, this costs no request and no entry.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from gateway.settlement_api import (
+    EPOCHS_PER_REQUEST_MAX,
+    EVIDENCE_PER_REQUEST_MAX,
+    HeadsAnswer,
+    SuccessionRefused,
+    SuccessionRequest,
+)
+from mesh.core.acknowledgement import Receipt, VerifiedReceipt
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.succession import verify_succession
+from mesh.limits import UPSTREAM_RETRY_S_MAX
+from mesh.views.device_views import Views
+
+OVERDUE_S: Final = 60.0
+"""How far another service may lag behind this one before the operator is warned."""
+
+
+class EpochTracker:
+    """Follows one settlement service for a :class:`gateway.forwarding.sender.Sender`.
+
+    Args:
+        ask: Sends a request to the service and returns the signed succession.
+        publish: Appends a SUCCESSION entry to this device's control log.
+        now: Returns seconds on a monotonic clock.
+    """
+
+    def __init__(
+        self,
+        views: Views,
+        root: VenueRoot,
+        ask: Callable[[SuccessionRequest], Awaitable[bytes]],
+        publish: Callable[[bytes], Awaitable[object]],
+        now: Callable[[], float],
+    ) -> None:
+        self._views, self._root = views, root
+        self._ask, self._publish, self._now = ask, publish, now
+        self._service: DeviceCertificate | None = None
+        self._epoch = b""
+        self._heads: dict[bytes, int] = {}
+        """The last seq of each log that the ledger is known to store."""
+        self._retry_at = -math.inf
+        self._refusal = ""
+        self._sample: tuple[Receipt, float] | None = None
+        """A published receipt and its time, kept until every other service has acknowledged as much."""
+
+    def connected(self, answer: HeadsAnswer) -> None:
+        """Record the ledger's state at the start of a connection."""
+        if answer.epoch != self._epoch:
+            self._service, self._epoch = None, answer.epoch
+        self._heads = {log.log_id: max(head.seq for head in log.heads) for log in answer.logs}
+        self._retry_at = -math.inf
+
+    def received(self, verified: VerifiedReceipt) -> None:
+        """Record a receipt that came directly from the service."""
+        receipt = verified.receipt
+        if receipt.store_epoch == self._epoch:
+            self._service = verified.signer
+            self._heads[receipt.log_id] = max(receipt.head_seq, self._heads.get(receipt.log_id, -1))
+
+    def published(self, receipt: Receipt) -> None:
+        """Record a receipt that entered the mesh."""
+        if not self._awaited():
+            self._sample = receipt, self._now()
+
+    async def reconcile(self, *, drained: bool) -> None:
+        """Obtain and publish a succession if one is needed.
+
+        Entries missing from the ledger count as lost only once the backlog is `drained`: resending repairs most.
+        """
+        request = self._request(drained)
+        if request is None:
+            self._refusal = ""
+            return
+        if self._now() < self._retry_at:
+            return
+        try:
+            succession = verify_succession(await self._ask(request), self._root)
+        except SuccessionRefused as error:
+            self._refusal, self._retry_at = str(error), self._now() + UPSTREAM_RETRY_S_MAX
+            return
+        self._refusal = ""
+        with self._views.changing:
+            live = self._views.receipts.live_epochs(succession.signer)
+        if succession.epoch not in live or not live.isdisjoint(succession.superseded):
+            await self._publish(succession.data)
+
+    def warning(self) -> str:
+        """Return why booked sales do not count as settled at the bars, or an empty string."""
+        if self._refusal or self._sample is None or self._now() - self._sample[1] < OVERDUE_S:
+            return self._refusal
+        names = " and ".join(repr(service.name) for service in self._awaited())
+        return names and (
+            f"sales do not count as settled, and offline limits do not renew, until the settlement service {names} "
+            f"acknowledges them too. If it was replaced, retire it with 'tapmesh venue revoke'"
+        )
+
+    def _awaited(self) -> list[DeviceCertificate]:
+        if self._sample is None:
+            return []
+        receipt, _ = self._sample
+        with self._views.changing:
+            awaited = self._views.receipts.awaited_services(receipt.log_id, receipt.head_seq)
+        return [service for service in awaited if service.der != receipt.certificate]
+
+    def _request(self, drained: bool) -> SuccessionRequest | None:
+        if self._service is None:
+            return None
+        view = self._views.receipts
+        with self._views.changing:
+            others = sorted(view.live_epochs(self._service) - {self._epoch})
+            ended = view.superseded_by(self._service, self._epoch)
+            lost = view.receipts_beyond(self._service, self._epoch, self._heads) if drained else []
+        if not (others or ended or lost):
+            return None
+        return SuccessionRequest(
+            epochs=tuple(others[:EPOCHS_PER_REQUEST_MAX]),
+            successions=() if ended is None else (ended,),
+            receipts=tuple(lost[:EVIDENCE_PER_REQUEST_MAX]),
+        )

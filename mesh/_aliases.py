@@ -1,0 +1,68 @@
+"""An import hook that keeps released module paths and names working.
+
+An old path yields the same module object as the current path, so classes are identical, pickles load and patching works
+under either name. Nothing is imported until it is requested. Type checkers do not see the aliases, which keeps them out
+of our own source. The table is :mod:`mesh._released_names`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any
+
+from mesh._released_names import MOVED_MODULES, RENAMED
+
+
+class AliasFinder:
+    """A `sys.meta_path` finder for moved modules and for modules with renamed definitions."""
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if name in MOVED_MODULES:
+            return ModuleSpec(name, _MovedModuleLoader())  # type: ignore[arg-type]
+        if name in RENAMED:
+            for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+                if (spec := finder.find_spec(name, path, target)) is not None:
+                    spec.loader = _OldNamesLoader(spec.loader)  # type: ignore[assignment]
+                    return spec
+        return None
+
+
+# Neither loader inherits from `importlib.abc.Loader`: importing that module would slow down every command.
+
+
+class _MovedModuleLoader:
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        # The import system returns whatever is in `sys.modules` after this call.
+        sys.modules[module.__name__] = import_module(MOVED_MODULES[module.__name__])
+
+
+class _OldNamesLoader:
+    """Wraps a module's real loader, and gives the module a `__getattr__` (PEP 562) for its old names."""
+
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._loader, name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        self._loader.exec_module(module)
+        vars(module)["__getattr__"] = partial(_resolve, module)
+
+
+def _resolve(module: ModuleType, name: str) -> object:
+    renamed = RENAMED[module.__name__]
+    if name == "__all__":  # `from module import *` must bring the old names too.
+        return sorted(key for key in {*vars(module), *renamed} if not key.startswith("_"))
+    if name not in renamed:
+        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+    home, _, current = renamed[name].rpartition(":")
+    return getattr(import_module(home) if home else module, current)

@@ -1,0 +1,86 @@
+"""How a node applies the quotas of :mod:`mesh.core.quota` to replication. Pure.
+
+Replicas may store different parts of what a device wrote beyond its quota. That device's logs are therefore set aside,
+so that the main digests still converge, and refusals are remembered, so that the surplus is not fetched again.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from mesh.core.chain import Genesis, Run
+from mesh.core.entry import Position
+from mesh.core.kinds import Lane
+from mesh.core.quota import Quotas, Usage, charged_bytes
+from mesh.core.revocation import Revocations
+from mesh.limits import REFUSALS_REMEMBERED_MAX
+from mesh.replication.events import Effect, Note
+from mesh.replication.frontier import Frontier
+
+
+class Admission:
+    """The quota state of one node. Both arguments are watched, not copied."""
+
+    def __init__(self, frontier: Frontier, revocations: Revocations) -> None:
+        self.quotas = Quotas(revocations)
+        self.version = 0
+        """Rises when a device becomes limited or a revocation arrives."""
+        self._frontier = frontier
+        self._limited: set[int] = set()
+        self._reported: set[tuple[int, Lane, bool]] = set()
+        self._refused_logs: OrderedDict[bytes, Usage] = OrderedDict()
+        self._refused_tips: OrderedDict[bytes, None] = OrderedDict()
+
+    @property
+    def has_surplus(self) -> bool:
+        """Whether the logs that are set aside may differ permanently between replicas."""
+        return bool(self._limited or self._refused_tips)
+
+    def admit(self, genesis: Genesis, run: Run) -> bool:
+        """Decide whether a verified run may be stored, and remember a refusal."""
+        if self.quotas.admit(genesis, run):
+            return True
+        self._refused_logs[run.log_id] = self.quotas.usage(genesis.certificate, genesis.lane)
+        if len(self._refused_logs) > REFUSALS_REMEMBERED_MAX:
+            self._refused_logs.popitem(last=False)
+        self.refuse_tip(run)
+        return False
+
+    def refuse_tip(self, run: Run) -> None:
+        """Do not request the last entry of this run again until a revocation arrives."""
+        self._refused_tips[run.tip_id] = None
+        if len(self._refused_tips) > REFUSALS_REMEMBERED_MAX:
+            self._refused_tips.popitem(last=False)
+
+    def was_refused(self, log_id: bytes) -> bool:
+        """Whether a run of this log was refused."""
+        return log_id in self._refused_logs
+
+    def would_refuse(self, log_id: bytes, target: Position) -> bool:
+        """Whether requesting a log up to `target` is known to be pointless."""
+        if target.id in self._refused_tips:
+            return True
+        usage = self._refused_logs.get(log_id)
+        if usage is None or usage.has_room(log_id, target.seq):
+            return False
+        return not self.quotas.cutoffs(usage.device, log_id)
+
+    def charge(self, genesis: Genesis, run: Run, effects: list[Effect]) -> None:
+        """Count a stored run. If its author is over quota, set its logs aside and report it once."""
+        usage = self.quotas.charge(genesis, run.log_id, charged_bytes(run))
+        device = usage.device
+        if usage.is_limited and (report := (device.serial, usage.lane, usage.is_exceeded)) not in self._reported:
+            self._reported.add(report)
+            self._limited.add(device.serial)
+            self.version += 1
+            effects.append(Note(f"{usage.problem()}. {usage.advice()}"))
+            for lane in Lane:
+                for log_id in self.quotas.usage(device, lane).logs:
+                    self._frontier.set_aside(log_id)
+        elif device.serial in self._limited:
+            self._frontier.set_aside(run.log_id)
+
+    def reconsider(self) -> None:
+        """Allow new requests after a revocation, whose cutoff may cover refused entries."""
+        self._refused_tips.clear()
+        self.version += 1

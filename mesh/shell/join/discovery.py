@@ -1,0 +1,115 @@
+"""Finding the office on the local network: `NAME._tapmesh-join._tcp.local.` over mDNS (RFC 6762, RFC 6763).
+
+A rumour, like every announcement: it says where to try. Whether it is the office is decided by the code's pin.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+import trio
+from zeroconf import BadTypeInNameException, IPVersion, ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
+
+from mesh.errors import LocalError
+from mesh.limits import JOIN_OFFICES_MAX, PEER_ADDRESSES_MAX
+from mesh.shell.net.mdns import MDNS_ERRORS, OwnAddress, close_mdns, nearest_first, open_mdns, own_addresses, register
+from mesh.shell.net.network import Endpoint
+
+JOIN_SERVICE_TYPE: Final = "_tapmesh-join._tcp.local."
+_RESOLVE_MS: Final = 2_000
+_NAME_DIGITS: Final = 16
+
+
+class NoNetworkHere(LocalError):
+    """This machine has no network interface to look around on."""
+
+
+@asynccontextmanager
+async def announced(welcome: bytes, port: int, interface: str | None) -> AsyncIterator[str | None]:
+    """Announce the office with this welcome certificate; yields None, or why it cannot be announced."""
+    name = hashlib.sha256(welcome).hexdigest()[:_NAME_DIGITS]
+    info = ServiceInfo(
+        JOIN_SERVICE_TYPE,
+        f"{name}.{JOIN_SERVICE_TYPE}",
+        port=port,
+        properties={"v": "1"},
+        server=f"tapmesh-join-{name}.local.",
+        addresses=[own.ip.packed for own in _here(interface)],
+    )
+    try:
+        zeroconf = await trio.to_thread.run_sync(_open, interface)
+    except MDNS_ERRORS as error:
+        yield str(error)
+        return
+    try:
+        await trio.to_thread.run_sync(register, zeroconf, info)
+        yield None
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(close_mdns, zeroconf)
+
+
+@asynccontextmanager
+async def offices(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
+    """Yield a channel on which each announced office arrives, as its addresses; or :class:`NoNetworkHere`."""
+    send, receive = trio.open_memory_channel[list[Endpoint]](JOIN_OFFICES_MAX)
+    token = trio.lowlevel.current_trio_token()
+    heard: set[str] = set()
+    try:
+        zeroconf = await trio.to_thread.run_sync(_open, interface)
+    except MDNS_ERRORS as error:
+        raise NoNetworkHere(f"there is no network to find the office on ({error}); nothing was sent") from error
+    try:
+        async with trio.open_nursery() as nursery:
+
+            def follow(name: str) -> None:
+                if name not in heard and len(heard) < JOIN_OFFICES_MAX:
+                    heard.add(name)
+                    nursery.start_soon(_resolve, zeroconf, name, send)
+
+            def on_change(zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange) -> None:
+                if state_change is not ServiceStateChange.Removed:
+                    with suppress(trio.RunFinishedError):
+                        token.run_sync_soon(follow, name)
+
+            browse = partial(ServiceBrowser, zeroconf, JOIN_SERVICE_TYPE, handlers=[on_change])
+            await trio.to_thread.run_sync(browse)
+            yield receive
+            nursery.cancel_scope.cancel()
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(close_mdns, zeroconf)
+
+
+async def _resolve(zeroconf: Zeroconf, name: str, send: trio.MemorySendChannel[list[Endpoint]]) -> None:
+    info = await trio.to_thread.run_sync(partial(_request, zeroconf, name), abandon_on_cancel=True)
+    if info is None or info.port is None or not 0 < info.port < 2**16:
+        return
+    addresses = nearest_first(info.parsed_addresses(IPVersion.V4Only), own_addresses())[:PEER_ADDRESSES_MAX]
+    with suppress(trio.BrokenResourceError):
+        await send.send([Endpoint(address, info.port) for address in addresses])
+
+
+def _request(zeroconf: Zeroconf, name: str) -> ServiceInfo | None:
+    try:
+        info = ServiceInfo(JOIN_SERVICE_TYPE, name)
+        return info if info.request(zeroconf, _RESOLVE_MS) else None
+    except (*MDNS_ERRORS, BadTypeInNameException, ValueError):
+        return None  # a name that cannot be a service's, or zeroconf was closed meanwhile
+
+
+def _here(interface: str | None) -> list[OwnAddress]:
+    """Where this machine can be reached over IPv4, which is what the office listens at."""
+    return [own for own in own_addresses(None if interface is None else [interface]) if own.ip.version == 4]
+
+
+def _open(interface: str | None) -> Zeroconf:
+    here = _here(interface)
+    if not here:
+        what = "an IPv4 address" if interface is None else f"the address {interface}"
+        raise OSError(f"no network interface has {what}")
+    return open_mdns(here)

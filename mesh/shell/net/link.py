@@ -1,0 +1,183 @@
+"""One link: an authenticated stream, and the tasks that move bytes. What leaves next: :mod:`mesh.device.outbox`."""
+
+from __future__ import annotations
+
+import math
+import ssl
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.device.outbox import Job, Outbox
+from mesh.limits import KEEPALIVE_S
+from mesh.replication.events import LinkSlow, Received, Serve
+from mesh.shell.devices.device import Device
+from mesh.shell.net.tcp_monitor import TcpMonitor
+
+READ_BYTES: Final = 256 * 1024
+GATHER_S: Final = 0.25
+"""A frame is gathered for at most this long before the node hears of it: on a slow link it must hear that the peer
+lives."""
+PIECES_PER_READ: Final = 4
+"""Pieces of a log that one visit to the store brings: about a megabyte."""
+STALL_S: Final = KEEPALIVE_S + 0.25
+"""After this long without readable data, the kernel is asked whether segments still arrive."""
+STALL_S_MAX: Final = 60.0
+"""Segments that never become readable keep a link alive for at most this long."""
+POLL_S: Final = 1.0
+"""The interval between checks of a slow or stalled link."""
+GOODBYE_S: Final = 0.5
+"""How long a link that is being closed may take to deliver why; then it is gone, whatever the peer does."""
+
+
+@dataclass(slots=True)
+class Link:
+    """The outgoing side of a link. `number` is what the node knows it by."""
+
+    number: int
+    peer: DeviceCertificate
+    dialled: bool
+    stream: trio.abc.Stream
+    scope: trio.CancelScope
+    since: float = field(default_factory=trio.current_time)
+    """When it was made, on the monotonic clock."""
+    instance: bytes | None = None
+    """The instance id of the peer's process; None for earlier releases."""
+    outbox: Outbox = field(default_factory=Outbox)
+    _wake: trio.Event = field(default_factory=trio.Event)
+    closing: str | None = None
+    _stall_timer: trio.CancelScope = field(default_factory=trio.CancelScope)
+    _read_at: float = field(default_factory=trio.current_time)
+    _polled_at: float = -math.inf
+    _monitor: TcpMonitor = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._monitor = TcpMonitor(self.stream)
+
+    def send(self, data: bytes) -> None:
+        """Queue a frame."""
+        self.outbox.send(data)
+        self._queued()
+
+    def serve(self, effect: Serve) -> None:
+        """Queue a log, or part of one."""
+        self.outbox.serve(effect)
+        self._queued()
+
+    def _queued(self) -> None:
+        if self.outbox.is_full:
+            self.close("the peer is too slow: it will compare again")
+            self.scope.cancel()
+        self._wake.set()
+
+    def close(self, reason: str) -> None:
+        """End the link once what is in the outbox has been sent, or when a peer that takes nothing had its time."""
+        if self.closing is None:
+            self.closing = reason
+            self.outbox.close()
+            self.scope.deadline = min(self.scope.deadline, trio.current_time() + GOODBYE_S)
+        self._wake.set()
+
+    async def run(self, device: Device) -> None:
+        """Move bytes both ways until either side ends the link. Returns why, through `closing`."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._read, device, nursery.cancel_scope)
+            nursery.start_soon(self._watch_stalls, device)
+            await self._write(device)
+            nursery.cancel_scope.cancel()
+
+    async def _watch_stalls(self, device: Device) -> None:
+        """Report data that is arriving but not yet readable as a sign of life. Never wakes on a healthy link."""
+        pause_s = STALL_S
+        while True:
+            with trio.move_on_after(pause_s) as self._stall_timer:
+                await trio.sleep_forever()
+            pause_s = POLL_S
+            if trio.current_time() < self._read_at + STALL_S_MAX and self._monitor.is_receiving():
+                device.post(LinkSlow(self.number))
+                device.post(Received(self.number, b""))
+
+    def _record_read(self, device: Device) -> None:
+        now = self._read_at = trio.current_time()
+        self._stall_timer.deadline = now + STALL_S
+        if now >= self._polled_at + POLL_S:
+            self._polled_at = now
+            if self._monitor.is_slow():
+                device.post(LinkSlow(self.number))
+
+    async def _read(self, device: Device, scope: trio.CancelScope) -> None:
+        while True:
+            await device.precedence.give_way()
+            try:
+                data = await self._receive(device)
+            except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
+                self.closing = self.closing or _broken(error)
+                break
+            if not data:
+                self.closing = self.closing or "the peer went away"
+                break
+            await device.precedence.give_way()
+            self._record_read(device)
+            device.post(Received(self.number, data))
+            if self.closing is not None:
+                # Told to close by what was just received: let the writer say why before the stream goes.
+                return
+            await device.replica.room()
+        scope.cancel()
+
+    async def _receive(self, device: Device) -> bytes:
+        """As many bytes as complete a frame; fewer at the end of the stream, or where they do not come fast."""
+        wanted = device.node.wanted_bytes(self.number)
+        first = await self.stream.receive_some(READ_BYTES)
+        if not first or len(first) >= wanted:
+            return bytes(first)
+        parts, size, latest = [bytes(first)], len(first), trio.current_time() + GATHER_S
+        while size < wanted and trio.current_time() < latest and (more := await self.stream.receive_some(READ_BYTES)):
+            parts.append(bytes(more))
+            size += len(more)
+            await device.precedence.give_way()
+        return b"".join(parts)
+
+    async def _write(self, device: Device) -> None:
+        try:
+            while True:
+                size = self._monitor.write_bytes()
+                data, _ = self.outbox.take(size, partial(_log_key, device))
+                if data:
+                    # Each write ends a TLS record, and the peer can read only whole records.
+                    for start in range(0, len(data), 2 * size):
+                        await self.stream.send_all(data[start : start + 2 * size])
+                elif self.closing is not None:
+                    return
+                elif (job := self.outbox.to_read()) is not None:
+                    await self._read_log(device, job)
+                else:
+                    self._wake = trio.Event()
+                    await self._wake.wait()
+                    continue
+                if self.closing is None:
+                    await device.precedence.give_way()
+        except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
+            # Whoever went away needs no goodbye.
+            self.closing = self.closing or _broken(error)
+
+    async def _read_log(self, device: Device, job: Job) -> None:
+        log_id = job.effect.log_id
+        read = partial(job.read, log_key=_log_key(device, log_id), pieces_max=PIECES_PER_READ)
+        located = await device.read_store(log_id, read)
+        if located is not None:
+            device.post(located)
+
+
+def _log_key(device: Device, log_id: bytes) -> bytes:
+    return device.node.frontier.logs[log_id].genesis.certificate.log_key
+
+
+def _broken(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:
+    cause = error.__cause__
+    if isinstance(cause, ssl.SSLEOFError | ConnectionError):
+        return "the peer went away"
+    return f"the connection broke ({cause or error})"

@@ -1,0 +1,216 @@
+"""The link test of `tapmesh doctor`: a TLS handshake, hellos, and more than a full TLS record in each direction.
+
+The test uses ordinary wire messages: wants for a log that does not exist, each answered with `missing`. A current peer
+recognises a probe by ALPN and answers it apart from its links. An earlier release takes it for a link, which would
+replace that of the running program. If there is such a link, the probe stops before it sends its certificate.
+"""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Container, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Final, TypeVar
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate, parse_device_certificate
+from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
+from mesh.core.kinds import Role
+from mesh.core.text import printable
+from mesh.core.zone import accepts_zone, plain_zone
+from mesh.errors import PeerError
+from mesh.limits import DIAL_S_MAX, HANDSHAKE_S_MAX
+from mesh.replication.messages import Bye, Hello, Message, Missing, Want, encode_message
+from mesh.replication.overlay import ENOUGH_LINKS
+from mesh.replication.session import Session
+from mesh.shell.identity.keys import Identity
+from mesh.shell.net.tls import PROBE_PROTOCOL, client_context
+
+PROBE_S_MAX: Final = 60.0
+PROBE_BYTES_MAX: Final = 128 * 1024
+"""What the answering end reads at most."""
+_WANT: Final = Want(bytes(LOG_ID_BYTES), Position(0, bytes(ID_BYTES)), ())
+_WANTS_PER_ROUND: Final = 75
+_ROUNDS: Final = 4
+"""A round is three full packets each way, which a slow link carries within the peer's silence timeout."""
+_PADDING: Final = ["-" * 250] * 12
+"""Unused ALPN names that fill the first packets, so that even an unfinished handshake tests the path's MTU."""
+_LARGE_PACKETS_LOST: Final = "small packets arrive, but full-size packets do not"
+_FINISHED: Final = "this was a link test by 'tapmesh doctor'"
+_Result = TypeVar("_Result")
+
+
+class Verdict(Enum):
+    """The outcome of a probe."""
+
+    OK = "ok"
+    PARTIAL = "partial"
+    UNREACHABLE = "unreachable"
+    OTHER_PROGRAM = "other_program"
+    OTHER_EVENT = "other_event"
+    OTHER_ZONE = "other_zone"
+    OWN_IDENTITY = "own_identity"
+    REFUSED = "refused"
+    STALLED = "stalled"
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeResult:
+    """A verdict, and its cause in words."""
+
+    verdict: Verdict
+    detail: str
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether nothing was found that prevents a link."""
+        return self.verdict in {Verdict.OK, Verdict.PARTIAL}
+
+
+async def answer_probe(stream: trio.abc.Stream, venue_id: bytes, zone: str) -> None:
+    """Answer an authenticated probe until it ends or exceeds its bounds."""
+    session, received = Session(venue_id), 0
+    with trio.move_on_after(PROBE_S_MAX), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+        await stream.send_all(session.hello(plain_zone(zone), bytes(ID_BYTES)))
+        while received < PROBE_BYTES_MAX and (data := await stream.receive_some()):
+            received += len(data)
+            wants = [message for message in session.receive(bytes(data)) if isinstance(message, Want)]
+            await stream.send_all(b"".join(encode_message(Missing(want.log_id, want.target)) for want in wants))
+
+
+class _Connection:
+    """A blocking TLS client that, unlike `SSLSocket`, holds back its certificate until the first read or write."""
+
+    def __init__(self, transport: socket.socket, context: ssl.SSLContext) -> None:
+        self._transport, self._incoming, self._outgoing = transport, ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._deadline = time.monotonic() + PROBE_S_MAX
+        self.tls = context.wrap_bio(self._incoming, self._outgoing)
+        self._retry(self.tls.do_handshake)
+
+    def send(self, *messages: Message) -> None:
+        self.tls.write(b"".join(map(encode_message, messages)))
+        self._transport.sendall(self._outgoing.read())
+
+    def messages(self, session: Session) -> Iterator[Message]:
+        """Yield what the peer sends; a bye or the end of the stream raises `PeerError`."""
+        while data := self._retry(self.tls.read):
+            for message in session.receive(data):
+                if isinstance(message, Bye):
+                    raise PeerError(printable(message.reason))
+                yield message
+        raise PeerError("it closed the connection")
+
+    def _retry(self, operation: Callable[[], _Result]) -> _Result:
+        while time.monotonic() < self._deadline:
+            with suppress(ssl.SSLWantReadError):
+                return operation()
+            if self._outgoing.pending:
+                self._transport.sendall(self._outgoing.read())
+            if not (data := self._transport.recv(PROBE_BYTES_MAX)):
+                raise ConnectionError("it closed the connection")
+            self._incoming.write(data)
+        raise TimeoutError
+
+
+@dataclass(frozen=True, slots=True)
+class Prober:
+    """Tests addresses on behalf of one device. Safe to use from several threads."""
+
+    identity: Identity
+    zone: str | None
+    """The device's zone; None if it is unknown and cannot be checked."""
+    revoked: Container[int] = ()
+    may_be_linked: Callable[[DeviceCertificate], bool] = field(default=lambda peer: False)
+    """Whether the device's running program may have a link to this peer."""
+    timeout_s: float = HANDSHAKE_S_MAX
+    _locks: dict[int, threading.Lock] = field(default_factory=dict)
+    """By serial number: simultaneous probes of one peer would replace each other."""
+
+    def probe(self, host: str, port: int) -> ProbeResult:
+        """Test one address. Network failures are results, not exceptions."""
+        with suppress(TimeoutError):
+            return self._attempt(host, port, _PADDING)
+        try:
+            result = self._attempt(host, port, [])
+        except TimeoutError:
+            detail = "the port opens, but the handshake gets no answer (another program, or large packets are lost)"
+            return ProbeResult(Verdict.STALLED, detail)
+        return ProbeResult(Verdict.STALLED, _LARGE_PACKETS_LOST) if result.verdict is Verdict.PARTIAL else result
+
+    def _attempt(self, host: str, port: int, padding: list[str]) -> ProbeResult:
+        """Connect once; raise `TimeoutError` if the handshake stalls."""
+        context = client_context(self.identity)
+        context.set_alpn_protocols([PROBE_PROTOCOL, *padding])
+        try:
+            transport = socket.create_connection((host, port), timeout=DIAL_S_MAX)
+        except (OSError, UnicodeError) as error:
+            return ProbeResult(Verdict.UNREACHABLE, f"cannot be reached ({getattr(error, 'strerror', '') or error})")
+        with transport:
+            transport.settimeout(self.timeout_s)
+            try:
+                connection = _Connection(transport, context)
+                peer = parse_device_certificate(connection.tls.getpeercert(binary_form=True) or b"", self.identity.root)
+            except TimeoutError:
+                raise
+            except (ssl.SSLCertVerificationError, PeerError):
+                return ProbeResult(Verdict.OTHER_EVENT, "its certificate belongs to another event or another program")
+            except OSError as error:
+                detail = f"another program answers there, not a tapmesh device ({getattr(error, 'reason', error)})"
+                return ProbeResult(Verdict.OTHER_PROGRAM, detail)
+            with self._locks.setdefault(peer.serial, threading.Lock()):
+                return self._test_peer(connection, peer)
+
+    def _test_peer(self, connection: _Connection, peer: DeviceCertificate) -> ProbeResult:
+        knows_probes = connection.tls.selected_alpn_protocol() == PROBE_PROTOCOL
+        if (result := self._check_certificate(peer)) is not None:
+            if knows_probes:
+                with suppress(OSError):
+                    connection.send(Bye(_FINISHED))
+            return result
+        if not knows_probes and self.may_be_linked(peer):
+            detail = f"{peer.name} runs an earlier release: only the handshake was tested, to keep the running link up"
+            return ProbeResult(Verdict.PARTIAL, detail)
+        try:
+            return self._exchange(connection, peer)
+        except TimeoutError:
+            return ProbeResult(Verdict.STALLED, f"{peer.name} stops answering: {_LARGE_PACKETS_LOST}")
+        except (PeerError, OSError) as error:
+            if ENOUGH_LINKS in str(error):
+                return ProbeResult(Verdict.PARTIAL, f"{peer.name} has no free link: only the handshake was tested")
+            return ProbeResult(Verdict.REFUSED, f"{peer.name} ended the link: {error}")
+
+    def _check_certificate(self, peer: DeviceCertificate) -> ProbeResult | None:
+        if peer.serial == self.identity.certificate.serial:
+            return ProbeResult(Verdict.OWN_IDENTITY, "it has this device's own identity")
+        if peer.serial in self.revoked:
+            return ProbeResult(Verdict.REFUSED, f"{peer.name} was revoked")
+        if peer.roles == {Role.SETTLEMENT}:
+            return ProbeResult(Verdict.OTHER_PROGRAM, f"{peer.name} is a settlement service: an upstream, not a peer")
+        return None
+
+    def _exchange(self, connection: _Connection, peer: DeviceCertificate) -> ProbeResult:
+        messages = connection.messages(Session(self.identity.root.venue_id))
+        hello = next(messages)
+        assert isinstance(hello, Hello), "a session accepts nothing else first"
+        zone = hello.zone if self.zone is None else self.zone
+        # A courier is in one zone at a time, so only a gateway links across zones.
+        own_roles, peer_roles = (one.roles - {Role.COURIER} for one in (self.identity.certificate, peer))
+        if not accepts_zone(zone, own_roles, hello.zone, peer_roles) and not self.may_be_linked(peer):
+            connection.send(Bye(_FINISHED))
+            detail = f"{peer.name} is in another zone, {hello.zone!r}; this device is in {zone!r}"
+            return ProbeResult(Verdict.OTHER_ZONE, detail)
+        # The peer's digest is not echoed: it would conclude that this device has a replica of its sales.
+        connection.send(Hello(hello.venue_id, plain_zone(zone), bytes(ID_BYTES), aside=hello.aside))
+        responses = (message for message in messages if isinstance(message, Missing))
+        for _ in range(_ROUNDS):
+            connection.send(*[_WANT] * _WANTS_PER_ROUND)
+            for _ in range(_WANTS_PER_ROUND):
+                next(responses)
+        connection.send(Bye(_FINISHED))
+        return ProbeResult(Verdict.OK, f"{peer.name} completed the handshake and a full-size exchange")

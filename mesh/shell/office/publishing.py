@@ -1,0 +1,162 @@
+"""One publishing round: the manager's device syncs with every device that it can find, and records which confirmed.
+
+It first joins each zone like any other device. That links it to a few devices per zone, so it then dials the other
+devices that discovery reported, in the zones that they announce. This also reaches removed and mistyped zones.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+import trio
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Role
+from mesh.limits import DIALS_MAX
+from mesh.shell.devices.device import PeerInStep
+from mesh.shell.devices.key_distribution import complete
+from mesh.shell.net.discovery import PeerFound
+from mesh.shell.net.network import Endpoint, Network
+from mesh.views.config.history import all_zones
+
+_FIRST_S: Final = 10.0
+"""How long to wait for the first device of a zone; discovery takes two or three seconds."""
+_NEXT_S: Final = 3.0
+"""How long to wait for a further device."""
+_DIRECT_S: Final = 5.0
+"""How long to wait for a device whose address is known."""
+_COMPARE_S: Final = 2.0
+"""How long a peer that is not in step has for offering the entries that the manager lacks."""
+_POLL_S: Final = 0.1
+
+
+class PublishingRound:
+    """Takes over a running `network`. Devices whose serial numbers are in `retired` are not expected to answer."""
+
+    def __init__(self, network: Network, retired: Collection[int]) -> None:
+        self.reached: dict[str, DeviceCertificate] = {}
+        """Devices that confirmed holding the manager's entries, by node name."""
+        self.was_in_step = False
+        """Whether the manager also held everything that one of them held."""
+        self.discovered: dict[str, PeerFound] = {}
+        """The latest announcement of each node."""
+        self._network = network
+        self._device = network.device
+        self._retired = retired
+        self._notices = self._device.subscribe()
+        self._confirmed_versions: dict[str, object] = {}
+        self._attempts = Counter[str]()
+        network.on_found = lambda peer: self.discovered.update({peer.node: peer})
+
+    async def run(self) -> None:
+        """Visit every zone and device. If cancelled, the results so far remain valid."""
+        visited: set[str] = set()
+        while zone := next((zone for zone in self._zones() if zone not in visited), None):
+            visited.add(zone)
+            if zone != self._device.node.zone:
+                await self._network.move(zone)
+            await self._collect(_FIRST_S, _NEXT_S, is_done=lambda: False)
+        # Each device is tried at every address that it announces, and at least twice.
+        while pending := [peer for peer in self._pending() if self._attempts[peer.node] < max(2, len(peer.addresses))]:
+            for batch in _batches(pending):
+                await self._dial(batch)
+
+    def unreached(self) -> list[DeviceCertificate]:
+        """Return the devices in service that did not confirm."""
+        return [device for device in self._expected() if device.node not in self.reached]
+
+    def _expected(self) -> list[DeviceCertificate]:
+        """A settlement service is not expected: it is outside the mesh, and hears from gateways."""
+        excluded = {self._device.certificate.serial, *self._retired, *self._device.trust.revocations.serials()}
+        return [
+            one for one in self._device.devices.all() if one.serial not in excluded and one.roles - {Role.SETTLEMENT}
+        ]
+
+    def _zones(self) -> Iterator[str]:
+        """Yield the zones to join. They can change during the round, when another office's edits arrive."""
+        if (document := self._device.venue.document()) is not None:
+            yield from document.zones
+        # A device given by its address announces no zone, and may still be in one that was removed.
+        if self._network.settings.peers and self.unreached():
+            yield from all_zones(self._device.venue.changes())
+
+    def _pending(self) -> list[PeerFound]:
+        """Return the discovered devices to dial. A few may be unknown: a restored office has not heard of all."""
+        known = {device.node for device in self._device.devices.all()}
+        unknown = [node for node in self.discovered if node not in known][:DIALS_MAX]
+        nodes = [*(device.node for device in self._expected()), *unknown]
+        return [self.discovered[node] for node in nodes if node in self.discovered and not self._is_current(node)]
+
+    def _is_current(self, node: str) -> bool:
+        """A device that confirmed before another office's edit arrived, or a key was repaired, is visited again."""
+        return node in self.reached and self._confirmed_versions[node] == self._version()
+
+    def _version(self) -> object:
+        """Identify what there is to publish: the venue document and the manager's own entries."""
+        logs = self._device.node.frontier.logs
+        heads = {log_id: logs[log_id].heads() for log_id in self._device.own_logs if log_id in logs}
+        document = self._device.venue.document()
+        return None if document is None else document.digest, heads
+
+    async def _dial(self, batch: Sequence[PeerFound]) -> None:
+        peers = tuple(
+            Endpoint(peer.addresses[self._attempts[peer.node] % len(peer.addresses)], peer.port) for peer in batch
+        )
+        self._attempts.update(peer.node for peer in batch)
+        # A device that has enough links turns announced peers away, but admits one that is not announced.
+        self._network.settings = replace(self._network.settings, peers=peers, mdns=False)
+        await self._network.move(batch[0].zone)
+        await self._collect(_DIRECT_S, _DIRECT_S, is_done=lambda: all(self._is_current(peer.node) for peer in batch))
+
+    async def _collect(self, first_s: float, next_s: float, *, is_done: Callable[[], bool]) -> None:
+        """Record confirmations until `is_done`, or until no further device confirms and no download is under way."""
+        confirmed: set[str] = set()
+        deadline = trio.current_time() + first_s
+        while not is_done() or self._device.node.pending_logs:
+            held = self._device.entries_held
+            with trio.move_on_at(deadline) as waiting:
+                node = await self._next_confirmation()
+            if waiting.cancelled_caught:
+                if self._device.entries_held == held or not self._device.node.status(deadline).coming.entries:
+                    return
+            elif node in confirmed:
+                continue
+            else:
+                confirmed.add(node)
+                await complete(self._device)  # What the peer knew may show that the bundle key has to be repaired.
+            deadline = trio.current_time() + next_s
+
+    async def _next_confirmation(self) -> str:
+        peer = None
+        while peer is None:
+            with trio.move_on_after(_POLL_S):
+                while not isinstance(notice := await self._notices.receive(), PeerInStep):
+                    pass
+                peer, self.was_in_step = notice.peer, True
+            peer = peer or next(self._acknowledging_peers(), None)
+        self.reached[peer.node] = peer
+        self._confirmed_versions[peer.node] = self._version()
+        return peer.node
+
+    def _acknowledging_peers(self) -> Iterator[DeviceCertificate]:
+        """Yield unconfirmed peers that have stored all of the manager's logs.
+
+        While sales keep arriving, two devices may never hold exactly the same entries at one moment.
+        """
+        now = trio.current_time()
+        status = self._device.node.status(now)
+        for one in status.peers:
+            has_all = status.own_logs and all(one.link in log.acknowledged_on for log in status.own_logs)
+            if has_all and now - one.met_at >= _COMPARE_S and not self._is_current(one.peer.node):
+                yield one.peer
+
+
+def _batches(peers: Sequence[PeerFound]) -> Iterator[list[PeerFound]]:
+    """Split devices into groups that share a zone and can be dialled at once."""
+    for zone in sorted({peer.zone for peer in peers}):
+        members = [peer for peer in peers if peer.zone == zone]
+        for start in range(0, len(members), DIALS_MAX):
+            yield members[start : start + DIALS_MAX]

@@ -1,0 +1,183 @@
+"""One SQLite file of runs: opened so that nothing is harmed, written in transactions, and checked.
+
+A failed commit is a :class:`~mesh.errors.StorageError`: the process ends, because after it SQLite may show rows that
+were never synced; the next opening truncates the WAL first and checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+import apsw
+
+from mesh.errors import LocalError, StorageError
+from mesh.shell.system.tap_delays import at_the_disk
+from mesh.shell.system.wal import write_out
+
+APPLICATION_ID: Final = 0x7461706D  # "tapm"
+SCHEMA_VERSION: Final = 1
+WAL_PAGES_MAX: Final = 4096
+"""Pages in the WAL before a checkpoint: 16 MiB."""
+
+_SCHEMA: Final = """
+CREATE TABLE log (number INTEGER PRIMARY KEY, log_id BLOB NOT NULL UNIQUE, genesis BLOB NOT NULL);
+CREATE TABLE branch (
+    log INTEGER NOT NULL REFERENCES log, number INTEGER NOT NULL, from_seq INTEGER NOT NULL, prev BLOB NOT NULL,
+    parent INTEGER, attached INTEGER NOT NULL, PRIMARY KEY (log, number)
+) WITHOUT ROWID;
+CREATE TABLE run (
+    number INTEGER PRIMARY KEY, log INTEGER NOT NULL, branch INTEGER NOT NULL, first_seq INTEGER NOT NULL,
+    last_seq INTEGER NOT NULL, tip BLOB NOT NULL, verified INTEGER NOT NULL, entries BLOB NOT NULL
+);
+CREATE UNIQUE INDEX run_place ON run (log, branch, first_seq);
+CREATE INDEX run_unverified ON run (number) WHERE verified = 0;
+CREATE TABLE intent (tap_id BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
+CREATE TABLE evidence (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
+"""
+_ADDED: Final = """
+CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
+"""
+"""What version 1 has come to have since: programs that do not know it leave it alone, so the version stays."""
+
+
+class StoreDamaged(StorageError):
+    """The file is not a store of ours, or its contents do not hold together."""
+
+
+@contextmanager
+def _opening(path: Path) -> Iterator[None]:
+    """Say whether a file is damaged, or whole on a disk that cannot be used now: an operator does different things."""
+    try:
+        yield
+    except (apsw.CorruptError, apsw.NotADBError) as error:
+        raise StoreDamaged(f"{path} cannot be opened as a store ({error}); it was left as it is") from error
+    except apsw.Error as error:
+        raise StorageError(
+            f"{path} cannot be opened ({error}). That is no sign of damage: nothing that it holds was lost. Check the "
+            f"disk, its free space and who may write there, then start again"
+        ) from error
+
+
+class StoreFile:
+    """`synchronous` is SQLite's: FULL, and a commit that returned survives a power cut; NORMAL, and it may not."""
+
+    def __init__(self, path: Path, synchronous: str, *, vfs: str | None = None, read_only: bool = False) -> None:
+        self.path = path
+        self._failed = False
+        flags = apsw.SQLITE_OPEN_URI | (
+            apsw.SQLITE_OPEN_READONLY if read_only else apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
+        )
+        with _opening(path):
+            self.db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags, vfs=vfs)
+        try:
+            with _opening(path):
+                self.db.set_busy_timeout(5_000)
+                # Closing writes the log into the file: not before it is known to be ours, or it is not left as it was.
+                self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
+                if not read_only:
+                    self._prepare(synchronous)
+                self._require_ours()
+                self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0)
+        except BaseException:
+            self.db.close()
+            raise
+
+    def _prepare(self, synchronous: str) -> None:
+        tables = self.db.execute("SELECT count(*) FROM sqlite_schema").fetchone()
+        is_new = tables == (0,) and self.db.execute("PRAGMA user_version").fetchone() == (0,)
+        if not is_new:
+            # Before the journal mode is set: that writes to the file.
+            self._require_ours()
+        mode = self.db.execute("PRAGMA journal_mode=wal").fetchall()
+        if mode != [("wal",)]:
+            raise StorageError(f"{self.path}: this file system does not allow a write-ahead log ({mode[0][0]})")
+        self.db.execute(f"PRAGMA synchronous={synchronous}")
+        self.db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
+        # What a failed commit left behind must not be taken for durable: write everything out before anything else.
+        write_out(self.db, self.path)
+        with self.transaction():
+            if is_new:
+                self.db.execute(_SCHEMA)
+                self.db.execute(f"PRAGMA application_id={APPLICATION_ID}")
+            # Also where the version is there already. The truncation is not synced: after a power cut the old log would
+            # be back, without what its failed sync had lost, and would put old pages over new ones. A commit that
+            # writes makes it durable; one that finds everything done (`INSERT OR IGNORE`) does not.
+            self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
+            self.db.execute(_ADDED)
+
+    def _require_ours(self) -> None:
+        application = self.db.execute("PRAGMA application_id").fetchone()
+        ((version,),) = self.db.execute("PRAGMA user_version").fetchall()
+        if application != (APPLICATION_ID,):
+            raise StoreDamaged(f"{self.path} is not a store of this program; it was left as it is")
+        if version != SCHEMA_VERSION:
+            raise StoreDamaged(f"{self.path} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
+
+    def sync(self) -> None:
+        """Everything that was committed so far survives a power cut when this returns; else :class:`StorageError`.
+
+        One commit that is synced takes the whole WAL before it along, through SQLite and its VFS. It is not a
+        checkpoint: nothing is written twice for it.
+        """
+        try:
+            self.db.execute("PRAGMA synchronous=FULL")
+            with self.transaction():
+                self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
+            self.db.execute("PRAGMA synchronous=NORMAL")
+        except apsw.Error as error:
+            raise StorageError(f"{self.path}: the disk refused a write ({error}); check the disk") from error
+
+    def check(self) -> None:
+        """Let SQLite look through the file, or raise :class:`StoreDamaged`; time grows with its size."""
+        faults = [row[0] for row in self.read("PRAGMA quick_check(3)") if row[0] != "ok"]
+        if faults:
+            raise StoreDamaged(f"{self.path} is damaged ({'; '.join(map(str, faults))}); it was left as it is")
+
+    def close(self) -> None:
+        try:
+            self.db.close()
+        except apsw.Error as error:
+            raise StorageError(
+                f"{self.path} could not be closed ({error}). What was committed is on the disk; the store is checked "
+                f"when this program starts again"
+            ) from error
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Everything inside is durable together when this returns, or :class:`StorageError`: end the process.
+
+        After one that failed nothing more is written here, whoever still tries while the process ends: what follows a
+        lost run would leave a hole, and what repeats it could be taken for durable.
+        """
+        if self._failed:
+            raise StorageError(
+                f"{self.path}: an earlier write failed, so this program writes nothing more and is ending"
+            )
+        try:
+            self.db.execute("BEGIN IMMEDIATE")
+            try:
+                yield
+            except LocalError:
+                self.db.execute("ROLLBACK")
+                raise
+            with at_the_disk():
+                self.db.execute("COMMIT")
+        except apsw.Error as error:
+            self._failed = True
+            raise StorageError(
+                f"{self.path}: the disk refused a write ({error}). Nothing that was shown as done is lost; this "
+                f"program ends now and checks the store when it starts again"
+            ) from error
+
+    def read(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
+        """The rows of a statement, or :class:`StorageError`; :class:`StoreDamaged` where the file is at fault."""
+        try:
+            yield from self.db.execute(sql, tuple(values))
+        except (apsw.CorruptError, apsw.NotADBError) as error:
+            raise StoreDamaged(f"{self.path} is damaged ({error}); it was left as it is") from error
+        except apsw.Error as error:
+            raise StorageError(f"{self.path}: the disk refused a read ({error}); check the disk") from error

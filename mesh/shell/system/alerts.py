@@ -1,0 +1,53 @@
+"""Warnings that the components of a running program report through `tapmesh status` and `tapmesh doctor`.
+
+A component registers a function that returns its current warnings. The function is called for each status request,
+so a warning disappears with its cause and never has to be cleared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import asdict, dataclass
+from itertools import islice
+from typing import Final, TypeAlias
+
+from mesh.shell.system.output import Json
+
+ALERTS_PER_SOURCE_MAX: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Alert:
+    """One warning for the operator."""
+
+    code: str
+    """A short, stable identifier for scripts, such as ``output``. `doctor` uses it as the name of the check."""
+    text: str
+    """What is wrong, and what that means for the money."""
+    todo: str | None = None
+    """What the operator should do."""
+    blocking: bool = False
+    """Whether `doctor` reports NOT READY."""
+
+
+AlertSource: TypeAlias = Callable[[], Iterable[Alert]]
+
+
+class Alerts:
+    """The warning sources of one program."""
+
+    def __init__(self) -> None:
+        self._sources: list[AlertSource] = []
+
+    def add_source(self, source: AlertSource) -> None:
+        """Register a source. It is called in the event loop, so it must not block."""
+        self._sources.append(source)
+
+    def current(self) -> list[Alert]:
+        """Return the warnings that apply now, at most `ALERTS_PER_SOURCE_MAX` from each source."""
+        return [alert for source in self._sources for alert in islice(source(), ALERTS_PER_SOURCE_MAX)]
+
+
+def alerts_json(alerts: Iterable[Alert]) -> list[Json]:
+    """Return the `warnings` field of a status document, with blocking warnings first."""
+    return [asdict(alert) for alert in sorted(alerts, key=lambda alert: not alert.blocking)]

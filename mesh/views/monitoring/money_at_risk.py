@@ -1,0 +1,122 @@
+"""The money that a range of log entries records. A pure sum, shared by `status`, the reader's screen and phones.
+
+* A tap counts with its amount.
+* A sale counts once for each other way in which it was paid: cash, card, voucher, or free of charge. The part that a
+  wristband paid is already counted by its tap. A refund adds to the total, because its record is needed just as much.
+* A drawer record (float, deposit, withdrawal, count) has to reach the ledger too, but adds nothing to the total: a
+  count repeats the cash of the sales before it.
+* Aborts, sign-ins, unknown kinds and malformed bodies count as entries only.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Operation
+from mesh.entries.sale import SaleBody, TenderKind, decode_sale
+from mesh.entries.tap_body import decode_tap
+from mesh.entries.till import What, decode_till
+from mesh.errors import PeerError
+
+_Key = TypeVar("_Key", Operation, str)
+_DRAWER_RECORDS: Final = {
+    What.FLOAT: "drawer_float",
+    What.PUT_IN: "drawer_deposit",
+    What.TAKE_OUT: "drawer_withdrawal",
+    What.CLOSE: "drawer_count",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Sum:
+    """The number and total amount of records of one type."""
+
+    count: int
+    amount_minor: int
+
+
+@dataclass(frozen=True, slots=True)
+class Alone:
+    """What would be lost with some entries of one device."""
+
+    entries: int = 0
+    sums: tuple[tuple[Operation, Sum], ...] = ()
+    """Taps, by operation."""
+    oldest_ms: int | None = None
+    """The time of the oldest money record by the device's clock; None if there is none."""
+    payments: tuple[tuple[str, Sum], ...] = ()
+    """Sales and refunds without a wristband, by type: ``cash_sale``, ``card_refund``, ``free_sale`` and so on."""
+    drawer: tuple[tuple[str, Sum], ...] = ()
+    """Drawer records, by type."""
+
+    @property
+    def taps(self) -> int:
+        return sum(one.count for _, one in self.sums)
+
+    @property
+    def has_money(self) -> bool:
+        """Whether the ledger needs any of these entries. This can be true while `amount_minor` is 0."""
+        return bool(self.sums or self.payments or self.drawer)
+
+    @property
+    def amount_minor(self) -> int:
+        """The total of all taps and payments."""
+        return sum(one.amount_minor for _, one in (*self.sums, *self.payments))
+
+    def __add__(self, other: Alone) -> Alone:
+        return Alone(
+            self.entries + other.entries,
+            _totals(self.sums + other.sums),
+            min((time for time in (self.oldest_ms, other.oldest_ms) if time is not None), default=None),
+            _totals(self.payments + other.payments),
+            _totals(self.drawer + other.drawer),
+        )
+
+
+def alone_of(entries: Iterable[bytes]) -> Alone:
+    """Sum up raw entries of money logs."""
+    count, times = 0, []
+    taps: list[tuple[Operation, Sum]] = []
+    payments: list[tuple[str, Sum]] = []
+    drawer: list[tuple[str, Sum]] = []
+    for entry in map(decode_entry, entries):
+        count += 1
+        try:
+            match entry.kind:
+                case Kind.TAP:
+                    tap = decode_tap(entry.body)
+                    taps.append((tap.operation, Sum(1, tap.amount_minor)))
+                case Kind.SALE if paid := _payments(decode_sale(entry.body)):
+                    payments += paid
+                case Kind.TILL if (till := decode_till(entry.body)).what in _DRAWER_RECORDS:
+                    drawer.append((_DRAWER_RECORDS[till.what], Sum(1, till.amount_minor)))
+                case _:
+                    continue
+        except PeerError:
+            continue
+        times.append(entry.time_ms)
+    return Alone(count, _totals(taps), min(times, default=None), _totals(payments), _totals(drawer))
+
+
+def _payments(sale: SaleBody) -> list[tuple[str, Sum]]:
+    if not sale.tenders:
+        return [("free_sale", Sum(1, 0))]
+    amounts = Counter[str]()
+    for tender in sale.tenders:
+        if tender.kind is not TenderKind.WRISTBAND:
+            method = "free" if tender.kind is TenderKind.GIVEN else tender.kind.name.lower()
+            amounts[f"{method}_{'refund' if tender.amount_minor < 0 else 'sale'}"] += abs(tender.amount_minor)
+    return [(name, Sum(1, amount)) for name, amount in amounts.items()]
+
+
+def _totals(parts: Iterable[tuple[_Key, Sum]]) -> tuple[tuple[_Key, Sum], ...]:
+    counts: Counter[_Key] = Counter()
+    amounts: Counter[_Key] = Counter()
+    for key, part in parts:
+        counts[key] += part.count
+        amounts[key] += part.amount_minor
+    return tuple((key, Sum(counts[key], amounts[key])) for key in sorted(counts))

@@ -1,0 +1,166 @@
+"""What a register sold, by day, hour, product, VAT and how it was paid: for its trader and for an accountant. Pure.
+
+Made from the same signed entries as its Z reports, so the sums are theirs: goods are the turnover, deposits and tips
+stand apart, and every way to pay comes to what the report says. Where one receipt was paid in several ways its lines
+are divided among them, to the cent; the products are counted where the first of the money is.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from mesh.core.currency import Currency
+from mesh.core.entry import Entry
+from mesh.core.kinds import Kind
+from mesh.core.text import cell
+from mesh.entries.sale import Line, LineKind, SaleBody, TenderKind, decode_sale
+from mesh.entries.till import Closing
+from mesh.views.register.day import Day, days
+from mesh.views.register.z_report import TENDERS
+
+TYPED: Final = "typed amounts"
+COLUMNS: Final = (
+    *("register", "Z", "day", "hour", "kind", "product", "VAT rate", "paid by"),
+    *("number", "amount", "net", "VAT"),
+)
+KINDS: Final = {
+    LineKind.GOODS: "sale",
+    LineKind.CUP_OUT: "deposit",
+    LineKind.CUP_BACK: "deposit",
+    LineKind.TIP: "tip",
+}
+
+NameOf: TypeAlias = Callable[[bytes, int], str]
+"""The name of a product by the digest of its price list and its number; empty where it is not known."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reckoned:
+    """One day of a register: what its entries come to, and what it signed when the drawer was counted."""
+
+    day: Day
+    signed: Closing | None
+    """None while the day is not over."""
+    sales: tuple[tuple[int, SaleBody], ...]
+    """Each with its time, in milliseconds since 1970."""
+
+    @property
+    def ties_out(self) -> bool:
+        return self.signed is None or self.signed == self.day.closing
+
+
+@dataclass(slots=True)
+class Sum:
+    """What a number of lines come to. `net_minor` is None where no VAT was stated."""
+
+    quantity: int = 0
+    gross_minor: int = 0
+    net_minor: int | None = None
+
+    def add(self, quantity: int, gross_minor: int, net_minor: int | None) -> None:
+        self.quantity += quantity
+        self.gross_minor += gross_minor
+        if net_minor is not None:
+            self.net_minor = (self.net_minor or 0) + net_minor
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Place:
+    """Where a part of a line belongs."""
+
+    hour: str
+    kind: str
+    product: str
+    rate: int
+    """Hundredths of a percent of VAT; -1: none stated."""
+    tender: TenderKind
+
+
+def reckoned(entries: Iterable[Entry]) -> Iterator[Reckoned]:
+    """Each day of a register's own money entries, oldest first; the last may be open."""
+    sales: list[tuple[int, SaleBody]] = []
+
+    def noted() -> Iterator[Entry]:
+        for entry in entries:
+            if entry.kind == Kind.SALE:
+                sales.append((entry.time_ms, decode_sale(entry.body)))
+            yield entry
+
+    for day, signed in days(noted()):
+        if signed is not None or day.opened_ms:  # what was counted stays in the drawer overnight: that is no day yet
+            yield Reckoned(day, signed, tuple(sales))
+        sales.clear()
+
+
+def sums(sales: Iterable[tuple[int, SaleBody]], name_of: NameOf, hour_of: Callable[[int], str]) -> dict[Place, Sum]:
+    """What was sold, as finely as anybody asks; `hour_of` writes the hour in which a moment lies."""
+    found: defaultdict[Place, Sum] = defaultdict(Sum)
+    for time_ms, sale in sales:
+        for line, tender, part in parts(sale):
+            name = name_of(sale.order.catalogue, line.product) or (
+                TYPED if line.kind is LineKind.GOODS else KINDS[line.kind]
+            )
+            rate = -1 if line.rate is None else line.rate
+            found[Place(hour_of(time_ms), KINDS[line.kind], name, rate, tender)].add(*part)
+    return dict(found)
+
+
+def parts(sale: SaleBody) -> Iterator[tuple[Line, TenderKind, tuple[int, int, int | None]]]:
+    """Each line with how it was paid: quantity, amount and net amount, which all add up to the line's."""
+    paid: defaultdict[TenderKind, int] = defaultdict(int)
+    for tender in sale.tenders:
+        paid[tender.kind] += tender.amount_minor
+    kinds = list(paid) or [TenderKind.GIVEN]
+    lines = sale.order.lines
+    for line, row in zip(lines, divided([line.gross_minor for line in lines], list(paid.values())), strict=True):
+        quantity, net = line.quantity, line.net_minor
+        held = [(kind, amount) for kind, amount in zip(kinds, row, strict=True) if amount] or [(kinds[0], 0)]
+        for number, (kind, amount) in enumerate(held, 1):
+            share = net if net is None or number == len(held) else net * amount // line.gross_minor
+            yield line, kind, (quantity, amount, share)
+            quantity, net = 0, None if net is None or share is None else net - share
+
+
+def divided(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
+    """How much of each line each tender paid. Rows come to the lines, and columns to the tenders.
+
+    >>> divided([1300, -200], [500, 600])
+    [[700, 600], [-200, 0]]
+    """
+    table = [[amount, *([0] * (len(tenders) - 1))] for amount in lines]
+    for column, owed in enumerate(tenders[1:], 1):
+        left = owed
+        for row in table:
+            moved = max(0, min(left, row[0])) if left > 0 else min(0, max(left, row[0]))
+            row[0], row[column], left = row[0] - moved, row[column] + moved, left - moved
+        table[-1][0] -= left
+        table[-1][column] += left
+    return table
+
+
+def rows(
+    days_of: Iterable[tuple[str, Reckoned]], name_of: NameOf, hour_of: Callable[[int], str], currency: Currency
+) -> Iterator[Sequence[str | int]]:
+    """For a spreadsheet: registers' days, each with the register's name."""
+    yield COLUMNS
+    for register, one in days_of:
+        z = one.day.z if one.signed else ""
+        for place, sold in sorted(sums(one.sales, name_of, hour_of).items()):
+            date, _, hour = place.hour.partition(" ")
+            rate = "" if place.rate < 0 else f"{place.rate / 100:g}"
+            vat = () if sold.net_minor is None else (sold.net_minor, sold.gross_minor - sold.net_minor)
+            amounts = [plain(amount, currency) for amount in (sold.gross_minor, *vat)]
+            what = (place.kind, cell(place.product), rate, TENDERS[place.tender].lower())
+            yield (cell(register), z, date, hour, *what, sold.quantity, *amounts, *([""] * (3 - len(amounts))))
+
+
+def plain(amount_minor: int, currency: Currency) -> str:
+    """An amount without its currency.
+
+    >>> plain(-650, Currency("EUR", 2))
+    '-6.50'
+    """
+    return currency.format(amount_minor).removeprefix(f"{currency.code} ")

@@ -1,0 +1,195 @@
+"""An X or Z report as lines of text, 48 columns wide, and as data for programs. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from mesh.core.currency import Currency
+from mesh.entries.definition import Shown
+from mesh.entries.sale import Reason, TenderKind
+from mesh.views.register.day import Amount, Day
+
+WIDTH: Final = 48
+NAME: Final = 20
+"""A longer one takes what is free of the first column; else, in another language, it has a line of its own."""
+TENDERS: Final[Mapping[TenderKind, str]] = {
+    TenderKind.WRISTBAND: "Wristband",
+    TenderKind.CASH: "Cash",
+    TenderKind.CARD: "Card",
+    TenderKind.VOUCHER: "Voucher",
+    TenderKind.GIVEN: "Given",
+}
+REASONS: Final[Mapping[Reason, str]] = {
+    Reason.STAFF: "Staff",
+    Reason.GIFT: "Gifts",
+    Reason.ARTIST: "Artists",
+    Reason.SPILLED: "Spilled",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Heading:
+    """Who reports, and how times and people are named."""
+
+    register: str
+    clock: Callable[[int], str]
+    """Local date and time of milliseconds since 1970."""
+    name_of: Callable[[int], str]
+    """A cashier's name; empty for nobody."""
+
+
+def lines(day: Day, heading: Heading, currency: Currency, say: Callable[[str], str] = str) -> Iterator[str]:
+    """The report. While the drawer was not counted it does not say what should be in it. `say` translates."""
+
+    def money(minor: int) -> str:
+        return currency.format(minor).removeprefix(f"{currency.code} ")
+
+    def row(name: str, *columns: str) -> str:
+        said = "".join(f"{column:>{width}}" for column, width in zip(columns, (10, 9, 9), strict=False))
+        over = max(0, len(name) - NAME)
+        has_room = len(name) < NAME or not said[: over + 1].strip()
+        return f"{name:<20}{said[over:]}" if has_room else f"{name}\n{'':<20}{said}"
+
+    is_closed = day.drawer.counted_minor is not None
+    yield _apart(f"Z {day.z}" if is_closed else say("X: the day goes on"), heading.register)
+    yield say(f"Opened {_when(day.opened_ms, day.opened_by, heading)}")
+    if is_closed:
+        yield say(f"Closed {_when(day.closed_ms, day.closed_by, heading)}")
+    yield say(f"Receipts {day.first_receipt} - {day.last_receipt}" if day.receipts else "No receipts")
+    yield ""
+    yield row(*map(say, ("TURNOVER", "incl. VAT", "net", "VAT")))
+    for rate, amount in _rates(day):
+        yield row(_rate(rate, say), money(amount.gross_minor), *_vat(amount, money))
+    yield row(f" {say('Sum')}", money(sum(one.gross_minor for one in day.rates.values())), *_vat(_sum(day), money))
+    if day.out or day.back or day.deposits_minor:
+        yield row(say("Deposits"), money(day.deposits_minor), "", say(f"{day.out} out, {day.back} back").rjust(9))
+    if day.tips_minor:
+        yield row(say("Tips"), money(day.tips_minor))
+    yield row(say("RECEIPTS"), money(day.sold_minor), str(day.receipts))
+    yield ""
+    yield say("PAID BY")
+    for kind, name in TENDERS.items():
+        one = day.tenders.get(kind)
+        if one is not None and (one.in_minor or one.back_minor):
+            parts = f"  {say(f'{money(one.in_minor)} in, {money(one.back_minor)} back')}" if one.back_minor else ""
+            yield row(f" {say(name)}", money(one.in_minor - one.back_minor)) + parts
+    yield row(f" {say('Sum')}", money(day.sold_minor))
+    if any(one.quantity for one in day.reduced.values()):
+        yield ""
+        yield say("NOT PAID IN FULL")
+        for reason, reduced in sorted(one for one in day.reduced.items() if one[1].quantity):
+            yield row(f" {say(REASONS.get(reason, reason.name))}", money(reduced.minor), str(reduced.quantity))
+    if {*day.cashiers} - {0}:
+        yield ""
+        yield say("SOLD BY")
+        for number, served in sorted(day.cashiers.items()):
+            yield row(f" {(heading.name_of(number) or say('Nobody'))[:18]}", money(served.minor), str(served.receipts))
+    yield from _drawer(day, row, money, say)
+    if is_closed:
+        yield ""
+        yield row(say("TOTAL SINCE THE FIRST"), "", say("absolute"))
+        closing = day.closing
+        yield row(f" {say('before')}", money(day.total_before_minor), money(day.absolute_before_minor))
+        yield row(f" {say('after')}", money(closing.total_minor), money(closing.absolute_minor))
+
+
+def _drawer(day: Day, row: Callable[..., str], money: Callable[[int], str], say: Callable[[str], str]) -> Iterator[str]:
+    drawer, cash = day.drawer, day.tenders[TenderKind.CASH]
+    yield ""
+    yield say("DRAWER")
+    yield row(f" {say('Float')}", money(drawer.float_minor))
+    for name, amount in (
+        ("Cash sales", cash.in_minor),
+        ("Cash back", -cash.back_minor),
+        ("Top-ups", drawer.top_ups_minor),
+        ("Paid out", -drawer.paid_out_minor),
+        ("Put in", drawer.put_in_minor),
+    ):
+        if amount:
+            yield row(f" {say(name)}", money(amount))
+    for amount, note in drawer.taken_out:
+        yield row(f" {(note or say('Taken out'))[:18]}", money(-amount))
+    if drawer.counted_minor is not None:
+        yield row(f" {say('Expected')}", money(day.expected_minor))
+        yield row(f" {say('Counted')}", money(drawer.counted_minor))
+        yield row(f" {say('DIFFERENCE')}", money(drawer.counted_minor - day.expected_minor))
+
+
+def _apart(left: str, right: str) -> str:
+    """At both ends of a line; two lines where they do not fit."""
+    return f"{left}{right:>{WIDTH - len(left)}}" if len(left) + len(right) < WIDTH else f"{left}\n{right}"
+
+
+def _when(time_ms: int, cashier: int, heading: Heading) -> str:
+    name = heading.name_of(cashier)
+    return f"{heading.clock(time_ms) if time_ms else '-'}{f' {name}' if name else ''}"
+
+
+def _rates(day: Day) -> list[tuple[int | None, Amount]]:
+    """The highest first."""
+    return sorted(day.rates.items(), key=lambda one: -1 if one[0] is None else one[0], reverse=True)
+
+
+def _rate(rate: int | None, say: Callable[[str], str]) -> str:
+    return f" {say('no VAT stated')}" if rate is None else f" {rate / 100:g} %"
+
+
+def _sum(day: Day) -> Amount:
+    nets = [one.net_minor for one in day.rates.values()]
+    total = None if None in nets or not nets else sum(net for net in nets if net is not None)
+    return Amount(sum(one.gross_minor for one in day.rates.values()), total)
+
+
+def _vat(amount: Amount, money: Callable[[int], str]) -> tuple[str, ...]:
+    net = amount.net_minor
+    return () if net is None else (money(net), money(amount.gross_minor - net))
+
+
+def fields(day: Day, heading: Heading) -> dict[str, Shown]:
+    """The same for programs; amounts in the minor unit."""
+    drawer = day.drawer
+    is_closed = drawer.counted_minor is not None
+    rates: list[Shown] = [
+        {"rate": rate, "gross_minor": one.gross_minor, "net_minor": one.net_minor} for rate, one in _rates(day)
+    ]
+    taken_out: list[Shown] = [{"amount_minor": amount, "note": note} for amount, note in drawer.taken_out]
+    return {
+        "z": day.z if is_closed else None,
+        "register": heading.register,
+        "opened_ms": day.opened_ms,
+        "closed_ms": day.closed_ms or None,
+        "receipts": day.receipts,
+        "first_receipt": day.first_receipt,
+        "last_receipt": day.last_receipt,
+        "sold_minor": day.sold_minor,
+        "rates": rates,
+        "deposits_minor": day.deposits_minor,
+        "out": day.out,
+        "back": day.back,
+        "tips_minor": day.tips_minor,
+        "tenders": {
+            kind.name.lower(): {"in_minor": one.in_minor, "back_minor": one.back_minor}
+            for kind, one in sorted(day.tenders.items())
+        },
+        "not_paid": {
+            reason.name.lower(): {"quantity": one.quantity, "minor": one.minor}
+            for reason, one in sorted(day.reduced.items())
+        },
+        "cashiers": {
+            heading.name_of(number) or "nobody": {"receipts": one.receipts, "minor": one.minor}
+            for number, one in sorted(day.cashiers.items())
+        },
+        "drawer": {
+            "float_minor": drawer.float_minor,
+            "top_ups_minor": drawer.top_ups_minor,
+            "paid_out_minor": drawer.paid_out_minor,
+            "put_in_minor": drawer.put_in_minor,
+            "taken_out": taken_out,
+            "expected_minor": day.expected_minor if is_closed else None,
+            "counted_minor": drawer.counted_minor,
+        },
+        "total_minor": day.closing.total_minor,
+        "absolute_minor": day.closing.absolute_minor,
+    }

@@ -1,0 +1,186 @@
+"""Which entries are settled, according to the settlement acknowledgements (receipts) in the logs.
+
+* A receipt counts only after verification against the venue's root, whichever log carried it.
+* A receipt belongs to one epoch of one service's ledger; a restore begins a new epoch. An epoch is *live* until its own
+  service supersedes it (:mod:`mesh.core.succession`) or the venue revokes that service.
+* An entry is settled when every live epoch has acknowledged it. So entries lost in a restore stop counting as soon as
+  the new epoch is known, and the settled prefix of a log can shrink.
+* Receipts for this device's own logs are verified on arrival. For other logs, the newest receipt from each carrier
+  waits for :meth:`ReceiptsView.verify_next`, so that neither a tap nor a start waits for a whole venue's signatures.
+  A forged receipt therefore displaces nothing that another log carried.
+
+Known epochs, superseded epochs and revocations are grow-only sets, so arrival order does not matter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from mesh.core.acknowledgement import Receipt, decode_receipt, verify_receipt
+from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.core.succession import verify_succession
+from mesh.errors import PeerError
+from mesh.views.membership.trust import TrustView
+
+
+class _Signed(NamedTuple):
+    head_seq: int
+    data: bytes
+
+
+@dataclass(eq=False, slots=True)
+class _Service:
+    """The verified statements of one settlement service."""
+
+    certificate: DeviceCertificate
+    live: dict[bytes, dict[bytes, _Signed]] = field(default_factory=dict)
+    """The highest receipt, by epoch and log."""
+    superseded: dict[bytes, bytes] = field(default_factory=dict)
+    """The succession that ended each epoch."""
+
+    def acknowledged(self, epoch: bytes, log_id: bytes) -> int:
+        receipt = self.live[epoch].get(log_id)
+        return -1 if receipt is None else receipt.head_seq
+
+    def is_news(self, epoch: bytes, log_id: bytes, head_seq: int) -> bool:
+        if epoch in self.live:
+            return head_seq > self.acknowledged(epoch, log_id)
+        return epoch not in self.superseded
+
+    def settled_seq(self, log_id: bytes) -> int:
+        seqs = []
+        for receipts in self.live.values():
+            if log_id not in receipts:
+                return -1
+            seqs.append(receipts[log_id].head_seq)
+        # No live epoch: two epochs superseded each other, and the service has yet to announce its next one.
+        return min(seqs, default=-1)
+
+
+class ReceiptsView:
+    """Folds the bodies of RECEIPT and SUCCESSION entries, in any order. `own_logs` is watched, not copied."""
+
+    def __init__(self, root: VenueRoot, own_logs: AbstractSet[bytes], trust: TrustView | None = None) -> None:
+        self._root = root
+        self._own_logs = own_logs
+        self._trust = TrustView() if trust is None else trust
+        self._services: dict[bytes, _Service] = {}
+        """By DER certificate."""
+        self._unverified: dict[bytes, dict[tuple[bytes, _Service, bytes], _Signed]] = {}
+        """By log, then by carrier, service and epoch."""
+        self._own_progress = 0
+
+    def fold(self, body: bytes, carrier: bytes = b"") -> None:
+        """Add a receipt found in the log `carrier`. An invalid receipt is ignored."""
+        try:
+            receipt = decode_receipt(body)
+        except PeerError:
+            return
+        service, epoch = self._services.get(receipt.certificate), receipt.store_epoch
+        if service is not None and not service.is_news(epoch, receipt.log_id, receipt.head_seq):
+            return
+        if service is None or epoch not in service.live or receipt.log_id in self._own_logs:
+            self._verify_and_add(body)
+            return
+        waiting, key = self._unverified.setdefault(receipt.log_id, {}), (carrier, service, epoch)
+        if key not in waiting or waiting[key].head_seq < receipt.head_seq:
+            waiting[key] = _Signed(receipt.head_seq, body)
+
+    def fold_succession(self, body: bytes) -> None:
+        """Add an epoch succession. An invalid statement is ignored."""
+        try:
+            succession = verify_succession(body, self._root)
+        except PeerError:
+            return
+        service = self._service(succession.signer)
+        for epoch in succession.superseded:
+            service.superseded.setdefault(epoch, body)
+            service.live.pop(epoch, None)
+        if succession.epoch not in service.superseded:
+            service.live.setdefault(succession.epoch, {})
+
+    def verify_next(self) -> bool:
+        """Verify the waiting receipts of one log, in about 100 microseconds. Return False if none were waiting."""
+        if not self._unverified:
+            return False
+        self.verify(next(iter(self._unverified)))
+        return True
+
+    def verify(self, log_id: bytes) -> None:
+        """Verify the waiting receipts of this log."""
+        waiting = self._unverified.pop(log_id, {})
+        for (_, service, epoch), receipt in sorted(waiting.items(), key=lambda item: -item[1].head_seq):
+            if service.is_news(epoch, log_id, receipt.head_seq):
+                self._verify_and_add(receipt.data)
+
+    def covers(self, log_id: bytes, seq: int) -> bool:
+        """Return whether this entry is settled, by the receipts verified so far."""
+        return self.safe_seq(log_id) >= seq
+
+    def safe_seq(self, log_id: bytes) -> int:
+        """Return the seq of the log's last settled entry, or -1."""
+        return min((service.settled_seq(log_id) for service in self._trusted()), default=-1)
+
+    @property
+    def own_progress(self) -> int:
+        """A counter that rises whenever a service acknowledges more of this device's own logs."""
+        return self._own_progress
+
+    def is_redundant(self, receipt: Receipt) -> bool:
+        """Return whether the receipt's epoch has ended, or is known to have acknowledged at least as much."""
+        self.verify(receipt.log_id)
+        service = self._services.get(receipt.certificate)
+        return service is not None and not service.is_news(receipt.store_epoch, receipt.log_id, receipt.head_seq)
+
+    def contains(self, body: bytes) -> bool:
+        """Return whether exactly this receipt is the highest known one of its log and epoch."""
+        receipt = decode_receipt(body)
+        self.verify(receipt.log_id)
+        service = self._services.get(receipt.certificate)
+        known = None if service is None else service.live.get(receipt.store_epoch, {}).get(receipt.log_id)
+        return known is not None and known.data == body
+
+    def awaited_services(self, log_id: bytes, seq: int) -> list[DeviceCertificate]:
+        """Return the services whose acknowledgement of this entry is missing."""
+        self.verify(log_id)
+        return [service.certificate for service in self._trusted() if service.settled_seq(log_id) < seq]
+
+    def live_epochs(self, signer: DeviceCertificate) -> frozenset[bytes]:
+        """Return the known epochs that this service has not superseded."""
+        service = self._services.get(signer.der)
+        return frozenset(() if service is None else service.live)
+
+    def superseded_by(self, signer: DeviceCertificate, epoch: bytes) -> bytes | None:
+        """Return a signed succession that ended this epoch, if one is known."""
+        service = self._services.get(signer.der)
+        return None if service is None else service.superseded.get(epoch)
+
+    def receipts_beyond(self, signer: DeviceCertificate, epoch: bytes, heads: Mapping[bytes, int]) -> list[bytes]:
+        """Return the epoch's signed receipts that acknowledge more than `heads`, the last seq of each log."""
+        service = self._services.get(signer.der)
+        if service is None:
+            return []
+        for log_id, waiting in list(self._unverified.items()):
+            if any(receipt.head_seq > heads.get(log_id, -1) for receipt in waiting.values()):
+                self.verify(log_id)
+        receipts = service.live.get(epoch, {})
+        return [receipt.data for log_id, receipt in receipts.items() if receipt.head_seq > heads.get(log_id, -1)]
+
+    def _verify_and_add(self, body: bytes) -> None:
+        with suppress(PeerError):
+            verified = verify_receipt(body, self._root)
+            receipt, service = verified.receipt, self._service(verified.signer)
+            service.live.setdefault(receipt.store_epoch, {})[receipt.log_id] = _Signed(receipt.head_seq, body)
+            if receipt.log_id in self._own_logs and receipt.head_seq > 0:
+                self._own_progress += 1
+
+    def _service(self, certificate: DeviceCertificate) -> _Service:
+        return self._services.setdefault(certificate.der, _Service(certificate))
+
+    def _trusted(self) -> Iterator[_Service]:
+        revoked = self._trust.revocations
+        return (service for service in self._services.values() if service.certificate.serial not in revoked)

@@ -1,0 +1,34 @@
+"""A reader from its first look at itself to its end, for every command that sells."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+from mesh.shell.devices.device import Device
+from mesh.shell.service.program import Options, Program, run_program
+from mesh.shell.system.output import Output
+from mesh.shell.system.standard_input import take_fifo_backlog
+from reader.chips.radio import RadioAt
+from reader.program.app import Beside, Screens, serve, warm_up
+from reader.screen.closed_page import reason_shown
+from reader.screen.page_server import open_place
+
+
+def sell(options: Options, device_path: str, screens: Screens, beside: Beside, output: Output) -> None:
+    """Sell until it is stopped. Errors of ours come out, alone or in groups; the page says why a store fails."""
+    port = screens.page_port
+    stale_orders: list[str] = []
+    with reason_shown(options.directory, port, output, screens.texts) as doors, closing(RadioAt(device_path)) as radio:
+
+        async def prepare(device: Device, output: Output) -> None:
+            if port:  # a port that is taken is told before anybody hears READY
+                for listener in (await open_place(options.directory, port)).listeners:
+                    await listener.aclose()
+            await warm_up(device, output, radio=radio)
+            stale_orders.extend(take_fifo_backlog())
+
+        async def body(program: Program) -> None:
+            doors.were_open = True
+            await serve(program, radio, screens, beside, stale_orders)
+
+        run_program(options, body, prepare=prepare, output=output)

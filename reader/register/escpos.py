@@ -1,0 +1,81 @@
+"""A receipt in ESC/POS, the language of receipt printers. Pure.
+
+Names are what somebody typed: no character of theirs reaches the printer as a command. A letter that the printer lacks
+is written with those that it has, or as a question mark.
+"""
+
+from __future__ import annotations
+
+import unicodedata
+from typing import Final
+
+from reader.register.receipt import Receipt, columns_of
+
+_CODE_PAGE: Final = "cp858"
+"""Western European letters and the euro sign. Older printers keep PC437 instead, where most accented letters of French
+and German have the same codes."""
+_SPELT: Final = str.maketrans(
+    dict(zip("œŒẞłŁđĐı‘’‚“”„‐–—•", "oe OE SS l L d D i ' ' ' \" \" \" - - - *".split(), strict=True))
+)
+"""What Unicode does not take apart by itself."""
+
+_INITIALISE: Final = b"\x1b@"
+_ONE_BYTE_A_LETTER: Final = b"\x1c."
+"""Many printers take two accented letters for one Chinese character until they are told."""
+_USE_CODE_PAGE: Final = b"\x1bt\x13"
+_BOLD: Final = b"\x1bE\x01"
+_NOT_BOLD: Final = b"\x1bE\x00"
+_CENTRE: Final = b"\x1ba\x01"
+_LEFT: Final = b"\x1ba\x00"
+_QR_MODEL_2: Final = b"\x1d(k\x04\x001A2\x00"
+_QR_DOTS: Final = b"\x1d(k\x03\x001C\x05"
+"""5 dots a module: the largest code of a receipt takes 345 of the 384 dots of narrow paper."""
+_QR_CORRECTION_L: Final = b"\x1d(k\x03\x001E0"
+_QR_PRINT: Final = b"\x1d(k\x03\x001Q0"
+_FEED: Final = b"\x1bd\x03"
+"""3 rows, for printers without a cutter: there the receipt is torn off above the print head."""
+_CUT: Final = b"\x1dVB\x00"
+_OPEN_DRAWER: Final = b"\x1bp\x00\x19\xfa"
+"""Pin 2 of the drawer's socket, on for 50 ms and off for 500 ms."""
+
+
+def printed(receipt: Receipt, width: int = 42) -> bytes:
+    """The bytes that print a receipt on paper of so many columns: 42 on wide paper, 32 on narrow."""
+    parts = [_INITIALISE, _ONE_BYTE_A_LETTER, _USE_CODE_PAGE]
+    for row in receipt.rows(width, spelled):
+        text = row.text.encode(_CODE_PAGE) + b"\n"
+        parts.append(_BOLD + text + _NOT_BOLD if row.bold else text)
+    return b"".join([*parts, _CENTRE, _qr(receipt.small_text()), _LEFT, _FEED, _CUT])
+
+
+def open_drawer() -> bytes:
+    """The bytes that open the cash drawer at the printer."""
+    return _INITIALISE + _OPEN_DRAWER
+
+
+def spelled(text: str) -> str:
+    """The same text in characters that the printer has, each of one byte and one column.
+
+    >>> spelled("Bœuf à 5 €, Żywiec, 寿司")
+    'Boeuf à 5 €, Zywiec, ??'
+    """
+    return "".join(map(_letter, unicodedata.normalize("NFC", text)))
+
+
+def _letter(character: str) -> str:
+    if _is_printed(character):
+        return character
+    parts = unicodedata.normalize("NFKD", character.translate(_SPELT))
+    # Accents and joiners take no column: they belong to the letter before them, which is printed without them.
+    letters = [one for one in parts if columns_of(one)]
+    return "".join(letters) if all(map(_is_printed, letters)) else "?"
+
+
+def _is_printed(character: str) -> bool:
+    return character.isprintable() and bool(character.encode(_CODE_PAGE, errors="ignore"))
+
+
+def _qr(text: str) -> bytes:
+    content = text.encode()
+    store = b"\x1d(k" + (len(content) + 3).to_bytes(2, "little") + b"1P0" + content
+    return _QR_MODEL_2 + _QR_DOTS + _QR_CORRECTION_L + store + _QR_PRINT

@@ -1,0 +1,44 @@
+"""Stops a reader from selling before other devices would refuse its sales (docs/spec/quota.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from mesh.core.kinds import Lane
+from mesh.limits import QUOTA_PAYMENT_SHARE, QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
+from mesh.shell.devices.device import Device
+
+POLL_S: Final = 10.0
+NEARLY_USED: Final = (
+    "This reader has used most of its quota for the event, and will stop taking orders when it runs out. "
+    "Avoid restarting it, and ask the office to enrol it again."
+)
+USED_UP: Final = (
+    "This reader has used up its quota for the event and takes no more orders. Nothing was charged. "
+    "Serve at another reader, leave this one switched on, and ask the office to enrol it again."
+)
+
+
+class SalesQuota:
+    """A reader's own usage of the money lane. Each check reads two counters."""
+
+    def __init__(self, device: Device) -> None:
+        self._usage = device.usage(Lane.MONEY)
+
+    def order_obstacle(self) -> str | None:
+        """Return why no new order may begin, or None."""
+        return USED_UP if self._usage.share >= QUOTA_STOP_SHARE else None
+
+    def payment_obstacle(self) -> str | None:
+        """Return why no payment may begin, or None. This applies later, so that an open order can be completed."""
+        return USED_UP if self._usage.share >= QUOTA_PAYMENT_SHARE else None
+
+    async def watch(self, show: Callable[[str], None]) -> None:
+        """Warn staff once when the quota runs low, and once when it is used up."""
+        for share, text in ((QUOTA_WARN_SHARE, NEARLY_USED), (QUOTA_STOP_SHARE, USED_UP)):
+            while self._usage.share < share:  # noqa: ASYNC110 - polling keeps this out of the tap path
+                await trio.sleep(POLL_S)
+            show(text)

@@ -1,0 +1,376 @@
+"""What a backend is sent after each of its answers: real requests over loopback, to one that says what it is told."""
+
+from __future__ import annotations
+
+import hmac
+import json
+import random
+from base64 import b64decode, b64encode
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from email.utils import formatdate
+from pathlib import Path
+from typing import Any
+
+import h11
+import pytest
+import trio
+
+from gateway.backends.delivery import ASKED_S_MAX, DEAD_LETTER_S_MAX, RETRY_S_MAX, Delivery
+from gateway.backends.ledger_updater import SLICE_ENTRIES, Keeper, keeping
+from gateway.backends.local_ledger import BOOKS_FILE
+from gateway.backends.outbox import tell_again
+from gateway.backends.secret import SECRET_FILE, read_secrets, shown, signatures
+from gateway.backends.webhook import Webhook
+from gateway.backends.worker import BackendNotice, TapRefused, Teller, Told, Waiting
+from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.upstreams.addresses import WebAddress, parse_upstreams
+from mesh.core.kinds import Role
+from tests.factory import LogWriter, Venue, Wristband
+from tests.property.test_reckoning import document
+
+SALES = 250
+UNANSWERED = 0
+"""The backend has it, and nobody hears of that."""
+NOW_S = 1_900_000_000.0
+ACCEPTED = (
+    b'{"version":1,"venue":"Riverside","currency":"EUR","decimals":2,"events":['
+    b'{"id":"a1f0.1","tap":"a1f0","revision":1,"type":"sale","account":"sales","against":"card","amount":650,"b'
+    b'ar":"Bar A","time":"2027-07-03T21:14:09.512Z","wristband":"64c5e89b1270afc3","log":"9f2c51d07ab34e18","se'
+    b'q":41,"entry":"hQFQ..."},'
+    b'{"id":"b27c.1","tap":"b27c","revision":1,"type":"sale","account":"sales","against":"card","amount":900,"b'
+    b'ar":"Bar A","time":"2027-07-03T21:14:31.020Z","wristband":"0be19a55d3c1f7e2","log":"9f2c51d07ab34e18","se'
+    b'q":42,"entry":"hQFQ..."},'
+    b'{"id":"c3d9.1","tap":"c3d9","revision":1,"type":"void","account":"sales","against":"card","amount":-900,"'
+    b'bar":"Bar A","time":"2027-07-03T21:15:02.377Z","wristband":"0be19a55d3c1f7e2","log":"9f2c51d07ab34e18","s'
+    b'eq":43,"about":"b27c","entry":"hQFQ..."},'
+    b'{"id":"7e44.2","tap":"7e44","revision":2,"type":"sale","account":"sales","against":"card","amount":0,"bar'
+    b'":"Bar A","time":"2027-07-03T20:58:40.101Z","wristband":"51d3c0aa9e7b2468","log":"9f2c51d07ab34e18","seq"'
+    b':17,"reason":"aborted","entry":"hQFQ..."}]}'
+)
+"""A body that `standardwebhooks` 1.4.2 accepted with that signature."""
+
+
+@dataclass
+class Shop:
+    """Answers with the next of `answers`, and with 204 after them."""
+
+    answers: list[int | tuple[int, dict[str, str]]] = field(default_factory=list)
+    requests: list[tuple[Mapping[str, str], dict[str, Any]]] = field(default_factory=list)
+    poison: str = ""
+    """A batch with this tap is refused."""
+    secret: bytes = b""
+
+    async def serve(self, stream: trio.SocketStream) -> None:
+        connection = h11.Connection(h11.SERVER)
+        async with stream:
+            while (request := await next_request(stream, connection)) is not None:
+                headers, body = request
+                self.requests.append((headers, json.loads(body)))
+                assert is_signed(headers, body, self.secret)
+                status, more = self._answer()
+                if status == UNANSWERED:
+                    return
+                head = h11.Response(status_code=status, headers=[*more.items(), ("content-length", "0")])
+                await stream.send_all((connection.send(head) or b"") + (connection.send(h11.EndOfMessage()) or b""))
+                connection.start_next_cycle()
+
+    def _answer(self) -> tuple[int, dict[str, str]]:
+        if self.poison in self.taps(-1):
+            return 422, {}
+        answer = self.answers.pop(0) if self.answers else 204
+        return (answer, {}) if isinstance(answer, int) else answer
+
+    def taps(self, request: int) -> list[str]:
+        return [event["tap"] for event in self.requests[request][1]["events"]]
+
+    @property
+    def sizes(self) -> list[int]:
+        return [len(body["events"]) for _, body in self.requests]
+
+    @property
+    def ids(self) -> list[str]:
+        return [headers["webhook-id"] for headers, _ in self.requests]
+
+
+async def next_request(stream: trio.SocketStream, connection: h11.Connection) -> tuple[dict[str, str], bytes] | None:
+    headers: dict[str, str] = {}
+    body = b""
+    while True:
+        match connection.next_event():
+            case h11.NEED_DATA:
+                connection.receive_data(bytes(await stream.receive_some()))
+            case h11.Request(headers=found):
+                headers = {name.decode(): value.decode() for name, value in found}
+            case h11.Data(data=data):
+                body += data
+            case h11.EndOfMessage():
+                return headers, body
+            case _:
+                return None
+
+
+def is_signed(headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
+    """By Standard Webhooks, written down again."""
+    signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
+    right = b64encode(hmac.digest(secret, signed, "sha256")).decode()
+    return f"v1,{right}" in headers["webhook-signature"].split()
+
+
+@dataclass
+class Scene:
+    """One teller, its backend, and what people were told."""
+
+    shop: Shop
+    teller: Teller
+    keeper: Keeper
+    said: list[BackendNotice]
+
+    async def until_told(self, rounds: int = 60) -> None:
+        """Go on without any pause until nothing is left."""
+        for _ in range(rounds):
+            await self.teller.round()
+            if not await self.teller.remaining():
+                return
+        raise AssertionError(f"still {await self.teller.remaining()} to go: {self.said}")
+
+    def told(self) -> int:
+        return sum(notice.taps for notice in self.said if isinstance(notice, Told))
+
+
+@asynccontextmanager
+async def scene(
+    directory: Path, shop: Shop, sales: int = SALES, now_s: Callable[[], float] = lambda: NOW_S
+) -> AsyncIterator[Scene]:
+    venue = Venue("Telling")
+    bar = LogWriter(venue.device("bar", Role.READER))
+    till = LogWriter(venue.device("till", Role.TILL))
+    bands = [Wristband(venue, number) for number in range(5)]
+    for band in bands:
+        band.issue(till, 10_000)
+    for number in range(sales - len(bands)):
+        bands[number % 5].sell(bar, 100)
+    logs = [document(venue, 2), till, bar]
+    shop.secret = read_secrets(directory)[0]
+    said: list[BackendNotice] = []
+    async with trio.open_nursery() as nursery:
+        listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+        nursery.start_soon(trio.serve_listeners, shop.serve, listeners)
+        (address,) = parse_upstreams([f"json+http://127.0.0.1:{listeners[0].socket.getsockname()[1]}/taps"])
+        assert isinstance(address, WebAddress)
+        async with keeping(directory / BOOKS_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
+            answer = await keeper.post_runs([OfferedRun(*run) for log in logs for run in log.runs()])
+            assert all(outcome.code is OutcomeCode.ACCEPTED for outcome in answer.outcomes)
+            backend = Webhook(address, directory)
+            teller = Teller("shop", backend, keeper, Delivery(random.Random(1), now_s), said.append)
+            yield Scene(shop, teller, keeper, said)
+            await backend.close()
+        nursery.cancel_scope.cancel()
+
+
+async def test_batches_grow_while_all_goes_well_and_every_tap_is_told_once(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        await here.until_told()
+        assert here.shop.sizes == [100, 150]
+        assert len({*here.shop.taps(0), *here.shop.taps(1)}) == SALES
+
+
+@pytest.mark.parametrize("status", [500, 503, 429])
+async def test_failure_is_followed_by_the_same_request_after_growing_pauses(tmp_path: Path, status: int) -> None:
+    async with scene(tmp_path, Shop([status] * 1000)) as here:
+        pauses = [await here.teller.round() for _ in range(12)]
+        here.shop.answers.clear()
+        assert len(set(here.shop.ids[:3])) == 1
+        assert all(0.5 * 2**number <= pause <= 2**number for number, pause in enumerate(pauses[:8]))
+        assert RETRY_S_MAX / 2 <= pauses[-1] <= RETRY_S_MAX
+        assert [type(notice) for notice in here.said] == [Waiting]
+        await here.until_told()
+        assert here.told() == SALES
+
+
+async def test_batch_whose_answer_was_lost_is_told_again_as_the_same_bytes(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop([UNANSWERED, 204, UNANSWERED, UNANSWERED])) as here:
+        await here.until_told()
+        assert here.shop.ids[0] == here.shop.ids[1] != here.shop.ids[2]
+        assert len(set(here.shop.ids[2:])) == 1
+        assert here.told() == SALES
+        # A kept connection that ends says nothing about the backend, and one that was new does.
+        assert [type(notice) for notice in here.said] == [Waiting, Told, Waiting, Told]
+
+
+async def test_what_is_sold_meanwhile_makes_no_other_request_of_one_that_was_not_answered(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop([500]), sales=6) as here:
+        await here.teller.round()
+        venue = Venue("Telling")
+        band, other = Wristband(venue, 99), LogWriter(venue.device("other till", Role.TILL))
+        band.issue(other, 100)
+        await here.keeper.post_runs([OfferedRun(*run) for run in other.runs()])
+        await here.until_told()
+        assert here.shop.ids[0] == here.shop.ids[1]
+        assert here.shop.sizes == [6, 6, 1]
+
+
+async def test_after_three_failures_the_same_taps_go_as_another_request(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop([500] * 4), sales=6) as here:
+        for _ in range(5):
+            await here.teller.round()
+        assert here.shop.ids[0] == here.shop.ids[2] != here.shop.ids[3]
+        assert here.shop.taps(0) == here.shop.taps(3) == here.shop.taps(-1)
+        assert here.shop.sizes == [6, 6, 6, 6, 1, 6]  # The single tap is the control request.
+
+
+@pytest.mark.parametrize(
+    ("after", "pause_s"),
+    [("7", 7.0), ("99999", ASKED_S_MAX), (formatdate(NOW_S + 60, usegmt=True), 60.0), ("soon", 0.0)],
+)
+async def test_backend_says_when_it_wants_to_be_asked_again(tmp_path: Path, after: str, pause_s: float) -> None:
+    answer = (503, {"retry-after": after, "date": formatdate(NOW_S, usegmt=True)})
+    async with scene(tmp_path, Shop([answer])) as here:
+        assert await here.teller.round() == pytest.approx(pause_s, abs=1.0)
+
+
+async def test_board_without_a_clock_signs_by_the_backends_time(tmp_path: Path) -> None:
+    clocks = iter([0.0])
+    refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
+    async with scene(tmp_path, Shop([refused]), now_s=lambda: next(clocks, 5.0)) as here:
+        assert await here.teller.round() == 0.0
+        await here.until_told()
+        times = [int(headers["webhook-timestamp"]) for headers, _ in here.shop.requests]
+        assert times[0] == 0
+        assert times[1] == pytest.approx(NOW_S, abs=5)
+        assert not [notice for notice in here.said if isinstance(notice, Waiting)]
+
+
+async def test_secret_that_the_backend_does_not_know_is_told_to_people(tmp_path: Path) -> None:
+    refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
+    async with scene(tmp_path, Shop([refused] * 3)) as here:
+        for _ in range(3):
+            await here.teller.round()
+        (told,) = here.said
+        assert isinstance(told, Waiting) and "tapmesh gateway secret" in told.sentence
+        await here.until_told()
+
+
+async def test_batch_that_is_too_large_is_halved_and_stays_so(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop([413, 413])) as here:
+        await here.until_told()
+        assert here.shop.sizes == [100, 50, *[25] * 10]
+        assert here.told() == SALES
+
+
+async def test_the_one_tap_that_is_refused_is_named_and_tried_again_while_the_others_go_on(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        page = await here.keeper.use(lambda books: books.untold("", SALES))
+        here.shop.poison = page.events[60].tap
+        await here.until_told()
+        assert here.told() == SALES - 1
+        assert [notice.event.tap for notice in here.said if isinstance(notice, TapRefused)] == [here.shop.poison]
+        assert await here.teller.refused() == [here.shop.poison]
+        # The backend is fixed, and the next pass over the dead letters is due.
+        here.shop.poison = "nobody"
+        here.teller._dead_letters.due_s -= DEAD_LETTER_S_MAX
+        await here.teller.round()
+        assert await here.teller.refused() == []
+        assert here.told() == SALES
+
+
+async def test_backend_that_refuses_everything_loses_no_tap_to_that(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop([404] * 1000)) as here:
+        pauses = [await here.teller.round() for _ in range(40)]
+        assert await here.teller.refused() == []
+        here.shop.answers.clear()
+        assert pauses[-1] > RETRY_S_MAX / 3
+        await here.until_told()
+        await here.teller.round()
+        assert await here.teller.refused() == []
+        assert here.told() == SALES
+
+
+@pytest.mark.parametrize(("status", "said"), [(302, "https://elsewhere.example"), (410, "it is no more")])
+async def test_backend_that_points_elsewhere_is_not_followed_and_not_given_up(
+    tmp_path: Path, status: int, said: str
+) -> None:
+    answer = (status, {"location": "https://elsewhere.example"})
+    async with scene(tmp_path, Shop([answer] * 3)) as here:
+        for _ in range(3):
+            await here.teller.round()
+        (told,) = here.said
+        assert isinstance(told, Waiting) and said in told.sentence
+        await here.until_told()
+        assert here.told() == SALES
+
+
+async def test_silence_halves_the_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        monkeypatch.setattr("gateway.upstreams.connection.exchange", too_slow)
+        await here.teller.round()
+        monkeypatch.undo()
+        await here.until_told()
+        assert here.shop.sizes[0] == 50
+
+
+async def too_slow(*_: object, **__: object) -> None:
+    raise trio.TooSlowError
+
+
+async def test_while_a_secret_is_changed_there_are_two_signatures(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        old, new = here.shop.secret, bytes(range(32))
+        (tmp_path / SECRET_FILE).write_text(f"{shown(old)}\n{shown(new)}\n", encoding="utf-8")
+        await here.teller.round()
+        here.shop.secret = new
+        await here.teller.round()
+        assert [len(headers["webhook-signature"].split()) for headers, _ in here.shop.requests] == [2, 2]
+        (tmp_path / SECRET_FILE).write_text("hunter2\n", encoding="utf-8")
+        await here.teller.tell_again()
+        await here.teller.round()
+        assert isinstance(here.said[-1], Waiting) and "is no secret" in here.said[-1].sentence
+
+
+async def test_batch_that_was_under_way_moves_no_cursor_that_was_set_back_meanwhile(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        await here.teller.round()
+        page = await here.keeper.use(lambda books: books.untold("shop", SALES))
+        await here.teller.tell_again()
+        await here.keeper.use(lambda books: books.taken("shop", page))
+        assert await here.teller.remaining() == SALES
+
+
+async def test_backend_that_was_restored_is_told_again_what_it_had_heard_since_its_backup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        for now_s in (1000.0, 5000.0):
+            monkeypatch.setattr("gateway.backends.outbox.time.time", lambda now_s=now_s: now_s)
+            await here.teller.round()
+        for since_s, taps in ((900.0, SALES), (4000.0, SALES - 100), (6000.0, 0)):
+            assert tell_again(tmp_path / BOOKS_FILE, (), since_s) == ["shop"]
+            assert await here.teller.remaining() == taps
+
+
+async def test_program_that_was_killed_goes_on_from_what_the_backend_has(tmp_path: Path) -> None:
+    async with scene(tmp_path, Shop()) as here:
+        await here.teller.round()
+    async with scene(tmp_path, Shop()) as here:
+        await here.until_told()
+        assert here.told() == SALES - 100
+
+
+async def test_log_with_a_bad_signature_in_it_is_booked_to_its_end(tmp_path: Path) -> None:
+    venue = Venue("Forged")
+    bar = LogWriter(venue.device("bar", Role.READER))
+    while len(bar.entries) < SLICE_ENTRIES - 1:
+        bar.append(999, b"")
+    bar.append_forged(999, b"")
+    for _ in range(SLICE_ENTRIES):
+        bar.append(999, b"")
+    async with keeping(tmp_path / BOOKS_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
+        (outcome,) = (await keeper.post_runs([OfferedRun(*run) for run in bar.runs()])).outcomes
+        assert (outcome.code, outcome.stored) == (OutcomeCode.ACCEPTED, len(bar.entries))
+
+
+def test_signature_is_one_that_a_library_of_standard_webhooks_accepts() -> None:
+    secret = b64decode("AAECAwQFBgcICQoLDA0ODxAREhMUFRYX")
+    signed = signatures([secret], "cf0a2594615bb7e5001c5363195f76d3", 1814649310, ACCEPTED)
+    assert signed == "v1,J5awQdUNMbgtbqomyso8fmTN5ylBSocEpAdDbNx72Y8="

@@ -1,0 +1,144 @@
+"""Who a backend is: its certificate is checked as this machine's browser would, and what is wrong with it is said."""
+
+from __future__ import annotations
+
+import ipaddress
+import ssl
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+import trio
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
+
+from gateway.backends.delivery import Answer, Kind
+from gateway.backends.webhook import Webhook
+from gateway.upstreams.addresses import WebAddress, parse_upstreams
+from gateway.upstreams.settlement import BadUpstream
+from mesh.core.currency import currency_of
+from mesh.views.config.document import VenueDocument
+
+YEAR = timedelta(days=365)
+
+
+def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta = -YEAR) -> None:
+    """Self-signed, with its key in the same file."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "shop")])
+    now = datetime.now(UTC)
+    certificate = (
+        x509.CertificateBuilder()
+        .subject_name(name)
+        .issuer_name(name)
+        .public_key(key.public_key())
+        .serial_number(1)
+        .not_valid_before(now + begins)
+        .not_valid_after(now + begins + 2 * YEAR)
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(host))]), critical=False)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    secret = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM) + secret)
+
+
+async def tell(certificate: Path, directory: Path) -> Answer:
+    """What comes of telling a backend that shows this certificate."""
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(certificate)
+
+    async def serve(socket: trio.SocketStream) -> None:
+        stream = trio.SSLStream(socket, context, server_side=True, https_compatible=True)
+        try:
+            await stream.receive_some()
+            await stream.send_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
+        except trio.BrokenResourceError:
+            pass  # as it should where the certificate is not accepted
+        await trio.aclose_forcefully(stream)
+
+    document = VenueDocument.__new__(VenueDocument)
+    object.__setattr__(document, "name", "Riverside")
+    object.__setattr__(document, "currency", currency_of("EUR"))
+    async with trio.open_nursery() as nursery:
+        listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+        nursery.start_soon(trio.serve_listeners, serve, listeners)
+        (address,) = parse_upstreams([f"json+https://127.0.0.1:{listeners[0].socket.getsockname()[1]}"])
+        assert isinstance(address, WebAddress)
+        backend = Webhook(address, directory)
+        answer = await backend.tell(document, [], 0, 0.0)
+        await backend.close()
+        nursery.cancel_scope.cancel()
+    return answer
+
+
+async def test_certificate_that_the_system_trusts_is_accepted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    certificate = tmp_path / "shop.pem"
+    write_certificate(certificate)
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    assert (await tell(certificate, tmp_path)).kind is Kind.TAKEN
+
+
+@pytest.mark.parametrize(
+    ("host", "begins", "is_trusted", "said"),
+    [
+        ("127.0.0.1", -YEAR, False, "update-ca-certificates"),
+        ("127.0.0.1", YEAR, True, "look at this device's clock"),
+        ("127.0.0.1", -3 * YEAR, True, "expired"),
+        ("192.0.2.7", -YEAR, True, "127.0.0.1"),
+    ],
+)
+async def test_certificate_that_is_not_accepted_is_explained(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str, begins: timedelta, is_trusted: bool, said: str
+) -> None:
+    certificate = tmp_path / "shop.pem"
+    write_certificate(certificate, host=host, begins=begins)
+    if is_trusted:
+        monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    answer = await tell(certificate, tmp_path)
+    assert answer.kind is Kind.LOST
+    assert "its certificate is not accepted here" in answer.sentence and said in answer.sentence
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        "json+http://shop.example/taps",
+        "json+http://192.0.2.7/taps",
+        "json+https://user:password@shop.example/taps",
+        "json+https://shop.example/taps#here",
+        "json+https://",
+        "json+https://shop.example:99999/",
+        "json+ftp://shop.example/",
+        "https://shop.example/taps",
+        "https://shop.example",
+        "mysql://shop.example/taps",
+        "shop.example",
+        "",
+    ],
+)
+def test_address_that_cannot_be_meant_is_refused(given: str) -> None:
+    with pytest.raises(BadUpstream):
+        parse_upstreams([given])
+
+
+@pytest.mark.parametrize(
+    ("given", "shown"),
+    [
+        ("json+https://shop.example/taps?key=hunter2", "json+https://shop.example/taps"),
+        ("json+http://[::1]:8099", "json+http://[::1]:8099/"),
+        (
+            "postgresql://taps:hunter2@db.example:5433/shop?sslmode=verify-full",
+            "postgresql://taps@db.example:5433/shop",
+        ),
+        ("postgres://db.example/shop", "postgresql://db.example/shop"),
+        ("https://192.0.2.20:7443", "https://192.0.2.20:7443"),
+    ],
+)
+def test_address_is_shown_without_what_may_be_a_password(given: str, shown: str) -> None:
+    (address,) = parse_upstreams([given, given])
+    assert str(address) == shown

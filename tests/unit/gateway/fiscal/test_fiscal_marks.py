@@ -1,0 +1,181 @@
+"""The way of a fiscal mark from the agent to the mesh: kept once, never taken back, and asked for in France alone."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import replace
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.forwarding.fiscal_marks import Marks
+from gateway.forwarding.sender import Marked
+from gateway.settlement.fiscal_marks import MARKS_FILE, FiscalMarks, GoesBack
+from gateway.settlement.service import SettlementService
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement_api import ReceiptsAnswer, decode_receipts
+from mesh.core.fiscal_mark import BadMark, FiscalState, sign_mark, verify_mark
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.errors import StorageError
+from mesh.limits import FISCAL_PATIENCE_S
+from mesh.shell.devices.device import open_device
+from mesh.views.config.automerge_document import NO_FISCAL, DocumentFields, Edit, first_document, make_change
+from mesh.web.http import Request
+from tests.factory import LogWriter, Venue, VenueDevice
+from tests.stocked import offered
+from tests.vectors.fiscal_marks import mark_about
+
+FIELDS = DocumentFields("Champs", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
+
+
+@pytest.fixture
+def venue() -> Venue:
+    return Venue()
+
+
+@pytest.fixture
+def bar(venue: Venue) -> VenueDevice:
+    return venue.device("bar A", Role.READER)
+
+
+@pytest.fixture
+def books(venue: Venue) -> VenueDevice:
+    return venue.device("books", Role.SETTLEMENT)
+
+
+def test_agent_finds_again_what_it_put_and_a_mark_never_goes_back(
+    tmp_path: Path, venue: Venue, bar: VenueDevice
+) -> None:
+    marks, mark = FiscalMarks(tmp_path, venue.root), mark_about(bar)
+    assert marks.newest() == {} and not (tmp_path / MARKS_FILE).exists()
+    marks.put(mark)
+    marks.put(mark)
+    outage = replace(mark, state=FiscalState.OUTAGE)
+    marks.put(outage)
+    with pytest.raises(GoesBack, match="up to 412"):
+        marks.put(replace(mark, receipt=411))
+    with pytest.raises(BadMark):
+        marks.put(replace(mark, log_id=b""))
+    assert FiscalMarks(tmp_path, venue.root).newest() == {mark.register: replace(outage, turn=1)}
+
+
+def test_new_machine_goes_on_from_the_marks_in_the_mesh(
+    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+) -> None:
+    mark, gateway = mark_about(bar), LogWriter(venue.device("gate", Role.GATEWAY), Lane.CONTROL)
+    for one in (replace(mark, turn=2), mark, replace(mark, receipt=9)):
+        gateway.append(Kind.FISCAL_MARK, sign_mark(books.sign, one, books.certificate.der))
+    gateway.append(Kind.FISCAL_MARK, sign_mark(bar.sign, replace(mark, receipt=999), bar.certificate.der))
+    with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
+        ledger.accept(offered([gateway]))
+    marks = FiscalMarks(tmp_path, venue.root)
+    assert marks.newest() == {mark.register: replace(mark, turn=2)}
+    marks.put(replace(mark, state=FiscalState.STOPPED))
+    assert marks.newest()[mark.register].turn == 3
+
+
+async def test_service_signs_what_changed_since(
+    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+) -> None:
+    marks, mark = FiscalMarks(tmp_path, venue.root), mark_about(bar)
+    with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
+        service = SettlementService(ledger, books.certificate, books, marks=marks)
+
+        async def page(since: int) -> ReceiptsAnswer:
+            request = Request("GET", "/v1/marks", {"since": str(since)}, b"", {})
+            response = await service.handle(request, bar.certificate)
+            assert response.status == HTTPStatus.OK
+            return decode_receipts(response.body)
+
+        assert (await page(0)).receipts == ()
+        marks.put(mark)
+        first = await page(0)
+        assert [verify_mark(data, venue.root).mark for data in first.receipts] == [mark]
+        assert (await page(first.next_since)).receipts == ()
+        marks.put(replace(mark, receipt=413))
+        assert len((await page(first.next_since)).receipts) == 1
+        (tmp_path / MARKS_FILE).write_bytes(b"no database" * 100)
+        with pytest.raises(StorageError, match="move it away"):
+            marks.newest()
+        refused = await service.handle(Request("GET", "/v1/marks", {}, b"", {}), bar.certificate)
+        assert refused.status == HTTPStatus.SERVICE_UNAVAILABLE, "the ledger goes on"
+
+
+class Service:
+    """Gives one mark, and notes what it was asked for."""
+
+    def __init__(self, mark: bytes) -> None:
+        self.mark, self.epoch, self.asked = mark, b"1" * 16, list[int]()
+
+    async def marks(self, since: int) -> ReceiptsAnswer:
+        self.asked.append(since)
+        return ReceiptsAnswer(self.epoch, 5, more=False, receipts=() if since else (self.mark,))
+
+
+async def test_of_marks_that_say_little_one_in_a_while_is_enough(
+    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+) -> None:
+    mark, now_s, told = mark_about(bar), 0.0, list[Marked]()
+    service = Service(b"")
+    async with open_device(venue.device("gate", Role.GATEWAY).write_directory(tmp_path / "gate")) as device:
+        marks = Marks(device, service, told.append, lambda: now_s)
+
+        async def brings(**changes: Any) -> bool:
+            """Whether it is published when the service says that."""
+            nonlocal mark
+            mark, before = replace(mark, **changes), len(told)
+            service.mark, service.epoch = sign_mark(books.sign, mark, books.certificate.der), str(mark).encode()
+            await marks.bring()
+            return len(told) > before
+
+        assert await brings()
+        assert not await brings(receipt=413) and not await brings(receipt=414)
+        assert await brings(state=FiscalState.OUTAGE, turn=1)
+        assert await brings(receipt=500, acknowledged_ms=mark.acknowledged_ms + 3_600_000)
+        assert not await brings(receipt=501)
+        now_s += FISCAL_PATIENCE_S
+        assert await brings(receipt=502)
+        assert device.views.fiscal_marks.newest(mark.register) == mark
+
+
+async def test_gateway_asks_only_where_the_venue_says_so_and_publishes_each_mark_once(
+    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+) -> None:
+    manager = venue.device("office", Role.MANAGER, Role.GATEWAY)
+    service, told = Service(sign_mark(books.sign, mark_about(bar), books.certificate.der)), list[Marked]()
+    async with open_device(manager.write_directory(tmp_path / "gate")) as device:
+
+        async def edit(change: Edit | None) -> None:
+            log_id = await device.open_lane(Lane.CONTROL)
+            body = (
+                first_document(log_id, FIELDS)
+                if change is None
+                else make_change(device.venue.changes(), log_id, change)
+            )
+            await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
+
+        async def looks() -> None:
+            """Soon after its start: it does not ask again before it is time."""
+            await Marks(device, service, told.append).look()
+
+        await looks()
+        await edit(None)
+        await looks()
+        assert not service.asked and not told
+        await edit(Edit(fiscal="fr"))
+        held, marks = device.entries_held, Marks(device, service, told.append)
+        await marks.look()
+        await marks.look()
+        assert (service.asked, told, device.entries_held) == ([0], [Marked(1)], held + 1)
+        await marks.bring()
+        service.epoch = b"2" * 16
+        await marks.bring()
+        assert (service.asked[1:], device.entries_held) == ([5, 5, 0], held + 1), "another file of marks, and no news"
+        await edit(Edit(fiscal=NO_FISCAL))
+        await looks()
+        assert len(service.asked) == 4
+        await edit(Edit(fiscal="a later country"))
+        document = device.venue.document()
+        assert document is not None and document.fiscal is None

@@ -1,0 +1,42 @@
+"""What `tapmesh fiscal probe` concludes from answers."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from itertools import product
+
+import pytest
+
+from gateway.fiscal.canonical import Base64, JsonObject
+from gateway.fiscal.probe import probe
+from gateway.fiscal.probe_requests import Said
+from gateway.fiscal.replay_hash import Reading, replay_hash
+from gateway.fiscal.settings import Settings
+
+
+class Api:
+    """It knows one reading of the hash and one alphabet."""
+
+    def __init__(self, reading: Reading, alphabet: Base64) -> None:
+        self.reads, self.settings, self.anchors = (reading, alphabet), Settings(), 0
+
+    def intention(self, operation: JsonObject) -> JsonObject:
+        return {"type": "INTENTION", "operation": operation}
+
+    async def event(self, question: str) -> None:
+        self.anchors += 1
+
+    async def replay(self, question: str, inner: JsonObject, *, wrong: str = "") -> tuple[Said, str]:
+        content = self.intention({"type": "REPLAY", "seed": f"{self.anchors}", "content": inner})
+        made = replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
+        return Said((wrong or made) == replay_hash(content, *self.reads), "said"), made
+
+
+@pytest.mark.parametrize(("reading", "alphabet"), list(product(Reading, Base64)), ids=str)
+async def test_alphabet_of_hashes_is_found_whatever_letters_they_happen_to_have(
+    reading: Reading, alphabet: Base64
+) -> None:
+    for _ in range(20):
+        async with aclosing(probe(Api(reading, alphabet))) as findings:
+            first = await anext(findings)
+        assert first.setting == f"replay_hash={reading.value} replay_base64={alphabet.value}"

@@ -1,0 +1,316 @@
+"""What a register signed becomes what the fiscal API takes, byte for byte."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from gateway.fiscal.canonical import canonical
+from gateway.fiscal.formats import amount, document_number, stamp
+from gateway.fiscal.payments import PAYMENTS_MAX, payments
+from gateway.fiscal.receipt import NoVatCode, VatCodes, vat_codes
+from gateway.fiscal.records import (
+    TEXT_CHARS_MAX,
+    Declared,
+    FiscalRecord,
+    NoPriceList,
+    What,
+    records_of,
+)
+from gateway.fiscal.settings import Settings, WristbandPayment
+from mesh.core.entry import Entry
+from mesh.core.kinds import Kind
+from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind, open_line
+from mesh.limits import AMOUNT_MINOR_MAX, PRODUCT_NAME_CHARS_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX
+from mesh.views.register.vat import nets
+
+PARIS: Final = ZoneInfo("Europe/Paris")
+SOLD_MS: Final = 1_783_192_221_000
+"""2026-07-04 21:10:21 in Paris."""
+PRICES: Final = decode_catalogue(
+    Catalogue(
+        (
+            Product(1, "Bière 50 cl", "", 650, 2000, deposit=3),
+            Product(2, "Fish & chips", "", 435, 1000),
+            Product(3, "Gobelet", "", 100, None),
+            Product(4, "Bar", "", 0, 2000),
+            Product(5, " ", "", 100, 550),
+        )
+    ).encode()
+)
+CODES: Final = vat_codes(
+    [
+        {"code": "STANDARD", "percentage": "20.00", "description": "", "historic": False},
+        {"code": "REDUCED_1", "percentage": "10", "description": "", "historic": False},
+        {"code": "REDUCED_2", "percentage": "5.5", "description": "", "historic": False},
+        {"code": "REDUCED_3", "percentage": "19.6", "description": "", "historic": True},
+    ],
+    "EXEMPT",
+)
+DECLARED: Final = Declared("B07 Main stage bar", PARIS, CODES, Settings())
+AT: Final = "2026-07-04T21:10:21+02:00"
+
+
+def sold(
+    *lines: tuple[LineKind, int, int, int, int | None],
+    by: dict[TenderKind, int] | None = None,
+    discount: int = 0,
+    about: bytes = b"",
+) -> SaleBody:
+    """Lines are kind, product, quantity, unit price, rate; the discount is on the first."""
+    gross = [quantity * unit - (discount if not at else 0) for at, (_, _, quantity, unit, _) in enumerate(lines)]
+    net = nets([(one, line[4]) for one, line in zip(gross, lines, strict=True)])
+    found = tuple(
+        Line(kind, product, quantity, unit, discount if not at else 0, Reason.STAFF if discount else 0, rate, *sums)
+        for at, ((kind, product, quantity, unit, rate), *sums) in enumerate(zip(lines, gross, net, strict=True))
+    )
+    tenders = tuple(Tender(kind, minor, b"") for kind, minor in (by or {TenderKind.CASH: sum(gross)}).items())
+    return SaleBody(412, bytes(16), Order(PRICES.digest, 1, 0, SOLD_MS - 16_000, found), tenders, about)
+
+
+def records(sale: SaleBody, original: SaleBody | None = None) -> tuple[FiscalRecord, FiscalRecord]:
+    entry = Entry(bytes(16), 7, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
+    return records_of(entry, sale, DECLARED, PRICES, original)
+
+
+def golden(record: FiscalRecord, about_id: str = "") -> str:
+    return canonical(record.operation(AT, about_id)).decode()
+
+
+BEERS: Final = ((LineKind.GOODS, 1, 2, 650, 2000), (LineKind.CUP_OUT, 3, 2, 100, None))
+BEER: Final = (
+    '{"data":{"text":"Bière 50 cl","type":"ITEM","unit":{"price":{"exclusive":"5.42","inclusive":"6.50"},'
+    '"quantity":"2"},"value":{"base":"10.83"},"vat":{"amount":"2.17","code":"STANDARD","exclusive":"10.83",'
+    '"inclusive":"13.00","percentage":"20","type":"VAT_RATE"}},"details":{"concept":"GOOD","number":"1",'
+    '"purpose":"STANDARD"},"type":"SALE"}'
+)
+CUP: Final = (
+    '{"data":{"text":"Gobelet","type":"ITEM","unit":{"price":{"exclusive":"1.00","inclusive":"1.00"},"quantity":"2"},'
+    '"value":{"base":"2.00"},"vat":{"code":"EXEMPT","type":"VAT_EXEMPTION"}},"details":{"concept":"GOOD",'
+    '"number":"2","purpose":"STANDARD"},"type":"SALE"}'
+)
+
+
+def test_a_sale_is_an_intention_and_a_receipt() -> None:
+    begins, receipt = records(sold(*BEERS, by={TenderKind.WRISTBAND: 1500}))
+    assert (begins.time_ms, receipt.time_ms) == (SOLD_MS - 16_000, SOLD_MS)
+    assert golden(begins) == (
+        '{"details":{"creators":[{"label":"C1","type":"PERSON"}]},"properties":{"begun_at":"2026-07-04T21:10:05+02:00",'
+        '"receipt":"B07-AAAAAAAA-000412","sold_at":"2026-07-04T21:10:21+02:00"},"type":"TRANSACTION"}'
+    )
+    assert golden(receipt) == (
+        '{"breakdown":[{"amount":"2.17","code":"STANDARD","exclusive":"10.83","inclusive":"13.00","percentage":"20",'
+        '"type":"VAT_RATE"},{"code":"EXEMPT","type":"VAT_EXEMPTION"}],'
+        '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000412"},'
+        f'"entries":[{BEER},{CUP}],'
+        '"payments":[{"details":{"amount":"15.00","currency":"EUR"},"name":"Cashless","type":"OTHER"}],'
+        '"totals":{"vat":{"amount":"2.17","exclusive":"12.83","inclusive":"15.00"}},"type":"RECEIPT"}'
+    )
+
+
+def test_sales_of_a_test_event_are_marked_as_training() -> None:
+    entry = Entry(bytes(16), 7, b"", SOLD_MS, Kind.SALE, b"", b"")
+    begins, _ = records_of(entry, sold(*BEERS), replace(DECLARED, is_training=True), PRICES)
+    assert '"training":true' in golden(begins) and "training" not in golden(records(sold(*BEERS))[0])
+
+
+def taken_back(sale: SaleBody, lines: int) -> SaleBody:
+    back = [
+        replace(
+            line,
+            quantity=-line.quantity,
+            gross_minor=-line.gross_minor,
+            net_minor=None if line.net_minor is None else -line.net_minor,
+        )
+        for line in sale.order.lines[-lines:]
+    ]
+    total = sum(line.gross_minor for line in back)
+    order = replace(sale.order, lines=tuple(back))
+    return SaleBody(413, b"\1" * 16, order, (Tender(TenderKind.CASH, total, b""),), sale.nonce)
+
+
+def test_a_sale_that_is_taken_back_whole_is_cancelled() -> None:
+    sale = sold(*BEERS)
+    begins, cancels = records(taken_back(sale, 2), sale)
+    assert begins.time_ms == SOLD_MS, "its order repeats when the first sale was begun"
+    assert cancels.about == sale.nonce
+    assert golden(cancels, "id-of-412") == '{"reason":"Annulation","record":{"id":"id-of-412"},"type":"CANCELLATION"}'
+
+
+def test_a_line_that_is_taken_back_corrects_the_receipt_by_the_number_of_that_line() -> None:
+    sale = sold(*BEERS)
+    _, corrects = records(taken_back(sale, 1), sale)
+    assert golden(corrects, "id-of-412") == (
+        '{"data":{"breakdown":[{"code":"EXEMPT","type":"VAT_EXEMPTION"}],'
+        '"document":{"issued_at":"2026-07-04T21:10:21+02:00","number":"B07-AAAAAAAA-000413"},'
+        f'"entries":[{CUP.replace("SALE", "RETURN")}],'
+        '"payments":[{"details":{"amount":"-2.00","currency":"EUR"},"type":"CASH"}],'
+        '"totals":{"vat":{"amount":"0.00","exclusive":"-2.00","inclusive":"-2.00"}}},'
+        '"reason":"Retour","record":{"id":"id-of-412"},"type":"CORRECTION"}'
+    )
+
+
+def test_what_takes_back_a_sale_that_was_never_declared_is_a_receipt_of_its_own() -> None:
+    _, receipt = records(taken_back(sold(*BEERS), 2))
+    assert (receipt.what, receipt.about) == (What.RECEIPT, b"")
+
+
+def entry_of(sale: SaleBody, at: int = 0) -> str:
+    body = records(sale)[1].body["entries"]
+    assert isinstance(body, list)
+    return canonical(body[at]).decode()
+
+
+def test_gifts_staff_prices_and_tips_say_what_they_are() -> None:
+    gift, staff = (sold((LineKind.GOODS, 1, 1, 650, 2000), discount=discount) for discount in (650, 325))
+    assert '"purpose":"GIFT"' in entry_of(gift) and '"value":{"base":"0.00","discount":"6.50"}' in entry_of(gift)
+    assert '"purpose":"STANDARD"' in entry_of(staff) and '"value":{"base":"2.71","discount":"3.25"}' in entry_of(staff)
+    tip = entry_of(sold((LineKind.TIP, 0, 1, 100, None)))
+    assert '"concept":"SERVICE"' in tip and '"text":"Pourboire"' in tip
+
+
+def test_cups_that_come_back_are_returns_and_lower_the_sums() -> None:
+    _, receipt = records(sold((LineKind.GOODS, 1, 1, 650, 2000), (LineKind.CUP_BACK, 3, -3, 100, None)))
+    assert (
+        '"quantity":"3"' in canonical(receipt.body).decode() and '"type":"RETURN"' in canonical(receipt.body).decode()
+    )
+    assert receipt.body["totals"] == {"vat": {"amount": "1.08", "exclusive": "2.42", "inclusive": "3.50"}}
+
+
+def test_lines_rates_and_totals_agree_to_the_cent() -> None:
+    _, receipt = records(
+        sold(
+            *[(LineKind.GOODS, 1, 1, 350, 2000)] * 3,
+            (LineKind.GOODS, 2, 1, 320, 1000),
+            (LineKind.GOODS, 2, 1, 435, 1000),
+        )
+    )
+    assert receipt.body["totals"] == {"vat": {"amount": "2.44", "exclusive": "15.61", "inclusive": "18.05"}}
+    assert [entry_of(sold(*[(LineKind.GOODS, 1, 1, 350, 2000)] * 3), at).count('"2.91"') for at in range(3)] == [
+        0,
+        0,
+        2,
+    ]
+
+
+# --- Texts, price lists, rates ----------------------------------------------------------------------------------
+
+
+def test_a_name_is_cleaned_and_never_refused() -> None:
+    assert '"text":"Fish + chips"' in entry_of(sold((LineKind.GOODS, 2, 1, 435, 1000)))
+    assert '"text":"Article 5"' in entry_of(sold((LineKind.GOODS, 5, 1, 100, 550)))
+
+
+def test_an_amount_that_was_typed_is_the_open_product() -> None:
+    sale = SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_line(650),)), (Tender(TenderKind.CASH, 650, b""),))
+    entry = Entry(bytes(16), 1, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
+    begins, receipt = records_of(entry, sale, DECLARED, PRICES)
+    assert begins.time_ms == SOLD_MS and '"label":"STAFF"' in golden(begins)
+    assert '"text":"Bar"' in golden(receipt) and '"exclusive":"5.42"' in golden(receipt)
+    with pytest.raises(NoPriceList, match="'Bar'"):
+        records_of(entry, sale, DECLARED, None)
+
+
+def test_a_sale_waits_for_the_price_list_that_it_names() -> None:
+    sale = sold(*BEERS)
+    entry = Entry(bytes(16), 1, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
+    with pytest.raises(NoPriceList, match="has not arrived"):
+        records_of(entry, sale, DECLARED, None)
+
+
+def test_a_rate_that_france_does_not_have_shows_before_anything_is_sold() -> None:
+    german = Catalogue((Product(1, "Bier", "", 500, 1900), Product(2, "Brot", "", 500, 550, away_rate=700)))
+    assert [product.number for product in CODES.unknown(german)] == [1, 2]
+    assert CODES.unknown(PRICES) == ()
+    with pytest.raises(NoVatCode, match="no VAT of 19 %"):
+        records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
+
+
+# --- Payments ---------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("tender", "payment"),
+    [
+        (Tender(TenderKind.WRISTBAND, 650, bytes(16)), {"type": "OTHER", "name": "Cashless"}),
+        (Tender(TenderKind.CASH, 650, b""), {"type": "CASH"}),
+        (Tender(TenderKind.CARD, 650, b""), {"type": "OTHER", "name": "Card"}),
+        (
+            Tender(TenderKind.CARD, 650, b"************1234 A1B2"),
+            {"type": "CARD", "number": "************1234", "kind": "DEBIT"},
+        ),
+        (
+            Tender(TenderKind.CARD, 650, b"4970101234561234 "),
+            {"type": "CARD", "number": "************1234", "kind": "DEBIT"},
+        ),
+        (Tender(TenderKind.VOUCHER, 650, b"V17"), {"type": "VOUCHER", "number": "V17", "kind": "SINGLE"}),
+        (Tender(TenderKind.GIVEN, 650, b""), {"type": "OTHER", "name": "Free"}),
+    ],
+)
+def test_each_tender_is_a_payment(tender: Tender, payment: dict[str, str]) -> None:
+    details = {"amount": "6.50", "currency": "EUR"}
+    assert payments([tender], WristbandPayment.OTHER) == [{**payment, "details": details}]
+
+
+def test_a_wristband_can_be_declared_as_a_card_or_a_voucher() -> None:
+    paid = [Tender(TenderKind.WRISTBAND, 650, bytes(16))]
+    (card,), (voucher,) = payments(paid, WristbandPayment.PREPAID), payments(paid, WristbandPayment.VOUCHER)
+    assert (card["type"], card["number"], card["kind"]) == ("CARD", "****", "PREPAID")
+    assert (voucher["type"], voucher["number"], voucher["kind"]) == ("VOUCHER", "WRISTBAND", "MULTIPLE")
+
+
+def test_a_free_drink_has_a_payment_too() -> None:
+    assert payments([], WristbandPayment.OTHER) == [
+        {"type": "OTHER", "name": "Free", "details": {"amount": "0.00", "currency": "EUR"}}
+    ]
+
+
+def test_more_tenders_than_the_api_takes_are_added_up() -> None:
+    cards = [Tender(TenderKind.CARD, 100, b"************%04d " % at) for at in range(SALE_TENDERS_MAX - 1)]
+    found = payments([*cards, Tender(TenderKind.CASH, 50, b"")], WristbandPayment.OTHER)
+    assert [one["details"] for one in found] == [
+        {"amount": "15.00", "currency": "EUR"},
+        {"amount": "0.50", "currency": "EUR"},
+    ]
+
+
+# --- Limits and formats -----------------------------------------------------------------------------------------
+
+
+def test_our_own_limits_are_narrower_than_those_of_the_api() -> None:
+    assert SALE_LINES_MAX <= 1000
+    assert PRODUCT_NAME_CHARS_MAX <= TEXT_CHARS_MAX
+    assert len(TenderKind) <= PAYMENTS_MAX, "added up by kind, they always fit"
+    largest = -AMOUNT_MINOR_MAX * max(SALE_LINES_MAX, SALE_TENDERS_MAX)
+    assert re.fullmatch(r"(-)?\d{1,12}(\.\d{1,8})?", amount(2 * largest))
+
+
+NUMBER: Final = re.compile(r"[0-9A-Z_/\-.]{1,20}")
+
+
+@pytest.mark.parametrize("name", ["B07", "Bar à vin", "Главная сцена", "🍺", "x" * 64, "Straße 7", "-"])
+@pytest.mark.parametrize("receipt", [1, 999_999, 1_000_000, 2**32 - 1])
+def test_every_register_has_document_numbers(name: str, receipt: int) -> None:
+    assert NUMBER.fullmatch(document_number(name, b"\xff" * 16, receipt))
+
+
+def test_a_register_that_counts_from_one_again_repeats_no_number() -> None:
+    assert document_number("B07", b"first" + bytes(11), 1) != document_number("B07", b"later" + bytes(11), 1)
+
+
+def test_times_have_25_characters_also_when_clocks_go_back() -> None:
+    half_past_two = 1_792_888_200_000
+    assert [stamp(half_past_two + hour * 3_600_000, PARIS) for hour in (0, 1)] == [
+        "2026-10-25T02:30:00+02:00",
+        "2026-10-25T02:30:00+01:00",
+    ]
+    assert {len(stamp(time_ms, PARIS)) for time_ms in (0, SOLD_MS, 2**53)} == {25}
+
+
+def test_what_is_exempt_needs_no_code_of_a_rate() -> None:
+    assert VatCodes({}, "EXEMPT").of(None) is VatCodes({}, "EXEMPT").of(0) is None

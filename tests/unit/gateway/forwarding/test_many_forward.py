@@ -1,0 +1,46 @@
+"""Forty readers may forward to one settlement service: a receipt that one of them published is not repeated by all."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from gateway.forwarding.settlement import DeviceLogs
+from mesh.core.acknowledgement import sign_receipt
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.shell.devices.device import open_device
+from tests.factory import LogWriter, Venue
+from tests.unit.mesh.core.test_receipt import receipt_about
+
+
+@pytest.mark.parametrize(("role", "published"), [(Role.READER, 1), (Role.GATEWAY, 2)])
+async def test_device_that_sells_publishes_no_receipt_that_the_mesh_has(
+    tmp_path: Path, role: Role, published: int
+) -> None:
+    venue = Venue()
+    bar, settlement = LogWriter(venue.device("bar", Role.READER)), venue.device("settlement", Role.SETTLEMENT)
+    first = receipt_about(bar, settlement)
+    bar.append(999, b"")
+    later = receipt_about(bar, settlement)
+    async with open_device(venue.device("forwards", role).write_directory(tmp_path / "device")) as device:
+        logs = DeviceLogs(device)
+        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_receipt(settlement.sign, first))
+        before = device.entries_held
+        await logs.publish(sign_receipt(settlement.sign, replace(first, sum_minor=1)))
+        await logs.publish(sign_receipt(settlement.sign, later))
+        assert device.entries_held - before == published
+
+
+async def test_restarted_gateway_does_not_publish_its_receipts_again(tmp_path):
+    venue = Venue()
+    bar, settlement = LogWriter(venue.device("bar", Role.READER)), venue.device("settlement", Role.SETTLEMENT)
+    directory = venue.device("gateway", Role.GATEWAY).write_directory(tmp_path / "device")
+    added = []
+    for _ in range(2):
+        async with open_device(directory) as device:
+            before = device.entries_held
+            await DeviceLogs(device).publish(sign_receipt(settlement.sign, receipt_about(bar, settlement)))
+            added.append(device.entries_held - before)
+    assert added == [2, 0]  # A genesis and the receipt, then nothing.

@@ -1,0 +1,148 @@
+"""Reading a ledger while it grows, backups of it, and copies that are none."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import apsw
+import pytest
+
+from gateway.settlement.audit import audit
+from gateway.settlement.backups import Found, back_up, look_at
+from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.report import ledger_report
+from gateway.settlement.rows import LedgerDamaged
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement_api import OfferedRun
+from mesh.core.kinds import Role
+from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
+from mesh.shell.system.files import AlreadyThere
+from tests.factory import LogWriter, Venue, Wristband
+
+VENUE = Venue("Copies")
+
+
+class Service:
+    """The ledger of a service that runs, and what bars send it."""
+
+    def __init__(self, directory: Path) -> None:
+        self.path = directory / DATABASE_FILE
+        self._bars = 0
+        self.start()
+
+    def start(self) -> None:
+        self.ledger = SqliteLedger(self.path, VENUE.root)
+
+    def hear_of_another_bar(self) -> None:
+        """Three entries of a till, three of a bar."""
+        self._bars += 1
+        till = LogWriter(VENUE.device(f"till {self._bars}", Role.TILL))
+        bar = LogWriter(VENUE.device(f"bar {self._bars}", Role.READER))
+        for number in range(2):
+            band = Wristband(VENUE, 10 * self._bars + number)
+            band.issue(till, 2000)
+            band.sell(bar, 650)
+        self.ledger.accept([OfferedRun(*run) for log in (till, bar) for run in log.runs()])
+
+
+@pytest.fixture
+def service(tmp_path: Path) -> Iterator[Service]:
+    made = Service(tmp_path)
+    made.hear_of_another_bar()
+    yield made
+    made.ledger.close()
+
+
+def test_ledger_that_is_looked_at_stays_as_it_was_while_entries_arrive(service: Service) -> None:
+    with closing(SqliteLedger(service.path, VENUE.root, read_only=True)) as looked_at:
+        before = ledger_report(looked_at)
+        service.hear_of_another_bar()
+        assert ledger_report(looked_at) == before
+        assert len(looked_at.changes(0, 100).heads) == 2
+    assert service.ledger.totals().entries == 12
+
+
+def test_backup_of_a_running_service_is_whole_and_each_restore_of_it_is_another_life(
+    service: Service, tmp_path: Path
+) -> None:
+    backup, epochs = tmp_path / "backup.db", set()
+    assert back_up(service.path, VENUE.root.venue_id, backup) == 6
+    service.hear_of_another_bar()
+    for name in ("one", "two"):
+        restored = tmp_path / name / DATABASE_FILE
+        restored.parent.mkdir()
+        shutil.copy(backup, restored)
+        assert look_at(restored) is Found.WHOLE
+        with closing(SqliteLedger(restored, VENUE.root)) as ledger:
+            epochs.add(ledger.epoch)
+        assert (audit(restored.parent, VENUE.root).entries, audit(restored.parent, VENUE.root).differences) == (6, ())
+    assert len({*epochs, service.ledger.epoch}) == 3
+
+
+def test_backup_replaces_no_file(service: Service, tmp_path: Path) -> None:
+    earlier = tmp_path / "backup.db"
+    earlier.write_bytes(b"the backup of Friday")
+    with pytest.raises(AlreadyThere):
+        back_up(service.path, VENUE.root.venue_id, earlier)
+    assert earlier.read_bytes() == b"the backup of Friday"
+
+
+def test_damaged_ledger_is_told_and_makes_no_backup(service: Service, tmp_path: Path) -> None:
+    service.ledger.close()
+    with service.path.open("r+b") as file:
+        file.seek(4096 * 3)
+        file.write(b"\xff" * 4096)
+    before = set(tmp_path.iterdir())
+    with pytest.raises(LedgerDamaged, match="is damaged"):
+        back_up(service.path, VENUE.root.venue_id, tmp_path / "backup.db")
+    assert set(tmp_path.iterdir()) == before
+
+
+def test_copy_of_the_file_alone_is_told_from_a_ledger(service: Service, tmp_path: Path) -> None:
+    copy = tmp_path / "copy.db"
+    assert look_at(copy) is Found.NOTHING
+    shutil.copy(service.path, copy)
+    with pytest.raises(LedgerDamaged, match="there is no ledger in it"):
+        look_at(copy)
+    service.ledger.close()
+    assert look_at(service.path) is Found.WHOLE
+    service.start()
+    service.hear_of_another_bar()
+    shutil.copy(service.path, copy)
+    assert look_at(service.path) is Found.WHOLE
+    assert look_at(copy) is Found.WITHOUT_ITS_LOG
+    copy.write_bytes(b"")
+    with pytest.raises(LedgerDamaged, match="there is no ledger in it"):
+        look_at(copy)
+
+
+def test_backup_beside_the_log_of_the_ledger_that_it_replaces_is_not_opened(service: Service, tmp_path: Path) -> None:
+    back_up(service.path, VENUE.root.venue_id, tmp_path / "backup.db")
+    cut_off = tmp_path / "cut off" / DATABASE_FILE
+    cut_off.parent.mkdir()
+    shutil.copy(f"{service.path}-wal", f"{cut_off}-wal")
+    shutil.copy(tmp_path / "backup.db", cut_off)
+    with pytest.raises(LedgerDamaged, match="belongs to another ledger"):
+        look_at(cut_off)
+
+
+def test_start_says_who_reads_the_file_that_it_cannot_write_out(
+    service: Service, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("gateway.settlement.database.BUSY_MS", 1)
+    service.ledger._db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
+    with closing(SqliteLedger(service.path, VENUE.root, read_only=True)):
+        service.ledger.close()
+        service.start()
+        assert "is being read by" in capsys.readouterr().err
+        service.hear_of_another_bar()
+    assert service.ledger.totals().entries == 12
+
+
+def test_cache_holds_the_pages_of_the_largest_batch_so_that_each_is_written_once(service: Service) -> None:
+    ((minus_kib,),) = service.ledger._db.execute("PRAGMA cache_size").fetchall()
+    assert isinstance(minus_kib, int)
+    assert -minus_kib * 1024 > 3 * UPSTREAM_BATCH_BYTES_MAX, "with its indexes an entry takes twice its bytes"

@@ -1,0 +1,321 @@
+"""What `tapmesh settlement show` says when a night is closed: cash by till, devices beyond caps, what is borne."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+from gateway.settlement.audit import audit
+from gateway.settlement.ledger import Account
+from gateway.settlement.products import cashier_names
+from gateway.settlement.report import ledger_report
+from gateway.settlement.show import shown
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.takings import Report, takings, total
+from gateway.settlement.takings_report import cash_lines, product_lines, product_rows, rows, wristband_rows
+from gateway.settlement_api import OfferedRun
+from mesh.core.currency import Currency
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.offline_limits import Limit, StatedLimits
+from mesh.core.online_check import CheckRequest, Verdict
+from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.entries.end import EndBody
+from mesh.entries.reimbursement import BorneBody
+from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
+from mesh.entries.staff import Cashier, Staff
+from mesh.entries.tap_body import TapBody
+from mesh.entries.wristband_record import record_hash
+from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.register.sales import TYPED
+from mesh.views.wristbands.number import number_of
+from reader.orders.order import Part, Rung
+from reader.orders.pricing import Priced
+from tests.factory import NOON_MS, LogWriter, Venue, Wristband
+
+NOW_MS: Final = NOON_MS + 7_200_000
+
+
+class Night:
+    """Two tills, two bars, an office that set caps, and the ledger of it all."""
+
+    def __init__(self, directory: Path) -> None:
+        self.venue = Venue()
+        self.directory = directory
+        self.ledger = SqliteLedger(directory / "settlement.db", self.venue.root)
+        self.tills = [LogWriter(self.venue.device(f"Till {number}", Role.TILL)) for number in (1, 2)]
+        self.bars = [LogWriter(self.venue.device(f"Bar {number}", Role.READER)) for number in (1, 2)]
+        self.office = LogWriter(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
+        self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
+
+    def decide(self, limits: StatedLimits) -> None:
+        fields = DocumentFields("Night", "EUR", 2, ("Main",), 5000, self.venue.root.venue_id[:4], bytes(16), limits)
+        self.office.append(Kind.VENUE_CHANGE, first_document(self.office.log_id, fields))
+
+    def settle(self) -> list[str]:
+        """What is shown once everything has come."""
+        logs = [*self.tills, *self.bars, self.control, self.office]
+        self.ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+        assert self.ledger.totals().balanced
+        return self.shown()
+
+    def shown(self) -> list[str]:
+        return list(shown(self.ledger, NOW_MS))
+
+
+@pytest.fixture
+def night(tmp_path: Path) -> Iterator[Night]:
+    night = Night(tmp_path)
+    with closing(night.ledger):
+        yield night
+
+
+def test_cash_is_shown_for_each_box_in_the_currency_of_the_event_and_comes_to_the_account(night: Night) -> None:
+    night.decide(StatedLimits())
+    bands = [Wristband(night.venue, number) for number in range(2)]
+    for till, band in zip(night.tills, bands, strict=True):
+        band.issue(till, 2000)
+    bands[0].top_up(night.tills[1], 500)
+    bands[0].sell(night.bars[0], 300)
+    bands[1].tap(night.tills[0], Operation.PAYOUT, 1500)
+    lines = night.settle()
+    assert "  Till 1: EUR 5.00 (EUR 20.00 taken, EUR 15.00 paid out)" in lines
+    assert "  Till 2: EUR 25.00 (EUR 25.00 taken, EUR 0.00 paid out)" in lines
+    assert not any(line.startswith("  Bar") and "taken" in line for line in lines), "a bar has no such box"
+    report: dict[str, Any] = ledger_report(night.ledger)
+    assert sum(till["box_minor"] for till in report["cash"]) == report["accounts"]["top_up_cash"] == 3000
+
+
+def test_bars_that_did_not_close_are_named_and_a_device_that_runs_twice(night: Night) -> None:
+    never = night.venue.device("Bar 3", Role.READER)
+    night.office.append(Kind.DEVICE, never.certificate.der)
+    night.control.append(Kind.END, EndBody(None, ()).encode())
+    copies = [LogWriter(night.bars[1].device, number=number) for number in (1, 2)]
+    for copy in copies:
+        copy.abort(bytes(16), b"")
+    night.ledger.accept([OfferedRun(*run) for copy in copies for run in copy.runs()])
+    lines = night.settle()
+    assert not any("Bar 1" in line for line in lines), "it closed"
+    assert lines[lines.index("  Bar 3, last heard of: never") - 1].startswith("not closed")
+    assert "  Till 1, last heard of: 02:00:00 ago" in lines
+    assert [line for line in lines if line.startswith("TWO MACHINES RUN AS")] == [
+        "TWO MACHINES RUN AS Bar 2: stop the copy, and keep both directories"
+    ]
+    report: dict[str, Any] = ledger_report(night.ledger)
+    assert [bar["device"] for bar in report["open"] if bar["heard_ms"] is None] == ["Bar 3"]
+
+
+def test_a_till_that_signed_more_than_its_caps_is_named(night: Night) -> None:
+    Wristband(night.venue, 1).issue(night.tills[0], 1000)
+    Wristband(night.venue, 2).issue(night.tills[1], 1_000_000)
+    assert not any(line.startswith("look at") for line in night.settle()), "no caps are known here yet"
+    night.decide(StatedLimits(top_up_cap_minor=1000, till_top_ups_cap_minor=2000))
+    (first, second) = [line for line in night.settle() if line.startswith("look at")]
+    assert first.startswith("look at Till 2: it put EUR 10000.00 on a wristband in one tap")
+    assert "tapmesh venue revoke 'Till 2'" in second
+
+
+def test_no_till_of_an_earlier_version_is_allowed_to_pay_out_what_a_stolen_one_made_up(night: Night) -> None:
+    band = Wristband(night.venue, 1)
+    band.issue(night.tills[0], 1_000_000)
+    asked = record_hash(band.sealed)
+    night.control.append(Kind.CHECK_REQUEST, CheckRequest(band.card, asked, Limit.CEILING).encode())
+    night.settle()
+    assert answer(night) == (Verdict.ALLOWED, 1_000_000), "no caps are known here yet"
+    night.decide(StatedLimits(payout_cap_minor=8000))
+    night.settle()
+    assert answer(night) == (Verdict.ALLOWED, 8000)
+
+
+def answer(night: Night) -> tuple[Verdict, int]:
+    (question,) = night.ledger.answered(0, 9).questions
+    assert question.judgement is not None
+    return question.judgement.verdict, question.judgement.allowed_minor
+
+
+def test_what_wristbands_show_of_a_dead_till_and_a_dead_bar_is_named_and_not_booked(night: Night) -> None:
+    night.decide(StatedLimits())
+    dead_till, dead_bar = LogWriter(night.tills[1].device, number=1), LogWriter(night.bars[1].device, number=1)
+    band = Wristband(night.venue, 1)
+    band.issue(night.tills[0], 1000)
+    band.top_up(dead_till, 500)
+    band.sell(night.bars[0], 300)
+    band.sell(dead_bar, 200)
+    band.sell(dead_bar, 250)
+    band.sell(night.bars[0], 10)
+    given_up = band.propose(night.bars[0].device, Operation.SALE, 100)
+    night.bars[0].abort(given_up.tap_id, given_up.written)
+    band.sealed = given_up.written
+    band.sell(night.bars[0], 20)
+    assert [line for line in night.settle() if line.startswith("not in the books")] == [
+        f"not in the books: {what} put on. Wristbands show them, and that {name} was the last to write"
+        for name, what in (
+            ("Bar 2", "2 taps whose entries have not come here, EUR 4.50 spent and EUR 0.00"),
+            ("Till 2", "1 tap whose entries have not come here, EUR 0.00 spent and EUR 5.00"),
+        )
+    ]
+    night.ledger.accept([OfferedRun(*run) for log in (dead_till, dead_bar) for run in log.runs()])
+    assert not any(line.startswith("not in the books") for line in night.shown())
+
+
+def test_what_the_venue_bears_is_booked_and_named_with_wristband_till_and_purchase(night: Night) -> None:
+    night.decide(StatedLimits(copy_cap_minor=200))
+    band = Wristband(night.venue, 1)
+    band.issue(night.tills[0], 1000)
+    consumed, copy = record_hash(band.sealed)[:16], band.clone()
+    band.sell(night.bars[0], 300)
+    theirs = copy.sell(night.bars[1], 400)
+    night.settle()
+    night.tills[0].append(Kind.BORNE, BorneBody(band.card, consumed, theirs.tap_id, 400).encode())
+    Wristband(night.venue, 2).reissue(night.tills[0], band, 700)
+    lines, accounts = night.settle(), night.ledger.totals().accounts
+    assert (accounts[Account.BORNE_BY_VENUE], accounts[Account.CARD_LIABILITY], accounts[Account.LOSS]) == (
+        400,
+        -700,
+        0,
+    )
+    number = number_of(band.card)
+    bought = "a copy of it bought for EUR 4.00 at Bar 2"
+    assert f"borne by the venue: EUR 4.00 for wristband {number}, by Till 1: {bought}" in lines
+    assert any(line.startswith(f"look at Till 1: the venue bears EUR 4.00 for wristband {number}") for line in lines)
+    night.tills[0].abort(night.tills[0].ids[-2][:16], b"")
+    night.settle()
+    assert Account.BORNE_BY_VENUE not in {a for a, amount in night.ledger.totals().accounts.items() if amount}
+    assert audit(night.directory, night.venue.root).differences == ()
+
+
+def test_a_tap_id_that_another_bar_repeats_does_not_make_it_the_place_where_a_copy_bought(night: Night) -> None:
+    for number in range(4):
+        band = Wristband(night.venue, number)
+        band.issue(night.tills[0], 1000)
+        consumed, copy = record_hash(band.sealed)[:16], band.clone()
+        band.sell(night.bars[0], 100)
+        theirs = copy.sell(night.bars[1], 400)
+        band.tap(night.bars[0], Operation.SALE, 200, tap_id=theirs.tap_id)
+        night.tills[0].append(Kind.BORNE, BorneBody(band.card, consumed, theirs.tap_id, 400).encode())
+    night.settle()
+    assert {(one.bar, one.bought_minor) for one in night.ledger.borne_by_venue(9)} == {("Bar 2", 400)}
+
+
+def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(night: Night) -> None:
+    night.decide(StatedLimits())
+    first, second = Wristband(night.venue, 1), Wristband(night.venue, 2)
+    first.issue(night.tills[0], 2000)
+    second.issue(night.tills[1], 1000)
+    copy = first.clone()
+    first.sell(night.bars[0], 555)
+    copy.sell(night.bars[1], 777)  # a double spend: both bars are paid
+    second.void(night.bars[1], second.sell(night.bars[1], 200))
+    night.bars[0].time_ms += 3_600_000
+    second.sell(night.bars[0], 100)
+    lines = night.settle()
+    assert "  Bar 1: EUR 6.55" in lines
+    assert "  Bar 2: EUR 7.77 (EUR 9.77 sold, EUR 2.00 given back)" in lines
+    report: dict[str, Any] = ledger_report(night.ledger)
+    assert sum(one["owed_minor"] for one in report["sold"]) == report["sales_minor"] == 1432
+    assert report["left"][0] == {"card": second.card.hex(), "wristband": number_of(second.card), "left_minor": 900}
+
+    hours = takings(night.ledger, lambda time_ms: time_ms - time_ms % 3_600_000)
+    took = {device.name: (one.sales, one.owed_minor, one.put_on_minor) for device, one in hours.by_device()}
+    assert took == {"Bar 1": (2, 655, 0), "Bar 2": (2, 777, 0), "Till 1": (0, 0, 2000), "Till 2": (0, 0, 1000)}
+    assert len({began_ms for _, began_ms in hours.hours}) == 2
+    assert total(hours.hours.values()).owed_minor == report["sales_minor"]
+
+
+def test_takings_go_into_a_spreadsheet_as_text_and_amounts() -> None:
+    bar = Venue().device("=HYPERLINK(1)", Role.READER).certificate
+    report = Report({bar.serial: bar})
+    report.hours[bar.serial, 0].sold_minor = 650
+    report.left_minor[bytes(8)] = 1350
+    euros, table = Currency("EUR", 2), [*rows(report, Currency("EUR", 2), str)]
+    assert table[1] == ["'=HYPERLINK(1)", "0", 0, "6.50", "0.00", "6.50", "0.00", "0.00", *["0.00"] * 3]
+    assert [*wristband_rows(report, euros)][1] == (number_of(bytes(8)), "13.50")
+
+
+def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Night) -> None:
+    night.decide(StatedLimits())
+    beer, fries = Product(1, "Beer", "", 350, 2000), Product(2, "Fries", "", 435, 1000)
+    catalogue = Catalogue((beer, fries)).encode()
+    night.office.append(Kind.CATALOGUE, catalogue)
+    digest, band, bar = decode_catalogue(catalogue).digest, Wristband(night.venue, 1), night.bars[0]
+    band.issue(night.tills[0], 5000)
+
+    def sell(*items: tuple[Product, int]) -> tuple[TapBody, Rung]:
+        order = Priced(digest, items)
+        tap = band.sell(bar, order.total_minor)
+        rung = Rung(tap.tap_id, order.order(0))
+        tender = Tender(TenderKind.WRISTBAND, order.total_minor, tap.tap_id)
+        bar.append(Kind.SALE, SaleBody(len(bar.entries), rung.nonce, rung.order, (tender,)).encode())
+        return tap, rung
+
+    sell((beer, 3))
+    tap, rung = sell((beer, 1), (fries, 2))
+    void = band.void(bar, tap)
+    given_back = Part(TenderKind.WRISTBAND, -void.amount_minor, void.tap_id)
+    bar.append(Kind.SALE, rung.taken_back(void.tap_id).with_part(given_back).sold(99))
+    band.sell(bar, 200)  # an amount that was typed
+    night.settle()
+    sold = takings(night.ledger, lambda time_ms: 0).products
+    assert {name: (one.quantity, one.gross_minor) for name, one in sold.by_name.items()} == {
+        "Beer": (3, 1050),
+        "Fries": (0, 0),
+        TYPED: (0, 200),
+    }
+    assert (sold.by_rate[2000].gross_minor, sold.by_rate[2000].net_minor) == (1050, 875)
+    assert sum(one.gross_minor for one in sold.by_rate.values()) == ledger_report(night.ledger)["sales_minor"]
+    assert [*product_rows(sold, Currency("EUR", 2))][1] == ("Beer", 3, "10.50", "8.75", "1.75")
+    assert any("20 %" in line and "1.75" in line for line in product_lines(sold, Currency("EUR", 2)))
+
+
+def test_what_was_paid_in_cash_and_by_card_is_named_by_bar_and_cashier(night: Night) -> None:
+    night.decide(StatedLimits())
+    band, bar = Wristband(night.venue, 1), night.bars[0]
+    band.issue(night.tills[0], 5000)
+    night.office.append(Kind.STAFF, Staff(bytes(16), (Cashier(1, "Anna", bytes(16)),)).encode())
+    tap = band.sell(bar, 300)
+    for number, (cashier, *tenders) in enumerate(
+        (
+            (1, Tender(TenderKind.WRISTBAND, 300, tap.tap_id), Tender(TenderKind.CASH, 700, b"")),
+            (0, Tender(TenderKind.CARD, 450, b"")),
+            (1, Tender(TenderKind.CASH, -200, b"")),
+        ),
+        1,
+    ):
+        order = Order(b"", cashier, 0, 0, (open_line(sum(tender.amount_minor for tender in tenders)),))
+        bar.append(Kind.SALE, SaleBody(number, bytes([number]) * 16, order, tuple(tenders)).encode())
+    night.settle()
+    report = takings(night.ledger, lambda time_ms: 0)
+    took = total(report.hours.values())
+    assert (took.owed_minor, took.sales) == (300, 2), "the bar has the rest already"
+    names = cashier_names(night.ledger)
+    said = [*cash_lines(report, Currency("EUR", 2), lambda number: names.get(number, ""))]
+    assert [line.split()[-3:] for line in said[:2]] == [["cash", "card", "voucher"], ["5.00", "4.50", "0.00"]]
+    assert [(line.split()[0], line.split()[-1]) for line in said[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
+
+
+def test_a_voucher_that_two_bars_took_is_named_with_both_and_what_went_back_is_not(night: Night) -> None:
+    night.decide(StatedLimits())
+
+    def pays(bar: LogWriter, number: bytes, amount_minor: int, nonce: int, about: bytes = b"") -> None:
+        order, tender = (
+            Order(b"", 0, 0, 0, (open_line(amount_minor),)),
+            Tender(TenderKind.VOUCHER, amount_minor, number),
+        )
+        bar.append(Kind.SALE, SaleBody(nonce, bytes([nonce]) * 16, order, (tender,), about).encode())
+
+    twice, again = b"1" * 20, b"2" * 20
+    pays(night.bars[0], twice, 650, 1)
+    pays(night.bars[1], twice, 1000, 2)
+    pays(night.bars[0], again, 500, 3)
+    pays(night.bars[0], again, -500, 4, bytes([3]) * 16)
+    pays(night.bars[1], again, 500, 5)
+    [named] = [line for line in night.settle() if line.startswith("voucher")]
+    assert named.startswith("voucher 1111-1111-1111-1111-1111 was used 2 times, and each of these sales stands")
+    assert "EUR 6.50 at Bar 1, receipt 1" in named and "EUR 10.00 at Bar 2, receipt 2" in named
+    [said] = ledger_report(night.ledger)["vouchers_used_twice"]
+    assert sorted(sale["amount_minor"] for sale in said["sales"]) == [650, 1000]
+    report = takings(night.ledger, lambda time_ms: 0)
+    assert total(report.hours.values()).other_ways[TenderKind.VOUCHER] == 650 + 1000 + 500

@@ -1,0 +1,202 @@
+"""The ledger is a function of the set of entries: order, partition and repetition of batches change nothing.
+
+What it has to say is known from a ledger that books every wristband from all its taps and adds nothing to sums. And it
+says the same over plain dicts and lists as over SQLite: no rule is in either.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from functools import cache
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from gateway.settlement.ledger import CardBooks
+from gateway.settlement.report import ledger_report
+from gateway.settlement.service import bad_signatures
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.venue_ledger import VenueLedger
+from gateway.settlement_api import OfferedRun
+from mesh.core.chain import encode_run
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.offline_limits import Limit
+from mesh.core.online_check import CheckRequest, Verdict
+from mesh.entries.reimbursement import BorneBody
+from mesh.entries.wristband_record import record_hash
+from tests.factory import LogWriter, Venue, Wristband
+from tests.memory_rows import MemoryRows
+
+
+@cache
+def night() -> tuple[Venue, tuple[LogWriter, ...]]:
+    """A small bad night: a clone and what the venue bears of it, a fork, a forged entry, a restored intent, an abort,
+    poison, a rogue top-up, a void, and a lost wristband whose account is moved twice."""
+    venue = Venue()
+    till = LogWriter(venue.device("till", Role.TILL))
+    bar_a, bar_b = LogWriter(venue.device("bar A", Role.READER)), LogWriter(venue.device("bar B", Role.READER))
+    bands = [Wristband(venue, number) for number in range(4)]
+    for band in bands:
+        band.issue(till, 1000)
+    clone, spent_twice = bands[0].clone(), record_hash(bands[0].sealed)[:16]
+    bands[0].sell(bar_a, 700)
+    theirs = clone.sell(bar_b, 800)
+    till.append(Kind.BORNE, BorneBody(clone.card, spent_twice, theirs.tap_id, 300).encode())
+    taken_back = bands[1].sell(bar_a, 100)
+    bands[1].top_up(bar_b, 5000)
+    bar_a.append(Kind.TAP, b"poison")
+    fork = bar_a.fork()
+    bands[2].sell(bar_a, 50)
+    bands[3].sell(fork, 60)
+    seen_there_only = Wristband(venue, 10)
+    seen_there_only.issue(till, 100)
+    seen_there_only.sell(fork, 15)
+    restarted = LogWriter(bar_a.device, number=1, known=[bar_a])
+    restarted.abort(taken_back.tap_id, taken_back.written)
+    forked_restart = restarted.fork(2)
+    kept = bands[2].sell(bar_b, 5)
+    undo = LogWriter(bar_b.device, number=1, known=[bar_b])
+    undo_fork = undo.fork()
+    undo.abort(kept.tap_id, kept.written)
+    undo_fork.append(999, b"")
+    forked_restart.append(999, b"")
+    again = bands[2].propose(bar_b.device, Operation.SALE, 70)
+    bar_b.append(Kind.TAP, again.encode())
+    bar_b.append(Kind.TAP, again.encode())
+    bar_c = LogWriter(venue.device("bar C", Role.READER))
+    bands[3].sell(bar_c, 10)
+    bar_c.append_forged(Kind.TAP, bands[3].propose(bar_c.device, Operation.SALE, 20).encode())
+    wrong_drink = bands[3].sell(bar_c, 30)
+    bands[3].void(bar_c, wrong_drink, 10)
+    new = Wristband(venue, 4)
+    new.reissue(till, bands[3], 800)
+    mover = LogWriter(venue.device("second till", Role.TILL))
+    Wristband(venue, 5).reissue(mover, bands[3], 800)
+    control = LogWriter(bar_c.device, Lane.CONTROL)
+    overdrawn, logs = one_thing_each(venue, till)
+    for band in (clone, new, overdrawn):
+        control.append(Kind.CHECK_REQUEST, CheckRequest(band.card, record_hash(band.sealed), Limit.CEILING).encode())
+    return venue, (till, bar_a, fork, bar_b, restarted, forked_restart, undo, undo_fork, bar_c, mover, control, *logs)
+
+
+def one_thing_each(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWriter]]:
+    """Wristbands of which one thing alone is unusual: a copy; a tap id that comes back; a void of more than was sold;
+    and, given back to be asked about, one that spent what a till had given up and put on it all the same."""
+    bar = LogWriter(venue.device("bar D", Role.READER))
+    later = LogWriter(bar.device, number=1, known=[bar])
+    copied, sold_again, taken_back, overdrawn = (Wristband(venue, number) for number in range(6, 10))
+    for band in (copied, sold_again, taken_back, overdrawn):
+        band.issue(till, 100)
+    copy = copied.clone()
+    copied.sell(bar, 10)
+    copy.sell(later, 20)
+    sale = sold_again.sell(bar, 30)
+    sold_again.tap(later, Operation.SALE, 35, tap_id=sale.tap_id)
+    taken_back.void(later, taken_back.sell(bar, 40), 41)
+    other_till = LogWriter(venue.device("third till", Role.TILL))
+    never_paid = overdrawn.propose(other_till.device, Operation.TOP_UP, 50)
+    other_till.abort(never_paid.tap_id, never_paid.written)
+    overdrawn.sealed = never_paid.written
+    overdrawn.sell(bar, 130)
+    return overdrawn, [bar, later, other_till]
+
+
+def pieces() -> list[OfferedRun]:
+    """Every log cut before each entry whose predecessor's signature is good, so that each piece may be sent alone."""
+    _, logs = night()
+    found = []
+    for log in logs:
+        start = 0
+        for end in range(1, len(log.entries) + 1):
+            if not bad_signatures(0, log.entries[end - 1 : end], log.device.public_key):
+                run = log.entries[start:end]
+                found.append(OfferedRun(log.log_id, len(run), encode_run(run)))
+                start = end
+    return found
+
+
+def books_in_sqlite(batches: Sequence[Sequence[OfferedRun]], verify_after: frozenset[int]) -> dict[str, object]:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        closing(SqliteLedger(Path(directory) / "settlement.db", night()[0].root)) as ledger,
+    ):
+        return books_after(batches, verify_after, lambda: ledger)
+
+
+def books_in_memory(batches: Sequence[Sequence[OfferedRun]], verify_after: frozenset[int]) -> dict[str, object]:
+    """The service starts again before each batch: what it held in memory has to be among the rows."""
+    rows, root = MemoryRows(), night()[0].root
+    VenueLedger(rows, root).book_anew()
+    return books_after(batches, verify_after, lambda: VenueLedger(rows, root))
+
+
+def books_after(
+    batches: Sequence[Sequence[OfferedRun]], verify_after: frozenset[int], opened: Callable[[], VenueLedger]
+) -> dict[str, object]:
+    """The ledger after these batches, what was missing sent again until nothing is; signatures checked now and then."""
+    for number, batch in enumerate(batches):
+        store = opened()
+        store.accept(list(batch))
+        if number in verify_after:
+            verify(store)
+    store = opened()
+    for run in pieces():
+        store.accept([run])
+    verify(store)
+    report = ledger_report(store)
+    del report["epoch"]
+    report["receipts"] = sorted(
+        (s.log_id, s.head, s.count, s.sum_minor, s.verified_up_to, s.set_aside) for s in store.changes(0, 1000).heads
+    )
+    report["answers"] = {one.record_hash: one.judgement for one in store.answered(0, 1000).questions}
+    return report
+
+
+def verify(store: VenueLedger) -> None:
+    while work := store.next_unverified(3):
+        store.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+
+
+@cache
+def expected() -> dict[str, object]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("gateway.settlement.accounts.stands_alone", lambda *_: False)
+        patch.setattr(CardBooks, "is_plain", False)
+        return books_in_sqlite([], frozenset())
+
+
+def test_the_night_has_in_it_what_makes_order_matter() -> None:
+    books = expected()
+    assert books["balanced"]
+    assert [books[name] != [] for name in ("conflicts", "contested", "set_aside")] == [True] * 3
+    accounts = books["accounts"]
+    assert isinstance(accounts, dict)
+    assert accounts["moved"] == 0, "nothing stays on its way"
+    assert {name for name, amount in accounts.items() if amount == 0} == {"moved"}
+    answers = books["answers"]
+    assert isinstance(answers, dict)
+    assert {one.verdict for one in answers.values()} == {Verdict.HELD, Verdict.OVERDRAWN}
+
+
+@pytest.mark.proves("S1.12")
+@settings(max_examples=40)
+@given(st.data())
+@pytest.mark.full
+def test_any_order_partition_and_repetition_of_batches_gives_the_same_books(data: st.DataObject) -> None:
+    runs = pieces()
+    order = data.draw(st.lists(st.sampled_from(range(len(runs))), max_size=len(runs)))
+    # Each log from its beginning, or nearly everything would have to wait for what comes before it.
+    of_log = [[n for n, run in enumerate(runs) if run.log_id == log] for log in sorted({run.log_id for run in runs})]
+    turns = data.draw(st.permutations([log for log, own in enumerate(of_log) for _ in own]))
+    order = [*order, *(of_log[log].pop(0) for log in turns)]
+    cuts = sorted(data.draw(st.sets(st.integers(1, len(order) - 1), max_size=8)))
+    bounds = [0, *cuts, len(order)]
+    batches = [[runs[n] for n in order[a:b]] for a, b in pairwise(bounds)]
+    verify_after = data.draw(st.frozensets(st.integers(0, len(batches) - 1), max_size=3))
+    assert books_in_sqlite(batches, verify_after) == expected()
+    assert books_in_memory(batches, verify_after) == expected()

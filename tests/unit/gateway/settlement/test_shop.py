@@ -1,0 +1,102 @@
+"""What the online shop is answered where it asks for what cannot be, and who is let in."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from gateway.settlement.service import SettlementService
+from gateway.settlement.shop import SECRET_FILE, BadShopSecret, Shop, read_shop_secrets
+from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.core.kinds import Role
+from mesh.shell.system.files import KeyFileExposed
+from mesh.web.http import Request, Response
+from tests.factory import Venue
+from tests.stocked import Office, offered
+
+SECRETS = [b"the old one", b"the new one"]
+BEER = {"bar": "Bar A", "product": "Beer", "number": 1}
+
+
+@pytest.fixture
+async def shop(tmp_path: Path) -> AsyncIterator[Shop]:
+    venue = Venue()
+    office, settlement = Office(venue), venue.device("settlement", Role.SETTLEMENT)
+    office.deliver({("Bar A", 1): 3})
+    with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
+        ledger.accept(offered([office.log]))
+        yield Shop(SettlementService(ledger, settlement.certificate, settlement), SECRETS)
+
+
+async def ask(shop: Shop, method: str, path: str, body: object = None, shown: str = "Bearer the new one") -> Response:
+    data = body if isinstance(body, bytes) else json.dumps(body).encode()
+    return await shop.answer(Request(method, path, {}, data, {"authorization": shown} if shown else {}))
+
+
+@pytest.mark.parametrize(
+    ("shown", "status"),
+    [
+        ("Bearer the new one", 200),
+        ("bearer the old one", 200),
+        ("", 401),
+        ("Bearer", 401),
+        ("Bearer ", 401),
+        ("Bearer the new on\u00e9", 401),
+        ("Basic the new one", 401),
+    ],
+)
+async def test_only_who_shows_a_secret_is_let_in(shop: Shop, shown: str, status: int) -> None:
+    answer = await ask(shop, "PUT", "/v1/orders/1", BEER, shown)
+    assert answer.status == status
+    assert ("www-authenticate" in answer.headers) == (status == 401)
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "status", "said"),
+    [
+        ("PUT", "/v1/orders/", BEER, 404, "an id has 1 to 64 letters"),
+        ("PUT", f"/v1/orders/{'x' * 65}", BEER, 404, "an id has"),
+        ("PUT", "/v1/orders/a%20b", BEER, 404, "an id has"),
+        ("POST", "/v1/orders/1", BEER, 405, "PUT, DELETE"),
+        ("PUT", "/v1/orders/1", b"[" * 4000, 400, "the body is JSON like"),
+        ("PUT", "/v1/orders/1", b"\xff", 400, "the body is JSON like"),
+        ("PUT", "/v1/orders/1", {**BEER, "number": 0}, 400, "the body is JSON like"),
+        ("PUT", "/v1/orders/1", {**BEER, "number": True}, 400, "the body is JSON like"),
+        ("PUT", "/v1/orders/1", {**BEER, "colour": "red"}, 400, "the body is JSON like"),
+        ("PUT", "/v1/orders/1", {**BEER, "product": "Wine"}, 400, "'Wine' is not on the price list. Nothing was taken"),
+        ("PUT", "/v1/orders/1", {**BEER, "bar": "Bar Z"}, 400, "no Beer was ever delivered to a bar 'Bar Z'"),
+        ("PUT", "/v1/orders/1", {**BEER, "number": 4}, 409, "only 3 Beer were left at Bar A"),
+    ],
+)
+async def test_shop_is_told_what_is_wrong_and_nothing_is_taken(
+    shop: Shop, method: str, path: str, body: object, status: int, said: str
+) -> None:
+    answer = await ask(shop, method, path, body)
+    assert answer.status == status
+    assert said in json.loads(answer.body)["error"]
+    assert json.loads((await ask(shop, "PUT", "/v1/orders/all", {**BEER, "number": 3})).body)["taken"]
+
+
+async def test_same_id_for_something_else_is_an_error_and_the_order_stays(shop: Shop) -> None:
+    first = await ask(shop, "PUT", "/v1/orders/1", BEER)
+    assert (await ask(shop, "PUT", "/v1/orders/1", {**BEER, "number": 2})).status == 422
+    assert await ask(shop, "PUT", "/v1/orders/1", BEER) == first
+
+
+def test_secret_is_made_once_and_has_to_be_private_and_long(tmp_path: Path) -> None:
+    (secret,) = read_shop_secrets(tmp_path)
+    path = tmp_path / SECRET_FILE
+    assert read_shop_secrets(tmp_path) == [secret]
+    assert path.stat().st_mode & 0o777 == 0o600
+    path.write_bytes(secret + b"\n" + secret[::-1])
+    assert read_shop_secrets(tmp_path) == [secret, secret[::-1]], "two while it is changed"
+    path.write_bytes(secret + b"\n1234")
+    with pytest.raises(BadShopSecret, match="nothing was started"):
+        read_shop_secrets(tmp_path)
+    path.chmod(0o640)
+    with pytest.raises(KeyFileExposed):
+        read_shop_secrets(tmp_path)

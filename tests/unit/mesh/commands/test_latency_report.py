@@ -1,0 +1,58 @@
+"""What `tapmesh latency` makes of the figures, for people and for programs."""
+
+from __future__ import annotations
+
+import pytest
+
+from mesh.commands.latency import Report, WhichReader, reader_lines, report_lines
+from mesh.core.kinds import Role
+from mesh.entries.latency_body import Measure, TapTimes, summed_up
+from mesh.views.monitoring.latency import LatencyView
+from tests.factory import Venue
+from tests.unit.mesh.views.monitoring.test_latency import everything, told
+
+GREEN: dict[int, int] = {Measure.READ: 20_000, Measure.COMMIT: 5_000, Measure.TOTAL: 66_000}
+TORN: dict[int, int] = {Measure.READ: 30_000, Measure.UNFINISHED: 41_000}
+
+
+def report(*names: str) -> Report:
+    """At each reader two taps were paid, and one was torn."""
+    venue, view = Venue(), LatencyView()
+    taps = [TapTimes(bytes(16), durations) for durations in (GREEN, GREEN, TORN)]
+    for name in names:
+        told(view, venue.device(name, Role.READER), [summed_up(taps).encode()])
+    return Report(view.venue(everything), view.readers(everything))
+
+
+def row(lines: list[str], name: str) -> list[str]:
+    (found,) = [line for line in lines if line.strip().startswith(name)]
+    return found.strip().removeprefix(name).split()
+
+
+@pytest.mark.proves("S2.10")
+def test_unfinished_taps_are_counted_and_whole_taps_mean_finished_ones() -> None:
+    said = report("Bar A", "Bar B")
+    lines = report_lines(said)
+    assert row(lines, "unfinished taps")[0] == "2"
+    assert row(lines, "whole tap")[0] == "4"
+    assert row(lines, "read")[0] == "6"
+    fields = said.fields()
+    assert (fields["taps"], fields["refused"], fields["unfinished"]) == (4, 0, 2)
+
+
+@pytest.mark.proves("S2.12")
+def test_one_reader_is_shown_by_stage() -> None:
+    said = report("Bar A", "Bar B")
+    one = said.reader("bar a")
+    lines = reader_lines(one)
+    assert lines[0] == f"Bar A, {one.device.fingerprint}"
+    assert (row(lines, "whole tap")[0], row(lines, "read")[0], row(lines, "unfinished taps")[0]) == ("2", "3", "1")
+    assert said.reader(one.device.fingerprint[:9]) is one
+    assert said.reader(one.device.fingerprint.replace(" ", "").upper()) is one
+
+
+def test_a_reader_that_nobody_or_several_are_called_is_asked_for_again() -> None:
+    with pytest.raises(WhichReader, match="measured were those of 'Bar A', 'Bar B'"):
+        report("Bar A", "Bar B").reader("Bar C")
+    with pytest.raises(WhichReader, match="say the fingerprint of one"):
+        report("Bar A", "bar a").reader("Bar A")

@@ -1,0 +1,56 @@
+"""One device cannot fill a phone at the expense of the others."""
+
+import pytest
+
+from mesh.core.chain import check_run, parse_genesis
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.courier import capacity
+from mesh.courier.parcels import Name
+from mesh.limits import PARCELS_PER_PHONE_MAX as LIMIT
+from mesh.replication.events import Brought
+from mesh.replication.node import Node
+from tests.couriers import Office, Phone
+from tests.factory import LogWriter, Venue
+
+
+def test_authors_share_a_full_phone_and_a_revoked_one_gets_what_is_left():
+    venue = Venue()
+    flooder, busy, quiet = (venue.device(name, Role.READER) for name in ("flooder", "busy", "quiet"))
+    node = Node(venue.device("gate", Role.GATEWAY).certificate, venue.root, "main")
+
+    def pieces(log, count):
+        node.handle(Brought(parse_genesis(log.entries[0], venue.root), check_run(log.log_id, log.entries)), 0)
+        return [Name(log.log_id, 512 * at, 512 * at + 511, bytes(8)) for at in range(count)]
+
+    flood, many, few = pieces(LogWriter(flooder), 6000), pieces(LogWriter(busy), 3000), pieces(LogWriter(quiet), 10)
+    names, is_safe, share = {*flood, *many, *few}, set(many[:100]).__contains__, (LIMIT - 10) // 2
+    assert capacity.select_pieces(names, (), node, is_safe) == {*few, *flood[:share], *many[100 : 100 + share]}
+
+    office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
+    office.append(Kind.REVOCATION, venue.revoke(flooder, {}))
+    urgent = set(pieces(office, 1))
+    assert capacity.select_pieces(names | urgent, urgent, node, is_safe) == {
+        *urgent,
+        *few,
+        *many,
+        *flood[: LIMIT - 3011],
+    }
+
+
+@pytest.mark.full
+async def test_overfull_phone_recovers_and_carries_sales_and_the_revocation(tmp_path, monkeypatch):
+    office, phone = await Office(tmp_path / "event").create("far", "flooder", "near"), Phone()
+    for _ in range(20):
+        async with office.running("flooder") as flooder:
+            await flooder.sell()
+    async with office.running("flooder") as flooder:
+        await phone.visit(flooder)
+    monkeypatch.setattr(capacity, "PARCELS_PER_PHONE_MAX", 12)
+    serial = await office.revoke("flooder")
+    await office.update("near")
+    async with office.running("near") as near, office.running("far") as far:
+        there, back = await near.sell(), await far.sell()
+        for place in (far, near, far):
+            await phone.visit(place)
+            assert len(phone.parcels) == 12
+        assert near.has(back) and far.has(there) and serial in far.device.trust.revocations

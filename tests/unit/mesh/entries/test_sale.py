@@ -1,0 +1,100 @@
+"""A sale's lines stand behind the tap that paid it, in one commit, and neither replication nor the books notice."""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import cbor2
+import pytest
+
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement_api import OfferedRun, OutcomeCode
+from mesh.core.chain import encode_run, parse_genesis
+from mesh.core.codec import decode, encode
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.device.own_logs import Draft
+from mesh.entries.sale import BadSale, Order, SaleBody, Tender, TenderKind, decode_sale, open_line, tap_id_of
+from mesh.entries.table import body_fields, broken_rule
+from mesh.shell.devices.device import open_device
+from mesh.views.device_views import Views
+from tests.factory import LogWriter, Venue, Wristband
+
+NONCE = bytes(range(16))
+ORDER = Order(b"", 0, 0, 1_780_000_000_000, (open_line(650),))
+SALE = SaleBody(1, NONCE, ORDER, (Tender(TenderKind.WRISTBAND, 650, tap_id_of(NONCE, ORDER, 0)),))
+
+
+async def test_a_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_the_tap_alone(tmp_path: Path) -> None:
+    venue = Venue()
+    till, bar = LogWriter(venue.device("till", Role.TILL)), venue.device("bar", Role.READER)
+    band = Wristband(venue, 1)
+    band.issue(till, 2000)
+    tap = replace(band.propose(bar, Operation.SALE, 650), tap_id=SALE.tenders[0].reference)
+    async with open_device(bar.write_directory(tmp_path / "bar")) as device:
+        with device.pen() as pen:
+            drafts = [Draft(Lane.MONEY, Kind.TAP, tap.encode()), Draft(Lane.MONEY, Kind.SALE, SALE.encode())]
+            (appended,) = pen.append_all(drafts)
+    run, genesis = appended.run, parse_genesis(appended.run.entries[0], venue.root)
+    sale = decode_entry(run.entries[-1])
+    assert broken_rule(sale, genesis, venue.root) is None
+    lines = body_fields(sale, venue.root)["lines"]
+    assert isinstance(lines, list) and [line["gross_minor"] for line in lines] == [650]
+    (issue,) = till.runs()
+    with closing(SqliteLedger(tmp_path / "books.db", venue.root)) as ledger:
+        sold = OfferedRun(run.log_id, len(run.entries), encode_run(run.entries))
+        outcomes = ledger.accept([OfferedRun(*issue), sold])
+        assert [(o.code, o.set_aside) for o in outcomes] == [(OutcomeCode.ACCEPTED, 0)] * 2
+        assert ledger.totals().taps == 2
+    views = Views(venue.root)
+    views.fold(run, genesis, None)
+    assert [fact.delta_minor for fact in views.cards.counted()] == [-650]
+
+
+def test_lines_cannot_be_changed_without_changing_the_tap() -> None:
+    other = replace(ORDER, lines=(open_line(649),))
+    orders = ((NONCE, ORDER, 0), (NONCE, ORDER, 1), (NONCE, other, 0), (bytes(16), ORDER, 0))
+    assert len({tap_id_of(*order) for order in orders}) == 4
+    line = [0, 0, 1, 650, 0, 0, None, 650, None]
+    written = cbor2.dumps([NONCE, [b"", 0, 0, 1_780_000_000_000, [line]], 0])
+    assert tap_id_of(NONCE, ORDER, 0) == hashlib.sha256(b"tapmesh/order/1" + written).digest()[:16]
+
+
+def test_sale_whose_tenders_do_not_pay_its_lines_counts_for_nothing() -> None:
+    venue = Venue()
+    log = LogWriter(venue.device("bar", Role.READER))
+    short = replace(SALE, tenders=(Tender(TenderKind.CASH, 600, b""),))
+    entry = decode_entry(log.append(Kind.SALE, short.encode()))
+    wrong = broken_rule(entry, parse_genesis(log.entries[0], venue.root), venue.root)
+    assert wrong == "its lines come to 650 and its tenders to 600"
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ((0,), 2),
+        ((1,), 0),
+        ((1,), True),
+        ((2,), bytes(15)),
+        ((3, 0), bytes(31)),
+        ((3, 4), []),
+        ((3, 4, 0, 0), 4),
+        ((3, 4, 0, 6), 10_001),
+        ((3, 4, 0, 4), -1),
+        ((4, 0, 0), 5),
+        ((4, 0, 1), 2**31),
+        ((5,), bytes(32)),
+    ],
+)
+def test_body_out_of_its_shape_is_refused(path: tuple[int, ...], value: object) -> None:
+    fields = decode(SALE.encode(), bytes_max=1024)
+    assert decode_sale(encode(fields)) == SALE
+    inner = fields
+    for step in path[:-1]:
+        inner = inner[step]
+    inner[path[-1]] = value
+    with pytest.raises(BadSale):
+        decode_sale(encode(fields))

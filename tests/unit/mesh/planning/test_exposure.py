@@ -1,0 +1,248 @@
+"""The most that copies can cost: against venues worked out by hand, against simulated thieves, and as people see it."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from click.testing import CliRunner, Result
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.commands.exposure import exposure
+from mesh.commands.limits import limits_command
+from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.offline_limits import OfflineLimits
+from mesh.planning.exposure import Lever, Threat, expose
+from mesh.planning.plan import BadPlan
+from mesh.planning.plan_file import EXAMPLE
+from mesh.planning.profile import Profile, suggest
+from mesh.testing.run import play
+from mesh.testing.scenario import parse_scenario
+from mesh.testing.venue_sim.world import World
+from mesh.views.wristbands.view import CardsView
+
+LIMITS: Final = OfflineLimits(
+    ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0
+)
+THREAT: Final = Threat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
+
+
+# -- By hand -------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.proves("S1.9")
+def test_three_copied_wristbands_at_five_lone_readers_spend_the_ceiling_at_four_of_them() -> None:
+    found = expose(THREAT, zones=2, readers=5)
+    assert [one.exposure_minor for one in found.situations] == [3 * 1 * 6000, 3 * 4 * 6000]
+    assert found.dominant is not None
+    assert (found.dominant.lever, found.dominant.exposure_minor) == (Lever.CEILING, 3 * 4 * 3000)
+
+
+@pytest.mark.parametrize(
+    ("threat", "taps", "spent_minor"),
+    [
+        (replace(THREAT, balance_minor=1500), 20, 1500),
+        (replace(THREAT, per_tap_cap_minor=100), 20, 2000),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=599.0), 4, 400),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=600.0), 8, 800),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=59.0), 1, 100),
+        (replace(THREAT, per_tap_cap_minor=100, noticed_s=61.0), 2, 200),
+    ],
+)
+def test_what_bounds_a_copy_in_one_part(threat: Threat, taps: int, spent_minor: int) -> None:
+    assert (threat.taps, threat.spent_minor) == (taps, spent_minor)
+
+
+def test_unless_somebody_supposes_a_balance_only_limits_bound_a_copy() -> None:
+    threat = replace(THREAT, balance_minor=None)
+    assert threat.spent_minor == 6000
+    assert replace(threat, limits=replace(LIMITS, ceiling_minor=90_000)).spent_minor == 20 * 2000
+    assert Lever.BALANCE not in {halving.lever for halving in expose(threat, zones=2, readers=5).halvings}
+
+
+def test_one_reader_that_hears_itself_exposes_nothing() -> None:
+    assert expose(THREAT, zones=1, readers=1).worst.exposure_minor == 0
+
+
+@given(st.sampled_from(Lever), st.integers(1, 20_000), st.integers(1, 9000), st.integers(1, 40), st.integers(2, 300))
+def test_half_of_anything_never_makes_it_worse(
+    lever: Lever, balance: int, ceiling: int, taps: int, readers: int
+) -> None:
+    limits = replace(LIMITS, ceiling_minor=ceiling, taps_max=taps)
+    threat = replace(THREAT, balance_minor=balance, limits=limits)
+    assert threat.halved(lever).exposure_minor(readers) <= threat.exposure_minor(readers)
+
+
+# -- Against the simulator -----------------------------------------------------------------------------------------
+
+FALLEN_APART: Final = """
+name = "fallen-apart"
+duration_s = 240
+settle_s = 1
+[people]
+count = 8
+taps_per_s = 0.6
+moves = 0.5
+clone_pace_s = [1, 3]
+[limits]
+per_tap_cap_cents = 1500
+offline_ceiling_cents = 2000
+[faults]
+card_cloned = 5
+""" + "".join(f'[[zones]]\nname = "z{at}"\nreaders = 1\ntills = 1\nconnected = false\n' for at in range(4))
+
+
+def at_risk_minor(world: World) -> int:
+    """What copies spent, found by laying the logs of devices that never met side by side."""
+    merged = CardsView()
+    for device in world.devices.values():
+        own = device.storage.own
+        for log_id in own.log_ids():
+            runs = [split_run(run.last_seq - run.first_seq + 1, run.blob) for run in own.stored_runs(log_id)]
+            entries = [entry for run in runs for entry in run]
+            merged.open_log(log_id, parse_genesis(entries[0], world.venue.root))
+            merged.fold(check_run(log_id, entries))
+    return sum(conflict.at_risk_minor for conflict in merged.all_conflicts())
+
+
+@pytest.mark.proves("S1.9")
+@pytest.mark.full
+def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound() -> None:
+    stolen = []
+
+    def look(world: World) -> None:
+        threat = Threat(
+            replace(LIMITS, ceiling_minor=2000, taps_max=30, velocity_taps_max=12),
+            per_tap_cap_minor=1500,
+            balance_minor=None,
+            wristbands=len(world.truth.copied_cards),
+            noticed_s=world.scenario.duration_s,
+            pace_s=1.0,
+        )
+        stolen.append(at_risk_minor(world))
+        assert stolen[-1] <= expose(threat, zones=4, readers=4).worst.exposure_minor
+
+    for seed in range(1, 5):
+        play(parse_scenario(FALLEN_APART), seed, after=look)
+    assert any(stolen), "somebody must have got away with something, or nothing was compared"
+
+
+# -- As people see it ----------------------------------------------------------------------------------------------
+
+
+def run(*arguments: str) -> Result:
+    return CliRunner().invoke(exposure, arguments)
+
+
+def figures(*arguments: str) -> dict[str, Any]:
+    done = run(*arguments, "--json")
+    assert done.exit_code == 0, done.output
+    found: dict[str, Any] = json.loads(done.stdout)
+    return found
+
+
+@pytest.fixture
+def example(tmp_path: Path) -> str:
+    path = tmp_path / "venue-plan.toml"
+    path.write_text(run("--example").stdout, encoding="utf-8")
+    return str(path)
+
+
+def test_example_is_a_venue_that_can_be_asked_about_at_once(example: str) -> None:
+    assert Path(example).read_text(encoding="utf-8") == EXAMPLE
+    done = run(example)
+    assert done.exit_code == 0, done.output
+    words = " ".join(done.stdout.split())
+    assert "The limit that decides is the offline ceiling: half of it leaves EUR 11100.00." in words
+    assert re.search("[⠁-⣿]{3}", done.stdout), "a line of the plot"
+    assert max(len(line.rstrip()) for line in done.stdout.splitlines()) <= 80
+
+
+@pytest.mark.parametrize(
+    "options", [("--ceiling", "40"), ("--taps", "1"), ("--wristbands", "2"), ("--noticed", "1s"), ("--zone", "main=2")]
+)
+def test_option_overrides_the_file(example: str, options: tuple[str, str]) -> None:
+    assert figures(example, *options)["exposure_minor"] < figures(example)["exposure_minor"]
+
+
+def test_what_is_on_wristbands_is_no_limit_and_only_a_question(example: str) -> None:
+    """Nothing at a venue enforces a balance: the file's is for 'tapmesh plan'."""
+    found = figures(example, "--ceiling", "100")
+    assert (found["assumed"]["balance_minor"], found["spent_minor"]) == (None, 10_000)
+    assert figures(example, "--ceiling", "100", "--balance", "60")["spent_minor"] == 6000
+
+
+def test_where_only_a_supposed_balance_bounds_the_loss_the_limit_to_set_is_named(example: str) -> None:
+    words = " ".join(run(example, "--balance", "25").stdout.split())
+    assert "Set an offline ceiling below EUR 25.00: EUR 12.50 leaves EUR 4625.00, whatever is on" in words
+    assert figures(example, "--ceiling", "12.50")["exposure_minor"] == 462_500
+
+
+def test_without_any_limit_the_answer_is_which_one_to_set_and_what_it_would_then_be() -> None:
+    done = run("--zone", "main=5")
+    assert done.exit_code == 2
+    assert "Set the per-tap cap: with --per-tap-cap 50 10 copied wristbands could cost up to EUR 6000.00" in " ".join(
+        done.stderr.split()
+    )
+    assert figures("--zone", "main=5", "--per-tap-cap", "50")["exposure_minor"] == 600_000
+
+
+def test_plot_file_loads_nothing(example: str, tmp_path: Path) -> None:
+    plot = tmp_path / "exposure.svg"
+    assert run(example, "--plot", str(plot)).exit_code == 0
+    svg = plot.read_text(encoding="utf-8")
+    assert "every reader alone" in svg and not re.search(r"<script|<!--|href|@import|url\(", svg)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        ((), "There is no venue yet"),
+        (("--zone", "a=3", "--velocity", "9"), "write 12/10m"),
+        (("--zone", "a=3", "--velocity", "9/2h"), "velocity window s goes from 1 to 3600"),
+        (("--zone", "a=3", "--ceiling", "much"), "'much' is not an amount of EUR"),
+        (("--zone", "a=3", "--pace", "0s"), "a tap takes a second at the least"),
+    ],
+)
+def test_what_cannot_be_meant_gets_a_sentence(arguments: tuple[str, ...], said: str) -> None:
+    done = run(*arguments)
+    assert done.exit_code == 2
+    assert said in " ".join(done.stderr.split())
+
+
+# -- Limits from a spend profile -----------------------------------------------------------------------------------
+
+HOUR_S: Final = 3600.0
+FESTIVAL: Final = Profile(spend_minor=3000, sale_minor=800, open_s=12 * HOUR_S, offline_s=HOUR_S)
+
+
+@pytest.mark.proves("S1.8")
+def test_limits_grow_with_what_guests_spend_and_with_the_time_offline() -> None:
+    usual = suggest(FESTIVAL).limits
+    thirsty = suggest(replace(FESTIVAL, spend_minor=9000)).limits
+    cut_off = suggest(replace(FESTIVAL, offline_s=6 * HOUR_S)).limits
+    for more in (thirsty, cut_off):
+        assert more.offline_taps_max is not None and usual.offline_taps_max is not None
+        assert more.offline_ceiling_minor is not None and usual.offline_ceiling_minor is not None
+        assert more.offline_taps_max > usual.offline_taps_max
+        assert more.offline_ceiling_minor > usual.offline_ceiling_minor
+
+
+def test_suggestion_is_two_commands_that_can_be_typed() -> None:
+    done = CliRunner().invoke(limits_command, ["--suggest", "--spend", "45", "--offline", "45m"])
+    assert done.exit_code == 0, done.output
+    assert "tapmesh venue edit --venue ./event --per-tap-cap 50.00" in done.stdout
+    assert re.search(
+        r"tapmesh venue limits --venue ./event --ceiling \d+\.00 --taps \d+ --velocity 12/10m", done.stdout
+    )
+
+
+@pytest.mark.parametrize("wrong", [{"spend_minor": 0}, {"sale_minor": 0}, {"open_s": 0.0}, {"offline_s": 1e9}])
+def test_profile_that_cannot_be_is_refused(wrong: dict[str, Any]) -> None:
+    with pytest.raises(BadPlan):
+        suggest(replace(FESTIVAL, **wrong))

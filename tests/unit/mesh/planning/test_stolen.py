@@ -1,0 +1,227 @@
+"""The most that a stolen device can cost: worked out by hand, and played with the readers' own rules."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from mesh.commands.exposure import exposure
+from mesh.commands.venue import venue
+from mesh.core.currency import Currency
+from mesh.core.kinds import Operation, Role
+from mesh.core.offline_limits import OfflineLimits, StatedLimits
+from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, CardRecord, key_id, parent_field, reader_field
+from mesh.planning.exposure import Lever, Threat, expose
+from mesh.planning.exposure_report import theft_in_words
+from mesh.planning.plan_file import EXAMPLE
+from mesh.planning.stolen import ChipKind, Source, Stolen
+from mesh.views.wristbands.view import CardsView
+from reader.card import BLANK_SLOT, seal
+from reader.wristbands.offline_limits import Asked, Backing
+from tests.counter import MAC_KEY, Chip, Counter, World, greens
+
+LIMITS = OfflineLimits(
+    ceiling_minor=6000, taps_max=20, velocity_taps_max=12, velocity_window_s=600, periods=1, period=0
+)
+STOLEN = Stolen(LIMITS, 2000, readers=4, sales_per_reader_minute=1.5, revoked_s=600.0)
+
+
+# -- By hand -------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.proves("S1.9")
+def test_four_readers_sell_sixteen_times_in_ten_minutes_for_the_cap_each_time() -> None:
+    assert (STOLEN.tap_minor, STOLEN.taps, STOLEN.exposure_minor) == (2000, 4 * 16, 128_000)
+    assert (STOLEN.dominant.lever, STOLEN.dominant.exposure_minor) == (Lever.CAP, 64_000)
+
+
+@pytest.mark.proves("S1.9")
+def test_two_tills_pay_out_for_ten_minutes_and_none_beyond_its_cap() -> None:
+    stolen = replace(STOLEN, tills=2, limits=replace(LIMITS, ceiling_minor=3000))
+    assert [stolen.payout_minor(source) for source in Source] == [20_000, 3000]
+    assert [stolen.cash_minor(source) for source in Source] == [2 * 16 * 20_000, 2 * 16 * 3000]
+    capped = replace(stolen, stated=StatedLimits(payout_cap_minor=2500, till_payouts_cap_minor=30_000))
+    assert [capped.payout_minor(source) for source in Source] == [2500, 2500]
+    assert [capped.cash_minor(source) for source in Source] == [2 * 30_000, 2 * 30_000]
+    assert capped.total_minor == 128_000 + 60_000
+
+
+def test_ceiling_below_the_cap_bounds_each_tap() -> None:
+    low = replace(STOLEN, limits=replace(LIMITS, ceiling_minor=500))
+    assert (low.tap_minor, low.dominant.lever) == (500, Lever.CEILING)
+
+
+# -- Played with the readers' own rules ----------------------------------------------------------------------------
+
+
+def lone(world: World, number: int) -> list[Counter]:
+    """Bars that hear nothing of each other."""
+    return [world.counter(f"bar {at}", Role.READER, view=CardsView()) for at in range(number)]
+
+
+def spent(bar: Counter, chip: Chip, amount_minor: int) -> int:
+    bar.sale(amount_minor)
+    taken = sum(green.intent.amount_minor for green in greens(bar.hold(chip)))
+    bar.cancel()
+    return taken
+
+
+def limited(cap: int, ceiling: int, taps: int) -> World:
+    world = World()
+    assert world.terms is not None
+    stated = StatedLimits(offline_ceiling_minor=ceiling, offline_taps_max=taps)
+    world.terms = replace(world.terms, per_tap_cap_minor=cap, stated=stated)
+    return world
+
+
+class Thief:
+    """Has the key of a reader, and writes what he likes onto any wristband."""
+
+    def __init__(self, world: World) -> None:
+        self.device = world.device("stolen", Role.READER)
+        self.event = world.event
+
+    def write(self, chip: Chip, seq: int, used_up: int, allowance_seq: int, balance: int = 10_000_000) -> None:
+        """A fortune, and as much of the allowance used up as he says."""
+        is_small = len(chip.slots[0]) != len(BLANK_SLOT)
+        version = PACKED_VERSION if is_small else RECORD_VERSION
+        record = CardRecord(
+            card=chip.card,
+            event=self.event,
+            seq=seq,
+            balance=balance,
+            offline_spent=used_up,
+            allowance_seq=allowance_seq,
+            period=0,
+            reader=reader_field(version, key_id(self.device.public_key)),
+            parent=parent_field(version, seq.to_bytes(32, "big")),
+            version=version,
+        )
+        chip.slots = [seal(record, self.device, MAC_KEY), bytes(len(chip.slots[0]))]
+
+
+@pytest.mark.proves("S1.9")
+@pytest.mark.parametrize("chip", ChipKind)
+@settings(max_examples=25, deadline=None)
+@given(data=st.data())
+def test_no_play_with_a_stolen_key_takes_more_than_is_said_and_a_greedy_one_takes_all_of_it(
+    chip: ChipKind, data: st.DataObject
+) -> None:
+    cap, ceiling = data.draw(st.integers(1, 60)), data.draw(st.integers(0, 60))
+    world = limited(cap, ceiling, taps=data.draw(st.integers(1, 3)))
+    bars, thief = lone(world, 2), Thief(world)
+    bound = Stolen(world.terms.limits, cap, readers=2, sales_per_reader_minute=1.0, revoked_s=120.0)  # type: ignore[union-attr]
+    wristbands = [world.chip(0, is_small=chip is ChipKind.NTAG) for _ in range(2)]
+    played = greedy = 0
+    for at in range(bound.taps):
+        bar, band = bars[at % 2], data.draw(st.sampled_from(wristbands))
+        if data.draw(st.booleans()):
+            seq = data.draw(st.integers(2, 200))
+            thief.write(band, seq, data.draw(st.integers(0, 60)), data.draw(st.integers(1, seq)))
+        played += spent(bar, band, data.draw(st.integers(1, 70)))
+    for at in range(bound.taps):  # each time another wristband: so no limit on taps, nor on their pace, is in the way
+        fresh = world.chip(0, is_small=chip is ChipKind.NTAG)
+        thief.write(fresh, 100, used_up=0, allowance_seq=100)
+        greedy += spent(bars[at % 2], fresh, bound.tap_minor + 1) or spent(bars[at % 2], fresh, bound.tap_minor)
+    assert played <= bound.exposure_minor == greedy
+
+
+@pytest.mark.proves("S1.9")
+@settings(max_examples=25, deadline=None)
+@given(cap=st.integers(1, 40), ceiling=st.integers(1, 99), taps=st.integers(1, 4), parts=st.integers(2, 4))
+def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(
+    cap: int, ceiling: int, taps: int, parts: int
+) -> None:
+    """Each lone bar is asked for the most that it gives, until it gives nothing."""
+    world = limited(cap, ceiling, taps)
+    assert world.terms is not None
+    threat = Threat(world.terms.limits, cap, balance_minor=None, wristbands=1, noticed_s=3600.0, pace_s=60.0)
+    rich = world.chip(1_000_000)
+    stolen = []
+    for bar in lone(world, parts):
+        copy, took = rich.clone(), 0
+        for amount in [cap + 1, *[cap] * taps, *range(cap, 0, -1)]:
+            took += spent(bar, copy, amount)
+        stolen.append(took)
+    assert sum(stolen) - min(stolen) == expose(threat, zones=1, readers=parts).worst.exposure_minor
+
+
+@pytest.mark.proves("C2", "S1.9")
+@pytest.mark.parametrize("chip", ChipKind)
+def test_till_that_is_cut_off_pays_out_made_up_money_up_to_the_ceiling_and_one_with_a_network_none(
+    chip: ChipKind,
+) -> None:
+    world = limited(cap=2000, ceiling=6000, taps=20)
+    till, thief = world.counter("till", Role.TILL), Thief(world)
+    paid = {}
+    for name, backing in {
+        "cut off": Backing(is_reachable=False, account_minor=0),
+        "asks": Backing(asked=Asked.UNKNOWN_THERE, account_minor=0),
+    }.items():
+        till.backing = backing
+        for balance in (6001, 6000):
+            band = world.chip(0, is_small=chip is ChipKind.NTAG)
+            thief.write(band, 100, used_up=0, allowance_seq=100, balance=balance)
+            till.ring(Operation.PAYOUT, 0)
+            paid[name, balance] = sum(green.intent.amount_minor for green in greens(till.hold(band)))
+            till.cancel()
+    assert paid == {("cut off", 6001): 0, ("cut off", 6000): 6000, ("asks", 6001): 0, ("asks", 6000): 0}
+
+
+# -- As people see it ----------------------------------------------------------------------------------------------
+
+
+def figures(*arguments: str) -> dict[str, Any]:
+    done = CliRunner().invoke(exposure, [*arguments, "--json"])
+    assert done.exit_code == 0, done.output
+    found: dict[str, Any] = json.loads(done.stdout)
+    return found
+
+
+VENUE = ("--zone", "main=4", "--per-tap-cap", "20")
+
+
+def test_larger_danger_is_named_with_its_limit() -> None:
+    found = figures(*VENUE)
+    assert (found["worst"], found["stolen"]["dominant"]) == ("stolen", "cap")
+    assert found["stolen"]["exposure_minor"] == 4 * 91 * 2000
+    assert found["worst_minor"] == found["stolen"]["total_minor"] == 4 * 91 * 2000 + 500 * 2000
+    soon = figures(*VENUE, "--revoked", "10s")
+    assert (soon["worst"], soon["worst_minor"]) == ("copies", soon["exposure_minor"])
+
+
+def test_report_says_for_each_chip_whose_theft_is_enough(tmp_path: Path) -> None:
+    plan = tmp_path / "venue-plan.toml"
+    plan.write_text(EXAMPLE, encoding="utf-8")
+    words = " ".join(CliRunner().invoke(exposure, [str(plan)]).stdout.split())
+    assert "iso-dep wristbands: a reader or a till 3458 20.00 69160.00" in words
+    assert "ntag wristbands: any device of the event 3458 20.00 69160.00" in words
+    assert "up to EUR 79160.00" in words and "EUR 69160.00 in sales and EUR 10000.00 in cash" in words
+    assert "The limit that decides there is the per-tap cap: half of it leaves EUR 34580.00." in words
+
+
+def test_limits_of_an_event_are_its_worst_case_and_only_its_chips_are_named(tmp_path: Path) -> None:
+    event = str(tmp_path / "event")
+    made = CliRunner().invoke(venue, ["init", event, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50"])
+    assert made.exit_code == 0, made.output
+    found = figures("--venue", event, "--zone", "north=6")
+    assert (found["exposure_minor"], found["dominant"]) == (10 * 5 * 3 * 5000, "ceiling")
+    assert set(found["stolen"]["chips"]) == {"iso-dep", "ntag"}
+    threat = Threat(LIMITS, 2000, balance_minor=None, wristbands=1, noticed_s=600.0, pace_s=60.0)
+    without = replace(STOLEN, chips=(ChipKind.ISO_DEP,))
+    assert "ntag" not in " ".join(theft_in_words(expose(threat, 1, 4), without, Currency("EUR", 2)))
+
+
+def test_chapter_on_planning_shows_what_the_example_answers(tmp_path: Path) -> None:
+    plan = tmp_path / "venue-plan.toml"
+    plan.write_text(EXAMPLE, encoding="utf-8")
+    chapter = (Path(__file__).parents[4] / "docs" / "PLANNING.md").read_text(encoding="utf-8")
+    shown = [line.rstrip() for line in CliRunner().invoke(exposure, [str(plan)]).stdout.splitlines()]
+    assert "\n".join(shown) in chapter

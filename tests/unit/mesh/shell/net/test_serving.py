@@ -1,0 +1,45 @@
+"""What comes over a connection ends that connection; what is wrong with our own disk ends the program."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from mesh.errors import PeerError, StorageError
+from mesh.shell.net.connection import OneConnection
+
+
+@pytest.mark.parametrize(
+    ("error", "told"),
+    [
+        (PeerError("a frame that is too long"), ["a frame that is too long"]),
+        (ValueError("\x1b[2J"), [r"ValueError('\x1b[2J')"]),
+        (trio.BrokenResourceError(), []),
+        (trio.TooSlowError(), []),
+        (ExceptionGroup("", [trio.BrokenResourceError(), ExceptionGroup("", [KeyError("x")])]), ["KeyError('x')"]),
+    ],
+)
+def test_error_ends_its_connection_alone_and_is_told_in_a_line_unless_it_is_everyday(
+    error: Exception, told: list[str]
+) -> None:
+    lines: list[str] = []
+    with OneConnection(lines.append):
+        raise error
+    assert len(lines) == len(told)
+    assert all(part in line and "\n" not in line for part, line in zip(told, lines, strict=True))
+
+
+def test_failed_disk_comes_out_whatever_else_went_wrong() -> None:
+    lines: list[str] = []
+    with pytest.raises(ExceptionGroup) as raised, OneConnection(lines.append):
+        raise ExceptionGroup("", [ValueError("x"), StorageError("the disk failed")])
+    assert isinstance(raised.value.exceptions[0], StorageError) and len(raised.value.exceptions) == 1
+    assert len(lines) == 1
+
+
+async def test_cancellation_comes_out() -> None:
+    with trio.CancelScope() as scope:
+        scope.cancel()
+        with OneConnection():
+            await trio.sleep_forever()
+    assert scope.cancelled_caught

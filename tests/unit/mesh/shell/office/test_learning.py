@@ -1,0 +1,174 @@
+"""An office that was put back from an old copy: what the mesh tells it, and what it does not do before it was told."""
+
+from __future__ import annotations
+
+import shutil
+from functools import partial
+from pathlib import Path
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from mesh.commands.venue import venue as venue_command
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.codec import decode_array
+from mesh.core.join import Place, Standing
+from mesh.core.kinds import Lane, Role
+from mesh.limits import FRAME_BYTES_MAX
+from mesh.shell.devices.device import open_device
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.identity.keys import load_identity
+from mesh.shell.office.authority import PutBack
+from mesh.shell.office.join_codes import open_office
+from mesh.shell.office.registry_recovery import ask_manager, go_on_here
+from mesh.shell.office.revoke import SeveralOfThatName, Wish, retire, revoke
+from mesh.shell.office.venue import NotIssued, enrol, starter
+from mesh.shell.storage.bootstrap import export_starter, import_starter
+from tests.joining import NOON_S, READER, make_event
+
+
+class Event:
+    """An event whose office goes on in `lost`, while `office` is the copy that was made on Tuesday."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.lost, self.office = directory / "lost", directory / "event"
+
+    def copy(self) -> None:
+        shutil.copytree(self.lost, self.office)
+
+    async def enrol(self, name: str, venue: Path | None = None) -> DeviceCertificate:
+        number = len(list(self.directory.iterdir()))
+        request = make_device(self.directory / f"device-{number}", name)
+        return (await enrol(venue or self.lost, request, READER))[0]
+
+    async def meet(self) -> None:
+        """The office's manager hears from a bar whatever the lost office published."""
+        async with open_device(self.office / "manager") as device:
+            own = set(device.own_logs)
+        runs = export_starter(load_identity(self.lost / "manager"))
+        news = [run for run in runs if decode_array(run, bytes_max=FRAME_BYTES_MAX)[0] not in own]
+        import_starter(load_identity(self.office / "manager"), news)
+
+    def invite(self, *names: str, venue: Path | None = None) -> dict[str, Standing]:
+        office = open_office(venue or self.office)
+        places = [Place(name, READER, None) for name in names]
+        invited = office.invite(places, until_s=None, now_s=NOON_S, anew=False)
+        return {one.place.name: one.standing for one in invited if one.code is None}
+
+
+@pytest.fixture
+async def event(tmp_path: Path) -> Event:
+    await make_event(tmp_path / "lost")
+    return Event(tmp_path)
+
+
+@pytest.mark.proves("C4")
+async def test_office_put_back_revokes_what_was_enrolled_since_by_name_and_by_fingerprint(event: Event) -> None:
+    event.copy()
+    bars = [await event.enrol(name) for name in ("Bar A", "Bar B")]
+    with pytest.raises(NotIssued, match="venue publish"):
+        await revoke(event.office, "Bar B", None)
+    await event.meet()
+    by_name = await revoke(event.office, "Bar B", None)
+    by_fingerprint = await revoke(event.office, bars[0].fingerprint, None)
+    assert [by_name.device, by_fingerprint.device] == [bars[1], bars[0]]
+    assert {certificate.name for certificate in by_name.learned.devices} == {"Bar A", "Bar B"}
+
+
+@pytest.mark.proves("C4")
+async def test_office_put_back_gives_no_name_twice_and_no_code_to_a_device_that_runs(event: Event) -> None:
+    event.copy()
+    await event.enrol("Bar A")
+    for refused in (partial(event.invite, "Bar A"), partial(event.invite, "Bar C")):
+        with pytest.raises(PutBack, match="venue publish"):
+            refused()
+    with pytest.raises(PutBack):
+        await event.enrol("Bar A", event.office)
+    await event.meet()
+    await ask_manager(event.office)
+    assert event.invite("Bar A", "Bar C") == {"Bar A": Standing.JOINED}
+
+
+@pytest.mark.proves("C4")
+async def test_codes_printed_before_the_copy_are_void_once_the_office_is_known_to_have_gone_on(event: Event) -> None:
+    """A device may have joined with one of them and met nobody: then no other device can say that it was used."""
+    event.invite("Bar A", "Bar B", venue=event.lost)
+    event.copy()
+    await event.enrol("Bar A")
+    await event.meet()
+    learned = await ask_manager(event.office)
+    assert learned.void == ("Bar B",)
+    assert event.invite("Bar A", "Bar B") == {"Bar A": Standing.JOINED}
+    assert (await ask_manager(event.office)).void == (), "the new code stays good"
+
+
+async def test_office_that_was_only_moved_keeps_its_codes_once_a_person_says_so(event: Event) -> None:
+    event.invite("Bar A", venue=event.lost)
+    event.copy()
+    assert (await ask_manager(event.office)).void == ()
+    with pytest.raises(PutBack):
+        event.invite("Bar A")
+    go_on_here(event.office)
+    assert event.invite("Bar A") == {"Bar A": Standing.OPEN}
+    assert (await event.enrol("Bar B", event.office)).name == "Bar B"
+
+
+@pytest.mark.proves("C4")
+async def test_statement_number_of_the_lost_office_is_not_signed_again(event: Event) -> None:
+    bar = await event.enrol("Bar A")
+    event.copy()
+    first = await revoke(event.lost, "Bar A", Wish.NONE)
+    unmet = await revoke(event.office, "Bar A", Wish.NONE)
+    assert unmet.statement.number > first.statement.number == 1
+    await event.meet()
+    async with open_device(event.office / "manager") as device:
+        assert device.trust.revocations.holding(bar.serial) == (unmet.statement,)
+
+
+async def test_name_that_two_learned_devices_have_is_not_guessed_at(event: Event) -> None:
+    event.copy()
+    first = await event.enrol("Bar A")
+    retire(event.lost, "Bar A")
+    second = await event.enrol("Bar A")
+    await starter(event.lost)
+    await event.meet()
+    assert {certificate.serial for certificate in (await ask_manager(event.office)).alike} == {
+        first.serial,
+        second.serial,
+    }
+    with pytest.raises(SeveralOfThatName, match="have that name now"):
+        await revoke(event.office, "Bar A", None)
+    assert (await revoke(event.office, first.fingerprint, None)).device == first
+    assert (await revoke(event.office, "Bar A", None)).device == second
+
+
+async def test_device_that_was_signed_for_twice_is_revoked_whole(event: Event) -> None:
+    """It had joined and met nobody; the office that was put back took it for new, and signed for the same keys."""
+    event.copy()
+    request = make_device(event.directory / "bar-a", "Bar A")
+    lost, _ = await enrol(event.lost, request, READER)
+    go_on_here(event.office)
+    again, _ = await enrol(event.office, request, READER)
+    await event.meet()
+    await revoke(event.office, "Bar A", None)
+    async with open_device(event.office / "manager") as device:
+        assert {lost.serial, again.serial} <= set(device.trust.revocations.serials())
+        await device.open_lane(Lane.CONTROL)
+
+
+def test_commands_of_an_office_put_back_say_what_is_unknown_and_the_way_out(tmp_path: Path) -> None:
+    event = Event(tmp_path)
+    trio.run(make_event, event.lost)
+    event.copy()
+    options = ("--role", Role.READER.value, "--venue", str(event.office), "--device", str(tmp_path / "bar-a"))
+    refused = CliRunner().invoke(venue_command, ["enrol", "Bar A", *options])
+    assert refused.exit_code == 2
+    assert "is not known here" in " ".join(refused.stderr.split())
+    for shown in ("show", "codes"):
+        assert (
+            "is not known here yet" in CliRunner().invoke(venue_command, [shown, "--venue", str(event.office)]).stdout
+        )
+    assert CliRunner().invoke(venue_command, ["moved", "--venue", str(event.office)]).exit_code == 0
+    assert CliRunner().invoke(venue_command, ["enrol", "Bar A", *options]).exit_code == 0

@@ -1,0 +1,89 @@
+"""A starter that is carried to a bar while it sells: taken at once, checked like a peer's, and passed on."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+import trio
+
+from mesh.core.enrolment import make_starter
+from mesh.core.kinds import Role
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.identity.enrolment import make_device
+from mesh.shell.office.revoke import revoke
+from mesh.shell.office.venue import accept_answer, edit_document, enrol, starter
+from mesh.shell.service import bootstrap_import
+from mesh.shell.service.bootstrap_import import NotTaken, hand_over, take_brought
+from mesh.views.config.automerge_document import Edit
+from tests.joining import READER, Said, make_event
+
+
+async def enrolled(event: Path, name: str) -> Path:
+    directory = event.parent / name
+    _, answer = await enrol(event, make_device(directory, name), READER)
+    accept_answer(directory, answer)
+    return directory
+
+
+@asynccontextmanager
+async def selling(directory: Path) -> AsyncIterator[Device]:
+    """A program that runs with a device."""
+    async with open_device(directory) as device, trio.open_nursery() as nursery:
+        nursery.start_soon(take_brought, device, Said())
+        yield device
+        nursery.cancel_scope.cancel()
+
+
+@pytest.fixture(autouse=True)
+def hurry(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bootstrap_import, "_PAUSE_S", 0.01)
+
+
+async def test_bar_that_sells_learns_a_cap_and_a_revocation_from_a_file_and_keeps_them(tmp_path: Path) -> None:
+    event = await make_event(tmp_path / "event")
+    bar, _ = await enrolled(event, "Bar A"), await enrolled(event, "Bar B")
+    await edit_document(event, Edit(per_tap_cap_minor=3000))
+    outcome = await revoke(event, "Bar B", None)
+    data = make_starter(await starter(event))
+    async with selling(bar) as device:
+        assert await trio.to_thread.run_sync(hand_over, bar, data) > 0
+        assert await trio.to_thread.run_sync(hand_over, bar, data) == 0
+        assert outcome.device.serial in device.node.revocations
+    async with open_device(bar) as device:
+        document = device.venue.document()
+        assert document is not None and document.per_tap_cap_minor == 3000
+        assert outcome.device.serial in device.node.revocations
+    assert list((bar / "brought").iterdir()) == []
+    (bar / "replica.db").unlink()
+    async with open_device(bar) as device:
+        document = device.venue.document()
+        assert document is not None and document.per_tap_cap_minor == 3000, "the starter that it was given last is kept"
+
+
+async def test_file_of_another_event_or_with_a_damaged_entry_changes_nothing_at_a_bar_that_sells(
+    tmp_path: Path,
+) -> None:
+    event, other = await make_event(tmp_path / "event"), await make_event(tmp_path / "other")
+    bar = await enrolled(event, "Bar A")
+    await edit_document(event, Edit(per_tap_cap_minor=3000))
+    whole = make_starter(await starter(event))
+    damaged = whole[:-20] + bytes([whole[-20] ^ 1]) + whole[-19:]
+    async with selling(bar) as device:
+        before = device.entries_held
+        for data in (make_starter(await starter(other)), damaged, b"no starter"):
+            with pytest.raises(NotTaken, match="took nothing of it"):
+                await trio.to_thread.run_sync(hand_over, bar, data)
+        assert device.entries_held == before
+        assert Role.READER in device.certificate.roles
+
+
+async def test_program_that_takes_no_files_is_named_and_finds_none_later(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bootstrap_import, "_PATIENCE_S", 0)
+    with pytest.raises(NotTaken, match="Stop it, load the file"):
+        hand_over(tmp_path, b"")
+    assert list((tmp_path / "brought").iterdir()) == []

@@ -1,0 +1,66 @@
+"""Who sells: a list from a spreadsheet, and a PIN that says whose a sale was."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from mesh.core.codec import encode
+from mesh.core.kinds import Role
+from mesh.entries.staff import decode_staff
+from mesh.errors import PeerError
+from mesh.shell.office.staff import record_staff
+from mesh.spreadsheets.staff import BadStaffList, read_staff
+from tests.factory import Venue
+from tests.office import write_office
+
+
+async def record(venue: Path, text: str) -> tuple[dict[str, int], dict[str, str]]:
+    listed, pins = await record_staff(venue, read_staff(text.encode()))
+    for name, pin in pins.items():
+        found = listed.with_pin(pin)
+        assert found is not None and found.name == name
+    return {one.name: one.number for one in listed.cashiers}, pins
+
+
+@pytest.mark.proves("S3.13")
+async def test_people_keep_number_and_pin_from_list_to_list(tmp_path: Path) -> None:
+    venue = Venue()
+    write_office(venue, tmp_path, venue.device("bar", Role.READER))
+    numbers, pins = await record(tmp_path, "Name;PIN\nAnna;712\nBen;\n")
+    assert (numbers, pins["Anna"]) == ({"Anna": 1, "Ben": 2}, "0712"), "a spreadsheet drops the zero"
+    assert await record(tmp_path, "name,pin\nAnna,0712\nBen,\n") == ({"Anna": 1, "Ben": 2}, {})
+    numbers, new = await record(tmp_path, "name\nBen\nCleo\n")
+    assert numbers == {"Ben": 2, "Cleo": 3} and [*new] == ["Cleo"]
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("name,pin\nAnna,12a4\n", "line 2: a PIN has 4 to 8 digits, not '12a4'"),
+        ("name,pin\nAnna,4711\nBen,4711\n", "line 3: its PIN is in line 2 already"),
+        ("name\nAnna\nANNA\n", "line 3: its name is in line 2 already"),
+        ("name\n", "there is nobody in it"),
+        ("who\nAnna\n", "there is no column 'name'"),
+    ],
+)
+def test_mistakes_are_named_with_their_lines(text: str, said: str) -> None:
+    with pytest.raises(BadStaffList, match=r"Nothing was published") as refused:
+        read_staff(text.encode())
+    assert said in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        [1, [], b"short", []],
+        [1, [], bytes(16), [[0, "Anna", bytes(16)]]],
+        [1, [], bytes(16), [[1, "", bytes(16)]]],
+        [1, [], bytes(16), [[1, "Anna", b""]]],
+        [1, [], bytes(16), [[1, "Anna", bytes(16)], [1, "Ben", bytes(16)]]],
+    ],
+)
+def test_list_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+    with pytest.raises(PeerError):
+        decode_staff(encode(body))  # type: ignore[arg-type]

@@ -1,0 +1,268 @@
+"""Deliveries: as people write them, the same at every device, and what the ledger does with what is odd about sales."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from itertools import permutations
+from pathlib import Path
+
+import apsw
+import pytest
+
+from gateway.settlement.audit import audit
+from gateway.settlement.rebuild import RULES
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.stock import AnotherOrder, CannotOrder, OrderState, Wanted
+from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, taker_rows
+from gateway.settlement.venue_ledger import VenueLedger
+from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.codec import encode
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.stock import Delivery, decode_delivery
+from mesh.entries.table import broken_rule
+from mesh.errors import PeerError
+from mesh.spreadsheets.stock import BadStock, read_stock
+from mesh.views.device_views import Views
+from tests.factory import LogWriter, Venue
+from tests.memory_rows import MemoryRows
+from tests.stocked import Office, Register, offered
+
+VENUE = Venue()
+PRODUCTS = {"Beer": 1, "Fries": 2}
+
+
+# -- The list ------------------------------------------------------------------------------------------------------
+
+
+def test_list_is_read_as_people_write_it() -> None:
+    text = "Friday;;\nNumber;BAR;Product\n24;bar a;beer\n;Bar B;Beer\n\u22123;Bar C;Fries\n"
+    assert read_stock(text.encode(), PRODUCTS, ["Bar A"]) == {("Bar A", 1): 24, ("Bar C", 2): -3}
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("bar,product\nA,Beer\n", "there is no column 'number'"),
+        ("bar,product,number\nA,Bear,1\n", "line 2: 'Bear' is not on the price list (did you mean 'Beer'?)"),
+        ("bar,product,number\nA,Beer,1.5\n", "line 2: '1.5' is no whole number"),
+        ("bar,product,number\nA,Beer,1000001\n", "is no whole number up to 1000000"),
+        ("bar,product,number\nA,Beer,1\nB,Beer,2\na,beer,2\n", "line 4: beer for A is in line 2 already"),
+        ("bar,product,number\n,Beer,1\n", "line 2: a device's name has 1 to 64 characters"),
+        ("bar,product,number\nA,Beer,0\n", "there is nothing in it"),
+    ],
+)
+def test_mistakes_are_named_with_their_lines_and_nothing_is_recorded(text: str, said: str) -> None:
+    with pytest.raises(BadStock, match="Nothing was recorded") as refused:
+        read_stock(text.encode(), PRODUCTS, [])
+    assert said in str(refused.value)
+
+
+# -- The entry -----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        [2, 0, [["A", 1, 1]]],
+        [1, -1, [["A", 1, 1]]],
+        [1, 0, []],
+        [1, 0, [["A", 1, 0]]],
+        [1, 0, [["A", 0, 1]]],
+        [1, 0, [["A ", 1, 1]]],
+        [1, 0, [["A", 1, 1_000_001]]],
+        [1, 0, [["A", 1, True]]],
+        [1, 0, [["B", 1, 1], ["A", 1, 1]]],
+        [1, 0, [["A", 1, 1], ["A", 1, 1]]],
+    ],
+)
+def test_delivery_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+    with pytest.raises(PeerError):
+        decode_delivery(encode(body))  # type: ignore[arg-type]
+
+
+def delivered(*logs: LogWriter) -> dict[tuple[str, int], int]:
+    views = Views(VENUE.root)
+    for log in logs:
+        for log_id, count, blob in log.runs():
+            views.fold(check_run(log_id, split_run(count, blob)), parse_genesis(log.entries[0], VENUE.root), None)
+    return views.stock.delivered()
+
+
+def test_delivery_counts_once_whoever_recorded_it_and_only_from_managers() -> None:
+    ann, bob = (Office(VENUE, name) for name in ("Ann", "Bob"))
+    bar = LogWriter(VENUE.device("bar", Role.READER), Lane.CONTROL)
+    ann.deliver({("Bar A", 1): 24})
+    bob.deliver({("BAR A", 1): 24})
+    bob.deliver({("Bar A", 1): 24}, again=1)
+    bob.deliver({("Bar A", 1): -60, ("Bar B", 1): 5})
+    bar.append(Kind.STOCK, Delivery({("Bar B", 1): 99}).encode())
+    for order in permutations((ann.log, bob.log, bar)):
+        assert delivered(*order) == {("bar a", 1): 0, ("bar b", 1): 5}
+    entry, genesis = decode_entry(bar.entries[-1]), parse_genesis(bar.entries[0], VENUE.root)
+    assert "only from a device enrolled as manager" in str(broken_rule(entry, genesis, VENUE.root))
+
+
+# -- The ledger ----------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def ledger(tmp_path: Path) -> Iterator[SqliteLedger]:
+    with closing(SqliteLedger(tmp_path / "settlement.db", VENUE.root)) as ledger:
+        yield ledger
+
+
+def stocked(*ledgers: VenueLedger, beers: int) -> Register:
+    """A bar, and so many beers delivered there."""
+    office = Office(VENUE)
+    office.deliver({("Bar A", 1): beers})
+    for ledger in ledgers:
+        ledger.accept(offered([office.log]))
+    return Register(VENUE, "Bar A")
+
+
+@pytest.mark.proves("S3.17")
+def test_last_one_sold_at_the_bar_and_online_is_oversold_by_one_by_name(ledger: SqliteLedger) -> None:
+    bar = stocked(ledger, beers=3)
+    bar.sell({1: 2})
+    ledger.accept(offered(bar.logs))
+    assert ledger.order(Wanted("web-7", "Bar A", "Beer", 1)).still == 0
+    bar.sell({1: 1})
+    ledger.accept(offered(bar.logs))
+    (shelf,) = ledger.stock()
+    assert (shelf.left, shelf.oversold) == (0, [("web-7", 1)])
+    assert next(stock_lines([shelf], [])) == "oversold at Bar A: 1 Beer, order web-7 of the shop"
+    assert stock_report([shelf], [])["stock"] == [
+        {
+            "bar": "Bar A",
+            "product": "Beer",
+            "delivered": 3,
+            "sold": 3,
+            "shop": 1,
+            "left": 0,
+            "oversold": 1,
+            "oversold_by": [{"order": "web-7", "number": 1}],
+        }
+    ]
+    assert [*stock_rows([shelf])][1] == ("Bar A", "Beer", 3, 3, 1, 0, 1, "order web-7 of the shop")
+    assert [row[2:] for row in taker_rows([shelf])][1:] == [(1, "", 2, 0), (2, "", 1, 0), ("", "web-7", 1, 1)]
+
+
+def test_bar_that_sells_more_than_came_is_named_with_its_last_receipts(ledger: SqliteLedger) -> None:
+    bar = stocked(ledger, beers=1)
+    for _ in range(8):
+        bar.sell({1: 1})
+    ledger.accept(offered(bar.logs))
+    said = "oversold at Bar A: 7 Beer, 2 earlier ones, receipt 4, receipt 5, receipt 6, receipt 7, receipt 8"
+    assert next(stock_lines(ledger.stock(), [])) == said
+
+
+def test_receipts_from_before_a_restart_that_have_not_come_are_told_and_then_stand_first(ledger: SqliteLedger) -> None:
+    bar = stocked(ledger, beers=1)
+    bar.sell({1: 1})
+    bar.restart()
+    bar.sell({1: 1})
+    ledger.accept(offered(bar.logs[1:]))
+    assert ledger.bars_behind() == ["Bar A"]
+    assert "Bar A wrote before its last start has not come" in next(stock_lines(ledger.stock(), ["Bar A"]))
+    assert [shelf.oversold for shelf in ledger.stock()] == [[]]
+    ledger.accept(offered(bar.logs[:1]))
+    assert ledger.bars_behind() == []
+    assert [shelf.oversold for shelf in ledger.stock()] == [[(2, 1)]]
+
+
+def test_order_of_the_shop_is_answered_the_same_for_ever(ledger: SqliteLedger) -> None:
+    stocked(ledger, beers=2)
+    wanted = Wanted("web-1", "Bar A", "Beer", 3)
+    refused = ledger.order(wanted)
+    assert (refused.state, refused.still) == (OrderState.REFUSED, 2)
+    for order in ("web-2", "web-3"):
+        with pytest.raises(CannotOrder):
+            ledger.order(Wanted(order, "Bar A", "Wine", 1))
+        with pytest.raises(CannotOrder):
+            ledger.order(Wanted(order, "Bar Z", "Beer", 1))
+        assert ledger.order(Wanted(order, "Bar A", "beer", 1)).state == OrderState.TAKEN, "its id was free"
+    with pytest.raises(AnotherOrder, match="was for 1 beer at Bar A"):
+        ledger.order(Wanted("web-2", "Bar A", "beer", 2))
+    ledger.give_back("web-2")
+    ledger.give_back("web-3")
+    assert ledger.stock()[0].left == 2
+    office = Office(VENUE, "Bob")
+    office.deliver({("Bar A", 1): 50})
+    ledger.accept(offered([office.log]))
+    assert ledger.order(wanted) == refused == ledger.give_back("web-1")
+    assert ledger.order(Wanted("web-2", "Bar A", "beer", 1)).state == OrderState.GIVEN_BACK
+
+
+def test_order_that_is_given_back_before_it_comes_takes_nothing(ledger: SqliteLedger) -> None:
+    stocked(ledger, beers=2)
+    ledger.give_back("web-1")
+    assert ledger.order(Wanted("web-1", "Bar A", "Beer", 1)).state == OrderState.GIVEN_BACK
+    assert ledger.stock()[0].left == 2
+
+
+def test_shop_is_refused_in_words_once_there_are_too_many_orders(
+    ledger: SqliteLedger, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("gateway.settlement.stock.SHOP_ORDERS_MAX", 1)
+    stocked(ledger, beers=9)
+    first = Wanted("web-1", "Bar A", "Beer", 1)
+    ledger.order(first)
+    with pytest.raises(CannotOrder, match="takes no more"):
+        ledger.order(Wanted("web-2", "Bar A", "Beer", 1))
+    assert ledger.order(first).state == OrderState.TAKEN
+
+
+def test_of_two_sales_with_one_nonce_the_same_counts_whichever_comes_first_and_wherever_rows_are(
+    ledger: SqliteLedger,
+) -> None:
+    bar = stocked(beers=9)
+    sale = bar.sell({1: 2})
+    bar.restart()
+    bar.logs[1].append(Kind.SALE, replace(sale, number=7).encode())
+    ledgers = [ledger, *(VenueLedger(MemoryRows(), VENUE.root) for _ in range(2))]
+    stocked(*ledgers, beers=9)
+    for one, logs in zip(ledgers, (bar.logs, bar.logs, bar.logs[::-1]), strict=True):
+        for log in logs:
+            one.accept(offered([log]))
+        assert one.stock()[0].line == ((1, 2),)
+
+
+def test_sale_that_breaks_a_rule_is_named_and_takes_nothing(ledger: SqliteLedger) -> None:
+    bar = stocked(ledger, beers=9)
+    sale = bar.sell({1: 2})
+    bar.logs[0].append(Kind.SALE, replace(sale, nonce=bytes(16), tenders=()).encode())
+    ledger.accept(offered(bar.logs))
+    assert [one.reason for one in ledger.set_aside(9)] == ["its lines come to 200 and its tenders to 0"]
+    assert ledger.stock()[0].left == 7
+
+
+def test_ledger_of_the_version_before_gets_its_stock_at_the_first_start(tmp_path: Path) -> None:
+    path = tmp_path / "settlement.db"
+    with closing(SqliteLedger(path, VENUE.root)) as ledger:
+        bar = stocked(ledger, beers=3)
+        bar.sell({1: 2})
+        ledger.accept(offered(bar.logs))
+        before = ledger.stock()
+    with closing(apsw.Connection(str(path))) as database:
+        database.execute("DROP TABLE taken; DROP TABLE shop_order; UPDATE rules SET number = ?", (RULES - 1,))
+    with closing(SqliteLedger(path, VENUE.root, read_only=True)) as ledger:
+        assert not ledger.is_up_to_date
+    with closing(SqliteLedger(path, VENUE.root)) as ledger:
+        assert ledger.stock() == before
+        assert before[0].left == 1
+
+
+def test_verify_finds_a_stock_that_is_not_what_the_entries_say(tmp_path: Path) -> None:
+    path = tmp_path / "settlement.db"
+    with closing(SqliteLedger(path, VENUE.root)) as ledger:
+        bar = stocked(ledger, beers=3)
+        bar.sell({1: 2})
+        ledger.accept(offered(bar.logs))
+        ledger.order(Wanted("web-1", "Bar A", "Beer", 1))
+    assert audit(tmp_path, VENUE.root).differences == ()
+    with closing(apsw.Connection(str(path))) as database:
+        database.execute("UPDATE taken SET quantity = 1")
+    assert audit(tmp_path, VENUE.root).differences == ("stock: what the bars sold is not what their entries say",)

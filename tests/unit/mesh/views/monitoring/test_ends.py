@@ -1,0 +1,89 @@
+"""What readers said last: taps whose end nobody saw, in any order of arrival, until the reader speaks again."""
+
+from __future__ import annotations
+
+from itertools import permutations
+
+import pytest
+
+from mesh.core.chain import KnownHead, check_run, parse_genesis
+from mesh.core.codec import encode
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.end import EndBody, Unfinished, decode_end, end_bodies
+from mesh.errors import PeerError
+from mesh.limits import OPEN_INTENTS_MAX, UNFINISHED_PER_END_MAX
+from mesh.views.device_views import Views
+from tests.factory import LogWriter, Venue
+
+VENUE = Venue()
+BAR = VENUE.device("bar", Role.READER)
+
+
+def tap(number: int) -> Unfinished:
+    return Unfinished(number.to_bytes(16), Operation.SALE, 100 + number, number.to_bytes(8))
+
+
+def head(log: LogWriter) -> KnownHead:
+    return KnownHead(log.log_id, log.head_seq, log.head_id)
+
+
+def seen(*logs: LogWriter) -> list[tuple[str, KnownHead | None, int]]:
+    """Who has stopped, where its money ends, and how many taps it left open."""
+    views = Views(VENUE.root)
+    for log in logs:
+        views.fold(check_run(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root), None)
+    return [(one.device.name, one.money, len(one.unfinished)) for one in views.ends.ended(views.trust.counts)]
+
+
+def test_a_reader_that_started_again_speaks_for_itself() -> None:
+    money = LogWriter(BAR)
+    first = LogWriter(BAR, Lane.CONTROL, known=[money])
+    latency = LogWriter(BAR, Lane.TELEMETRY, known=[money, first])
+    for body in end_bodies(head(money), [tap(1), tap(2)]):
+        first.append(Kind.END, body.encode())
+    for order in permutations([money, first, latency]):
+        assert seen(*order) == [("bar", head(money), 2)], "a log that was opened before the end is of the same start"
+    again = LogWriter(BAR, number=1, known=[money, first, latency])
+    for order in permutations([money, first, again]):
+        assert seen(*order) == []
+    closed = LogWriter(BAR, Lane.CONTROL, number=2, known=[money, first, latency, again])
+    closed.append(Kind.END, EndBody(head(again), (tap(2),)).encode())
+    assert seen(money, first, latency, again, closed) == [("bar", head(again), 1)]
+
+
+def test_all_that_a_reader_can_leave_open_is_listed() -> None:
+    log = LogWriter(BAR, Lane.CONTROL)
+    bodies = end_bodies(None, [tap(number) for number in range(OPEN_INTENTS_MAX)])
+    for body in bodies:
+        log.append(Kind.END, body.encode())
+    assert len(bodies) == OPEN_INTENTS_MAX / UNFINISHED_PER_END_MAX
+    assert seen(log) == [("bar", None, OPEN_INTENTS_MAX)]
+
+
+def test_only_those_that_sell_have_a_last_word() -> None:
+    gateway = LogWriter(VENUE.device("gateway", Role.GATEWAY), Lane.CONTROL)
+    gateway.append(Kind.END, EndBody(None, ()).encode())
+    assert seen(gateway) == []
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"\x80",
+        EndBody(KnownHead(bytes(15), 1, bytes(32)), ()).encode(),
+        EndBody(KnownHead(bytes(16), 1, bytes(31)), ()).encode(),
+        EndBody(None, (Unfinished(bytes(15), Operation.SALE, 1, bytes(8)),)).encode(),
+        EndBody(None, (Unfinished(bytes(16), Operation.SALE, 1, bytes(9)),)).encode(),
+        EndBody(None, (Unfinished(bytes(16), Operation.SALE, -1, bytes(8)),)).encode(),
+        EndBody(None, tuple(map(tap, range(UNFINISHED_PER_END_MAX + 1)))).encode(),
+        encode([[bytes(16), True, bytes(32)], []]),
+        encode([None, [[bytes(16), True, 1, bytes(8)]]]),
+        encode([None, [[bytes(16), 2, True, bytes(8)]]]),
+    ],
+)
+def test_a_body_that_breaks_its_rules_is_refused(body: bytes) -> None:
+    with pytest.raises(PeerError):
+        decode_end(body)
+    log = LogWriter(BAR, Lane.CONTROL)
+    log.append(Kind.END, body)
+    assert seen(log) == []

@@ -1,0 +1,192 @@
+"""What readers tell of their taps, and what the whole venue's figures are."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.core.chain import check_run, parse_genesis
+from mesh.core.codec import encode
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.latency_body import (
+    RELATIVE_ACCURACY,
+    Distribution,
+    LatencyBody,
+    Measure,
+    TapTimes,
+    decode_latency,
+    summed_up,
+)
+from mesh.entries.table import body_fields
+from mesh.errors import PeerError
+from mesh.limits import LATENCY_TAPS_MAX, LATENCY_US_MAX
+from mesh.views.monitoring.latency import LatencyView
+from tests.factory import LogWriter, Venue, VenueDevice
+
+DURATIONS_US = st.integers(1, LATENCY_US_MAX)
+TAPS = st.lists(DURATIONS_US, min_size=1, max_size=40)
+
+
+def tap(total_us: int, number: int = 0, **more_us: int) -> TapTimes:
+    others: dict[int, int] = {Measure[name]: us for name, us in more_us.items()}
+    return TapTimes(number.to_bytes(16, "big"), {Measure.TOTAL: total_us, **others})
+
+
+def everything(_log_id: bytes, _seq: int, _entry_id: bytes) -> bool:
+    return True
+
+
+def told(view: LatencyView, device: VenueDevice, bodies: Iterable[bytes], *, number: int = 0) -> LogWriter:
+    log = LogWriter(device, Lane.TELEMETRY, number=number)
+    for body in bodies:
+        log.append(Kind.LATENCY, body)
+    fold(view, log)
+    return log
+
+
+def fold(view: LatencyView, log: LogWriter, first: int = 0, last: int | None = None) -> None:
+    entries = log.entries[first:last]
+    if entries:
+        view.fold(check_run(log.log_id, entries), parse_genesis(log.entries[0], log.device.venue.root))
+
+
+@given(TAPS)
+def test_a_quantile_is_two_percent_off_at_most(durations: list[int]) -> None:
+    distribution = Distribution()
+    for microseconds in durations:
+        distribution.add(microseconds)
+    for quantile in (0.0, 0.5, 0.9, 0.99, 0.999, 1.0):
+        exact = sorted(durations)[int(quantile * (len(durations) - 1))]
+        assert distribution.quantile_us(quantile) == pytest.approx(exact, rel=RELATIVE_ACCURACY * 1.001)
+
+
+@given(st.lists(TAPS, max_size=8), st.randoms(use_true_random=False))
+def test_merged_in_any_order_and_any_number_of_times_is_as_if_measured_at_once(
+    readers: list[list[int]], chance: random.Random
+) -> None:
+    venue, view = Venue(), LatencyView()
+    logs = []
+    for number, durations in enumerate(readers):
+        log = LogWriter(venue.device(f"bar {number}", Role.READER), Lane.TELEMETRY)
+        for at in range(0, len(durations), 7):
+            log.append(Kind.LATENCY, summed_up(tap(us) for us in durations[at : at + 7]).encode())
+        logs.append(log)
+    pieces = [(log, seq) for log in logs for seq in range(len(log.entries))] * 2
+    chance.shuffle(pieces)
+    for log, seq in pieces:
+        fold(view, log, seq, seq + 1)
+    at_once = Distribution()
+    for microseconds in (us for durations in readers for us in durations):
+        at_once.add(microseconds)
+    merged = view.venue(everything)
+    assert merged.taps == at_once.count
+    if merged.taps:
+        assert merged.distributions[Measure.TOTAL].bins() == at_once.bins()
+    assert [one.latency.taps for one in view.readers(everything)] == [len(durations) for durations in readers]
+
+
+@given(st.lists(st.tuples(DURATIONS_US, st.integers(0, LATENCY_US_MAX)), max_size=64))
+def test_a_body_reads_back_and_stays_small(taps: list[tuple[int, int]]) -> None:
+    body = summed_up(tap(total, number, DISK=disk) for number, (total, disk) in enumerate(taps))
+    encoded = body.encode()
+    assert decode_latency(encoded) == body
+    assert len(encoded) < 1_000
+
+
+def test_bytes_of_a_body_are_fixed() -> None:
+    body = summed_up([tap(66_000, 1, DISK=8_000), tap(66_000, 2, DISK=9_000), tap(90_000, 3, DISK=30_000)])
+    expected = (
+        "8301828218208618e1010301181e01821840841901160208018250000000"
+        "00000000000000000000000003828218201975308218401a00015f90"
+    )
+    assert body.encode().hex() == expected
+
+
+def test_an_entry_is_shown_with_its_figures() -> None:
+    device = Venue().device("bar", Role.READER)
+    log = LogWriter(device, Lane.TELEMETRY)
+    log.append(Kind.LATENCY, summed_up([tap(66_000, 1), tap(90_000, 2)]).encode())
+    shown = body_fields(decode_entry(log.entries[1]), device.venue.root)
+    assert shown == {"total": {"taps": 2, "p50_us": pytest.approx(66_000, rel=0.02), "slowest_tap_us": 90_000}}
+
+
+BAD_BODIES = {
+    "no array": b"\x01",
+    "another version": encode([2, [], None]),
+    "measures that fall": encode([1, [[1, [1, 1]], [0, [1, 1]]], None]),
+    "a measure twice": encode([1, [[1, [1, 1]], [1, [1, 1]]], None]),
+    "a negative measure": encode([1, [[-1, [1, 1]]], None]),
+    "a true measure": encode([1, [[True, [1, 1]]], None]),
+    "an empty histogram": encode([1, [[0, []]], None]),
+    "half a bin": encode([1, [[0, [1]]], None]),
+    "an empty bin": encode([1, [[0, [1, 0]]], None]),
+    "a negative count": encode([1, [[0, [1, -5]]], None]),
+    "a bin twice": encode([1, [[0, [1, 1, 0, 1]]], None]),
+    "a step back": encode([1, [[0, [5, 1, -1, 1]]], None]),
+    "a bin of days": encode([1, [[0, [552, 1]]], None]),
+    "more taps than one entry has": encode([1, [[0, [1, LATENCY_TAPS_MAX, 1, 1]]], None]),
+    "text for a count": encode([1, [[0, [1, "1"]]], None]),
+    "a long slowest tap": encode([1, [], [bytes(16), [[64, LATENCY_US_MAX + 1]]]]),
+    "a slowest tap without a name": encode([1, [], [b"", []]]),
+    "too many measures": encode([1, [[number, [1, 1]] for number in range(65)], None]),
+    "too many bytes": bytes(20_000),
+}
+
+
+@pytest.mark.parametrize("body", BAD_BODIES.values(), ids=BAD_BODIES.keys())
+def test_a_body_that_breaks_a_rule_counts_for_nothing(body: bytes) -> None:
+    with pytest.raises(PeerError):
+        decode_latency(body)
+    view = LatencyView()
+    told(view, Venue().device("bar", Role.READER), [body, summed_up([tap(5_000)]).encode()])
+    assert view.venue(everything).taps == 1
+
+
+def test_measures_of_a_later_version_are_passed_over() -> None:
+    view = LatencyView()
+    body = LatencyBody({Measure.TOTAL: {100: 1}, 200: {1: 1}})
+    told(view, Venue().device("bar", Role.READER), [body.encode()])
+    assert list(view.venue(everything).distributions) == [Measure.TOTAL]
+
+
+def test_what_a_courier_says_and_what_is_cut_off_count_for_nothing() -> None:
+    venue, view = Venue(), LatencyView()
+    body = summed_up([tap(5_000)]).encode()
+    told(view, venue.device("courier", Role.COURIER), [body])
+    stolen = told(view, venue.device("stolen", Role.READER), [body])
+    told(view, venue.device("bar", Role.READER), [body])
+    assert view.venue(everything).taps == 2
+    assert view.venue(lambda log_id, _seq, _id: log_id != stolen.log_id).taps == 1
+
+
+@pytest.mark.proves("S2.13", "S2.14")
+@pytest.mark.parametrize(
+    ("waited", "blamed"),
+    [
+        ({"COLLECTOR": 80_000, "COMMIT": 88_000}, Measure.COLLECTOR),
+        ({"DISK": 80_000, "COMMIT": 88_000}, Measure.DISK),
+        ({"LOOP": 80_000, "VERIFY": 80_500}, Measure.LOOP),
+        ({"STORE": 80_000, "INTENT": 88_000}, Measure.STORE),
+        ({"DISK": 10_000, "WRITE": 100_000}, Measure.WRITE),
+    ],
+)
+def test_a_slow_tap_is_put_down_to_what_it_waited_for(waited: dict[str, int], blamed: Measure) -> None:
+    usual = {
+        "COLLECTOR": 0,
+        "STORE": 0,
+        "VERIFY": 500,
+        "INTENT": 8_000,
+        "WRITE": 30_000,
+        "COMMIT": 8_000,
+        "DISK": 8_000,
+        "LOOP": 100,
+    }
+    view = LatencyView()
+    taps = [tap(65_000, number, **usual) for number in range(99)]
+    told(view, Venue().device("bar", Role.READER), [summed_up([*taps, tap(145_000, 99, **usual | waited)]).encode()])
+    assert [one.measure for one in view.venue(everything).tail()] == [blamed]

@@ -1,0 +1,50 @@
+"""Sales without a wristband and drawer records count as money that is on one device only."""
+
+import pytest
+
+from mesh.core.kinds import Kind, Role
+from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
+from mesh.entries.till import Closing, TillBody, What
+from mesh.views.monitoring.money_at_risk import Alone, Sum, alone_of
+from tests.factory import LogWriter, Venue
+
+BAR = Venue().device("bar", Role.READER)
+COUNT = TillBody(What.CLOSE, 0, 9000, closing=Closing(1, 0, 0, 9000, 0, 0)).encode()
+
+
+def sale(**paid):
+    tenders = tuple(Tender(TenderKind[kind.upper()], amount, b"") for kind, amount in paid.items())
+    return SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_line(sum(paid.values())),)), tenders).encode()
+
+
+def entries(kind, *bodies):
+    log = LogWriter(BAR)
+    for body in bodies:
+        log.append(kind, body)
+    return log.entries
+
+
+@pytest.mark.parametrize("split", range(5))
+def test_each_tender_counts_once_and_refunds_do_not_cancel_sales(split):
+    log = entries(Kind.SALE, sale(cash=500), sale(wristband=900, card=200, voucher=300), sale(cash=-500), sale())
+    money = alone_of(log[:split]) + alone_of(log[split:])
+    assert dict(money.payments) == {
+        "cash_sale": Sum(1, 500),
+        "cash_refund": Sum(1, 500),
+        "card_sale": Sum(1, 200),
+        "voucher_sale": Sum(1, 300),
+        "free_sale": Sum(1, 0),
+    }
+    assert (money.has_money, money.amount_minor, money.taps) == (True, 1500, 0)
+    assert money == alone_of(log)
+
+
+def test_drawer_count_must_be_delivered_but_adds_nothing_to_the_total():
+    money = alone_of(entries(Kind.TILL, COUNT))
+    assert (money.has_money, money.amount_minor, money.drawer) == (True, 0, (("drawer_count", Sum(1, 9000)),))
+    assert money.oldest_ms is not None
+
+
+def test_sign_ins_and_malformed_bodies_are_not_money():
+    assert alone_of(entries(Kind.TILL, TillBody(What.SIGN_IN, 3).encode(), b"junk")) == Alone(3)
+    assert alone_of(entries(Kind.SALE, b"junk")) == Alone(2)

@@ -1,0 +1,183 @@
+"""A register's day comes out to the cent: the worked example of a Z report, and what must always hold."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from mesh.core.codec import encode
+from mesh.core.currency import Currency
+from mesh.core.entry import Entry, decode_entry
+from mesh.core.kinds import Kind, Operation, Role
+from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind
+from mesh.entries.till import Closing, TillBody, What, decode_till
+from mesh.errors import PeerError
+from mesh.views.register.day import Day, add, day_after, days
+from mesh.views.register.vat import nets
+from mesh.views.register.z_report import Heading, fields, lines
+from tests.factory import LogWriter, Venue, Wristband
+
+EUR = Currency("EUR", 2)
+GOODS, OUT, BACK = LineKind.GOODS, LineKind.CUP_OUT, LineKind.CUP_BACK
+BAND, CASH, CARD, GIVEN = TenderKind.WRISTBAND, TenderKind.CASH, TenderKind.CARD, TenderKind.GIVEN
+HEADING = Heading("B07 Main stage bar", lambda time_ms: "14:02", lambda number: f"C{number}" if number else "")
+
+
+class Register:
+    """One register's own log."""
+
+    def __init__(self) -> None:
+        self.venue = Venue()
+        self.log = LogWriter(self.venue.device("B07", Role.READER, Role.TILL))
+        self.number = 405
+
+    def sells(
+        self, cashier: int, *sold: tuple[LineKind, int, int, int | None, int, Reason], by: dict[TenderKind, int]
+    ) -> None:
+        """Lines are kind, quantity, unit price, VAT rate, discount, reason."""
+        self.number += 1
+        gross = [quantity * unit - discount for _, quantity, unit, _, discount, _ in sold]
+        net = nets([(amount, rate) for amount, (_, _, _, rate, _, _) in zip(gross, sold, strict=True)])
+        found = [
+            Line(kind, 1, quantity, unit, discount, reason, rate, amount, without)
+            for (kind, quantity, unit, rate, discount, reason), amount, without in zip(sold, gross, net, strict=True)
+        ]
+        tenders = tuple(Tender(kind, amount, b"") for kind, amount in by.items())
+        body = SaleBody(self.number, bytes(16), Order(bytes(32), cashier, 0, 0, tuple(found)), tenders)
+        self.log.append(Kind.SALE, body.encode())
+
+    def says(self, what: What, amount_minor: int = 0, note: str = "", closing: Closing | None = None) -> None:
+        self.log.append(Kind.TILL, TillBody(what, 2, amount_minor, note, closing).encode())
+
+    @property
+    def entries(self) -> list[Entry]:
+        return [decode_entry(data) for data in self.log.entries[1:]]
+
+
+def goods(
+    quantity: int, unit: int, rate: int, discount: int = 0, reason: Reason = Reason.NONE
+) -> tuple[LineKind, int, int, int | None, int, Reason]:
+    return GOODS, quantity, unit, rate, discount, reason
+
+
+def cups(kind: LineKind, quantity: int) -> tuple[LineKind, int, int, int | None, int, Reason]:
+    return kind, quantity, 100, None, 0, Reason.NONE
+
+
+def worked_example() -> tuple[Register, Day]:
+    """4 July 2026 at register B07, with what its thirtieth close signed."""
+    register = Register()
+    register.says(What.FLOAT, 10_000)
+    register.sells(1, goods(2, 650, 2000), cups(OUT, 2), by={BAND: 1500})
+    register.sells(1, goods(1, 450, 2000), goods(1, 435, 1000), by={CASH: 885})
+    register.sells(1, goods(1, 650, 2000), cups(OUT, 1), cups(BACK, -2), by={BAND: 550})
+    Wristband(register.venue, 1).top_up(register.log, 2000)
+    register.sells(2, goods(3, 320, 1000), cups(OUT, 3), by={BAND: 800, CARD: 460})
+    register.sells(2, goods(2, 650, 2000, 650, Reason.STAFF), cups(OUT, 2), by={CASH: 850})
+    register.sells(2, goods(1, 650, 2000, 650, Reason.GIFT), by={GIVEN: 0})
+    register.sells(2, goods(-1, 435, 1000), by={CASH: -435})
+    register.says(What.TAKE_OUT, 5000, "To the safe")
+    day = day_after(Closing(30, 1, 405, 0, 123_456, 124_656), 0)
+    for entry in register.entries:
+        assert add(day, entry) is None
+    return register, day
+
+
+@pytest.mark.proves("S3.12")
+def test_the_worked_z_report_comes_out_to_the_cent() -> None:
+    register, day = worked_example()
+    register.says(What.CLOSE, 8250, closing=day.closing)
+    assert add(day, register.entries[-1]) == Closing(31, 406, 412, 8300, 128_066, 130_136)
+    report = "\n".join(lines(day, HEADING, EUR))
+    for row in (
+        ("Z 31", "B07 Main stage bar"),
+        ("20 %", "30.50", "25.42", "5.08"),
+        ("10 %", "9.60", "8.73", "0.87"),
+        ("Sum", "40.10", "34.15", "5.95"),
+        ("Deposits", "6.00", "8 out, 2 back"),
+        ("RECEIPTS", "46.10", "7"),
+        ("Wristband", "28.50"),
+        ("Cash", "13.00", "17.35 in, 4.35 back"),
+        ("Card", "4.60"),
+        ("Staff", "6.50", "2"),
+        ("Gifts", "6.50", "1"),
+        ("Float", "100.00"),
+        ("To the safe", "-50.00"),
+        ("Expected", "83.00"),
+        ("Counted", "82.50"),
+        ("DIFFERENCE", "-0.50"),
+        ("before", "1234.56", "1246.56"),
+        ("after", "1280.66", "1301.36"),
+    ):
+        assert any(all(cell in line for cell in row) for line in report.splitlines()), (row, report)
+    assert max(map(len, report.splitlines())) <= 60
+    assert fields(day, HEADING)["sold_minor"] == 4610
+
+
+@pytest.mark.proves("S3.12")
+def test_a_count_is_blind_and_an_x_report_closes_nothing() -> None:
+    _, day = worked_example()
+    report = "\n".join(lines(day, HEADING, EUR))
+    assert "X: the day goes on" in report and "83.00" not in report and "Expected" not in report
+    drawer = fields(day, HEADING)["drawer"]
+    assert isinstance(drawer, dict) and drawer["expected_minor"] is None
+
+
+def test_the_next_day_begins_with_what_was_counted_and_the_totals_go_on() -> None:
+    register, day = worked_example()
+    register.says(What.CLOSE, 8250, closing=day.closing)
+    register.sells(1, goods(1, 650, 2000), by={CASH: 650})
+    (first, signed), (second, open_yet) = days(register.entries)
+    assert signed == day.closing and open_yet is None and first.z == 1
+    assert (second.z, second.expected_minor, second.closing.total_minor) == (32, 8900, 128_716)
+
+
+def test_sums_agree_whatever_is_sold() -> None:
+    chance = random.Random(7)
+    for _ in range(50):
+        register = Register()
+        for _ in range(chance.randint(1, 12)):
+            sold = [goods(chance.choice((-2, 1, 3)), chance.randint(1, 900), chance.choice((550, 1000, 2000)))]
+            sold += [cups(*chance.choice(((OUT, 1), (BACK, -1))))] * chance.randint(0, 2)
+            total = sum(quantity * unit for _, quantity, unit, *_ in sold)
+            part = chance.randint(0, abs(total)) * (1 if total > 0 else -1)
+            register.sells(chance.randint(0, 2), *sold, by={chance.choice((BAND, CARD)): part, CASH: total - part})
+        ((day, _),) = days(register.entries)
+        turnover = sum(one.gross_minor for one in day.rates.values())
+        assert turnover + day.deposits_minor == day.sold_minor == sum(one.minor for one in day.cashiers.values())
+        cash = day.tenders[CASH]
+        assert day.expected_minor == cash.in_minor - cash.back_minor
+        assert day.last_receipt - day.first_receipt + 1 == day.receipts
+        assert day.closing.absolute_minor >= abs(day.closing.total_minor)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        [1, 5, 0, 0, "", []],
+        [1, 4, 0, 0, "", []],
+        [1, 1, 0, 0, "", [1, 1, 1, 0, 0, 0]],
+        [1, 1, 0, -1, "", []],
+        [1, 1, 0, 0, "x" * 65, []],
+        [1, 4, 0, 0, "", [0, 1, 1, 0, 0, 0]],
+        [2, 1, 0, 0, "", []],
+    ],
+)
+def test_what_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+    with pytest.raises(PeerError):
+        decode_till(encode(body))  # type: ignore[arg-type]
+
+
+def test_cash_that_guests_put_on_wristbands_is_in_the_drawer() -> None:
+    register = Register()
+    band = Wristband(register.venue, 1)
+    band.top_up(register.log, 2000)
+    band.sealed = (tap := band.propose(register.log.device, Operation.PAYOUT, 500)).written
+    register.log.append(Kind.TAP, tap.encode())
+    ((day, _),) = days(register.entries)
+    assert day.expected_minor == 1500 and not day.is_empty
+    register.says(What.FLOAT, 10_000)
+    band.top_up(register.log, 300)
+    ((day, _),) = days(register.entries)
+    assert day.expected_minor == 10_300, "what was there before was counted with the float"

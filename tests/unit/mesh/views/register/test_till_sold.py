@@ -1,0 +1,149 @@
+"""What was sold by product, hour, VAT and tender comes to what the Z reports say, wherever the entries are read."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from mesh.commands.report import report
+from mesh.core.chain import parse_genesis
+from mesh.core.currency import Currency
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind
+from mesh.entries.till import Closing, TillBody, What
+from mesh.shell.storage.register_logs import NoRegister, read_books
+from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
+from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, EVENT_BYTES, DocumentFields, first_document
+from mesh.views.register.day import money_logs
+from mesh.views.register.sales import Reckoned, divided, parts, reckoned, rows, sums
+from mesh.views.register.vat import nets
+from tests.factory import LogWriter, Venue
+from tests.ondisk.make import put
+from tests.unit.mesh.views.register.test_till_day import worked_example
+
+EUR = Currency("EUR", 2)
+HOUR = "2031-07-04 14:00"
+
+
+def name_of(catalogue: bytes, number: int) -> str:
+    return {1: "=cmd|' /C calc'!A0", 2: "Cup"}.get(number, "")
+
+
+def test_the_worked_z_report_comes_out_by_product_vat_and_tender() -> None:
+    register, day = worked_example()
+    (one,) = reckoned(register.entries)
+    table = list(rows([("+Bar", one)], name_of, lambda time_ms: HOUR, EUR))
+    cells = [dict(zip(table[0], map(str, row), strict=True)) for row in table[1:]]
+    assert {row["product"] for row in cells} == {"'=cmd|' /C calc'!A0"} and {row["register"] for row in cells} == {
+        "'+Bar"
+    }
+    assert {(row["day"], row["hour"], row["Z"]) for row in cells} == {("2031-07-04", "14:00", "")}
+
+    def total(column: str, **where: str) -> int:
+        found = [row for row in cells if all(row[key.replace("_", " ")] == value for key, value in where.items())]
+        return sum(round(float(row[column] or 0) * 100) for row in found)
+
+    assert (total("amount", VAT_rate="20"), total("net", VAT_rate="20"), total("VAT", VAT_rate="20")) == (
+        3050,
+        2542,
+        508,
+    )
+    assert (total("amount", VAT_rate="10"), total("VAT", VAT_rate="10")) == (960, 87)
+    assert total("amount", kind="deposit") == 600
+    paid = {kind: total("amount", paid_by=kind) for kind in ("wristband", "cash", "card", "given")}
+    assert paid == {"wristband": 2850, "cash": 1300, "card": 460, "given": 0}
+    assert total("amount") == day.sold_minor == 4610
+
+
+def test_parts_of_any_sale_come_to_its_lines_and_to_what_paid_it() -> None:
+    chance = random.Random(11)
+    for _ in range(500):
+        gross = [chance.randint(-900, 2000) for _ in range(chance.randint(1, 5))]
+        rates = [chance.choice((None, 550, 1000, 2000)) for _ in gross]
+        net = nets(list(zip(gross, rates, strict=True)))
+        lines = tuple(
+            Line(LineKind.GOODS, 0, chance.choice((-2, 1, 3)), 0, 0, Reason.NONE, rate, amount, without)
+            for amount, rate, without in zip(gross, rates, net, strict=True)
+        )
+        kinds = chance.sample([TenderKind.CASH, TenderKind.CARD, TenderKind.WRISTBAND], chance.randint(1, 3))
+        amounts = [chance.randint(-300, 900) for _ in kinds[1:]]
+        amounts = [sum(gross) - sum(amounts), *amounts]
+        tenders = tuple(Tender(kind, amount, b"") for kind, amount in zip(kinds, amounts, strict=True))
+        found = list(parts(SaleBody(1, bytes(16), Order(b"", 0, 0, 0, lines), tenders)))
+        by_line, by_tender = Counter[int](), Counter[TenderKind]()
+        for line, kind, (quantity, amount, without) in found:
+            at = next(number for number, one in enumerate(lines) if one is line)
+            by_line.update({3 * at: quantity, 3 * at + 1: amount, 3 * at + 2: without or 0})
+            by_tender[kind] += amount
+        expected = [(line.quantity, line.gross_minor, line.net_minor or 0) for line in lines]
+        assert [tuple(by_line[3 * at + place] for place in range(3)) for at in range(len(lines))] == expected
+        assert [by_tender[kind] for kind in kinds] == amounts
+
+
+def test_an_order_that_was_given_away_is_counted() -> None:
+    given = Line(LineKind.GOODS, 1, 2, 650, 1300, Reason.GIFT, 2000, 0, 0)
+    found = sums([(0, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ()))], name_of, lambda time_ms: HOUR)
+    ((place, one),) = found.items()
+    assert (place.tender, one.quantity, one.gross_minor) == (TenderKind.GIVEN, 2, 0)
+    assert divided([5, 5], [10]) == [[5], [5]]
+
+
+def test_a_close_that_signed_something_else_does_not_tie_out() -> None:
+    register, _ = worked_example()
+    register.says(What.CLOSE, 8250, closing=Closing(1, 406, 412, 8300, 4611, 6674))
+    (one,) = reckoned(register.entries)
+    assert isinstance(one, Reckoned) and not one.ties_out
+
+
+def test_logs_of_a_device_that_was_started_every_day_for_years_stay_in_their_order() -> None:
+    venue, known, logs = Venue(), list[LogWriter](), list[SimpleNamespace]()
+    device = venue.device("stall", Role.READER)
+    named = 12  # at most; really KNOWN_HEADS_MAX
+    for number in range(5 * named):
+        log = LogWriter(device, Lane.MONEY, number=number, known=known[-named:])
+        known.append(log)
+        logs.append(SimpleNamespace(log_id=log.log_id, genesis=parse_genesis(log.entries[0], venue.root)))
+    shuffled = random.Random(3).sample(logs, len(logs))
+    assert [log.log_id for log in money_logs(shuffled)] == [log.log_id for log in logs]
+
+
+@pytest.mark.parametrize("missing", [0, 2])
+def test_a_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, missing: int) -> None:
+    venue = Venue()
+    office, bar, other = (
+        venue.device("office", Role.MANAGER),
+        venue.device("Bar A", Role.READER),
+        venue.device("Bar B", Role.READER),
+    )
+    document, log = LogWriter(office, Lane.CONTROL), LogWriter(bar)
+    fields = DocumentFields("Field", "EUR", 2, ("field",), 5000, bytes(EVENT_BYTES), bytes(CARD_ID_KEY_BYTES))
+    document.append(Kind.VENUE_CHANGE, first_document(document.log_id, fields))
+    log.append(Kind.TILL, TillBody(What.FLOAT, 0, 1000).encode())
+    for number in range(1, 5):
+        line = Line(LineKind.GOODS, 0, 1, 100, 0, 0, None, 100, None)
+        sale = SaleBody(number, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(TenderKind.CASH, 100, b""),))
+        log.append(Kind.SALE, sale.encode())
+    (one,) = reckoned(map(decode_entry, log.entries[1:]))
+    log.append(Kind.TILL, TillBody(What.CLOSE, 0, 1400, closing=one.day.closing).encode())
+    directory = other.write_directory(tmp_path / "bar-b")
+    store = RunStore(directory / REPLICA_FILE, Durability.PROCESS)
+    with store.transaction():
+        put(store, document, 0, document.head_seq)
+        put(store, log, 0, 2)
+        put(store, log, 3 + missing, log.head_seq, branch=1)
+    store.close()
+    (books,) = read_books(directory, "bar a").books
+    assert books.missing == missing
+    assert [one.ties_out for one in books.days] == [not missing]
+    assert books.days[0].day.sold_minor == 400 - 100 * missing
+    said = CliRunner().invoke(report, [str(directory), "--of", "Bar A"])
+    assert said.exit_code == (3 if missing else 0)
+    assert ("NOT WHAT IT SIGNED" in said.output) == bool(missing)
+    with pytest.raises(NoRegister, match="'Bar A'"):
+        read_books(directory, "Bar C")

@@ -1,0 +1,124 @@
+"""What tills put on wristbands and pay out, and which of them signed more than the venue document allows."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from mesh.core.currency import Currency
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.offline_limits import Caps, StatedLimits
+from mesh.entries.tap_body import TapBody, decode_taps
+from mesh.entries.tap_validation import author_of, judge_taps
+from mesh.entries.wristband_record import decode_record
+from mesh.views.wristbands.caps import NOTHING, Cap, Cash, CashView, beyond_text, exceeded
+from tests.factory import LogWriter, Venue, Wristband, seal
+
+VENUE = Venue()
+TILL = VENUE.device("Till 3", Role.TILL, Role.READER)
+CAPS = Caps(top_up_minor=100, payout_minor=50, till_top_ups_minor=200, till_payouts_minor=120, copy_minor=0)
+
+
+def folded(*logs: LogWriter, twice: bool = False) -> CashView:
+    view = CashView()
+    entries = [(log, entry, identifier) for log in logs for entry, identifier in zip(log.entries, log.ids, strict=True)]
+    for log, data, identifier in entries * (1 + twice):
+        entry = decode_entry(data)
+        if entry.kind == Kind.TAP:
+            decoded = decode_taps([entry.body])
+            view.open_log(log.log_id, log.device.certificate)
+            view.fold(log.log_id, [identifier], decoded, judge_taps(decoded, author_of(log.device.certificate)))
+    return view
+
+
+def topped_up(log: LogWriter, number: int, amount_minor: int, period: int = 0) -> None:
+    """A first top-up whose record carries this venue period."""
+    body = Wristband(VENUE, number).propose(log.device, Operation.TOP_UP, amount_minor)
+    record = replace(decode_record(body.written[:42]), period=period)
+    made = TapBody(body.tap_id, body.operation, amount_minor, b"", seal(log.device, record), body.document)
+    log.append(Kind.TAP, made.encode())
+
+
+def named(view: CashView, period: int = 0) -> list[tuple[str, Cap, int, int]]:
+    return [(one.device.name, one.cap, one.period, one.signed_minor) for one in view.beyond(CAPS, period)]
+
+
+def test_usual_caps_let_a_till_work_a_whole_night() -> None:
+    caps = StatedLimits().caps(5000)
+    assert (caps.top_up_minor, caps.payout_minor) == (50_000, 50_000)
+    assert (caps.till_top_ups_minor, caps.till_payouts_minor) == (10_000_000, 2_500_000)
+    assert StatedLimits(payout_cap_minor=7).caps(5000) == replace(caps, payout_minor=7)
+
+
+def test_device_within_its_caps_is_not_named() -> None:
+    log, band = LogWriter(TILL), Wristband(VENUE, 1)
+    band.top_up(log, 100)
+    sale = band.sell(log, 60)
+    band.void(log, sale)
+    band.top_up(log, 100)
+    band.tap(log, Operation.PAYOUT, 50)
+    assert folded(log).signed([log.log_id], 0) == {0: Cash(100, 50, 200, 50)}
+    assert named(folded(log)) == []
+
+
+def test_device_is_named_for_one_tap_and_for_a_whole_period() -> None:
+    log, band = LogWriter(TILL), Wristband(VENUE, 1)
+    band.issue(log, 101)
+    band.tap(log, Operation.REFUND, 100)
+    for _ in range(3):
+        band.tap(log, Operation.PAYOUT, 41)
+    assert named(folded(log, twice=True)) == [
+        ("Till 3", Cap.TOP_UP, 0, 101),
+        ("Till 3", Cap.TILL_TOP_UPS, 0, 201),
+        ("Till 3", Cap.TILL_PAYOUTS, 0, 123),
+    ]
+
+
+def test_account_that_a_stolen_till_says_was_lost_counts_like_a_top_up() -> None:
+    log, lost, band = LogWriter(TILL), Wristband(VENUE, 1), Wristband(VENUE, 2)
+    lost.issue(log, 1)
+    band.reissue(log, lost, 5000)
+    assert named(folded(log))[0] == ("Till 3", Cap.TOP_UP, 0, 5000)
+
+
+def test_second_log_of_a_device_does_not_begin_anew() -> None:
+    first, second = LogWriter(TILL), LogWriter(TILL, number=1)
+    for log in (first, second):
+        for number in range(3):
+            topped_up(log, number, 50)
+    assert named(folded(first)) == []
+    assert named(folded(second, first)) == [("Till 3", Cap.TILL_TOP_UPS, 0, 300)]
+
+
+def test_each_period_has_its_own_cap_and_none_can_be_made_up() -> None:
+    log = LogWriter(TILL)
+    for number, period in enumerate((0, 0, 1, 1)):
+        topped_up(log, number, 100, period)
+    assert named(folded(log), period=1) == []
+    topped_up(log, 9, 1, period=63)
+    assert named(folded(log), period=1) == [("Till 3", Cap.TILL_TOP_UPS, 1, 201)]
+
+
+def test_device_without_the_role_of_a_till_moves_no_cash() -> None:
+    log = LogWriter(VENUE.device("Bar A", Role.READER))
+    topped_up(log, 1, 5000)
+    assert named(folded(log)) == []
+
+
+def test_till_asks_the_same_rule_before_a_tap() -> None:
+    before = Cash(top_up_minor=500, till_top_ups_minor=150, till_payouts_minor=500)
+    assert exceeded(Operation.TOP_UP, 50, before, CAPS) is None  # what it paid out, or did wrong before, is no matter
+    assert exceeded(Operation.TOP_UP, 51, before, CAPS) is Cap.TILL_TOP_UPS
+    assert exceeded(Operation.TOP_UP, 101, NOTHING, CAPS) is Cap.TOP_UP
+    assert exceeded(Operation.PAYOUT, 1, before, CAPS) is Cap.TILL_PAYOUTS
+    assert exceeded(Operation.SALE, 5000, before, CAPS) is None
+
+
+def test_whoever_looks_is_told_what_to_do() -> None:
+    log = LogWriter(TILL)
+    topped_up(log, 1, 1_000_000)
+    (one, _) = folded(log).beyond(CAPS, 0)
+    assert beyond_text(one, Currency("EUR", 2)) == (
+        "look at Till 3: it put EUR 10000.00 on a wristband in one tap, and a till may put EUR 1.00. Count its cash "
+        "box. If it is not where it should be, or in wrong hands: tapmesh venue revoke 'Till 3'"
+    )

@@ -1,0 +1,104 @@
+"""Whose word a double spend rests on, and when somebody is told to go and look at a reader."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from gateway.settlement.report import ledger_report, to_be_looked_at
+from gateway.settlement.results import NamedDevice
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement_api import OfferedRun
+from mesh.core.chain import check_run, parse_genesis
+from mesh.core.kinds import Role
+from mesh.views.wristbands.corroboration import uncorroborated, unexplained
+from mesh.views.wristbands.view import CardsView
+from tests.factory import LogWriter, Venue, Wristband
+
+VENUE = Venue("Corroboration")
+TILL, BAR, OTHER, LIAR = (
+    VENUE.device(name, role)
+    for name, role in {"till": Role.TILL, "bar": Role.READER, "other": Role.READER, "liar": Role.READER}.items()
+)
+
+
+def alone(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
+    """Who is in this wristband's conflicts by its word alone."""
+    view, names = CardsView(), {log.log_id: log.device.certificate.name for log in logs}
+    for log in logs:
+        view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
+        view.fold(check_run(log.log_id, log.entries))
+    return sorted(names[view.ref(card, fact).log_id] for fact in uncorroborated(view.account(card)))
+
+
+def test_tap_is_borne_out_once_another_device_has_read_what_came_of_it() -> None:
+    till, bar, other, liar = map(LogWriter, (TILL, BAR, OTHER, LIAR))
+    band = Wristband(VENUE, 1)
+    band.issue(till, 5000)
+    made_up = band.clone()
+    band.sell(bar, 650)
+    assert alone(band.card, [till, bar, liar]) == [], "without a conflict there is nothing to bear out"
+    made_up.sell(liar, 900)
+    made_up.sell(liar, 100)
+    assert alone(band.card, [till, bar, liar]) == ["bar", "liar"], "what a device says twice it has not been told"
+    band.sell(bar, 100)
+    band.sell(other, 200)
+    assert alone(band.card, [till, bar, other, liar]) == ["liar"]
+
+
+def test_till_that_replaces_a_lost_wristband_has_not_read_it() -> None:
+    till, bar, liar = map(LogWriter, (TILL, BAR, LIAR))
+    band, new = Wristband(VENUE, 1), Wristband(VENUE, 2)
+    band.issue(till, 5000)
+    made_up = band.clone()
+    band.sell(bar, 650)
+    made_up.sell(liar, 900)
+    new.reissue(till, made_up, 4100)
+    assert alone(band.card, [till, bar, liar]) == ["bar", "liar"]
+
+
+@pytest.mark.proves("B2")
+def test_ledger_names_the_reader_that_is_in_one_double_spend_after_another_by_its_word_alone(tmp_path: Path) -> None:
+    till, bar, other, liar = logs = [LogWriter(device) for device in (TILL, BAR, OTHER, LIAR)]
+    for number in range(9):
+        band = Wristband(VENUE, number)
+        band.issue(till, 5000)
+        made_up = band.clone()
+        band.sell(bar, 650)
+        if number:
+            band.sell(other, 100)  # They have not heard of the conflict yet.
+        made_up.sell(liar, 900)
+    ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
+    ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+    named, report = ledger.named_devices(100), ledger_report(ledger)
+    assert ledger.named_devices(3)[0].cards == 3
+    ledger.close()
+    assert [(device.name, device.cards, device.alone) for device in named] == [("liar", 9, 9), ("bar", 9, 1)]
+    assert report["named"] == [
+        {"device": device.name, "serial": str(device.serial), "cards": device.cards, "alone": device.alone}
+        for device in named
+    ]
+
+
+@pytest.mark.parametrize(
+    ("alone", "found"),
+    [
+        ([{9, 8}] * 18 + [{9, 1}] * 9, {9: (27, set())}),
+        ([{9, 8}] * 18 + [{9}] * 8, {9: (26, {8}), 8: (18, {9})}),
+        ([{9, 8}] * 18 + [{8}] * 2 + [{7}] * 3, {9: (18, {8}), 8: (20, {9}), 7: (3, set())}),
+        ([{9, 8}, {8, 7}, set()], {9: (1, set()), 8: (2, set()), 7: (1, set())}),
+    ],
+)
+def test_bars_where_the_victims_go_next_are_not_taken_for_the_liar(
+    alone: list[set[int]], found: dict[int, tuple[int, set[int]]]
+) -> None:
+    named = unexplained(alone, few=8)
+    assert {device: (one.cards, one.like) for device, one in named.items()} == found
+
+
+def test_who_is_told_to_look_is_told_where_why_and_what_then() -> None:
+    said = to_be_looked_at(NamedDevice("Bar A", 7, cards=12, alone=11))
+    assert all(part in said for part in ("Bar A", "12 wristbands", "in 11 of them", "tapmesh venue revoke 'Bar A'"))
+    assert "or at Bar B" in to_be_looked_at(NamedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))

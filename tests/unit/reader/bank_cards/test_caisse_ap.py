@@ -1,0 +1,227 @@
+"""Caisse-AP with a card terminal: what is sent, when an answer is whole, and what it says about the money."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import pytest
+import trio
+import trio.testing
+
+from mesh.core.currency import currency_of
+from mesh.errors import LocalError
+from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_MESSAGE_BYTES_MAX, CARD_TERMINAL_PAUSE_S
+from reader.bank_cards.caisse_ap import BadMessage, MessageReader, Request, encode_message
+from reader.bank_cards.terminal import Answer, Outcome, ask
+
+EUR = currency_of("EUR")
+ASKED = Request(650, "978").fields()
+PAID = {
+    "CZ": "0300",
+    "AE": "10",
+    "CA": "01",
+    "CB": "000000000650",
+    "CD": "0",
+    "CE": "978",
+    "AA": "############1234",
+    "AC": "123456",
+    "CC": "00B",
+}
+RED_BUTTON = {"CZ": "0300", "AE": "01", "AF": "11", "CB": "000000000000"}
+
+
+def read(*pieces: bytes) -> MessageReader:
+    reader = MessageReader()
+    for piece in pieces:
+        reader.feed(piece)
+    return reader
+
+
+async def answer_to(*pieces: bytes, hangs_up: bool = True) -> Answer:
+    """What a till makes of a terminal that says this, whatever it is asked."""
+    till, terminal = trio.testing.memory_stream_pair()
+    for piece in pieces:
+        await terminal.send_all(piece)
+    if hangs_up:
+        await terminal.send_eof()
+    return await ask(till, ASKED, EUR)
+
+
+async def outcome_of(fields: Mapping[str, str]) -> Outcome:
+    return (await answer_to(encode_message(fields))).outcome
+
+
+def test_request_for_six_euros_fifty_is_the_documented_one() -> None:
+    assert encode_message(ASKED) == b"CZ0040300CJ012012345678901CA00201CE003978BF0010CD0010CB003650"
+
+
+def test_smallest_amount_has_the_two_digits_that_a_terminal_needs() -> None:
+    assert encode_message(Request(5, "978", till=7, gives_back=True).fields()).endswith(
+        b"CA00207CE003978BF0010CD0011CB00205"
+    )
+
+
+@pytest.mark.parametrize("request_", [Request(0, "978"), Request(-650, "978"), Request(2**31, "978")])
+def test_amount_that_no_terminal_can_take_is_the_tills_own_fault(request_: Request) -> None:
+    with pytest.raises(LocalError, match="takes amounts from"):
+        request_.fields()
+
+
+@pytest.mark.parametrize("till", [0, 100])
+def test_till_needs_a_number_of_two_digits(till: int) -> None:
+    with pytest.raises(LocalError, match="from 1 to 99"):
+        Request(650, "978", till).fields()
+
+
+def test_answer_is_the_same_in_whatever_pieces_it_arrives() -> None:
+    data = encode_message(PAID)
+    assert all(read(data[:cut], data[cut:]).fields == PAID for cut in range(len(data)))
+    assert read(*(data[at : at + 1] for at in range(len(data)))).fields == PAID
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (b"HTTP/1.1 400 Bad Request", "begins with 'HT' and not with CZ"),
+        (b"AE00210CZ0040300", "begins with 'AE'"),
+        (b"CZ0040300AE0x210", "length of AE is not a number"),
+        (b"CZ0040300AE-0110", "length of AE is not a number"),
+        (b"CZ0040300AE00210AE00201", "AE is there twice"),
+        (b"CZ0040300AC003\xc3\xa912", "value of AC has characters"),
+        (b"CZ0040300AC003a\nb", "value of AC has characters"),
+        (b"CZ0040300\xff\xff003abc", "a tag has characters"),
+        (b"CZ0040300AA9991234", None),
+    ],
+)
+async def test_broken_answer_is_named_and_leaves_the_payment_unknown(data: bytes, cause: str | None) -> None:
+    if cause is None:
+        assert not read(data).may_be_whole
+    else:
+        with pytest.raises(BadMessage, match=cause):
+            read(data)
+    assert (await answer_to(data)).outcome is Outcome.UNKNOWN
+
+
+def test_error_never_shows_a_card_number() -> None:
+    with pytest.raises(BadMessage) as broken:
+        read(b"CZ0040300AA0174970101234567890\x00")
+    assert "4970" not in str(broken.value)
+
+
+def test_answer_longer_than_any_real_one_is_refused() -> None:
+    endless = encode_message(PAID | {f"{number:02d}": "0" * 100 for number in range(100)})
+    assert read(endless[:CARD_TERMINAL_MESSAGE_BYTES_MAX]).fields
+    with pytest.raises(BadMessage, match="longer than 4096 bytes"):
+        read(endless[:CARD_TERMINAL_MESSAGE_BYTES_MAX], endless[CARD_TERMINAL_MESSAGE_BYTES_MAX:][:1])
+
+
+@pytest.mark.parametrize("pause_s", [0, 10])
+async def test_terminal_that_never_stops_sending_is_given_up(
+    pause_s: float, autojump_clock: trio.testing.MockClock
+) -> None:
+    till, terminal = trio.testing.memory_stream_pair()
+
+    async def send_for_ever() -> None:
+        await terminal.send_all(b"CZ0040300AE00210AC999")
+        while True:
+            await terminal.send_all(b"0")
+            await trio.sleep(pause_s)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send_for_ever)
+        assert (await ask(till, ASKED, EUR)).outcome is Outcome.UNKNOWN
+        nursery.cancel_scope.cancel()
+
+
+async def test_paid_answer_that_is_cut_anywhere_is_never_taken_for_a_refusal() -> None:
+    """And it counts as paid only once everything is there that says how much was taken from whom."""
+    data = encode_message(PAID)
+    enough = data.index(b"AA016")
+    for cut in range(len(data)):
+        outcome = (await answer_to(data[:cut])).outcome
+        assert outcome is Outcome.UNKNOWN or (cut >= enough and outcome is Outcome.PAID)
+
+
+async def test_refusal_that_is_cut_anywhere_is_never_taken_for_a_payment() -> None:
+    data = encode_message(RED_BUTTON)
+    for cut in range(len(data)):
+        assert (await answer_to(data[:cut])).outcome is not Outcome.PAID
+
+
+async def test_terminal_that_keeps_the_connection_open_is_understood(autojump_clock: trio.testing.MockClock) -> None:
+    assert (await answer_to(encode_message(PAID), hangs_up=False)).outcome is Outcome.PAID
+
+
+async def test_answer_that_pauses_between_two_fields_is_waited_for(autojump_clock: trio.testing.MockClock) -> None:
+    till, terminal = trio.testing.memory_stream_pair()
+    data = encode_message(PAID)
+
+    async def answer() -> None:
+        for piece in (data[:9], data[9:16], data[16:]):
+            await terminal.send_all(piece)
+            await trio.sleep(CARD_TERMINAL_PAUSE_S / 2)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(answer)
+        assert (await ask(till, ASKED, EUR)).outcome is Outcome.PAID
+
+
+async def test_terminal_that_says_nothing_is_given_three_minutes(autojump_clock: trio.testing.MockClock) -> None:
+    answer = await answer_to(hangs_up=False)
+    assert answer == Answer(
+        Outcome.UNKNOWN, why="the card terminal has not answered for 180 s: what does the terminal show?"
+    )
+    assert trio.current_time() >= CARD_TERMINAL_ANSWER_S_MAX
+
+
+async def test_payment_keeps_the_masked_card_and_the_authorisation() -> None:
+    assert await answer_to(encode_message(PAID)) == Answer(Outcome.PAID, b"************1234 123456")
+
+
+@pytest.mark.parametrize(
+    ("said", "kept"),
+    [
+        ({"AA": "4970101234567890"}, b"************7890 123456"),
+        ({"AA": "497010######7890   "}, b"************7890 123456"),
+        ({"AA": "7890", "AC": "4970101234567890"}, b"7890 "),
+        ({"AA": "", "AC": ""}, b" "),
+        ({"AA": "4" * 400, "AC": "4" * 400}, b"*" * 15 + b"4444 "),
+    ],
+)
+async def test_whole_card_number_is_never_kept(said: dict[str, str], kept: bytes) -> None:
+    assert (await answer_to(encode_message(PAID | said))).reference == kept
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        {"CB": "700"},
+        {"CB": "0"},
+        {"CB": "6.50"},
+        {"CE": "840"},
+        {"CD": "1"},
+        {"CA": "02"},
+        {"AF": "04"},
+        {"AE": "11"},
+        {"AE": "99"},
+        {"AE": "01", "AF": "01"},
+        {"AE": "01", "AF": "04", "CB": "700"},
+    ],
+)
+async def test_answer_that_contradicts_the_request_or_itself_leaves_the_payment_unknown(said: dict[str, str]) -> None:
+    assert await outcome_of(PAID | said) is Outcome.UNKNOWN
+
+
+@pytest.mark.parametrize("missing", ["AE", "CA", "CB", "CD", "CE"])
+async def test_answer_that_leaves_out_what_was_taken_leaves_the_payment_unknown(missing: str) -> None:
+    assert await outcome_of({tag: value for tag, value in PAID.items() if tag != missing}) is Outcome.UNKNOWN
+
+
+async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount() -> None:
+    assert await answer_to(encode_message(RED_BUTTON)) == Answer(
+        Outcome.DECLINED, why="staff gave it up at the terminal"
+    )
+
+
+async def test_refusal_for_a_reason_that_is_new_is_a_refusal() -> None:
+    assert await outcome_of(RED_BUTTON | {"AF": "57"}) is Outcome.DECLINED

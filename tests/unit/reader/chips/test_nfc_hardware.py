@@ -1,0 +1,245 @@
+"""The code for USB readers, down to the bytes that nfcpy's driver sends to a PN532: everything but the air."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from mesh.entries.packed_record import MAC_SEALED_BYTES, expand
+from mesh.entries.wristband_record import SEALED_BYTES
+from reader.chips.emulator import ANSWERS_TO_SELECT, Applet, BlockLink, activated
+from reader.chips.image import CardImage, blank_image
+from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, IsoDepChip
+from reader.chips.ntag_memory import NAK
+from reader.chips.profile import CardOfEvent, ChipIdentity, ChipLost, ChipProfile, ChipRefused, NoReaderDevice
+from reader.chips.radio import Radio
+from reader.chips.timing import FRAME_BYTES, FRAME_HEAD_BYTES, LAYOUTS, Chip
+from tests.pn532 import ACK, OnAntenna, Transport, frontend
+
+CARD = CardOfEvent(b"\x11" * 8, b"\x22" * 4, b"m" * 16)
+IN_COMMUNICATE_THRU = 0x42
+IN_LIST_PASSIVE_TARGET = b"\x4a"
+RF_CONFIGURATION_TIMINGS = b"\x32\x02"
+ISO_DEP_RECORD = bytes(range(1, SEALED_BYTES + 1))
+PACKED_RECORD = expand(bytes(range(0x81, 0x81 + 24)), CARD.card, CARD.event)
+
+
+class Memory:
+    """A wristband's image, programmed by whoever answers for it."""
+
+    def __init__(self, image: CardImage) -> None:
+        self.image = image
+
+    def on_antenna(self) -> OnAntenna:
+        """Newly activated."""
+        return OnAntenna(self.image.uid, *self._kind())
+
+    def _kind(self) -> tuple[int, Callable[[bytes], bytes | None]]:
+        chip, ask = self.image.chip, activated(self.image)
+
+        def answer(command: bytes) -> bytes:
+            said = ask(command, self.image.memory)
+            self.image = self.image.programmed(said.offset, said.program)
+            return said.data
+
+        if chip in LAYOUTS:
+            return 0x00, answer
+        link = BlockLink(FRAME_BYTES[chip] - FRAME_HEAD_BYTES)
+
+        def framed(frame: bytes) -> bytes | None:
+            if frame[0] == 0xE0:
+                return ANSWERS_TO_SELECT[chip]
+            reply, command = link.receive(frame)
+            return reply if command is None else link.answer(answer(command))
+
+        return 0x20, framed
+
+
+def find(radio: Radio) -> ChipProfile:
+    found = radio.poll()
+    assert found is not None
+    chip = radio.activate(found)
+    chip.select()
+    chip.enter(CARD)
+    return chip
+
+
+@pytest.mark.parametrize("kind", Chip)
+def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind: Chip) -> None:
+    transport = Transport()
+    radio = Radio(frontend(transport))
+    assert radio.poll() is None
+    record = PACKED_RECORD if kind in LAYOUTS else ISO_DEP_RECORD
+    blank = bytes(MAC_SEALED_BYTES if kind in LAYOUTS else SEALED_BYTES)
+    band = Memory(blank_image(b"serial 1", kind))
+    for number in range(2):
+        transport.chip = band.on_antenna()
+        chip = find(radio)
+        assert chip.read_slots() == (record if number else blank, blank)
+        chip.write_slot(0, record)
+        assert chip.read_slot(0) == record
+    radio.close()
+    assert transport.is_unplugged
+
+
+@pytest.mark.parametrize("kind", Chip)
+def test_exchanges_after_the_first_cost_one_command_to_the_device_each(kind: Chip) -> None:
+    transport = Transport()
+    transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
+    chip = find(Radio(frontend(transport)))
+    chip.read_slots()
+    transport.commands.clear()
+    chip.write_slot(0, PACKED_RECORD if kind in LAYOUTS else ISO_DEP_RECORD)
+    chip.read_slot(0)
+    assert set(transport.commands) == {IN_COMMUNICATE_THRU}
+
+
+@pytest.mark.parametrize("kind", Chip)
+def test_wristband_that_is_taken_away_and_a_device_that_is_unplugged_are_told_apart(kind: Chip) -> None:
+    transport = Transport()
+    radio = Radio(frontend(transport))
+    transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
+    chip = find(radio)
+    transport.chip = None
+    with pytest.raises(ChipLost):
+        chip.read_slots()
+    transport.is_unplugged = True
+    with pytest.raises(NoReaderDevice, match="plug it in again"):
+        chip.read_slots()
+
+
+class Reporting(Transport):
+    """A device that answers a look for wristbands with its error frame, so many times."""
+
+    errors = 0
+
+    def write(self, frame: bytes) -> None:
+        if self.errors and bytes(frame[6:7]) == IN_LIST_PASSIVE_TARGET:
+            self.errors -= 1
+            self._answers += [ACK, bytes.fromhex("0000ff01ff7f8100")]
+        else:
+            super().write(frame)
+
+
+def test_device_that_reports_an_error_is_asked_again_before_it_counts_as_gone() -> None:
+    transport = Reporting()
+    transport.chip = Memory(blank_image(b"serial 1", Chip.NTAG213)).on_antenna()
+    radio = Radio(frontend(transport))
+    transport.errors = 3
+    assert radio.poll() is not None
+    transport.errors = 4
+    with pytest.raises(NoReaderDevice, match="no longer answers"):
+        radio.poll()
+    assert radio.poll() is not None
+
+
+class Slow(Transport):
+    """A device whose next answer comes only after the host has stopped waiting for it."""
+
+    is_late = False
+
+    def read(self, timeout: int) -> bytearray:
+        if self.is_late:
+            self.is_late = False
+            raise OSError(errno.ETIMEDOUT, "too late")
+        return super().read(timeout)
+
+
+def test_answer_that_comes_late_is_not_taken_for_that_of_the_next_command() -> None:
+    transport = Slow()
+    band = Memory(blank_image(b"serial 1", Chip.NTAG213))
+    transport.chip = band.on_antenna()
+    radio = Radio(frontend(transport))
+    chip = find(radio)
+    transport.is_late = True
+    with pytest.raises(ChipLost):
+        chip.read_slots()
+    transport.chip = band.on_antenna()
+    assert find(radio).read_slots() == (bytes(MAC_SEALED_BYTES), bytes(MAC_SEALED_BYTES))
+
+
+class Patient(Transport):
+    """Notes how long the device waits for a chip, and the host for the device."""
+
+    device_ms = 0.0
+    host_ms = 0
+
+    def write(self, frame: bytes) -> None:
+        if bytes(frame[6:8]) == RF_CONFIGURATION_TIMINGS:
+            self.device_ms = 0.1 * 2 ** (frame[10] - 1)
+        super().write(frame)
+
+    def read(self, timeout: int) -> bytearray:
+        self.host_ms = timeout
+        return super().read(timeout)
+
+
+@pytest.mark.parametrize("kind", Chip)
+def test_host_waits_longer_for_a_chip_than_the_device_does(kind: Chip) -> None:
+    """An ACR122U cannot give a command up: its late answer would be taken for that of the next command."""
+    transport = Patient()
+    transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
+    chip = find(Radio(frontend(transport)))
+    for _ in range(2):
+        chip.read_slots()
+        assert transport.host_ms >= transport.device_ms + 99
+
+
+def test_answer_that_was_damaged_on_air_is_asked_for_once_more() -> None:
+    transport = Transport()
+    transport.chip = Memory(blank_image(b"serial 1", Chip.NTAG215)).on_antenna()
+    chip = find(Radio(frontend(transport)))
+    real, garbled = Transport._through, iter([True, False, True, True])
+
+    def through(self: Transport, data: bytes) -> bytes:
+        answer = real(self, data)
+        return answer[:-1] + bytes([answer[-1] ^ 1]) if next(garbled, False) else answer
+
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(Transport, "_through", through)
+        assert chip.read_slots() == (bytes(MAC_SEALED_BYTES), bytes(MAC_SEALED_BYTES))
+        with pytest.raises(ChipLost, match="too far away"):
+            chip.read_slots()
+
+
+@pytest.mark.parametrize(
+    ("uid", "known"), [("08112233", ""), ("80112233", "80112233"), ("08112233445566", "08112233445566")]
+)
+def test_uid_that_a_chip_makes_up_for_each_tap_says_nothing_about_the_wristband(uid: str, known: str) -> None:
+    """Four bytes that begin with 08: left in, they would make another card of it at every tap."""
+    transport = Transport()
+    band = Memory(blank_image(b"serial 1", Chip.ISO_DEP)).on_antenna()
+    transport.chip = replace(band, uid=bytes.fromhex(uid))
+    radio = Radio(frontend(transport))
+    found = radio.poll()
+    assert found is not None
+    assert radio.activate(found).select() == ChipIdentity(bytes.fromhex(known), b"serial 1")
+
+
+def test_application_that_says_nothing_unless_it_is_asked_is_asked() -> None:
+    """ISO/IEC 7816-3: a command without Le has no data in its answer."""
+    applet, memory = Applet(b"serial 1"), bytes(FILE_BYTES)
+
+    def by_the_standard(command: bytes) -> bytes:
+        said = applet.answer(command, memory).data
+        return said if len(command) > 5 + command[4] or command[1] == INS_READ_BINARY else said[-2:]
+
+    assert IsoDepChip(b"uid", by_the_standard).select().serial == b"serial 1"
+
+
+def test_other_cards_are_turned_away_with_a_reason() -> None:
+    transport = Transport()
+    radio = Radio(frontend(transport))
+    transport.chip = OnAntenna(b"\x01\x02\x03\x04", 0x08, lambda command: NAK)
+    found = radio.poll()
+    assert found is not None
+    with pytest.raises(ChipRefused, match="SAK 08"):
+        radio.activate(found)
+    transport.chip = OnAntenna(b"\x02" * 7, 0x00, lambda command: None)
+    found = radio.poll()
+    assert found is not None
+    with pytest.raises(ChipRefused, match="not known here"):
+        radio.activate(found).select()

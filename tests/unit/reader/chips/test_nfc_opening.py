@@ -1,0 +1,166 @@
+"""Opening the NFC device: no start finds a reader deaf, and each way to fail has its own sentence."""
+
+from __future__ import annotations
+
+import errno
+import os
+import pty
+import re
+import termios
+from contextlib import closing
+from pathlib import Path
+from unittest.mock import Mock
+
+import nfc.clf.device
+import nfc.clf.transport
+import pytest
+import trio
+from click.testing import CliRunner
+
+from mesh.errors import LocalError
+from reader import cli
+from reader.card import BLANK_SLOT
+from reader.chips import opening
+from reader.chips.image import blank_image
+from reader.chips.profile import ChipLost, NoReaderDevice
+from reader.chips.radio import RadioAt, open_radio
+from reader.chips.timing import Chip
+from tests.serial_board import SPEEDS, SerialBoard
+from tests.unit.reader.chips.test_nfc_hardware import Memory, find
+
+PATH = "tty:USB0:pn532"
+FIRST_BAUD = 115_200
+
+
+@pytest.fixture
+def board(monkeypatch: pytest.MonkeyPatch) -> SerialBoard:
+    """On the one serial line of this machine, which can do all speeds."""
+    made = SerialBoard()
+    monkeypatch.setattr("serial.Serial", made.opened)
+    monkeypatch.setattr("nfc.clf.pn532.os.system", lambda command: 0)
+    monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([made.port], path.split(":")[-1], False))
+    return made
+
+
+@pytest.mark.parametrize("left_at", SPEEDS[4:8])
+def test_board_that_a_killed_program_left_at_any_speed_is_found_and_is_set_back_when_closed(
+    board: SerialBoard, left_at: int
+) -> None:
+    board.speed = left_at
+    with closing(open_radio(PATH)) as radio:
+        assert radio.poll() is None
+        assert board.speed == board.baudrate == SPEEDS[7]
+    assert (board.speed, board.is_open) == (FIRST_BAUD, False)
+
+
+def test_start_that_is_refused_lets_the_antenna_go(
+    board: SerialBoard, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """As with an address that is not there yet at boot: the service manager tries again, and must find it."""
+    speeds = []
+
+    async def warm_up(device: object, output: object, *, radio: RadioAt) -> None:
+        assert radio.poll() is None
+        speeds.append(board.speed)
+        raise LocalError("the address is not there yet")
+
+    monkeypatch.setattr("reader.program.run.warm_up", warm_up)
+    monkeypatch.setattr(
+        "reader.program.run.run_program", lambda options, body, prepare, output: trio.run(prepare, None, None)
+    )
+    done = CliRunner().invoke(cli.reader, ["run", "--dir", str(tmp_path), "--device", PATH])
+    assert "not there yet" in done.output and speeds == [SPEEDS[7]]
+    assert (board.speed, board.is_open) == (FIRST_BAUD, False)
+
+
+@pytest.mark.parametrize("command", ["run", "warm"])
+def test_folder_is_looked_at_before_the_antenna_is_touched(board: SerialBoard, tmp_path: Path, command: str) -> None:
+    """So a second program beside a selling bar, which is refused for the device's lock, leaves its antenna alone."""
+    done = CliRunner().invoke(cli.reader, [command, "--dir", str(tmp_path / "nope"), "--device", PATH])
+    assert done.exit_code == 2 and str(tmp_path / "nope") in done.output
+    assert not board.is_open
+
+
+def test_directory_of_another_user_is_told_with_whose_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A device that joined as root and runs as the user tapmesh."""
+    monkeypatch.setattr(os, "access", lambda path, mode: False)
+    done = CliRunner().invoke(cli.reader, ["warm", "--dir", str(tmp_path)])
+    said = " ".join(done.output.split())
+    assert done.exit_code == 2 and f"belongs to {tmp_path.owner()}" in said and f" {tmp_path}'. Nothing" in said
+
+
+def test_serial_line_is_open_for_one_program_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first goes on: the second changes nothing of the line, whose speed is the same for both."""
+    _, other_end = pty.openpty()
+    port = os.ttyname(other_end)
+    monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([port], "pn532", False))
+    with closing(opening.own_line(port)) as first:
+        first.open(port, 921_600)
+        with pytest.raises(NoReaderDevice, match=r"another program uses .* 'fuser -v /dev/ttyUSB0'"):
+            open_radio(PATH)
+        assert first.baudrate == 921_600 and termios.tcgetattr(other_end)[5] == termios.B921600
+
+
+def told(path: str) -> str:
+    with pytest.raises(NoReaderDevice) as refused:
+        open_radio(path)
+    assert str(refused.value).endswith("Nothing was charged")
+    return str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("number", "usb", "line"),
+    [
+        (errno.EACCES, r"may not open it: 'sudo sh .*packaging/install'", r"may not open /dev/ttyUSB0.*'sudo sh "),
+        (errno.EBUSY, r"another program has it: 'sudo sh .*'systemctl stop pcscd", r"'fuser -v /dev/ttyUSB0'"),
+        (errno.ENOENT, r"'apt-get install libusb-1.0-0'", r"there is no /dev/ttyUSB0. Plug"),
+        (errno.ENODEV, r"plug it in.*'--device tty:USB0:pn532'", r"switches say UART"),
+        (errno.EIO, r"plug it in", r"plug it in again"),
+    ],
+)
+def test_each_way_to_fail_has_its_own_sentence_with_what_mends_it(
+    monkeypatch: pytest.MonkeyPatch, number: int, usb: str, line: str
+) -> None:
+    """nfcpy says why only where one device was asked for by its number on the bus; 'usb' finds nothing then."""
+
+    def connect(path: str) -> None:
+        if path == "usb:001:004":
+            raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(nfc.clf.device, "connect", connect)
+    monkeypatch.setattr(nfc.clf.transport.USB, "find", lambda path: [(1, 1, 1, 3), (0x054C, 0x06C1, 1, 4)])
+    assert re.search(usb, told("usb"))
+    monkeypatch.setattr(nfc.clf.transport.TTY, "find", Mock(side_effect=OSError(number, os.strerror(number))))
+    assert re.search(line, told(PATH))
+
+
+def test_path_that_names_no_reader_is_told_with_one_that_does(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "say 'usb', or 'tty:USB0:pn532'" in told("/dev/ttyUSB0")
+    assert "there is no /dev/ttyNOSUCH9" in told("tty:NOSUCH9:pn532")
+    monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: (["/dev/ttyUSB0"], "pn53", False))
+    assert "names no kind of NFC reader" in told("tty:USB0:pn53")
+
+
+def test_each_usb_reader_that_can_be_ordered_gets_its_rule_and_every_file_is_installed() -> None:
+    tree = Path(__file__).parents[4]
+    offered = re.findall(r"`usb:(\w{4}):(\w{4})`", (tree / "docs" / "CHIPS.md").read_text(encoding="utf-8"))
+    rules = (tree / "packaging" / "nfc" / "60-tapmesh-nfc.rules").read_text(encoding="utf-8")
+    assert offered
+    for vendor, product in offered:
+        assert f'ATTR{{idVendor}}=="{vendor}", ATTR{{idProduct}}=="{product}", GROUP="plugdev"' in rules
+    script = (tree / "packaging" / "install").read_text(encoding="utf-8")
+    for file in (tree / "packaging" / "nfc").iterdir():
+        assert f" nfc/{file.name}\n" in script
+
+
+def test_wristband_that_is_pulled_away_leaves_a_serial_reader_as_it_was(board: SerialBoard) -> None:
+    band = Memory(blank_image(b"serial 1", Chip.NTAG424))
+    with closing(open_radio(PATH)) as radio:
+        board.board.chip = band.on_antenna()
+        chip = find(radio)
+        board.board.chip = None
+        with pytest.raises(ChipLost):
+            chip.read_slots()
+        assert radio.poll() is None
+        board.board.chip = band.on_antenna()
+        assert find(radio).read_slots() == (BLANK_SLOT, BLANK_SLOT)

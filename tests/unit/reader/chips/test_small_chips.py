@@ -1,0 +1,316 @@
+"""Wristbands with small chips: a record in 24 bytes, torn anywhere, and what the venue makes of it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.core.kinds import Operation, Role
+from mesh.core.offline_limits import StatedLimits
+from mesh.entries.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, card_password, expand, pack
+from mesh.entries.tap_body import TapBody
+from mesh.entries.tap_validation import CountedTap, Refusal, author_of, read_tap
+from mesh.entries.wristband_record import (
+    PACKED_AMOUNT_MINOR_MAX,
+    PACKED_PERIOD_MAX,
+    PACKED_SEQ_MAX,
+    PACKED_TAPS_MAX,
+    PACKED_VERSION,
+    RECORD_BYTES,
+    BadCardRecord,
+    CardRecord,
+    decode_record,
+    key_id,
+)
+from mesh.limits import ALLOWANCE_TAPS_MAX
+from reader.card import (
+    AllowanceUsedUp,
+    BalanceTooHigh,
+    Blank,
+    CardWornOut,
+    Disagreeing,
+    Shown,
+    SlotState,
+    Unreadable,
+    check_room,
+    next_record,
+    open_slot,
+    read_card,
+    seal,
+)
+from reader.tap.events import Notice
+from reader.wristbands.authorisation import Decline
+from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
+from tests.factory import NO_DOCUMENT, Venue, Wristband
+
+VENUE = Venue("Small chips")
+BAR = VENUE.device("bar", Role.READER, Role.TILL)
+CARD, EVENT = b"\x11" * 8, b"\x22" * 4
+EMPTY = bytes(PACKED_SLOT_BYTES)
+PAGE_BYTES = 4
+
+
+def after(current: CardRecord | None, amount: int) -> CardRecord:
+    operation = Operation.TOP_UP if amount > 0 else Operation.SALE
+    return next_record(
+        current,
+        operation,
+        abs(amount),
+        card=CARD,
+        event=EVENT,
+        reader=key_id(BAR.public_key),
+        currency=EUR,
+        version=PACKED_VERSION,
+    )
+
+
+def nobody(key: bytes) -> list[bytes]:
+    return []
+
+
+def on_chip(record: CardRecord) -> bytes:
+    return pack(seal(record, BAR, MAC_KEY))
+
+
+def shown(*slots: bytes) -> object:
+    first, second = (expand(slot, CARD, EVENT) for slot in slots)
+    return read_card((first, second), nobody, MAC_KEY)
+
+
+FIRST = after(None, 2000)
+SECOND = after(FIRST, -650)
+THIRD = after(SECOND, -200)
+
+records = st.builds(
+    lambda seq, taps, **fields: CardRecord(
+        CARD, EVENT, seq, allowance_seq=max(0, seq - taps), version=PACKED_VERSION, **fields
+    ),
+    seq=st.integers(0, PACKED_SEQ_MAX),
+    taps=st.integers(0, PACKED_TAPS_MAX),
+    balance=st.integers(0, PACKED_AMOUNT_MINOR_MAX),
+    offline_spent=st.integers(0, PACKED_AMOUNT_MINOR_MAX),
+    period=st.integers(0, PACKED_PERIOD_MAX),
+    reader=st.binary(min_size=2, max_size=2).map(lambda start: start + bytes(2)),
+    parent=st.binary(min_size=4, max_size=4).map(lambda start: start + bytes(4)),
+)
+
+
+# -- The bytes ---------------------------------------------------------------------------------------------------------
+
+
+@given(records)
+def test_record_that_fits_comes_back_from_the_chip_as_it_was(record: CardRecord) -> None:
+    sealed = seal(record, BAR, MAC_KEY)
+    slot = pack(sealed)
+    assert len(slot) == 24 and expand(slot, CARD, EVENT) == sealed
+    assert decode_record(sealed[:RECORD_BYTES]) == record
+    assert open_slot(sealed, nobody, MAC_KEY).state is SlotState.VALID
+    check_room(record, EUR)
+
+
+@given(st.binary(max_size=40) | st.binary(min_size=24, max_size=24).map(lambda data: bytes([0x80]) + data[1:]))
+def test_hostile_bytes_on_a_chip_never_raise_and_are_kept_apart(slot: bytes) -> None:
+    sealed = expand(slot, CARD, EVENT)
+    assert len(sealed) == MAC_SEALED_BYTES
+    if len(slot) == PACKED_SLOT_BYTES and slot[0] >> 6 == 0b10:
+        assert pack(sealed) == slot
+    read_card((sealed, sealed), nobody, MAC_KEY)
+    read_card((sealed, expand(on_chip(FIRST), CARD, EVENT)), nobody, MAC_KEY)
+
+
+@given(st.binary(min_size=23, max_size=23))
+def test_no_bytes_make_a_valid_slot_without_the_key(rest: bytes) -> None:
+    assert open_slot(expand(b"\x80" + rest, CARD, EVENT), nobody, MAC_KEY).state is not SlotState.VALID
+
+
+@given(st.integers(0, PACKED_SLOT_BYTES * 8 - 1))
+def test_one_flipped_bit_breaks_a_mac(bit: int) -> None:
+    slot = bytearray(on_chip(SECOND))
+    slot[bit // 8] ^= 1 << bit % 8
+    assert open_slot(expand(bytes(slot), CARD, EVENT), nobody, MAC_KEY).state is SlotState.BROKEN
+
+
+def test_record_is_worth_nothing_on_another_chip_at_another_event_or_under_another_key() -> None:
+    slot = on_chip(SECOND)
+    for card, event, key in ((b"x" * 8, EVENT, MAC_KEY), (CARD, b"x" * 4, MAC_KEY), (CARD, EVENT, b"x" * 16)):
+        assert open_slot(expand(slot, card, event), nobody, key).state is SlotState.BROKEN
+    assert open_slot(expand(slot, CARD, EVENT), nobody).state is SlotState.UNKNOWN_WRITER, "nothing is judged unseen"
+
+
+def test_password_is_each_cards_own() -> None:
+    secret, answer = card_password(MAC_KEY, CARD)
+    assert (len(secret), len(answer)) == (4, 2)
+    assert card_password(MAC_KEY, b"x" * 8)[0] != secret != card_password(b"x" * 16, CARD)[0]
+
+
+# -- The two slots -----------------------------------------------------------------------------------------------------
+
+
+def test_the_newer_of_parent_and_child_is_the_card_whichever_slot_holds_it() -> None:
+    sealed = seal(SECOND, BAR, MAC_KEY)
+    assert shown(on_chip(FIRST), on_chip(SECOND)) == Shown(SECOND, sealed, idle=0, previous=FIRST)
+    assert shown(on_chip(SECOND), on_chip(FIRST)) == Shown(SECOND, sealed, idle=1, previous=FIRST)
+    assert shown(EMPTY, EMPTY) == Blank(0, version=PACKED_VERSION)
+    assert shown(on_chip(FIRST), on_chip(THIRD)) == Disagreeing((FIRST, THIRD))
+    assert shown(b"\xd1" * 24, b"\xd1" * 24) == Unreadable(None, PACKED_VERSION)
+
+
+@pytest.mark.proves("S1.17", "B5")
+@given(
+    before=st.sampled_from(["blank", "older", "torn"]),
+    whole_pages=st.integers(0, 5),
+    torn_page=st.binary(min_size=PAGE_BYTES, max_size=PAGE_BYTES) | st.integers(0, 3),
+)
+def test_write_torn_at_any_page_whatever_that_page_is_then_leaves_the_old_record_or_the_new(
+    before: str, whole_pages: int, torn_page: bytes | int
+) -> None:
+    old = {"blank": EMPTY, "older": on_chip(FIRST), "torn": on_chip(FIRST)[:10] + bytes(14)}[before]
+    new = on_chip(THIRD)
+    at = whole_pages * PAGE_BYTES
+    if isinstance(torn_page, int):
+        torn_page = new[at : at + torn_page] + old[at + torn_page : at + PAGE_BYTES]
+    torn = new[:at] + torn_page + old[at + PAGE_BYTES :]
+    view = shown(torn, on_chip(SECOND))
+    assert isinstance(view, Shown) and not view.is_torn
+    assert (view.record, view.idle) == ((THIRD, 1) if torn == new else (SECOND, 0))
+
+
+@given(st.integers(0, 23), st.binary(min_size=PAGE_BYTES, max_size=PAGE_BYTES))
+def test_first_write_torn_at_any_byte_leaves_a_blank_card(count: int, garbage: bytes) -> None:
+    new, at = on_chip(FIRST), count // PAGE_BYTES * PAGE_BYTES
+    for torn in (new[:count] + EMPTY[count:], new[:at] + garbage + EMPTY[at + PAGE_BYTES :]):
+        view = shown(torn, EMPTY)
+        assert view == Blank(0, version=PACKED_VERSION) or torn == new
+
+
+# -- What has no room --------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("change", "error", "said"),
+    [
+        ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, BalanceTooHigh, r"at most EUR 167,?772\.15"),
+        ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, BalanceTooHigh, "Nothing was charged"),
+        ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, CardWornOut, "replace it"),
+        ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, AllowanceUsedUp, "used 255 times"),
+        ({"period": PACKED_PERIOD_MAX + 1}, AllowanceUsedUp, "Nothing was charged"),
+    ],
+)
+def test_what_a_small_chip_cannot_hold_is_refused_before_anything_is_written(
+    change: dict[str, int], error: type[Exception], said: str
+) -> None:
+    record = replace(FIRST, **change)  # type: ignore[arg-type]
+    with pytest.raises(error, match=said):
+        check_room(record, EUR)
+    check_room(replace(record, version=1), EUR)
+    with pytest.raises(BadCardRecord):
+        decode_record(record.encode())
+
+
+def test_balance_that_only_a_large_chip_holds_is_declined_at_the_counter() -> None:
+    world = World()
+    bar, chip = world.counter("bar"), world.chip(PACKED_AMOUNT_MINOR_MAX, is_small=True)
+    bar.ring(Operation.TOP_UP, 1)
+    assert reds(bar.hold(chip))[0].refusal.reason is Decline.BALANCE_TOO_HIGH
+
+
+def test_wristband_used_too_often_without_the_office_is_declined_and_not_charged() -> None:
+    world = World()
+    bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
+    assert world.terms is not None
+    without_limit = StatedLimits(offline_taps_max=ALLOWANCE_TAPS_MAX, velocity_taps_max=ALLOWANCE_TAPS_MAX)
+    world.terms = replace(world.terms, stated=without_limit)
+    for _ in range(PACKED_TAPS_MAX):
+        bar.sale(1)
+        assert greens(bar.hold(chip))
+    bar.sale(1)
+    assert reds(bar.hold(chip))[0].refusal.reason is Decline.ALLOWANCE_USED_UP
+    assert balance(bar, chip) == 2000 - PACKED_TAPS_MAX
+
+
+# -- A tap -------------------------------------------------------------------------------------------------------------
+
+
+def balance(bar: Counter, chip: Chip) -> int:
+    view = bar.presented(chip).view
+    assert isinstance(view, Shown)
+    return view.record.balance
+
+
+@pytest.mark.proves("S1.17", "B5")
+@pytest.mark.parametrize("count", range(PACKED_SLOT_BYTES + 1))
+def test_tap_torn_at_any_byte_and_held_again_is_charged_once(count: int) -> None:
+    world = World()
+    bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
+    bar.sale(650)
+    assert notices(bar.hold(chip, torn_after=count)) == [Notice.HOLD_AGAIN]
+    assert greens(bar.hold(chip))[0].balance_minor == 1350
+    assert balance(bar, chip) == 1350 == world.view.account(chip.card).balance_minor
+
+
+@pytest.mark.proves("S1.18", "M4")
+def test_copy_spent_at_two_bars_is_declined_at_the_third_naming_both_taps() -> None:
+    world = World()
+    chip = world.chip(2000, is_small=True)
+    clone = chip.clone()
+    alone = world.counter("bar A", view=None)
+    alone.sale(650)
+    assert greens(alone.hold(chip))
+    alone.sale(100)
+    assert reds(alone.hold(clone))[0].refusal.reason is Decline.OLDER_STATE
+
+
+def test_wristband_that_a_phone_wrote_over_is_declined_and_named() -> None:
+    world = World()
+    bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
+    chip.slots = [expand(b"\xd1\x01\x14U\x04" + b"v" * 19, chip.card, world.event)] * 2
+    bar.sale(650)
+    refusal = reds(bar.hold(chip))[0].refusal
+    assert refusal.reason is Decline.OVERWRITTEN and "a phone wrote over it" in refusal.staff
+
+
+# -- What the entry of such a tap is worth -----------------------------------------------------------------------------
+
+
+def judged(body: TapBody) -> CountedTap | Refusal:
+    return read_tap(body.encode(), author_of(BAR.certificate), entry_id=bytes(32), log=0, seq=1)
+
+
+def test_tap_of_a_small_chip_counts_like_any_other() -> None:
+    band = Wristband(VENUE, 1, mac_key=MAC_KEY)
+    issued = band.propose(BAR, Operation.ISSUE, 2000)
+    band.sealed = issued.written
+    sold = band.propose(BAR, Operation.SALE, 650)
+    one, other = judged(issued), judged(sold)
+    assert isinstance(one, CountedTap) and isinstance(other, CountedTap)
+    assert other.fact.consumed == one.fact.written
+    assert other.fact.author == key_id(BAR.public_key), "the log says who it was; the record has two bytes of it"
+
+
+def test_record_that_no_small_chip_can_hold_or_that_changes_its_version_counts_for_nothing() -> None:
+    band, large = Wristband(VENUE, 1, mac_key=MAC_KEY), Wristband(VENUE, 1)
+    band.sealed = band.propose(BAR, Operation.ISSUE, 2000).written
+    large.sealed = large.propose(BAR, Operation.ISSUE, 2000).written
+    sold = band.propose(BAR, Operation.SALE, 650)
+
+    def written(**change: object) -> TapBody:
+        record = replace(decode_record(sold.written[:RECORD_BYTES]), **change)  # type: ignore[arg-type]
+        return replace(sold, written=record.encode() + bytes(8))
+
+    full = key_id(BAR.public_key)
+    for lie in (
+        written(reader=full),
+        written(parent=sold.written[34:38] + b"rest"),
+        written(allowance_seq=3),
+        written(version=3),
+        replace(sold, witness=large.sealed),
+        replace(large.propose(BAR, Operation.SALE, 650), witness=band.sealed),
+    ):
+        assert judged(lie) is Refusal.MALFORMED
+    assert judged(written(version=1)) is Refusal.FOREIGN_RECORD, "a full record names its writer in full"
+    assert judged(written(reader=b"x" + full[1:2] + bytes(2))) is Refusal.FOREIGN_RECORD
+    assert judged(written(parent=b"else" + bytes(4))) is Refusal.NOT_A_CHILD
+    assert sold.document == NO_DOCUMENT

@@ -1,0 +1,94 @@
+"""What a till shows and offers where a wristband is not accepted: its number, what is left, and what was paid."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from mesh.core.kinds import Role
+from mesh.views.wristbands.number import number_of
+from mesh.views.wristbands.view import CardsView
+from reader.display import lines
+from reader.display.panels import passing
+from reader.tap.events import Red
+from reader.wristbands.authorisation import Decline
+from tests.counter import EUR, Chip, Counter, World, reds
+
+
+@pytest.fixture
+def world() -> World:
+    return World()
+
+
+def copied(world: World) -> Chip:
+    """EUR 20.00; its owner paid 1.00 at bar A, and the copy 2.00 and 4.00 at bar B. The bars have met since."""
+    chip, apart = world.chip(2000), CardsView()
+    world.fold(world._bank_log, 0, apart)
+    copy, here, there = chip.clone(), world.counter("bar A"), world.counter("bar B", view=apart)
+    for counter, one, amount in ((here, chip, 100), (there, copy, 200), (there, copy, 400)):
+        counter.sale(amount)
+        counter.hold(one)
+    world.fold(there.log, 0)
+    return chip
+
+
+def refused(counter: Counter, chip: Chip) -> Red:
+    (red,) = reds(counter.hold(chip))
+    return red
+
+
+@pytest.mark.proves("C3")
+def test_a_till_shows_whose_money_is_left_and_what_was_paid_on_each_side(world: World) -> None:
+    chip = copied(world)
+    red, number = refused(world.counter("till"), chip), number_of(chip.card)
+    assert red.refusal.reason is Decline.HELD
+    said = lines.line(red, EUR).splitlines()[1:]
+    assert said[0].strip().startswith(f"Wristband {number} has EUR 13.00 in its account. It was copied")
+    assert [line.split("  ")[-1] for line in said[1:3]] == ["EUR 1.00 at bar A", "EUR 2.00 at bar B, EUR 4.00 at bar B"]
+    assert "'reissue not 1'" in said[3]
+    event, fields = lines.fields(red)
+    assert (event, fields["wristband"], fields["account_minor"]) == ("objection", number, 1300)
+    assert fields["offers"] == [f"reissue {number} not 1", f"reissue {number} not 2", f"reissue {number}"]
+    assert [[line["change_minor"] for line in side] for side in json.loads(json.dumps(fields["sides"]))] == [
+        [-100],
+        [-200, -400],
+    ]
+
+
+def test_its_page_has_a_button_for_each_answer(world: World) -> None:
+    chip = copied(world)
+    number = number_of(chip.card)
+    shown = passing(refused(world.counter("till"), chip), EUR)
+    assert shown is not None and shown[0].offers == (
+        ("Not his: EUR 1.00 at bar A", f"reissue {number} not 1"),
+        ("Not his: EUR 6.00 at bar B", f"reissue {number} not 2"),
+        ("All his: EUR 13.00 onto a new wristband", f"reissue {number}"),
+    )
+
+
+def test_an_older_state_has_its_money_moved_and_no_side_to_choose(world: World) -> None:
+    chip = world.chip(2000)
+    older, till = chip.clone(), world.counter("till")
+    till.sale(650)
+    till.hold(chip)
+    red = refused(till, older)
+    assert red.refusal.reason is Decline.OLDER_STATE
+    assert lines.fields(red)[1]["offers"] == [f"reissue {number_of(chip.card)}"]
+    assert "Type 'reissue' for EUR 13.50 onto a new wristband." in lines.line(red, EUR)
+
+
+def test_a_wristband_that_a_phone_wrote_over_has_its_money_moved_too(world: World) -> None:
+    chip, till = world.chip(2000), world.counter("till")
+    chip.slots[:] = [b"\x07" * len(slot) for slot in chip.slots]
+    red = refused(till, chip)
+    assert red.refusal.reason is Decline.UNREADABLE
+    assert lines.fields(red)[1]["offers"] == [f"reissue {number_of(chip.card)}"]
+
+
+def test_a_bar_that_moves_no_accounts_shows_the_number_and_offers_nothing(world: World) -> None:
+    chip = copied(world)
+    red = refused(world.counter("bar C", Role.READER), chip)
+    fields = lines.fields(red)[1]
+    assert fields["wristband"] == number_of(chip.card) and "offers" not in fields
+    assert "\n" not in lines.line(red, EUR)

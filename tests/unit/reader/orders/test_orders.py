@@ -1,0 +1,188 @@
+"""An order is paid once, by the guest it was rung up for: what ends one that waits, and what staff is told of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from mesh.core.kinds import Operation
+from mesh.errors import LocalError
+from reader.display.lines import fields, line
+from reader.screen.command_parser import parse_command
+from reader.tap.commands import Ring, TakeBackLast
+from reader.tap.events import Cancel, Notice, NotServed, Screen, Served, Show, WaitedTooLong
+from reader.tap.machine import ORDER_WAITS_S
+from reader.tap.phases import Armed, Asking, Idle, Unfinished
+from reader.wristbands.offline_limits import Backing
+from tests.counter import EUR, Counter, World, greens, notices
+from tests.unit.tap_scenarios import balance, scenario
+
+GIVEN_UP = {
+    "a line that cannot be meant": Counter.mistype,
+    "void, where nothing was sold": Counter.void_last,
+    "cancel": Counter.cancel,
+    "served, where nothing was asked": Counter.served,
+    "not served, where nothing was asked": Counter.not_served,
+}
+
+
+def said(screens: list[Screen]) -> str:
+    return " ".join(line(screen, EUR) for screen in screens)
+
+
+def later(bar: Counter, seconds: float) -> None:
+    bar.now_us += round(seconds * 1_000_000)
+
+
+@pytest.mark.proves("C1")
+@scenario
+def test_whatever_staff_types_next_ends_the_order_that_waits_and_names_it(world: World, bar: Counter) -> None:
+    for way in GIVEN_UP.values():
+        bar.sale(900)
+        answer = way(bar)
+        assert "EUR 9.00" in said(answer) and "not charged" in said(answer).replace("Nothing was", "not")
+        assert isinstance(bar.machine.phase, Idle)
+        assert not greens(bar.hold(world.chip(2000)))
+
+
+@pytest.mark.proves("C1")
+@scenario
+def test_second_order_replaces_the_first_and_says_so(world: World, bar: Counter) -> None:
+    bar.sale(90)
+    bar.sale(10)
+    (_, armed) = bar.screens
+    assert "replaces the sale of EUR 0.90, which was not charged" in line(armed, EUR)
+    assert fields(armed)[1]["ended"] == {"tap_id": f"{1:032x}", "operation": "sale", "amount_minor": 90}
+    [green] = greens(bar.hold(world.chip(2000)))
+    assert green.intent.amount_minor == 10
+
+
+@pytest.mark.proves("C1")
+@scenario
+def test_order_whose_guest_does_not_come_ends_by_itself(world: World, bar: Counter) -> None:
+    bar.sale(900)
+    later(bar, ORDER_WAITS_S)
+    assert greens(bar.hold(world.chip(2000))), "in time"
+    bar.ring(Operation.TOP_UP, 5000)
+    later(bar, ORDER_WAITS_S + 1)
+    chip = world.chip(2000)
+    assert notices(bar.hold(chip)) == [Notice.WAITED_TOO_LONG] and balance(bar, chip) == 2000
+    bar.sale(900)
+    assert notices(bar.happens(WaitedTooLong())) == [Notice.WAITED_TOO_LONG], "the screen need not wait for a wristband"
+
+
+@scenario
+def test_order_that_was_begun_is_ended_by_its_wristband_however_late_and_by_nothing_typed(
+    world: World, bar: Counter
+) -> None:
+    chip = world.chip(2000)
+    bar.sale(650)
+    bar.hold(chip, away_after_write=True)
+    later(bar, 100 * ORDER_WAITS_S)
+    for way in (Counter.mistype, Counter.void_last):
+        assert "EUR 6.50 is not finished" in said(way(bar))
+        assert isinstance(bar.machine.phase, Unfinished)
+    bar.restart()
+    [green] = greens(bar.hold(chip))
+    assert green.balance_minor == 1350 == balance(bar, chip)
+
+
+@scenario
+def test_order_that_stays_after_another_one_ended_is_named(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    bar.sale(650)
+    bar.hold(chip, away_after_write=True)
+    bar.sale(500)
+    screens = bar.hold(chip)
+    assert greens(screens) and notices(screens) == [Notice.STILL_ARMED] and "EUR 5.00 still waits" in said(screens)
+
+
+@scenario
+def test_question_that_is_open_stays_and_the_order_behind_it_ends(world: World, bar: Counter) -> None:
+    other, chip = world.counter("bar B"), world.chip(2000)
+    bar.sale(650)
+    bar.hold(chip, away_after_write=True)
+    other.sale(100)
+    other.hold(chip)
+    bar.sale(150)
+    bar.hold(chip)
+    answer = said(bar.mistype())
+    assert "EUR 1.50 waits no more" in answer and "EUR 6.50 is not finished" in answer
+    assert isinstance(bar.machine.phase, Asking)
+    bar.served()
+    assert isinstance(bar.machine.phase, Idle)
+
+
+@scenario
+def test_answer_about_an_earlier_order_leaves_the_new_one_and_names_it(world: World, bar: Counter) -> None:
+    bar.sale(650)
+    bar.hold(world.chip(2000), killed_before=Show)
+    bar.restart()
+    bar.sale(300)
+    assert notices(bar.served()) == [Notice.PAID_SEEN, Notice.STILL_ARMED]
+    assert isinstance(bar.machine.phase, Armed)
+
+
+@pytest.mark.proves("C1")
+def test_void_takes_back_what_waits_before_what_was_paid(world: World, bar: Counter) -> None:
+    """The guest who paid the round before may be the one who orders again: he must not be given that money."""
+    chip = world.chip(2000)
+    bar.sale(650)
+    bar.hold(chip)
+    bar.sale(900)
+    assert notices(bar.void_last()) == [Notice.CANCELLED]
+    assert not greens(bar.hold(chip)) and balance(bar, chip) == 1350
+    bar.void_last()
+    assert notices(bar.void_last()) == [Notice.VOID_ARMED], "typed twice it is still one"
+    assert greens(bar.hold(chip)) and balance(bar, chip) == 2000
+
+
+@pytest.mark.proves("C1")
+def test_order_that_waits_for_a_check_is_not_paid_by_the_next_guest(world: World, bar: Counter) -> None:
+    chip, other = world.chip(2000), world.chip(2000)
+    bar.backing = Backing(recent_taps=1000)
+    bar.sale(650)
+    assert notices(bar.hold(chip)) == [Notice.CHECK_NEEDED]
+    bar.backing = Backing()
+    assert notices(bar.hold(other)) == [Notice.NOT_THE_ONE_THAT_PAID]
+    assert greens(bar.hold(chip)) and balance(bar, other) == 2000
+
+
+def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    bar.sale(650)
+    bar.hold(chip, away_after_write=True)
+    answer = said(bar.cancel())
+    assert "Nothing was charged" not in answer and "may show it" in answer and "correct" in answer
+    assert balance(bar, chip) == 2000
+
+
+@pytest.mark.parametrize(
+    ("typed", "command"),
+    [
+        ("Sale 6.50", Ring(Operation.SALE, 650)),
+        ("SALE EUR 6,50", Ring(Operation.SALE, 650)),
+        ("sale 6,50 €", Ring(Operation.SALE, 650)),
+        ("\uff33\uff21\uff2c\uff25\u3000\uff16\uff0e\uff15", Ring(Operation.SALE, 650)),
+        ("Top up 20,00", Ring(Operation.TOP_UP, 2000)),
+        ("VOID", TakeBackLast()),
+        ("Cancel", Cancel()),
+        ("not served", NotServed()),
+        ("Served", Served()),
+    ],
+)
+def test_words_and_amounts_are_read_as_people_type_them(typed: str, command: object) -> None:
+    assert parse_command(typed, EUR) == command
+
+
+@pytest.mark.parametrize(
+    ("typed", "why"),
+    [
+        ("sale 1.000", "thousands or decimals"),
+        ("sale 0", "more than nothing"),
+        ("sale", "type the amount too, like 12.50"),
+        ("sail 5", r"'sail 5': there are sale 6\.50, cancel, void and help$"),
+    ],
+)
+def test_line_that_cannot_be_meant_is_refused_with_the_reason(typed: str, why: str) -> None:
+    with pytest.raises(LocalError, match=why):
+        parse_command(typed, EUR)

@@ -1,0 +1,112 @@
+"""A stall is there whole or not at all, and its settings and prices change as people expect."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from mesh.core.currency import Currency
+from mesh.entries.catalogue import Catalogue, Product
+from mesh.shell.doctor import network
+from mesh.shell.doctor.checks import Outcome, Patient
+from mesh.shell.service.settings import BadSettings
+from mesh.spreadsheets.prices import read_prices
+from reader.program import stall
+
+EUR = Currency("EUR", 2)
+PRICES = read_prices(b"product,price\nBeer,6.50\n", EUR)
+
+
+def holds(directory: Path, name: str) -> bool:
+    return (directory / name).exists()
+
+
+async def test_what_a_power_cut_left_of_a_stall_is_cleared_away_and_the_same_command_makes_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = tmp_path / "stall"
+
+    def cut(*_: object, **__: object) -> None:
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as power:
+        power.setattr(stall, "give_name", cut)
+        power.setattr(stall.shutil, "rmtree", lambda *_, **__: None)  # which a power cut does not do either
+        with pytest.raises(KeyboardInterrupt):
+            await stall.make_stall(directory, "Marie", EUR, PRICES)
+    assert holds(tmp_path, ".stall.partial/stall/device.pem") and not stall.is_stall(directory)
+    await stall.make_stall(directory, "Marie", EUR, PRICES)
+    assert not holds(tmp_path, ".stall.partial") and stall.is_stall(directory)
+    currency, sold = await stall.prices_of(directory)
+    assert currency == EUR and sold is not None and [one.name for one in sold.products] == ["Beer"]
+
+
+async def test_two_programs_do_not_make_one_stall(tmp_path: Path) -> None:
+    other = tmp_path / ".stall.partial"
+    other.mkdir()
+    descriptor = os.open(other, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        with pytest.raises(stall.IsOpen, match="another program is making"):
+            await stall.make_stall(tmp_path / "stall", "Marie", EUR, PRICES)
+        assert other.exists()
+    finally:
+        os.close(descriptor)
+
+
+@pytest.mark.parametrize("name", ["Office", "OFFICE", "Manager"])
+async def test_a_stall_may_be_called_like_its_office(tmp_path: Path, name: str) -> None:
+    await stall.make_stall(tmp_path / "stall", name, EUR, [])
+    assert stall.is_stall(tmp_path / "stall")
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("", 'printer = "a\\\\b"\n'),
+        ("# mine", '# mine\nprinter = "a\\\\b"\n'),
+        ('printer = "old" # it broke\nscreen = "1"\n', 'printer = "a\\\\b"\nscreen = "1"\n'),
+        ('screen = "1"\n  printer="old"', 'screen = "1"\nprinter = "a\\\\b"\n'),
+        ('printer = "a\\\\b" # mine\n', 'printer = "a\\\\b" # mine\n'),
+    ],
+)
+def test_a_setting_takes_the_place_of_the_one_before_and_touches_nothing_else(before: str, after: str) -> None:
+    found = stall.with_settings(before, {"printer": "a\\b"})
+    assert found == after and tomllib.loads(found)["printer"] == "a\\b"
+
+
+def test_a_file_that_is_written_unusually_is_left_to_its_writer() -> None:
+    with pytest.raises(BadSettings, match='write printer = "new" into it'):
+        stall.with_settings('"printer" = "old"\n', {"printer": "new"})
+
+
+def test_it_is_said_what_another_price_list_changes() -> None:
+    before = Catalogue(
+        (Product(1, "Beer", "", 650, 2000), Product(2, "Fries", "", 435, 1000), Product(3, "Tea", "", 2, 0))
+    )
+    after = Catalogue(
+        (Product(1, "Beer", "", 700, 2000), Product(2, "Fries", "", 435, 2000), Product(4, "Ice", "", 1, 0))
+    )
+    assert list(stall.price_changes(before, after, EUR)) == [
+        "Beer: EUR 7.00, was EUR 6.50",
+        "Fries: EUR 4.35 as before, with another name, VAT, category, deposit or price by the hour",
+        "new: Ice, EUR 0.01",
+        "not sold any more: Tea",
+    ]
+    assert list(stall.price_changes(after, after, EUR)) == []
+
+
+async def test_the_doctor_looks_for_no_network_around_a_stall(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    await stall.make_stall(tmp_path / "stall", "Marie", EUR, [])
+
+    def looked(*_: object) -> None:
+        raise AssertionError("the network was looked at")
+
+    for name in ("own_addresses", "look_around"):
+        monkeypatch.setattr(network, name, looked)
+    (check,) = network.network(Patient(tmp_path / "stall", None, 0.0))
+    assert check.outcome is Outcome.GOOD and "without one" in check.found

@@ -1,0 +1,85 @@
+"""What a receipt printer is told, byte by byte, and what no product's name can tell it."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.core.currency import Currency
+from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
+from reader.register.escpos import open_drawer, printed, spelled
+from reader.register.receipt import Heading, Receipt, receipt
+
+COMMANDS: Final = re.compile(
+    rb"\x1b@|\x1c\.|\x1b[tEad].|\x1dVB.|\x1d\(k(?:\x04\x001A..|\x03\x001[CEQ].|..1P0.*?Entry 3fa4b2c1)",
+    re.DOTALL,
+)
+
+
+def receipt_for(name: str) -> Receipt:
+    line = Line(LineKind.GOODS, 1, 2, 450, 0, 0, 2000, 900, 750)
+    sale = SaleBody(7, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(TenderKind.CASH, 900, b""),))
+    heading = Heading("Fête", "Bar 2", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8))
+    return receipt(sale, heading, lambda line: name, Currency("EUR", 2))
+
+
+def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
+    content = (
+        "Fête\nBar 2\n2026-07-04 21:10:05\nReceipt 7\n2 Bière 9.00 (4.50 each, VAT 20%)\nTOTAL EUR 9.00\n"
+        "VAT 20% of 7.50 net: 1.50\nCash 9.00\nEntry 3fa4b2c1"
+    ).encode()
+    assert printed(receipt_for("Bière"), 32) == (
+        b"\x1b@\x1c.\x1bt\x13"
+        b"F\x88te\n"
+        b"Bar 2\n"
+        b"2026-07-04 21:10:05\n"
+        b"Receipt 7\n"
+        b"--------------------------------\n"
+        b"2 Bi\x8are                     9.00\n"
+        b"4.50 each, VAT 20%, net 7.50\n"
+        b"--------------------------------\n"
+        b"\x1bE\x01TOTAL EUR                   9.00\n\x1bE\x00"
+        b"VAT 20% of 7.50 net         1.50\n"
+        b"--------------------------------\n"
+        b"Cash                        9.00\n"
+        b"Entry 3fa4b2c1\n"
+        b"\x1ba\x01"
+        b"\x1d(k\x04\x001A2\x00\x1d(k\x03\x001C\x05\x1d(k\x03\x001E0"
+        b"\x1d(k" + bytes([len(content) + 3, 0]) + b"1P0" + content + b"\x1d(k\x03\x001Q0"
+        b"\x1ba\x00\x1bd\x03\x1dVB\x00"
+    )
+
+
+def test_drawer_opens_by_itself() -> None:
+    assert open_drawer() == b"\x1b@\x1bp\x00\x19\xfa"
+
+
+@pytest.mark.parametrize(
+    ("name", "paper"),
+    [
+        ("Bœuf à 5 €", "Boeuf à 5 €"),
+        ("Żywiec, Plzeň, Łódź", "Zywiec, Plzen, Lódz"),
+        ("“Spéciale” – 50 ㎝…", '"Spéciale" - 50 cm...'),
+        ("e\u0301te\u0301", "été"),
+        ("生ビール", "????"),
+        ("قهوة", "????"),
+        ("맥주 🍺", "?? ?"),
+        ("\x1bp\x00", "?p?"),
+    ],
+)
+def test_letter_that_the_printer_lacks_is_written_with_others_or_marked(name: str, paper: str) -> None:
+    assert spelled(name) == paper
+
+
+@given(st.text(max_size=60), st.sampled_from((32, 42)))
+@pytest.mark.full
+def test_no_name_becomes_a_command_or_moves_an_amount(name: str, width: int) -> None:
+    text = COMMANDS.sub(b"", printed(receipt_for(name), width))
+    assert not re.search(rb"[\x00-\x09\x0b-\x1f\x7f]", text)
+    rows = text.split(b"\n")
+    assert max(map(len, rows)) <= width
+    assert [len(row) for row in rows if row.endswith(b" 9.00")] == [width] * 3

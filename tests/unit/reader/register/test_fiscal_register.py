@@ -1,0 +1,138 @@
+"""What a register says and does while its sales wait for the fiscal API; the age itself is in test_unsent.py."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import pytest
+
+from mesh.core.fiscal_mark import FiscalState, sign_mark
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.service.status import Reporter
+from mesh.shell.service.status_text import LINE_CHARS, lines_of
+from mesh.shell.system.runtime import REAL
+from mesh.views.config.automerge_document import Edit, first_document, make_change
+from mesh.views.config.automerge_document import Fiscal as Country
+from reader.register.fiscal_deadline import UNSENT_FILE, Fiscal
+from tests.factory import Venue, VenueDevice
+from tests.unit.gateway.fiscal.test_fiscal_marks import FIELDS
+from tests.vectors.fiscal_marks import mark_about
+
+HOUR = 3_600_000
+
+
+@dataclass
+class Bar:
+    """A register whose machine has clocks that tests move."""
+
+    directory: Path
+    venue: Venue = field(default_factory=Venue)
+    start: str = "first"
+    on_ms: int = HOUR
+    day_ms: int = 1_783_159_200_000
+    receipt: int = 7
+    author: VenueDevice = field(init=False)
+
+    def __post_init__(self) -> None:
+        # It writes its own venue document, which only a manager may.
+        self.author = self.venue.device("bar A", Role.READER, Role.MANAGER)
+        self.author.write_directory(self.directory)
+
+    def later(self, hours: float) -> None:
+        self.on_ms += round(hours * HOUR)
+        self.day_ms += round(hours * HOUR)
+
+    @asynccontextmanager
+    async def open(self) -> AsyncIterator[tuple[Device, Fiscal]]:
+        surroundings = replace(REAL, since_start=lambda: (self.start, self.on_ms), unix_ms=lambda: self.day_ms)
+        async with open_device(self.directory, surroundings=surroundings) as device:
+            if device.venue.document() is None:
+                log_id = await device.open_lane(Lane.CONTROL)
+                body = first_document(log_id, replace(FIELDS, fiscal=Country.FR))
+                await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
+            fiscal = Fiscal(device, lambda: self.receipt)
+            await fiscal.open()
+            device.fiscal = fiscal.status
+            yield device, fiscal
+
+    async def hears(self, device: Device, receipt: int, state: FiscalState = FiscalState.LIVE) -> None:
+        books = self.venue.device("books", Role.SETTLEMENT)
+        mark = replace(mark_about(self.author), receipt=receipt, state=state)
+        await device.append(Lane.CONTROL, Kind.FISCAL_MARK, sign_mark(books.sign, mark, books.certificate.der))
+
+
+async def last_line(device: Device) -> str:
+    lines = lines_of(await Reporter(device).report())
+    assert max(map(len, lines)) <= LINE_CHARS
+    return lines[-1]
+
+
+@pytest.mark.parametrize(
+    ("hours", "status", "at_sale", "closed"),
+    [
+        (0, "tax office: 0 h behind", False, False),
+        (17.9, "tax office: 17 h behind", False, False),
+        (18, "TAX OFFICE: 18 h behind; bring a network or a courier here by ", False, False),
+        (22, "TAX OFFICE: 22 h behind; bring a network or a courier here by ", True, False),
+        (24, "TAX OFFICE: NO NEW ORDER IS TAKEN HERE", False, True),
+    ],
+)
+async def test_what_staff_hears_by_the_age(
+    tmp_path: Path, hours: float, status: str, *, at_sale: bool, closed: bool
+) -> None:
+    bar = Bar(tmp_path / "bar")
+    async with bar.open() as (device, fiscal):
+        assert await last_line(device) == "tax office: it has every sale of this register"
+        bar.receipt += 1
+        assert fiscal.obstacle() is None
+        bar.later(hours)
+        assert (await last_line(device)).startswith(status)
+        assert (fiscal.at_sale() is not None, fiscal.obstacle() is not None) == (at_sale, closed)
+        assert bool(fiscal.courier_by()) is (18 <= hours < 24), "what the page says on top, also during a sale"
+        await bar.hears(device, bar.receipt)
+        assert (fiscal.at_sale(), fiscal.obstacle()) == (None, None)
+
+
+async def test_register_sells_on_and_tells_the_office_where_nothing_more_is_sent(tmp_path: Path) -> None:
+    bar = Bar(tmp_path / "bar")
+    async with bar.open() as (device, fiscal):
+        await bar.hears(device, bar.receipt, FiscalState.STOPPED)
+        told = fiscal.at_sale()
+        assert told is not None and told.text.startswith("Tell the office now") and fiscal.obstacle() is None
+        assert "NOTHING MORE IS SENT" in await last_line(device)
+
+
+async def test_staff_opens_a_bar_that_a_clock_has_closed(tmp_path: Path) -> None:
+    bar = Bar(tmp_path / "bar")
+    async with bar.open():
+        bar.receipt += 1  # The power goes before anybody has written down when this was.
+    bar.start, bar.on_ms, bar.day_ms = "second", 60_000, bar.day_ms + 300 * HOUR
+    async with bar.open() as (_, fiscal):
+        assert "type: clock was wrong" in (fiscal.obstacle() or "")
+        assert "takes orders as before" in fiscal.clock_was_wrong().text
+        assert fiscal.obstacle() is None
+        assert "Nothing was changed" in fiscal.clock_was_wrong().text
+        bar.later(24)
+        assert "clock was wrong" not in (fiscal.obstacle() or "clock was wrong")
+
+
+async def test_venue_elsewhere_leaves_no_trace_and_one_that_ends_it_takes_orders(tmp_path: Path) -> None:
+    bar = Bar(tmp_path / "bar")
+    async with bar.open() as (device, fiscal):
+        bar.receipt += 1
+        fiscal.obstacle()
+        bar.later(30)
+        assert fiscal.obstacle() is not None and (bar.directory / UNSENT_FILE).exists()
+        log_id = await device.open_lane(Lane.CONTROL)
+        body = make_change(device.venue.changes(), log_id, Edit(fiscal="none"))
+        await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
+        await fiscal.open()
+        assert fiscal.obstacle() is None and not (bar.directory / UNSENT_FILE).exists()
+        assert "fiscal" not in await Reporter(device).report()
+        (bar.directory / UNSENT_FILE).write_bytes(b"of a time when the venue said so")
+    async with bar.open():
+        assert not (bar.directory / UNSENT_FILE).exists()

@@ -1,0 +1,302 @@
+"""A guest takes the receipt along: on paper, on a screen, or in a phone that has no network."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.core.currency import Currency
+from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
+from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
+from mesh.views.register.vat import nets
+from mesh.web.qr import qr_svg
+from reader.register.receipt import SMALL_TEXT_BYTES_MAX, Heading, Receipt, columns_of, receipt
+
+EUR: Final = Currency("EUR", 2)
+HEADING: Final = Heading("Forest Festival", "B07 Main stage bar", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8))
+GOODS, CUP_OUT, CUP_BACK, TIP = LineKind
+WRISTBAND, CARD, CASH, VOUCHER, GIVEN = TenderKind
+NAMES: Final = ("", "Beer", "Wine", "Fries", "Lemonade", "Lager 25 cl", "Wheat 25 cl", "IPA 25 cl")
+BEER, WINE, FRIES, LEMONADE, LAGER, WHEAT, IPA = range(1, 8)
+
+Sold = tuple[LineKind, int, int, int, int | None]
+"""Kind, product, quantity, price of one, rate."""
+
+
+def sale(
+    number: int, lines: list[Sold], paid: Mapping[TenderKind, int], *, discount: int = 0, takes_back: bool = False
+) -> SaleBody:
+    """A sale as a register writes it; the discount is of its first line."""
+    grosses = [quantity * unit for _, _, quantity, unit, _ in lines]
+    grosses[0] -= discount
+    net = nets([(gross, line[4]) for gross, line in zip(grosses, lines, strict=True)])
+    written = tuple(
+        Line(kind, product, quantity, unit, 0 if at else discount, 0, rate, grosses[at], net[at])
+        for at, (kind, product, quantity, unit, rate) in enumerate(lines)
+    )
+    tenders = tuple(Tender(kind, amount, b"") for kind, amount in paid.items())
+    return SaleBody(number, bytes(16), Order(b"", 1, 0, 0, written), tenders, bytes(16) if takes_back else b"")
+
+
+def name_of(line: Line) -> str:
+    return NAMES[line.product]
+
+
+def of(sold: SaleBody, heading: Heading = HEADING, *, corrects: int = 0) -> Receipt:
+    return receipt(sold, heading, name_of, EUR, corrects)
+
+
+def called(name: str, heading: Heading = HEADING) -> Receipt:
+    """Two of something with this name."""
+    return receipt(sale(7, [(GOODS, BEER, 2, 650, 2000)], {CASH: 1300}), heading, lambda line: name, EUR)
+
+
+DRINKS: Final = [(GOODS, product, 1, 350, 2000) for product in (LAGER, WHEAT, IPA)]
+WORKED_EXAMPLE: Final = sale(
+    31, [*DRINKS, (GOODS, LEMONADE, 1, 320, 1000), (GOODS, FRIES, 1, 435, 1000)], {WRISTBAND: 1805}
+)
+
+
+def test_lines_rates_and_total_agree_to_the_cent() -> None:
+    made = of(WORKED_EXAMPLE)
+    assert [(item.amount_minor, item.net_minor) for item in made.items] == [
+        (350, 292),
+        (350, 292),
+        (350, 291),
+        (320, 291),
+        (435, 395),
+    ]
+    assert [(one.rate, one.net_minor, one.vat_minor) for one in made.vat] == [(2000, 875, 175), (1000, 686, 69)]
+    assert (made.total_minor, made.net_minor, made.vat_minor) == (1805, 1561, 244)
+
+
+def test_paper_has_everything_that_a_ticket_needs() -> None:
+    assert of(WORKED_EXAMPLE).text(42) == (
+        "Forest Festival\n"
+        "B07 Main stage bar\n"
+        "2026-07-04 21:10:05\n"
+        "Receipt 31\n"
+        "------------------------------------------\n"
+        "1 Lager 25 cl                         3.50\n"
+        "VAT 20%, net 2.92\n"
+        "1 Wheat 25 cl                         3.50\n"
+        "VAT 20%, net 2.92\n"
+        "1 IPA 25 cl                           3.50\n"
+        "VAT 20%, net 2.91\n"
+        "1 Lemonade                            3.20\n"
+        "VAT 10%, net 2.91\n"
+        "1 Fries                               4.35\n"
+        "VAT 10%, net 3.95\n"
+        "------------------------------------------\n"
+        "TOTAL EUR                            18.05\n"
+        "VAT 20% of 8.75 net                   1.75\n"
+        "VAT 10% of 6.86 net                   0.69\n"
+        "All VAT, of 15.61 net                 2.44\n"
+        "------------------------------------------\n"
+        "Wristband                            18.05\n"
+        "Entry 3fa4b2c1"
+    )
+
+
+NIGHT: Final = (
+    (
+        sale(406, [(GOODS, BEER, 2, 650, 2000), (CUP_OUT, 0, 2, 100, None)], {WRISTBAND: 1500}),
+        ["2 Beer 13.00", "6.50 each, VAT 20%, net 10.83", "2 Cup deposit 2.00", "1.00 each"],
+        ["TOTAL EUR 15.00", "VAT 20% of 10.83 net 2.17"],
+        ["Wristband 15.00"],
+    ),
+    (
+        sale(407, [(GOODS, WINE, 1, 450, 2000), (GOODS, FRIES, 1, 435, 1000)], {CASH: 885}),
+        ["1 Wine 4.50", "VAT 20%, net 3.75", "1 Fries 4.35", "VAT 10%, net 3.95"],
+        ["TOTAL EUR 8.85", "VAT 20% of 3.75 net 0.75", "VAT 10% of 3.95 net 0.40", "All VAT, of 7.70 net 1.15"],
+        ["Cash 8.85"],
+    ),
+    (
+        sale(
+            408,
+            [(GOODS, BEER, 1, 650, 2000), (CUP_OUT, 0, 1, 100, None), (CUP_BACK, 0, -2, 100, None)],
+            {WRISTBAND: 550},
+        ),
+        ["1 Beer 6.50", "VAT 20%, net 5.42", "1 Cup deposit 1.00", "-2 Cup returned -2.00", "1.00 each"],
+        ["TOTAL EUR 5.50", "VAT 20% of 5.42 net 1.08"],
+        ["Wristband 5.50"],
+    ),
+    (
+        sale(409, [(GOODS, LEMONADE, 3, 320, 1000), (CUP_OUT, 0, 3, 100, None)], {WRISTBAND: 800, CARD: 460}),
+        ["3 Lemonade 9.60", "3.20 each, VAT 10%, net 8.73", "3 Cup deposit 3.00", "1.00 each"],
+        ["TOTAL EUR 12.60", "VAT 10% of 8.73 net 0.87"],
+        ["Wristband 8.00", "Card 4.60"],
+    ),
+    (
+        sale(410, [(GOODS, BEER, 2, 650, 2000), (CUP_OUT, 0, 2, 100, None)], {CASH: 850}, discount=650),
+        ["2 Beer 6.50", "6.50 each, discount 6.50, VAT 20%, net 5.42", "2 Cup deposit 2.00", "1.00 each"],
+        ["TOTAL EUR 8.50", "VAT 20% of 5.42 net 1.08"],
+        ["Cash 8.50"],
+    ),
+    (
+        sale(411, [(GOODS, BEER, 1, 650, 2000)], {GIVEN: 0}, discount=650),
+        ["1 Beer 0.00", "6.50 each, discount 6.50, VAT 20%, net 0.00"],
+        ["TOTAL EUR 0.00", "VAT 20% of 0.00 net 0.00"],
+        ["Given free 0.00"],
+    ),
+    (
+        sale(412, [(GOODS, FRIES, -1, 435, 1000)], {CASH: -435}, takes_back=True),
+        ["-1 Fries -4.35", "4.35 each, VAT 10%, net -3.95"],
+        ["TOTAL EUR -4.35", "VAT 10% of -3.95 net -0.40"],
+        ["Cash -4.35"],
+    ),
+)
+"""The receipts of one evening at one bar: lines, sums, and how they were paid."""
+
+
+@pytest.mark.parametrize(("sold", "lines", "sums", "paid"), NIGHT, ids=lambda one: getattr(one, "number", ""))
+def test_receipt_says_what_was_sold_and_how_it_was_paid(
+    sold: SaleBody, lines: list[str], sums: list[str], paid: list[str]
+) -> None:
+    rows = [re.sub(" +", " ", row) for row in of(sold).text(50).split("\n")]
+    rule = "-" * 50
+    assert rows[rows.index(rule) :] == [rule, *lines, rule, *sums, rule, *paid, "Entry 3fa4b2c1"]
+
+
+def test_every_kind_of_line_and_of_tender_has_a_word() -> None:
+    lines: list[Sold] = [(kind, 0, 1, 100, None) for kind in LineKind]
+    made = of(sale(1, lines, dict.fromkeys(TenderKind, 80)))
+    assert [item.name for item in made.items] == ["Goods", "Cup deposit", "Cup returned", "Tip"]
+    assert [name for name, _ in made.tenders] == ["Wristband", "Card", "Cash", "Voucher", "Given free"]
+
+
+def test_cup_with_a_name_still_says_which_way_it_goes() -> None:
+    made = receipt(sale(1, [(CUP_BACK, 9, -1, 100, None)], {CASH: -100}), HEADING, lambda line: "Cup 0.5 l", EUR)
+    assert made.items[0].name == "Cup returned: Cup 0.5 l"
+
+
+def test_change_is_left_out() -> None:
+    sold = sale(1, [(GOODS, BEER, 1, 650, 2000)], {CASH: 2000})
+    sold = replace(sold, tenders=(*sold.tenders, Tender(CASH, -1350, b"")))
+    assert of(sold).tenders == (("Cash", 650),)
+
+
+def test_receipt_that_takes_another_back_names_it_where_its_number_is_known() -> None:
+    *_, (taken_back, *_) = NIGHT
+    assert "\nTakes back receipt 407\n" in of(taken_back, corrects=407).text(42)
+    assert "\nTakes back an earlier receipt\n" in of(taken_back).text(42)
+    assert "back" not in of(WORKED_EXAMPLE, corrects=407).text(42), "a sale is none"
+
+
+def test_copies_and_sales_without_a_network_say_so() -> None:
+    assert "COPY" not in of(WORKED_EXAMPLE).text(42) and "offline" not in of(WORKED_EXAMPLE).text(42)
+    second = of(WORKED_EXAMPLE, replace(HEADING, copy=2, offline=True))
+    for text in (second.text(42), second.small_text()):
+        assert "\nCOPY 2\n" in text and "\nSold offline\n" in text
+
+
+@pytest.mark.parametrize(
+    ("name", "rows"),
+    [
+        ("Bière blonde pression du pays 50 cl", ["2 Bière blonde pression du", "pays 50 cl                 13.00"]),
+        ("生ビール", ["2 生ビール                 13.00"]),
+        ("季節限定特製生ビール大ジョッキ", ["2", "季節限定特製生ビール大ジョ", "ッキ                       13.00"]),
+        ("قهوة", ["2 قهوة\u200e                     13.00"]),
+        ("🍺 Beer", ["2 🍺 Beer                  13.00"]),
+        ("Beer\n\x1bp\x00\u202e1", ["2 Beer \ufffdp\ufffd\ufffd1               13.00"]),
+    ],
+    ids=["long", "Japanese", "long Japanese", "Arabic", "emoji", "control characters"],
+)
+def test_names_in_any_script_leave_the_amount_in_its_column(name: str, rows: list[str]) -> None:
+    text = called(name).text(32).split("\n")
+    assert text[5 : 5 + len(rows)] == rows
+    assert {columns_of(row) for row in text if row.endswith("13.00")} == {32}
+
+
+names = st.text(max_size=80)
+
+
+@given(names, names, names, st.sampled_from((32, 42)), st.integers(-AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX))
+def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(
+    name: str, seller: str, register: str, width: int, amount: int
+) -> None:
+    sold = sale(1, [(GOODS, BEER, 1, amount, 2000)], {CASH: amount})
+    made = receipt(sold, replace(HEADING, seller=seller, register=register), lambda line: name, EUR)
+    rows = made.text(width).split("\n")
+    assert max(map(columns_of, rows)) <= width
+    assert sum(row.endswith(" " + EUR.format(amount)[4:]) for row in rows) >= 3, "line, total and tender"
+
+
+def test_phone_is_given_the_whole_receipt() -> None:
+    assert of(WORKED_EXAMPLE).small_text() == (
+        "Forest Festival\n"
+        "B07 Main stage bar\n"
+        "2026-07-04 21:10:05\n"
+        "Receipt 31\n"
+        "1 Lager 25 cl 3.50 (VAT 20%)\n"
+        "1 Wheat 25 cl 3.50 (VAT 20%)\n"
+        "1 IPA 25 cl 3.50 (VAT 20%)\n"
+        "1 Lemonade 3.20 (VAT 10%)\n"
+        "1 Fries 4.35 (VAT 10%)\n"
+        "TOTAL EUR 18.05\n"
+        "VAT 20% of 8.75 net: 1.75\n"
+        "VAT 10% of 6.86 net: 0.69\n"
+        "All VAT, of 15.61 net: 2.44\n"
+        "Wristband 18.05\n"
+        "Entry 3fa4b2c1"
+    )
+
+
+def test_order_with_too_many_lines_for_a_code_is_summed_up() -> None:
+    lines: list[Sold] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
+    assert of(sale(32, lines, {WRISTBAND: 21700})).small_text() == (
+        "B07 Main stage bar\n"
+        "2026-07-04 21:10:05\n"
+        "Receipt 32\n"
+        "Lines: 40\n"
+        "TOTAL EUR 217.00\n"
+        "VAT 20% of 108.33 net: 21.67\n"
+        "VAT 10% of 79.09 net: 7.91\n"
+        "All VAT, of 187.42 net: 29.58\n"
+        "Entry 3fa4b2c1"
+    )
+
+
+def test_largest_order_still_fits_a_code() -> None:
+    lines: list[Sold] = [(GOODS, BEER, 1, AMOUNT_MINOR_MAX, rate) for rate in range(SALE_LINES_MAX)]
+    heading = replace(HEADING, seller="生" * 500, register="生" * 500, sold_at="生" * 500, copy=99, offline=True)
+    text = of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).small_text()
+    assert len(text.encode()) <= SMALL_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Lines: 128" in text
+
+
+def photograph(svg: str) -> bytes:
+    """A picture of the code as a display shows it (PBM, 4 dots a module), drawn from the SVG's own path."""
+    drawn = re.search(r'viewBox="0 0 (\d+) .* stroke="#000" d="([^"]+)"', svg)
+    assert drawn is not None
+    side, x, y = int(drawn[1]), 0, 0
+    dots = [["0"] * side for _ in range(side)]
+    for step, first, second in re.findall(r"([Mmh])(-?\d+)(?: (-?\d+))?", drawn[2]):
+        if step == "h":
+            dots[y][x : x + int(first)] = ["1"] * int(first)
+            x += int(first)
+        else:
+            x, y = (int(first), int(second)) if step == "M" else (x + int(first), y + int(second))
+    rows = ["".join(dot * 4 for dot in row) for row in dots for _ in range(4)]
+    return f"P1 {4 * side} {4 * side}\n{chr(10).join(rows)}\n".encode()
+
+
+@pytest.mark.parametrize(
+    "made",
+    [of(WORKED_EXAMPLE), called("生ビール"), called("قهوة"), called("Bière 🍺")],
+    ids=["worked example", "Japanese", "Arabic", "emoji"],
+)
+def test_phone_reads_the_receipt_from_the_screen(
+    made: Receipt, tmp_path: Path, require_program: Callable[[str], str]
+) -> None:
+    picture = tmp_path / "code.pbm"
+    picture.write_bytes(photograph(qr_svg(made.small_text(), error="l")))
+    command = [require_program("zbarimg"), "--quiet", "--raw", "--oneshot", "-Sbinary", str(picture)]
+    assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == made.small_text()

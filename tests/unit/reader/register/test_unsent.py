@@ -1,0 +1,142 @@
+"""Which bar is closed: the age of a register's oldest unsent sale, while its clocks show all sorts of things."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import pytest
+
+from mesh.errors import PeerError
+from mesh.limits import UNSENT_GROUPS_MAX
+from reader.register.unsent_age import GROUP_MS, Reading, Unsent, read_unsent
+
+HOUR = 3_600_000
+STARTS_MS = 60_000
+"""A machine takes so long until its program runs."""
+NOON = 1_783_159_200_000
+
+
+@dataclass
+class Machine:
+    """A register with its clocks. `error_ms` is what its time of day is wrong by."""
+
+    true_ms: int = NOON
+    error_ms: int = 0
+    started_ms: int = NOON - HOUR
+    starts: int = 1
+    receipt: int = 7
+    unsent: Unsent = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.unsent = Unsent(self.reading, self.receipt)
+
+    @property
+    def reading(self) -> Reading:
+        return Reading(f"start {self.starts}", self.true_ms - self.started_ms, self.true_ms + self.error_ms)
+
+    def runs(self, hours: float) -> None:
+        self.true_ms += round(hours * HOUR)
+        self.unsent.look(self.reading)
+
+    def sells(self) -> None:
+        self.receipt += 1
+        self.unsent.look(self.reading)
+        self.unsent.sold(self.receipt)
+
+    def sets_clock(self, error_hours: float) -> None:
+        self.error_ms = round(error_hours * HOUR)
+        self.unsent.look(self.reading)
+
+    def is_off(self, hours: float, error_hours: float | None = None, heard_ms: int = 0) -> None:
+        """Power goes, and comes back with this error of the clock, or with the one from before."""
+        noted = self.unsent.encode(heard_ms)
+        self.true_ms += round(hours * HOUR)
+        self.started_ms, self.starts = self.true_ms - STARTS_MS, self.starts + 1
+        self._goes_on(noted, error_hours)
+
+    def program_is_off(self, hours: float, error_hours: float | None = None) -> None:
+        noted = self.unsent.encode()
+        self.true_ms += round(hours * HOUR)
+        self._goes_on(noted, error_hours)
+
+    def _goes_on(self, noted: bytes, error_hours: float | None) -> None:
+        if error_hours is not None:
+            self.error_ms = round(error_hours * HOUR)
+        self.unsent = read_unsent(noted)
+        self.unsent.look(self.reading)
+
+    def sent(self) -> None:
+        self.unsent.sent(self.receipt)
+
+    def was_wrong(self) -> None:
+        assert self.unsent.clock_was_wrong()
+
+    @property
+    def age_hours(self) -> float | None:
+        return None if self.unsent.age_ms is None else self.unsent.age_ms / HOUR
+
+
+SELLS = ("sells",)
+SENT = ("sent",)
+BEHIND = ("sets_clock", -168)
+RIGHT = ("sets_clock", 0)
+
+CASES: dict[str, tuple[float | None, tuple[tuple[object, ...], ...]]] = {
+    "nothing was sold": (None, (("runs", 30),)),
+    "a day without a network": (24, (SELLS, ("runs", 24))),
+    "clock was a week behind and is set right": (1, (BEHIND, SELLS, RIGHT, ("runs", 1))),
+    "clock was in 1970 and is set right": (1, (("sets_clock", -490_000), SELLS, RIGHT, ("runs", 1))),
+    "clock was a day ahead and is set right": (23, (("sets_clock", 24), SELLS, RIGHT, ("runs", 23))),
+    "clock is set right while the program is off": (3, (BEHIND, SELLS, ("program_is_off", 3, 0))),
+    "program is off and the machine on": (25, (SELLS, ("program_is_off", 25))),
+    "machine is off for a night": (23, (SELLS, ("runs", 12), ("is_off", 10), ("runs", 1))),
+    "machine is off for two nights": (32, (SELLS, ("runs", 2), ("is_off", 10), ("runs", 10), ("is_off", 10))),
+    "machine is off for a day with nothing unsent": (None, (SELLS, SENT, ("is_off", 26), ("runs", 1))),
+    "machine sells after a day off": (1, (SELLS, SENT, ("is_off", 26), SELLS, ("runs", 1))),
+    "machine is off for a day with a sale unsent": (26, (SELLS, ("is_off", 26))),
+    "machine starts in the past": (3, (SELLS, ("runs", 2), ("is_off", 10, -20), ("runs", 1))),
+    "machine starts in the past and is set right": (3, (SELLS, ("runs", 2), ("is_off", 10, -20), RIGHT, ("runs", 1))),
+    "machine starts a week ahead": (178, (SELLS, ("is_off", 10, 168))),
+    "machine starts a week ahead and is set right": (10, (SELLS, ("is_off", 10, 168), RIGHT)),
+    "clock a week behind is right after the night": (178, (BEHIND, SELLS, ("is_off", 10, 0))),
+    "the same, and others had signed the right time": (10, (BEHIND, SELLS, ("is_off", 10, 0, NOON))),
+    "the same, and staff says that it was wrong": (1, (BEHIND, SELLS, ("is_off", 10, 0), ("was_wrong",), ("runs", 1))),
+}
+"""By what happens: the age in hours at the end, and the steps."""
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_age_of_the_oldest_unsent_sale(name: str) -> None:
+    machine, (hours, steps) = Machine(), CASES[name]
+    for step, *arguments in steps:
+        getattr(machine, str(step))(*arguments)
+    assert machine.age_hours == (None if hours is None else pytest.approx(hours, abs=0.05))
+
+
+def test_what_was_sent_is_forgotten_and_the_next_sale_is_the_oldest() -> None:
+    machine = Machine()
+    for _ in range(3):
+        machine.sells()
+        machine.runs(2)
+    assert machine.age_hours == 6
+    assert machine.unsent.sent(machine.receipt - 2) and not machine.unsent.sent(machine.receipt - 2)
+    assert machine.age_hours == 4
+    assert machine.unsent.sent(machine.receipt) and machine.age_hours is None
+
+
+def test_many_sales_take_little_room_and_none_counts_as_younger_than_it_is() -> None:
+    machine = Machine()
+    for _ in range(UNSENT_GROUPS_MAX + 10):
+        machine.sells()
+        machine.sells()
+        machine.runs(GROUP_MS / HOUR)
+    assert len(machine.unsent.groups) == UNSENT_GROUPS_MAX
+    machine.unsent.sent(machine.receipt - 1)
+    assert machine.unsent.age_ms is not None and machine.unsent.age_ms >= GROUP_MS
+    assert read_unsent(machine.unsent.encode()) == machine.unsent
+
+
+@pytest.mark.parametrize("data", [b"", b"\x80", b"\x85\x02\x00\x80\x80\x80", b"\xff" * 9])
+def test_bytes_that_are_no_ages_are_refused(data: bytes) -> None:
+    with pytest.raises(PeerError):
+        read_unsent(data)

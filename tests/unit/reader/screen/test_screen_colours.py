@@ -1,0 +1,160 @@
+"""Whoever stands in the sun, or cannot tell red from green, can read the screen: worked out from what is shipped."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from importlib import resources
+from typing import Final
+
+import pytest
+from rich.console import Console
+
+from mesh.core.kinds import Operation
+from reader.display.panel_parts import Light, Panel, Shown
+from reader.display.panels import passing
+from reader.orders.intent import Basket, Intent
+from reader.screen.live import Live
+from reader.screen.terminal_view import draw
+from reader.tap.events import Amber, CommitEntry, Green, Notice, Red, Screen
+from reader.wristbands.authorisation import Decline, Refusal
+from tests.counter import EUR, World, greens
+
+READABLE: Final = 4.5
+"""WCAG 2.2, 1.4.3: text on its ground."""
+TOLD_APART: Final = 3.0
+"""WCAG 2.2, 1.4.11: what has to be told apart by whoever sees no colours."""
+SHAPED: Final = (Light.GREEN, Light.RED, Light.AMBER)
+LOOK: Final = resources.files("mesh.web").joinpath("look.css").read_text()
+THEMES: Final = (":root", '[data-theme="light"]', '[data-theme="sun"]')
+HTML: Final = resources.files("reader.screen").joinpath("page.html").read_text()
+
+Colour = tuple[float, float, float]
+WHITE: Final[Colour] = (1.0, 1.0, 1.0)
+
+
+def named(selector: str) -> dict[str, str]:
+    """What a rule calls its colours, as it is written there."""
+    [rule] = re.findall(rf"^{re.escape(selector)} \{{(.*?)\}}", LOOK, re.DOTALL | re.MULTILINE)
+    return dict(re.findall(r"--([\w-]+): (#[0-9a-f]{3,6}|var\(--[\w-]+\))", rule))
+
+
+def on_page(light: Light, theme: str) -> dict[str, Colour]:
+    """The colours of the page under a light, as sRGB from 0 to 1; the card's are back, fore and soft."""
+    found = named(":root") | named(theme) | named(".card")
+    if light in SHAPED:
+        found |= named(f'[data-light="{light.value}"]')
+
+    def colour(text: str) -> Colour:
+        if text.startswith("var"):
+            return colour(found[text[6:-1]])
+        red, green, blue = text[1:] if len(text) == 4 else (text[1:3], text[3:5], text[5:])
+        return tuple(int(one * (2 // len(one)), 16) / 255 for one in (red, green, blue))
+
+    return {name: colour(text) for name, text in found.items()}
+
+
+def luminance(colour: Colour) -> float:
+    """Relative luminance, WCAG 2.2."""
+    red, green, blue = (one / 12.92 if one <= 0.04045 else ((one + 0.055) / 1.055) ** 2.4 for one in colour)
+    return 0.2126 * red + 0.7152 * green + 0.0722 * blue
+
+
+def contrast(one: Colour, other: Colour) -> float:
+    """From 1 (the same) to 21 (black on white)."""
+    darker, lighter = sorted((luminance(one), luminance(other)))
+    return (lighter + 0.05) / (darker + 0.05)
+
+
+def test_contrast_is_the_one_that_the_standard_means() -> None:
+    assert contrast(WHITE, (0, 0, 0)) == pytest.approx(21)
+    assert contrast(WHITE, (0x76 / 255,) * 3) == pytest.approx(4.54, abs=0.01)
+
+
+@pytest.mark.proves("S2.17")
+@pytest.mark.parametrize("theme", THEMES)
+@pytest.mark.parametrize("light", Light)
+def test_everything_that_is_said_stands_out_from_its_ground(light: Light, theme: str) -> None:
+    page = on_page(light, theme)
+    for text, ground in (("fore", "back"), ("soft", "back")):
+        assert contrast(page[text], page[ground]) >= READABLE, text
+
+
+@pytest.mark.parametrize("theme", THEMES)
+def test_keys_are_read_whether_they_are_lit_or_not(theme: str) -> None:
+    page = on_page(Light.PLAIN, theme)
+    for text, ground in (("ink", "key"), ("quiet", "key"), ("ink", "ground"), ("quiet", "ground"), ("on-lit", "lit")):
+        assert contrast(page[text], page[ground]) >= READABLE, f"{text} on {ground}"
+    assert contrast(page["lit"], page["key"]) >= TOLD_APART, "what is in the order is seen at a glance"
+
+
+@pytest.mark.proves("S2.17")
+@pytest.mark.parametrize("theme", THEMES)
+def test_serve_and_do_not_differ_for_whoever_sees_no_colours(theme: str) -> None:
+    back = {light: on_page(light, theme)["back"] for light in Light}
+    assert contrast(back[Light.GREEN], back[Light.RED]) >= TOLD_APART
+    assert contrast(back[Light.AMBER], back[Light.RED]) >= TOLD_APART
+
+
+@pytest.mark.proves("S2.17")
+def test_each_light_has_a_shape_of_its_own_on_the_page_and_on_a_terminal() -> None:
+    drawn = dict(re.findall(r'<symbol id="(\w+)"[^>]*>(.*?)</symbol>', HTML))
+    assert drawn.keys() == {light.value for light in SHAPED}
+    assert len(set(drawn.values())) == len(SHAPED)
+    console = Console(force_terminal=True, color_system=None, width=80)
+    rows = {draw(console, Shown(0, Panel(light, ""), None, "", EUR, None), 80, 24) for light in Light}
+    assert len(rows) == len(Light), "without any colour"
+
+
+def screens() -> Iterator[Screen]:
+    """One of every kind that decides something, or says that somebody has to."""
+    world = World()
+    bar = world.counter("bar A")
+    bar.sale(650)
+    [paid] = greens(bar.hold(world.chip(2000)))
+    for operation in Operation:
+        order = _as(paid.intent, operation)
+        yield Green(order, 1350, 0.0, already=False)
+        yield Green(order, 1350, 0.0, already=True)
+        basket = Basket(operation, 650, b"t" * 16)
+        for refused in (None, basket):
+            yield Red(b"card", refused, Refusal(Decline.HELD, "Held.", "To the till."))
+        for notice in Notice:
+            yield Amber(notice, b"t" * 16, operation, 650)
+
+
+def _as(intent: Intent, operation: Operation) -> Intent:
+    return Intent(
+        intent.tap_id, intent.card, operation, 650, intent.witness, intent.written, intent.slot, intent.document
+    )
+
+
+@pytest.mark.proves("S2.17")
+def test_no_word_stands_for_two_lights() -> None:
+    lights: defaultdict[str, set[Light]] = defaultdict(set)
+    for screen in screens():
+        shown = passing(screen, EUR)
+        if shown is not None and shown[0].light in SHAPED:
+            lights[shown[0].word].add(shown[0].light)
+    for panel in _standing():
+        if panel.light in SHAPED:
+            lights[panel.word].add(panel.light)
+    assert "" not in lights
+    assert {light for seen in lights.values() for light in seen} == set(SHAPED)
+    assert {word: seen for word, seen in lights.items() if len(seen) > 1} == {}
+
+
+def _standing() -> Iterator[Panel]:
+    """What stays on the screen until somebody acts."""
+    world = World()
+    bar, other, chip = world.counter("bar A"), world.counter("bar B"), world.chip(2000)
+    live = Live(lambda: bar.machine, lambda: EUR, lambda: (), lambda: 0)
+    bar.sale(650)
+    bar.hold(chip, killed_before=CommitEntry)
+    bar.restart()
+    yield live.now().panel
+    other.sale(100)
+    other.hold(chip)
+    bar.hold(chip)
+    yield live.now().panel

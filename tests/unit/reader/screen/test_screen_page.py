@@ -1,0 +1,227 @@
+"""The page's server, over real connections: who may look, who may sell, and that nobody can hold the reader up."""
+
+from __future__ import annotations
+
+import stat
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+import trio
+from wsproto.events import BytesMessage
+
+from mesh.errors import LocalError
+from mesh.limits import SCREEN_SAID_BYTES_MAX, SCREEN_STRANGERS_MAX, SCREEN_VIEWERS_MAX
+from reader.display.panel_parts import Choice
+from reader.screen.live import Live
+from reader.screen.page_protocol import NotThePage, Painted, Way, parse_said
+from reader.screen.page_server import ANOTHER_VIEWER, KEY_FILE, LAUNCH_FILE, WRONG_KEY, PageServer, Place, open_place
+from tests.browser import Socket, ask
+from tests.counter import EUR, Counter, World
+
+
+@dataclass
+class Bar:
+    """A counter, and its page on a port of this machine."""
+
+    counter: Counter
+    live: Live
+    place: Place
+    ordered: list[str] = field(default_factory=list)
+    order: trio.Event = field(default_factory=trio.Event)
+    opened: list[trio.SocketStream] = field(default_factory=list)
+
+    def touched(self, command: str) -> None:
+        self.ordered.append(command)
+        self.order.set()
+
+    def remark(self, text: str) -> None:
+        self.live.refused(text)
+
+    async def look(self, key: str | None = None, *, host: str | None = None, origin: str | None = None) -> Socket:
+        """Open the page's WebSocket; the right way unless told otherwise."""
+        socket = await Socket.open(self.place.port, self.place.key if key is None else key, host=host, origin=origin)
+        self.opened.append(socket.stream)
+        return socket
+
+    async def connect(self) -> trio.SocketStream:
+        self.opened.append(await trio.open_tcp_stream("127.0.0.1", self.place.port))
+        return self.opened[-1]
+
+    @property
+    def host(self) -> dict[str, str]:
+        return {"Host": f"127.0.0.1:{self.place.port}"}
+
+
+@pytest.fixture
+async def bar(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Bar]:
+    counter = World().counter("Bar A")
+    live = Live(lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6))
+    made = Bar(counter, live, await open_place(tmp_path, 0))
+    nursery.start_soon(PageServer(live, made.touched, made.place).run)
+    yield made
+    for stream in made.opened:
+        await trio.aclose_forcefully(stream)
+    nursery.cancel_scope.cancel()
+
+
+async def test_files_of_the_page_come_from_the_package_and_allow_nothing_from_elsewhere(bar: Bar) -> None:
+    for path, words in (("/", b"<!doctype html>"), ("/card.css", b".across"), ("/wire.js", b"WebSocket")):
+        status, body = await ask(bar.place.port, "GET", path, bar.host)
+        assert status == 200 and words in body
+        assert b"http://" not in body.replace(b"http://www.w3.org", b"") and b"https://" not in body, (
+            "it needs no network"
+        )
+        assert bar.place.key.encode() not in body
+
+
+@pytest.mark.proves("M7")
+async def test_page_listens_on_loopback_only_and_its_key_is_for_its_owner(bar: Bar, tmp_path: Path) -> None:
+    assert [listener.socket.getsockname()[0] for listener in bar.place.listeners] == ["127.0.0.1"]
+    for name in (KEY_FILE, LAUNCH_FILE):
+        assert stat.S_IMODE((tmp_path / name).stat().st_mode) == 0o600
+    assert bar.place.address in (tmp_path / LAUNCH_FILE).read_text()
+
+
+async def test_foreign_name_for_this_machine_is_refused(bar: Bar) -> None:
+    for host in ("rebound.example", f"rebound.example:{bar.place.port}", "127.0.0.1", "127.0.0.1:1"):
+        assert (await ask(bar.place.port, "GET", "/", {"Host": host}))[0] == 421
+        assert (await bar.look(host=host)).refused == 421
+
+
+@pytest.mark.parametrize("origin", ["http://evil.example", "null", "http://127.0.0.1:1", "file://"])
+async def test_another_page_in_the_same_browser_cannot_connect_even_with_the_key(bar: Bar, origin: str) -> None:
+    assert (await bar.look(origin=origin)).refused == 403
+
+
+async def test_another_user_of_this_machine_without_the_key_sees_nothing_and_sells_nothing(bar: Bar) -> None:
+    for key in ("", "guess", bar.place.key[:-1], bar.place.key + "x"):
+        stranger = await bar.look(key)
+        assert await stranger.end() == WRONG_KEY
+    assert bar.ordered == []
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "status"),
+    [("POST", "/", 405), ("DELETE", "/live", 405), ("GET", "/etc/passwd", 404), ("GET", "/../page.js", 404)],
+)
+async def test_nothing_else_is_served(bar: Bar, method: str, target: str, status: int) -> None:
+    assert (await ask(bar.place.port, method, target, {**bar.host, "Content-Length": "5"}, b"hello"))[0] == status
+
+
+async def test_request_and_message_have_their_bounds(bar: Bar) -> None:
+    assert (await ask(bar.place.port, "GET", "/", {**bar.host, "X-Long": "x" * 20_000}))[0] == 431
+    talker = await bar.look()
+    await talker.say("do 0 " + "x" * SCREEN_SAID_BYTES_MAX)
+    assert await talker.end() == 1009
+    bytes_only = await bar.look()
+    await bytes_only.send(BytesMessage(b"do 0 sale 6.50"))
+    assert await bytes_only.end() == 1009
+    assert bar.ordered == []
+
+
+@pytest.mark.parametrize("sent", [b"\x16\x03\x01 not HTTP\r\n\r\n", b"HEAD / HTTP/1.1\r\nHost: x\r\n\r\n", b""])
+async def test_what_is_no_browser_ends_its_own_connection_and_nothing_else(bar: Bar, sent: bytes) -> None:
+    stream = await bar.connect()
+    await stream.send_all(sent)
+    await stream.send_eof()
+    while await stream.receive_some():
+        pass
+    assert (await (await bar.look()).state())["word"] == "READY"
+
+
+async def test_staff_ring_up_an_order_on_the_page_as_if_it_had_been_typed(bar: Bar) -> None:
+    page = await bar.look()
+    state = await page.state()
+    assert state["choices"] == ["sale"]
+    await page.say(f"do {state['number']} sale 6.50")
+    await bar.order.wait()
+    assert bar.ordered == ["sale 6.50"]
+
+
+async def test_touch_meant_for_what_was_there_before_does_nothing(bar: Bar) -> None:
+    page = await bar.look()
+    before = await page.state()
+    bar.remark("something happened")
+    after = await page.state()
+    await page.say(f"do {before['number']} sale 6.50")
+    await page.say(f"do {after['number']} cancel")
+    await bar.order.wait()
+    assert bar.ordered == ["cancel"]
+
+
+async def test_page_that_takes_nothing_holds_nobody_up_and_then_sees_only_what_is_true(bar: Bar) -> None:
+    slow, quick = await bar.look(), await bar.look()
+    await quick.state()
+    for number in range(200):
+        bar.remark(f"remark {number}")
+        if number % 50 == 0:
+            assert (await quick.state())["staff"] == f"remark {number}"
+    assert (await slow.state())["word"] == "READY"
+    assert (await slow.state())["staff"] == "remark 199"
+
+
+async def test_page_that_went_without_a_word_is_forgotten(bar: Bar) -> None:
+    for _ in range(3 * SCREEN_VIEWERS_MAX):
+        gone = await bar.look()
+        await gone.stream.aclose()
+    bar.remark("still here")
+    assert (await (await bar.look()).state())["staff"] == "still here"
+
+
+async def test_one_page_too_many_takes_the_place_of_the_oldest(bar: Bar) -> None:
+    pages = [await bar.look() for _ in range(SCREEN_VIEWERS_MAX)]
+    for page in pages:
+        await page.state()
+    newest = await bar.look()
+    assert (await newest.state())["word"] == "READY"
+    assert await pages[0].end() == ANOTHER_VIEWER
+    bar.remark("for the rest")
+    assert (await pages[1].state())["staff"] == "for the rest"
+
+
+async def test_crowd_of_silent_connections_does_not_keep_the_page_out(bar: Bar) -> None:
+    crowd = [await bar.connect() for _ in range(4 * SCREEN_STRANGERS_MAX)]
+    assert (await (await bar.look()).state())["word"] == "READY"
+    for stream in crowd[: 2 * SCREEN_STRANGERS_MAX]:
+        assert await stream.receive_some() == b"", "those that waited longest were sent away"
+
+
+async def test_page_finds_back_after_a_restart_because_the_key_stays(bar: Bar, tmp_path: Path) -> None:
+    again = await open_place(tmp_path, 0)
+    assert again.key == bar.place.key
+    for listener in again.listeners:
+        await listener.aclose()
+    with pytest.raises(LocalError, match=rf"port {bar.place.port} .* taken .* --screen PORT"):
+        await open_place(tmp_path, bar.place.port)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        "do",
+        "do 1",
+        "do x sale",
+        "taken",
+        "taken -1",
+        "painted 1",
+        "painted 1 2",
+        "painted 1 2 3 4",
+        "taken ١",
+        "taken " + "9" * 16,
+    ],
+)
+def test_what_no_page_of_ours_would_say_is_refused(text: str) -> None:
+    with pytest.raises(NotThePage):
+        parse_said(text)
+
+
+def test_how_long_a_message_was_on_its_way_does_not_count_as_painting() -> None:
+    way = Way()
+    assert parse_said("painted 7 300 1000") == Painted(7, ago_us=300, said_us=1_000)
+    assert way.took_us(1_000, 501_900) == 0, "nothing to compare with yet"
+    assert way.took_us(2_000, 502_400) == 0
+    assert way.took_us(3_000, 509_000) == 5_600
+    assert way.took_us(4_000, 504_400) == 0

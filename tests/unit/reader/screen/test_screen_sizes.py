@@ -1,0 +1,208 @@
+"""The reader's page on the displays that bars have: measured, not looked at. No text is cut, each button has room for a
+finger, and a touch is answered without the reader."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from mesh.web.qr import qr_svg
+from reader.display.panel_parts import Choice, Light, Panel
+from reader.display.translation import read_texts
+from reader.screen.page_protocol import About
+from tests.chromium import Chromium
+from tests.fingers import Fingers
+from tests.measured import wrong
+from tests.menu import OFTEN, products
+from tests.still_page import StillPage, still_page
+
+GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
+SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))
+SELLS: Final = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.VOID)
+WAYS: Final = (Choice.CASH, Choice.CARD, Choice.PART, Choice.CANCEL)
+ASKED: Final = "The sale of EUR 6.50 was charged, the wristband used since. Were the goods handed out?"
+LOCKED: Final = (
+    "Do not serve. Nothing was charged. This wristband is locked, because a copy of it was used: EUR 1.00 at Forest "
+    "bar at 21:40, EUR 2.00 at Beach bar at 21:52."
+)
+LINES: Final = (("22:31", "Forest bar", "−6.50", "14.50"), ("", "Lakeside terrace", "−5.50", "21.00")) * 2
+PANELS: Final = (
+    Panel(Light.PLAIN, "READY", "", "Hold your wristband to the reader to see what is on it.", "", SELLS),
+    Panel(Light.PLAIN, "TO PAY", "EUR 122.50", "Hold your wristband to the reader.", "2 Beer 0.4, 1 Fries", WAYS),
+    Panel(Light.GREEN, "PAID", "EUR 122.50", "EUR 14.50 on your wristband.", "Serve 2 Beer 0.4, 1 Fries.", SELLS),
+    Panel(Light.RED, "DECLINED", "EUR 18.50", "Nothing was charged.", LOCKED, (*WAYS, Choice.WRISTBAND, *SELLS)),
+    Panel(Light.PLAIN, "STILL TO PAY", "EUR 12.00", "Another wristband.", "EUR 6.50 paid.", WAYS, part=(650, 1850)),
+    Panel(Light.AMBER, "SERVED?", "EUR 6.50", "One moment, please.", ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
+    Panel(Light.PLAIN, "BALANCE", "EUR 14.50", "On your wristband.", "Wristband 3f9a-77c2", SELLS, table=LINES),
+    Panel(Light.PLAIN, "RECEIPT 412", "", "Scan it to take it with you.", "", SELLS, qr=qr_svg("x" * 400)),
+)
+
+
+@pytest.fixture
+def browser(require_program: Callable[[str], str], tmp_path: Path) -> Iterator[Chromium]:
+    with Chromium(require_program("chromium"), tmp_path / "profile") as started:
+        yield started
+
+
+def faults(still: StillPage, many: int) -> Iterator[str]:
+    """One evening at the size that the page has now."""
+    staff = Fingers(still.page)
+    for panel in PANELS:
+        still.says(panel, None if panel.light is Light.PLAIN and not panel.table else 9)
+        yield from (f"{panel.word}: {one}" for one in wrong(still.page))
+    still.says(PANELS[0])
+    if many:
+        staff.touch("Radler 0.4", "Beer 0.4", "Beer 0.4", "Cup back")
+        yield from (f"an order: {one}" for one in wrong(still.page))
+    staff.touch("More")
+    yield from (f"more: {one}" for one in wrong(still.page))
+    staff.touch("Top up")
+    staff.type("20")
+    yield from (f"an amount: {one}" for one in wrong(still.page))
+    report = "\n".join(["Wristbands   " + "1234.50" * 4] * 30)
+    still.says(Panel(Light.PLAIN, "REPORT", sheet=report, choices=SELLS), 9)
+    yield from (f"a report: {one}" for one in wrong(still.page))
+    staff.touch("Back", "Back", "Back")
+
+
+@pytest.mark.parametrize(
+    "many", [0, 300, pytest.param(8, marks=pytest.mark.soak), pytest.param(60, marks=pytest.mark.soak)]
+)
+@pytest.mark.full
+def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser: Chromium, many: int) -> None:
+    found = []
+    with still_page(browser, products(many) if many else (), often=OFTEN) as still:
+        for width, height in SIZES:
+            still.page.resize(width, height)
+            still.page.run("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+            found += [f"{width}x{height}, {one}" for one in faults(still, many)]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("many", [0, 8])
+@pytest.mark.full
+def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
+    german = read_texts("german.toml", GERMAN)
+    about = About("Forest bar", 22 * 60 + 47, False, 41250, "Anna", False, (*SELLS, Choice.ISSUE), WAYS[:2])
+    about = replace(about, has_staff=True, tablets=True, is_test=True, list="01" * 8, left={1: 10, 2: 0})
+    found = []
+    with still_page(browser, products(many) if many else (), about, texts=german) as still:
+        staff = Fingers(still.page)
+        for width, height in ((800, 480), (360, 640)):
+            still.page.resize(width, height)
+            still.page.run("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+            for panel in PANELS:
+                still.says(panel, None if panel.light is Light.PLAIN and not panel.table else 9)
+                found += [f"{width}x{height}, {panel.word}: {one}" for one in wrong(still.page)]
+            still.says(PANELS[0])
+            for menu in ("Armbänder", "Kasse", "Anzeige"):
+                staff.touch("Mehr")
+                found += [f"{width}x{height}, Mehr: {one}" for one in wrong(still.page)]
+                staff.touch(menu)
+                found += [f"{width}x{height}, {menu}: {one}" for one in wrong(still.page)]
+                staff.touch("Zurück", "Zurück")
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.full
+def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium) -> None:
+    left = {1: 10, 2: 0, 4: 3}
+    about = About("Bar 1", 22 * 60 + 47, True, 0, "", False, SELLS, (), list="01" * 8, is_test=True, left=left)
+    with still_page(browser, products(8), about) as still:
+        staff = Fingers(still.page)
+        for width, height in SIZES:
+            still.page.resize(width, height)
+            still.page.run("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+            assert not wrong(still.page)
+        staff.reads("TEST")
+        shown: list[str] = still.page.run("[...document.querySelectorAll('.key i')].map((one) => one.textContent)")
+        assert [one for one in shown if one] == ["10 left", "Sold out", "3 left"]
+        staff.touch("Radler 0.4", "Pay")
+        assert still.said == [f"order @{'01' * 8}~1367 1 #2"]
+        assert not wrong(still.page)
+
+
+@pytest.mark.full
+def test_until_when_a_courier_must_come_is_said_during_a_sale_too(browser: Chromium) -> None:
+    about = About("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], courier_by="05:54")
+    found = []
+    with still_page(browser, about=about) as still:
+        for width, height in SIZES:
+            still.page.resize(width, height)
+            for panel in PANELS[:3]:
+                still.says(panel)
+                assert Fingers(still.page).text(".due") == "Courier by 05:54"
+                found += [f"{width}x{height}, {one}" for one in wrong(still.page)]
+    assert not found, "\n".join(found)
+
+
+def test_a_touch_is_answered_without_asking_the_reader(browser: Chromium) -> None:
+    """How soon is measured by experiments/015_screen/touches.py."""
+    with still_page(browser, products(300), often=OFTEN) as still:
+        answered = still.page.run("""(() => {
+            const key = document.querySelector(".key");
+            key.dispatchEvent(new PointerEvent("pointerdown", { bubbles: true }));
+            return key.querySelector("b").textContent;
+        })()""")
+        assert answered == "1" and still.said == []
+
+
+@pytest.mark.full
+def test_an_order_that_came_too_late_is_said_again_and_one_that_was_refused_is_back_on_the_keys(
+    browser: Chromium,
+) -> None:
+    with still_page(browser, products(8)) as still:
+        staff = Fingers(still.page)
+        staff.touch("Radler 0.4", "Pay")
+        [said] = still.said
+        still.page.run("reader.onmessage({data: '{\"missed\": 1}'})")
+        still.says(Panel(Light.PLAIN, "BALANCE", "EUR 3.00", choices=SELLS), 5)
+        assert still.said == [said]
+        still.says(Panel(Light.PLAIN, "PLEASE NOTE", staff="It is not sold any more.", choices=SELLS, refuses=True), 5)
+        staff.touch("Pay")
+        assert still.said == [said]
+        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))
+        assert not staff.text(".sell .go span:last-child"), "the reader has it"
+
+
+@pytest.mark.full
+def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser: Chromium) -> None:
+    with still_page(browser, products(8)) as still:
+        staff = Fingers(still.page)
+        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))
+        staff.touch("More", "Top up")
+        staff.type("20")
+        staff.touch("OK", "Top up 20.00")
+        staff.reads("This guest pays first")
+        assert still.said == []
+        still.says(Panel(Light.GREEN, "PAID", "EUR 7.50", choices=SELLS), 4)
+        staff.touch("Top up 20.00")
+        assert still.said == ["topup 20.00"]
+
+
+@pytest.mark.full
+def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser: Chromium) -> None:
+    number, asks = "6500-0482-9301-6529-5926", (Choice.VOUCHER, Choice.CASH, Choice.CANCEL)
+    for many in (0, 8):
+        with still_page(browser, products(many) if many else ()) as still:
+            staff = Fingers(still.page)
+            still.page.resize(800, 480)
+            still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=(*WAYS, Choice.VOUCHER_NUMBER)))
+            staff.touch("More", "Voucher")
+            staff.type(number.replace("-", ""))
+            assert staff.text(".typed") == number and not wrong(still.page)
+            staff.touch("OK")
+            press = "(key) => document.body.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true }))"
+            still.page.run(f"{json.dumps([*number, 'Enter'])}.forEach({press})")
+            assert still.said == [f"voucher {number.replace('-', '')}", f"voucher {number}"]
+            still.says(Panel(Light.AMBER, "VOUCHER", "EUR 6.50", "It is worth more.", "Type 'voucher'.", asks))
+            assert staff.text(".staff .say") == "Touch Voucher."
+            staff.choose("Voucher")
+            assert still.said == ["voucher"]
+            still.says(PANELS[0])
+            assert staff.text(".sell .go span:last-child") == ""

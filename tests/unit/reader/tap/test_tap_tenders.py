@@ -1,0 +1,398 @@
+"""An order that cash, a card or several wristbands pay: each cent is paid once, and nobody pays for another."""
+
+from __future__ import annotations
+
+import pytest
+
+from mesh.core.kinds import Role
+from mesh.entries.sale import Line, LineKind, Order, TenderKind
+from mesh.limits import SALE_TENDERS_MAX
+from mesh.views.register.voucher_number import make_number
+from reader.display.lines import line
+from reader.orders.intent import next_part
+from reader.orders.order import Rung
+from reader.tap.events import (
+    Arm,
+    CardCharged,
+    CardNotCharged,
+    CardUnknown,
+    CommitEntry,
+    Notice,
+    PayCard,
+    PayCash,
+    PayVoucher,
+    PayWristband,
+    Screen,
+    Sell,
+    Settled,
+    Show,
+    VoidLast,
+    WaitedTooLong,
+)
+from reader.tap.machine import ORDER_WAITS_S, UNPAID_WAITS_S
+from reader.tap.phases import Armed, AskingTerminal, AtTerminal, Idle, Unfinished
+from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
+from tests.unit.tap_scenarios import balance, scenario
+
+CASH, CARD, WRISTBAND = TenderKind.CASH, TenderKind.CARD, TenderKind.WRISTBAND
+
+
+def tenders(bar: Counter) -> list[list[tuple[TenderKind, int]]]:
+    """What paid each sale."""
+    for sale in bar.sales:
+        assert sum(one.gross_minor for one in sale.order.lines) == sum(one.amount_minor for one in sale.tenders)
+    return [[(one.kind, one.amount_minor) for one in sale.tenders] for sale in bar.sales]
+
+
+def settled(screens: list[Screen]) -> list[Settled]:
+    return [screen for screen in screens if isinstance(screen, Settled)]
+
+
+def order(bar: Counter, *amounts: int) -> list[Screen]:
+    """Ring up these lines; one of less than nothing is a cup that comes back."""
+    bar.world.tap_ids += 1
+    kinds = [LineKind.GOODS if amount >= 0 else LineKind.CUP_BACK for amount in amounts]
+    lines = [Line(kind, 1, 1, one, 0, 0, 2000, one, one) for kind, one in zip(kinds, amounts, strict=True)]
+    rung = Rung(bar.world.tap_ids.to_bytes(16, "big"), Order(bytes(32), 0, 0, 0, tuple(lines)), said="a beer")
+    return bar.happens(Arm(next_part(rung)))
+
+
+@pytest.mark.proves("S3.3")
+@scenario
+def test_cash_pays_an_order_and_the_change_is_said(world: World, bar: Counter) -> None:
+    order(bar, 1300)
+    [paid] = settled(bar.happens(PayCash(2000)))
+    assert (paid.change_minor, paid.receipt) == (700, 1)
+    assert line(paid, EUR) == "GREEN  a beer for EUR 13.00, in cash; change EUR 7.00"
+    order(bar, 650)
+    bar.happens(PayCash())
+    assert tenders(bar) == [[(CASH, 1300)], [(CASH, 650)]]
+    assert [sale.number for sale in bar.sales] == [1, 2] and isinstance(bar.machine.phase, Idle)
+
+
+@scenario
+def test_without_an_order_nothing_is_paid(world: World, bar: Counter) -> None:
+    for event in (PayCash(), PayCard(), PayWristband(), PayVoucher()):
+        assert notices(bar.happens(event)) == [Notice.NOTHING_TO_PAY]
+    for answer in (CardCharged(), CardNotCharged()):
+        assert notices(bar.happens(answer)) == [Notice.NOTHING_TO_ANSWER]
+    order(bar, 100)
+    for answer in (CardCharged(), CardNotCharged()):
+        assert notices(bar.happens(answer)) == [Notice.NOTHING_TO_ANSWER]
+    assert isinstance(bar.machine.phase, Armed) and not bar.sales
+
+
+@scenario
+def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter) -> None:
+    poor, other = world.chip(800), world.chip(2000)
+    order(bar, 2000)
+    [red] = reds(bar.hold(poor))
+    assert red.has_minor == 800
+    bar.happens(PayWristband(red.has_minor))
+    assert notices(bar.hold(poor)) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash(200))) == [Notice.STILL_TO_PAY] and not bar.sales
+    [green] = greens(bar.hold(other))
+    assert (balance(bar, poor), balance(bar, other), green.intent.amount_minor) == (0, 1000, 1000)
+    assert tenders(bar) == [[(WRISTBAND, 800), (CASH, 200), (WRISTBAND, 1000)]] and bar.half is None
+
+
+@scenario
+def test_what_is_half_paid_survives_a_restart_and_lets_no_other_order_in(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    order(bar, 1300)
+    bar.happens(PayWristband(300))
+    bar.hold(chip)
+    assert notices(bar.restart()) == [Notice.STILL_TO_PAY]
+    for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
+        assert notices(bar.happens(event)) == [Notice.FINISH_FIRST]
+    assert notices(bar.mistype()) == [Notice.FINISH_FIRST]
+    assert greens(bar.hold(world.chip(5000))) == [], "nobody else pays the rest by accident"
+    bar.happens(PayWristband())
+    for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
+        assert notices(bar.happens(event)) == [Notice.FINISH_FIRST]
+    assert notices(bar.mistype()) == [Notice.FINISH_FIRST]
+    assert notices(bar.not_served()) == notices(bar.served()) == [Notice.NOTHING_TO_ANSWER]
+    bar.now_us += (ORDER_WAITS_S + 1) * 1_000_000
+    assert bar.happens(WaitedTooLong()) == [] and isinstance(bar.machine.phase, Idle)
+    [paid] = settled(bar.happens(PayCash(1000)))
+    assert paid.change_minor == 0 and tenders(bar) == [[(WRISTBAND, 300), (CASH, 1000)]]
+
+
+@scenario
+def test_a_second_wristband_that_is_torn_is_charged_once(world: World, bar: Counter) -> None:
+    first, second = world.chip(2000), world.chip(2000)
+    order(bar, 1000)
+    bar.happens(PayWristband(400))
+    bar.hold(first)
+    assert notices(bar.hold(second, torn_after=50)) == [Notice.HOLD_AGAIN]
+    assert notices(bar.happens(PayCash())) == [Notice.HOLD_AGAIN]
+    assert notices(bar.happens(Arm(bar.basket(1, 9)))) == [Notice.FINISH_FIRST]
+    for event in (CardCharged(), CardNotCharged(), PayCard(), PayWristband(), PayVoucher()):
+        assert notices(bar.happens(event)) == [Notice.HOLD_AGAIN]
+    torn = bar.machine.tap_id
+    bar.cancel()
+    assert isinstance(bar.machine.phase, Idle) and bar.machine.half is not None
+    bar.happens(PayWristband())
+    assert bar.machine.tap_id != torn, "the next tap of the same order has an id of its own"
+    assert greens(bar.hold(second)) and (balance(bar, first), balance(bar, second)) == (1600, 1400)
+    assert tenders(bar) == [[(WRISTBAND, 400), (WRISTBAND, 600)]]
+
+
+@scenario
+def test_while_staff_is_asked_about_a_tap_nothing_else_is_paid(world: World, bar: Counter) -> None:
+    chip, other = world.chip(2000), world.counter("bar B")
+    bar.sale(650)
+    bar.hold(chip, away_after_write=True)
+    other.sale(100)
+    other.hold(chip)
+    assert notices(bar.hold(chip)) == [Notice.ASK_SERVED]
+    for event in (PayCash(), PayCard(), PayWristband(), PayVoucher(), CardCharged(), CardNotCharged()):
+        assert notices(bar.happens(event)) == [Notice.ASK_SERVED]
+
+
+@scenario
+def test_a_first_part_whose_wristband_comes_back_too_late_is_given_back(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    order(bar, 1000)
+    bar.happens(PayWristband(400))
+    bar.hold(chip, away_after_write=True)
+    order(bar, 650)
+    assert Notice.CREDITED in notices(bar.hold(chip))
+    assert balance(bar, chip) in {2000, 1350} and all(len(one) == 1 for one in tenders(bar))
+
+
+@scenario
+def test_a_cancelled_order_gives_each_wristband_its_part_back(world: World, bar: Counter) -> None:
+    first, second = world.chip(2000), world.chip(2000)
+    order(bar, 1000)
+    for chip, amount in ((first, 300), (second, 200)):
+        bar.happens(PayWristband(amount))
+        bar.hold(chip)
+    bar.restart()
+    assert notices(bar.happens(PayCash(100))) == [Notice.STILL_TO_PAY]
+    bar.restart()
+    assert notices(bar.cancel()) == [Notice.VOID_ARMED]
+    assert notices(bar.hold(first)) == [Notice.NOT_THE_ONE_THAT_PAID]
+    assert greens(bar.hold(second)) and greens(bar.hold(first))
+    assert (balance(bar, first), balance(bar, second)) == (2000, 2000)
+    assert isinstance(bar.machine.phase, Idle) and bar.half is not None
+    [over] = bar.cancel()
+    assert "Give back EUR 1.00 in cash" in line(over, EUR)
+    assert not bar.sales and bar.half is None and bar.machine.last_sale is None
+
+
+@scenario
+def test_where_the_wristband_is_gone_the_ledger_gives_its_part_back(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    order(bar, 1000)
+    bar.happens(PayWristband(300))
+    bar.hold(chip)
+    assert balance(bar, chip) == 1700
+    bar.cancel()
+    [over] = bar.cancel()
+    assert notices([over]) == [Notice.PART_CREDITED] and "correct" in line(over, EUR)
+    assert balance(bar, chip) == 2000 and isinstance(bar.machine.phase, Idle)
+    bar.sale(100)
+    assert greens(bar.hold(chip)), "it buys on with what it shows"
+
+
+@scenario
+def test_a_declined_order_waits_a_while_for_another_way_and_for_no_other_wristband(world: World, bar: Counter) -> None:
+    poor, rich = world.chip(100), world.chip(5000)
+    order(bar, 650)
+    bar.hold(poor)
+    assert not greens(bar.hold(rich)), "the next guest only looks at his balance"
+    bar.happens(PayWristband())
+    assert greens(bar.hold(rich))
+    for way in (Counter.cancel, Counter.mistype, Counter.void_last):
+        order(bar, 650)
+        bar.hold(poor)
+        way(bar)
+        if way is not Counter.void_last:
+            assert notices(bar.happens(PayCash())) == [Notice.NOTHING_TO_PAY]
+        bar.cancel()
+    order(bar, 650)
+    bar.hold(poor)
+    bar.now_us += (UNPAID_WAITS_S + 1) * 1_000_000
+    assert bar.happens(WaitedTooLong()) == []
+    assert notices(bar.happens(PayCash())) == [Notice.NOTHING_TO_PAY] and len(bar.sales) == 1
+
+
+@pytest.mark.proves("S3.2")
+@scenario
+def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Counter) -> None:
+    order(bar, 650)
+    assert notices(bar.happens(PayCard())) == [Notice.AT_TERMINAL]
+    request = bar.at_terminal[-1][1]
+    for event in (Arm(bar.basket(1, 9)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
+        assert notices(bar.happens(event)) == [Notice.AT_TERMINAL]
+    for said in (bar.mistype(), bar.served(), bar.not_served(), bar.hold(world.chip(2000))):
+        assert notices(said) == [Notice.AT_TERMINAL]
+    assert settled(bar.terminal_said(CardCharged(b"***1234 77"), request))
+    assert bar.terminal_said(CardCharged(), request) == [], "it says so twice"
+    assert bar.at_terminal == [(650, request)] and tenders(bar) == [[(CARD, 650)]]
+    assert bar.sales[0].tenders[0].reference == b"***1234 77"
+    order(bar, 1000)
+    bar.happens(PayCash(400))
+    for _ in range(2):
+        bar.happens(PayCard())
+        said = bar.happens(CardCharged())
+        bar.void_last()
+    assert notices(said) == [Notice.STILL_TO_PAY], "the cash goes back too"
+
+
+@scenario
+def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world: World, bar: Counter) -> None:
+    order(bar, 650)
+    bar.happens(PayCard())
+    [said] = bar.happens(CardNotCharged("it was refused"))
+    assert "not charged: it was refused" in line(said, EUR) and bar.half is None
+    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 650)]]
+
+
+@scenario
+def test_what_a_silent_terminal_did_is_read_there_by_staff(world: World, bar: Counter) -> None:
+    order(bar, 1000)
+    bar.happens(PayCash(400))
+    bar.happens(PayCard())
+    assert notices(bar.happens(CardUnknown())) == [Notice.ASK_TERMINAL]
+    assert notices(bar.restart()) == [Notice.ASK_TERMINAL], "the power went meanwhile"
+    for event in (Arm(bar.basket(1, 9)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
+        assert notices(bar.happens(event)) == [Notice.ASK_TERMINAL]
+    for said in (bar.mistype(), bar.served(), bar.not_served(), bar.cancel(), bar.hold(world.chip(2000))):
+        assert notices(said) == [Notice.ASK_TERMINAL]
+    assert len(bar.at_terminal) == 1, "it is not asked again"
+    bar.happens(CardNotCharged())
+    bar.happens(PayCard())
+    bar.cancel()
+    assert isinstance(bar.machine.phase, AskingTerminal)
+    assert settled(bar.happens(CardCharged())) and tenders(bar) == [[(CASH, 400), (CARD, 600)]]
+
+
+@scenario
+def test_a_terminal_that_charged_after_all_is_heard(world: World, bar: Counter) -> None:
+    order(bar, 650)
+    bar.happens(PayCard())
+    request = bar.at_terminal[-1][1]
+    assert isinstance(bar.machine.phase, AtTerminal)
+    bar.terminal_said(CardUnknown(), request)
+    assert bar.terminal_said(CardUnknown(), request) == []
+    bar.happens(CardNotCharged())
+    bar.happens(PayCash())
+    order(bar, 100)
+    bar.happens(PayCash())
+    assert notices(bar.terminal_said(CardCharged(), request)) == [Notice.CHARGED_AFTER_ALL]
+
+
+@scenario
+def test_a_sale_goes_back_on_what_paid_it(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    order(bar, 1000)
+    bar.happens(PayWristband(300))
+    bar.hold(chip)
+    bar.happens(PayCash(200))
+    bar.happens(PayCard())
+    bar.happens(CardCharged(b"77"))
+    assert notices(bar.void_last()) == notices(bar.void_last()) == [Notice.ONLY_CARD], "typed twice it is still one"
+    assert notices(bar.happens(PayCash())) == notices(bar.happens(PayWristband())) == [Notice.ONLY_CARD]
+    assert notices(bar.hold(chip)) == [Notice.ONLY_CARD]
+    bar.happens(PayCard())
+    assert bar.at_terminal[-1][0] == -500
+    bar.happens(CardUnknown())
+    assert notices(bar.happens(CardCharged(b"78"))) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCard())) == [Notice.ONLY_CASH]
+    assert notices(bar.happens(PayCash())) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash())) == [Notice.ONLY_WRISTBAND]
+    assert greens(bar.hold(chip)) and balance(bar, chip) == 2000
+    assert tenders(bar)[1] == [(CARD, -500), (CASH, -200), (WRISTBAND, -300)]
+    assert bar.sales[1].about == bar.sales[0].nonce
+    assert notices(bar.void_last()) == [Notice.NOTHING_TO_VOID]
+
+
+@scenario
+def test_what_was_begun_to_be_given_back_is_given_back_whole(world: World, bar: Counter) -> None:
+    chip = world.chip(2000)
+    order(bar, 1000)
+    bar.happens(PayCash(200))
+    bar.happens(PayWristband())
+    bar.hold(chip)
+    bar.void_last()
+    assert notices(bar.hold(chip)) == [Notice.STILL_TO_PAY]
+    assert notices(bar.cancel()) == [Notice.FINISH_FIRST]
+    bar.happens(PayCash())
+    assert tenders(bar)[1] == [(WRISTBAND, -800), (CASH, -200)] and balance(bar, chip) == 2000
+
+
+@scenario
+def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(world: World, bar: Counter) -> None:
+    chip = world.chip(1000)
+    order(bar, 300, -500)
+    assert greens(bar.hold(chip)) and balance(bar, chip) == 1200
+    order(bar, -400)
+    [given] = settled(bar.happens(PayCash()))
+    assert line(given, EUR) == "GREEN  a beer: EUR 4.00 given back in cash"
+    assert tenders(bar) == [[(WRISTBAND, -200)], [(CASH, -400)]]
+
+
+@scenario
+def test_where_nothing_is_due_the_order_is_sold_at_once(world: World, bar: Counter) -> None:
+    for _ in range(2):
+        assert settled(order(bar, 200, -200)) and isinstance(bar.machine.phase, Idle)
+    order(bar, 100)
+    assert settled(order(bar, 200, -200))
+    bar.sale(100)
+    bar.hold(world.chip(1000), torn_after=10)
+    assert settled(order(bar, 200, -200))
+    assert tenders(bar) == [[]] * 4
+
+
+@scenario
+def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(world: World, bar: Counter) -> None:
+    chip: Chip = world.chip(2000)
+    order(bar, 1000)
+    bar.happens(PayWristband(300))
+    bar.hold(chip, killed_before=CommitEntry)
+    assert notices(bar.restart()) == [Notice.UNFINISHED_AT_START] and isinstance(bar.machine.phase, Unfinished)
+    assert notices(bar.hold(chip)) == [Notice.STILL_TO_PAY]
+    bar.happens(PayWristband())
+    bar.hold(chip, killed_before=CommitEntry)
+    assert notices(bar.restart()) == [Notice.STILL_TO_PAY, Notice.UNFINISHED_AT_START]
+    assert greens(bar.hold(chip)) and balance(bar, chip) == 1000
+    assert tenders(bar) == [[(WRISTBAND, 300), (WRISTBAND, 700)]] and bar.half is None
+
+
+@pytest.mark.proves("S3.18")
+@scenario
+def test_cash_that_was_taken_before_the_power_went_is_not_taken_again(world: World, bar: Counter) -> None:
+    order(bar, 650)
+    bar.happens(PayCash(1000), killed_before=Sell)
+    assert bar.restart() == [] and not bar.sales, "nothing was sold: it is rung up again"
+    order(bar, 650)
+    bar.happens(PayCash(1000), killed_before=Show)
+    [told] = bar.restart()
+    assert "EUR 6.50 was PAID before the restart, EUR 6.50 in cash" in line(told, EUR)
+    for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
+        assert notices(bar.happens(event)) == [Notice.SOLD_BEFORE_RESTART]
+    for said in (bar.mistype(), bar.cancel(), bar.not_served()):
+        assert notices(said) == [Notice.SOLD_BEFORE_RESTART]
+    assert notices(bar.served()) == [Notice.PAID_SEEN] and bar.half is None
+    order(bar, 100)
+    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 650)], [(CASH, 100)]]
+
+
+def test_a_reader_that_is_no_till_puts_nothing_onto_a_wristband(world: World) -> None:
+    bar, chip = world.counter("bar", Role.READER), world.chip(1000)
+    order(bar, -400)
+    assert reds(bar.hold(chip)) and balance(bar, chip) == 1000
+    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, -400)]]
+
+
+@scenario
+def test_an_order_has_no_more_parts_than_its_sale_has_room_for(world: World, bar: Counter) -> None:
+    order(bar, 1000)
+    for _ in range(SALE_TENDERS_MAX - 1):
+        assert notices(bar.happens(PayCash(10))) == [Notice.STILL_TO_PAY]
+    for event in (PayCash(10), PayWristband(10), PayVoucher(make_number(MAC_KEY, 10, 1))):
+        [said] = bar.happens(event)
+        assert notices([said]) == [Notice.TOO_MANY_PARTS] and "EUR 8.50" in line(said, EUR)
+    assert settled(bar.happens(PayCash())) and len(bar.sales[0].tenders) == SALE_TENDERS_MAX

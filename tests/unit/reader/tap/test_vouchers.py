@@ -1,0 +1,152 @@
+"""Paper vouchers: no number can be made up or mistyped into another, and each is worth what it says, once."""
+
+from __future__ import annotations
+
+import pytest
+
+from mesh.core.kinds import Operation
+from mesh.entries.sale import TenderKind
+from mesh.errors import LocalError
+from mesh.views.register.voucher_number import grouped, make_number, ungrouped, worth_of
+from mesh.views.wristbands.view import CardsView
+from reader.display.lines import line
+from reader.display.panel_parts import Choice
+from reader.display.panels import passing, standing
+from reader.screen.command_parser import parse_command
+from reader.tap.events import Notice, PayCash, PayVoucher, Screen, Sell, Show
+from reader.tap.phases import Armed, Idle
+from tests.counter import EUR, MAC_KEY, Counter, World, notices
+from tests.unit.reader.tap.test_tap_tenders import CASH, order, settled, tenders
+from tests.unit.tap_scenarios import scenario
+
+VOUCHER = TenderKind.VOUCHER
+KEY = b"k" * 16
+FIVE, TEN = make_number(MAC_KEY, 500, 1), make_number(MAC_KEY, 1000, 1)
+
+
+def test_a_number_says_its_worth_to_whoever_has_the_key_and_to_nobody_else() -> None:
+    vectors = {
+        650: "6500-0482-9301-6529-5926",
+        1000: "1001-0482-9301-6577-7605",
+        50_000_000: "5005-0482-9301-6588-1873",
+    }
+    assert {worth: grouped(make_number(KEY, worth, 482_930_165)) for worth in vectors} == vectors
+    for worth, number in vectors.items():
+        assert worth_of(KEY, ungrouped(number)) == worth and worth_of(MAC_KEY, ungrouped(number)) is None
+    for worth in (0, -5, 12_345):
+        with pytest.raises(LocalError):
+            make_number(KEY, worth, 1)
+
+
+def test_one_wrong_digit_or_two_that_changed_places_make_no_other_voucher() -> None:
+    number = make_number(KEY, 650, 482_930_165)
+    places = range(len(number))
+    wrong = {number[:at] + digit + number[at + 1 :] for at in places for digit in "0123456789"}
+    wrong |= {number[:at] + number[at : at + 2][::-1] + number[at + 2 :] for at in places}
+    assert {one for one in wrong if worth_of(KEY, one) is not None} == {number}
+    assert worth_of(KEY, number[:-1]) is None and worth_of(KEY, "²" * 20) is None
+
+
+def test_a_voucher_is_typed_in_groups_or_by_a_scanner() -> None:
+    for said in (f"voucher {grouped(TEN)}", f"VOUCHER {TEN[:10]} {TEN[10:]}", TEN, grouped(TEN)):
+        assert parse_command(said, EUR) == PayVoucher(TEN)
+    assert parse_command("voucher", EUR) == PayVoucher()
+
+
+@scenario
+def test_it_pays_what_it_is_worth_and_anything_else_pays_the_rest(world: World, bar: Counter) -> None:
+    order(bar, 1300)
+    assert notices(bar.happens(PayVoucher(FIVE))) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayVoucher(FIVE))) == [Notice.VOUCHER_PAYS_ALREADY]
+    assert notices(bar.restart()) == [Notice.STILL_TO_PAY], "the power went"
+    assert notices(bar.happens(PayVoucher(make_number(MAC_KEY, 500, 2)))) == [Notice.STILL_TO_PAY]
+    [paid] = settled(bar.happens(PayCash(500)))
+    assert line(paid, EUR).endswith("EUR 5.00 by voucher, EUR 5.00 by voucher, EUR 3.00 in cash; change EUR 2.00")
+    assert tenders(bar) == [[(VOUCHER, 500), (VOUCHER, 500), (CASH, 300)]]
+    assert bar.sales[0].tenders[0].reference == FIVE.encode()
+    order(bar, 1000)
+    assert settled(bar.happens(PayVoucher(TEN))) and isinstance(bar.machine.phase, Idle)
+
+
+@scenario
+def test_nobody_loses_the_rest_of_a_voucher_without_being_told(world: World, bar: Counter) -> None:
+    order(bar, 650)
+    [asked] = bar.happens(PayVoucher(TEN))
+    assert notices([asked]) == [Notice.VOUCHER_WORTH_MORE] and "EUR 10.00" in line(asked, EUR)
+    panel = standing(bar.machine, EUR, (Choice.SALE, Choice.CASH))
+    assert panel.choices[0] is Choice.VOUCHER and "lose EUR 3.50" in panel.staff
+    bar.happens(PayCash(100))
+    assert notices(bar.happens(PayVoucher())) == [Notice.VOUCHER_DIGITS], "more would be lost now"
+    bar.happens(PayVoucher(TEN))
+    assert settled(bar.happens(PayVoucher())) and tenders(bar) == [[(CASH, 100), (VOUCHER, 550)]]
+
+
+@scenario
+def test_a_number_that_is_none_changes_nothing(world: World, bar: Counter) -> None:
+    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.NOTHING_TO_PAY]
+    order(bar, 1000)
+    for number, notice in (
+        (TEN[:-1], Notice.VOUCHER_DIGITS),
+        (f"{TEN[:-1]}{(int(TEN[-1]) + 1) % 10}", Notice.NO_VOUCHER),
+        (make_number(KEY, 1000, 1), Notice.NO_VOUCHER),
+    ):
+        [said] = bar.happens(PayVoucher(number))
+        shown = passing(said, EUR)
+        assert notices([said]) == [notice] and "EUR 10.00 still to pay" in line(said, EUR)
+        assert shown is not None and isinstance(bar.machine.phase, Armed)
+    assert settled(bar.happens(PayVoucher(TEN)))
+    order(bar, -400)
+    assert notices(bar.happens(PayVoucher(FIVE))) == [Notice.NOTHING_TO_PAY], "cups are no money on a voucher"
+
+
+@scenario
+def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> None:
+    other, apart = world.counter("Bar B"), world.counter("Bar C", view=CardsView())
+
+    def pays(counter: Counter) -> list[Screen]:
+        order(counter, 1000)
+        return counter.happens(PayVoucher(TEN))
+
+    assert settled(pays(bar))
+    for counter in (bar, other):
+        [said] = pays(counter)
+        assert notices([said]) == [Notice.VOUCHER_USED] and "used before: bar A, " in line(said, EUR)
+        assert settled(counter.happens(PayCash()))
+    assert settled(pays(apart)), "it cannot know"
+    assert not world.vouchers(world.view).used_twice()
+    world.fold(apart.log, 0)
+    ((number, uses),) = world.vouchers(world.view).used_twice().items()
+    assert number == TEN.encode() and [(use.receipt, use.amount_minor) for use in uses] == [(1, 1000)] * 2
+    assert {world.names[use.log_id] for use in uses} == {"bar A", "Bar C"}
+
+
+@scenario
+def test_it_is_good_again_once_its_sale_went_back(world: World, bar: Counter) -> None:
+    order(bar, 1300)
+    bar.happens(PayVoucher(TEN))
+    bar.happens(PayCash())
+    assert notices(bar.void_last()) == [Notice.ONLY_CASH]
+    assert notices(bar.happens(PayCash())) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash())) == [Notice.ONLY_VOUCHER]
+    assert standing(bar.machine, EUR, ()).choices == (Choice.VOUCHER, Choice.CANCEL)
+    assert settled(bar.happens(PayVoucher())) and tenders(bar)[1] == [(CASH, -300), (VOUCHER, -1000)]
+    order(bar, 1300)
+    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.STILL_TO_PAY]
+    [over] = bar.cancel()
+    assert "Give the voucher back." in line(over, EUR)
+    order(bar, 1000)
+    bar.happens(PayVoucher(TEN), killed_before=Sell)
+    assert bar.restart() == [] and not bar.half, "nothing was sold"
+    order(bar, 1000)
+    bar.happens(PayVoucher(TEN), killed_before=Show)
+    assert notices(bar.restart()) == [Notice.SOLD_BEFORE_RESTART]
+    assert bar.machine.half is not None and bar.machine.half.rung.total_minor == 1000
+    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.SOLD_BEFORE_RESTART]
+
+
+def test_what_a_register_cannot_check_it_does_not_take(world: World) -> None:
+    world.terms = None if world.terms is None else type(world.terms)(world.event, bytes(16), EUR, 5000, bytes(32))
+    bar = world.counter("bar A")
+    bar.ring(Operation.SALE, 1000)
+    order(bar, 1000)
+    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.VOUCHER_UNCHECKED]

@@ -1,0 +1,238 @@
+"""Nobody spends, or is paid out, what the venue cannot vouch for; and no money is taken that could not be spent."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from mesh.core.acknowledgement import Receipt, sign_receipt
+from mesh.core.chain import check_run, parse_genesis
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.offline_limits import Limit, StatedLimits
+from mesh.core.online_check import CheckAnswer, Verdict
+from mesh.entries.wristband_record import record_hash
+from mesh.shell.devices.device import open_device
+from mesh.views.device_views import Views
+from mesh.views.wristbands.caps import Cash
+from reader.card import Shown
+from reader.tap.events import Notice, Screen
+from reader.tap.venue_views import VenueViews
+from reader.wristbands.authorisation import Decline
+from reader.wristbands.offline_limits import Asked, Backing
+from tests.counter import CAP_MINOR, Chip, Counter, World, greens, notices, reds
+from tests.factory import LogWriter, Venue, Wristband
+
+CEILING_MINOR = 3 * CAP_MINOR
+
+
+def does(counter: Counter, chip: Chip, operation: Operation, amount_minor: int = 0) -> list[Screen]:
+    counter.ring(operation, amount_minor)
+    return counter.hold(chip)
+
+
+def answer(counter: Counter, chip: Chip, allowed_minor: int) -> CheckAnswer:
+    view = counter.presented(chip).view
+    assert isinstance(view, Shown)
+    return CheckAnswer(chip.card, record_hash(view.record.encode()), Verdict.ALLOWED, allowed_minor, 9, b"")
+
+
+# -- Sales -------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.proves("C2", "S1.7")
+@pytest.mark.parametrize("is_small", [False, True], ids=["ISO-DEP", "NTAG"])
+def test_made_up_balance_ends_at_the_ceiling_however_often_it_is_written_anew(
+    world: World, bar: Counter, is_small: bool
+) -> None:
+    """Each of these wristbands is the same one, written anew with a key of the event: nothing is used up on it."""
+    spent = 0
+    for _ in range(9):
+        made_up = world.chip(40_000, is_small=is_small)
+        bar.backing = Backing(settled=False, account_minor=100 - spent)
+        spent += sum(green.intent.amount_minor for green in greens(does(bar, made_up, Operation.SALE, CAP_MINOR)))
+    assert spent == CEILING_MINOR
+    assert notices(bar.screens)[-1] is Notice.CHECK_NEEDED and bar.asked[-1].limit is Limit.CEILING
+
+
+# -- Payouts -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.proves("C2")
+def test_payout_beyond_the_account_known_here_asks_first_and_follows_the_answer(world: World, bar: Counter) -> None:
+    chip = world.chip(4000)
+    bar.backing = Backing(account_minor=3999)
+    assert notices(does(bar, chip, Operation.PAYOUT)) == [Notice.CHECK_NEEDED]
+    bar.backing = Backing(answer=answer(bar, chip, 4000), account_minor=3999)
+    assert greens(bar.hold(chip))
+    bar.backing = Backing(account_minor=4000)
+    assert greens(does(bar, world.chip(4000), Operation.PAYOUT))
+
+
+@pytest.mark.proves("C2")
+def test_payout_is_refused_where_the_service_has_the_question_and_cannot_say(world: World, bar: Counter) -> None:
+    bar.backing = Backing(asked=Asked.UNKNOWN_THERE, account_minor=0)
+    (red,) = reds(does(bar, world.chip(4000), Operation.PAYOUT))
+    assert red.refusal.reason is Decline.CHECK_UNANSWERED and "Hand nothing out" in red.refusal.staff
+    assert "another payment" not in red.refusal.staff
+
+
+def test_where_no_network_carries_the_question_a_payout_is_within_the_offline_limits(
+    world: World, bar: Counter
+) -> None:
+    bar.backing = Backing(is_reachable=False, account_minor=0)
+    assert greens(does(bar, world.chip(CEILING_MINOR), Operation.PAYOUT))
+    (red,) = reds(does(bar, world.chip(CEILING_MINOR + 1), Operation.PAYOUT))
+    assert red.refusal.reason is Decline.CHECK_UNANSWERED
+    assert "Hand nothing out" in red.refusal.staff and "or the till" not in red.refusal.attendee
+
+
+# -- Caps --------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.proves("C2")
+def test_till_keeps_its_cap_on_a_payout_whatever_the_service_answers(world: World, bar: Counter) -> None:
+    rich = world.chip(10 * CAP_MINOR + 1)
+    bar.backing = Backing(answer=answer(bar, rich, 1_000_000))
+    (red,) = reds(does(bar, rich, Operation.PAYOUT))
+    assert red.refusal.reason is Decline.OVER_TILL_CAP
+    assert "at most EUR 500.00 in one tap" in red.refusal.staff and "Hand nothing out" in red.refusal.staff
+
+
+def test_till_puts_no_more_on_a_wristband_than_its_cap(world: World, bar: Counter) -> None:
+    assert greens(does(bar, world.chip(0), Operation.TOP_UP, 10 * CAP_MINOR))
+    for operation in (Operation.TOP_UP, Operation.ISSUE):
+        (red,) = reds(does(bar, world.chip(0), operation, 10 * CAP_MINOR + 1))
+        assert red.refusal.reason is Decline.OVER_TILL_CAP and "in parts" in red.refusal.staff
+
+
+VENUE = Venue("Caps")
+TILL = VENUE.device("till", Role.READER, Role.TILL)
+SETTLEMENT = VENUE.device("settlement", Role.SETTLEMENT)
+
+
+async def test_restart_of_a_till_does_not_begin_its_count_anew(tmp_path: Path) -> None:
+    directory, band = TILL.write_directory(tmp_path / "till"), Wristband(VENUE, 1)
+    counts = []
+    for amount in (2000, 500):
+        async with open_device(directory) as device:
+            tap = band.propose(TILL, Operation.TOP_UP, amount)
+            await device.append(Lane.MONEY, Kind.TAP, tap.encode())
+            band.sealed = tap.written
+            counts.append(device.views.cash.signed(device.own_logs, period=0))
+    assert counts[1] == {0: Cash(top_up_minor=2000, till_top_ups_minor=2500)}
+
+
+@pytest.mark.parametrize(("before", "left"), [(100, "EUR 0.50"), (200, "EUR 0.00")])
+def test_till_that_put_all_it_may_on_wristbands_says_so_and_still_pays_out(
+    world: World, bar: Counter, before: int, left: str
+) -> None:
+    assert world.terms is not None
+    chip = world.chip(1000)
+    world.terms = replace(world.terms, stated=StatedLimits(till_top_ups_cap_minor=150))
+    bar.signed = {0: Cash(till_top_ups_minor=before)}
+    (red,) = reds(does(bar, chip, Operation.TOP_UP, 51))
+    assert red.refusal.reason is Decline.OVER_TILL_CAP
+    assert f"this one has {left} left" in red.refusal.staff and "another till" in red.refusal.staff
+    assert greens(does(bar, chip, Operation.PAYOUT))
+
+
+# -- What a receipt says -----------------------------------------------------------------------------------------------
+
+
+class Bar:
+    """What a bar knows of a wristband: all entries of these logs, and the receipts for them."""
+
+    def __init__(self, *logs: LogWriter) -> None:
+        self.views = Views(VENUE.root)
+        self.venue = VenueViews(self.views, lambda log_id: log_id.hex())
+        for log in logs:
+            genesis = parse_genesis(log.entries[0], VENUE.root)
+            self.views.fold(check_run(log.log_id, log.entries), genesis, None)
+            self.views.receipts.fold(receipt_for(log))
+        while self.views.receipts.verify_next():
+            pass
+
+    def backing(self, band: Wristband) -> Backing:
+        assert band.record is not None
+        return self.venue.backing(band.card, band.record)
+
+
+def receipt_for(log: LogWriter) -> bytes:
+    """The settlement service has all of this log."""
+    receipt = Receipt(
+        log_id=log.log_id,
+        head_seq=log.head_seq,
+        head_id=log.head_id,
+        count=len(log.entries),
+        sum_minor=0,
+        verified_up_to=0,
+        set_aside_count=0,
+        set_aside=(),
+        store_epoch=bytes(16),
+        certificate=SETTLEMENT.certificate.der,
+    )
+    return sign_receipt(SETTLEMENT.sign, receipt)
+
+
+@pytest.mark.proves("C2")
+def test_receipt_for_a_sale_does_not_renew_money_that_was_made_up() -> None:
+    log, band = LogWriter(TILL), Wristband(VENUE, 2)
+    band.issue(log, 100)
+    band.tap(LogWriter(TILL, number=7), Operation.TOP_UP, 500_000)  # in no log that others ever see
+    band.sell(log, 50)
+    assert Bar(log).backing(band).settled, "there was money for it"
+    band.sell(log, 5000)
+    backing = Bar(log).backing(band)
+    assert (backing.settled, backing.account_minor) == (False, -4950)
+
+
+def test_wristband_whose_top_up_died_with_a_till_goes_on_as_soon_as_it_is_topped_up_again() -> None:
+    log, band = LogWriter(TILL), Wristband(VENUE, 3)
+    band.issue(log, 2000)
+    band.top_up(LogWriter(TILL, number=8), 1000)
+    band.sell(log, 2500)
+    assert not Bar(log).backing(band).settled
+    band.top_up(log, 2000)
+    assert Bar(log).backing(band).settled
+
+
+# -- Top-ups that could not be spent -----------------------------------------------------------------------------------
+
+
+def test_till_takes_no_money_that_could_not_be_spent_there(world: World, bar: Counter) -> None:
+    chip = world.chip(20_000)
+    bar.backing = Backing(is_reachable=False)
+    (red,) = reds(does(bar, chip, Operation.TOP_UP, 1000))
+    assert "take no money" in red.refusal.staff and "keep your money" in red.refusal.attendee
+    assert not bar.taps and len(bar.asked) == 1, "a courier may carry the question"
+    assert greens(does(bar, world.chip(14_999), Operation.TOP_UP, 1000))
+    bar.backing = Backing()
+    assert greens(does(bar, chip, Operation.TOP_UP, 1000)), "the office will answer when it is spent"
+
+
+def test_wristband_of_two_periods_ago_is_not_topped_up_where_nobody_can_renew_it(world: World, bar: Counter) -> None:
+    chip = world.chip(1000)
+    assert world.terms is not None
+    world.terms = replace(world.terms, stated=StatedLimits(period=2))
+    bar.backing = Backing(is_reachable=False)
+    (red,) = reds(does(bar, chip, Operation.TOP_UP, 1000))
+    assert "has not heard of this wristband for too long" in red.refusal.staff
+    bar.backing = Backing(settled=True, is_reachable=False)
+    assert greens(does(bar, chip, Operation.TOP_UP, 1000))
+
+
+def test_money_that_the_service_will_not_know_of_is_asked_about_before_more_is_taken(
+    world: World, bar: Counter
+) -> None:
+    """A till died with a top-up: at a limit the service has no answer about this wristband."""
+    chip = world.chip(CEILING_MINOR + 2)
+    assert greens(does(bar, chip, Operation.SALE, 1))
+    bar.backing = Backing(account_minor=CEILING_MINOR)
+    assert notices(does(bar, chip, Operation.TOP_UP, 1000)) == [Notice.CHECK_NEEDED]
+    bar.backing = replace(bar.backing, asked=Asked.UNKNOWN_THERE)
+    (red,) = reds(bar.hold(chip))
+    assert "take no money" in red.refusal.staff
+    bar.cancel()
+    assert greens(does(bar, chip, Operation.REFUND, 100)), "what is given back costs the guest nothing"
