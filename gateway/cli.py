@@ -12,21 +12,21 @@ from typing import Final
 import click
 
 from gateway.backends.dead_letters import read_dead_letters
-from gateway.backends.local_ledger import BOOKS_FILE
-from gateway.backends.outbox import tell_again
-from gateway.backends.secret import read_secrets, shown
-from gateway.forwarding.manager import forwarding_to
-from gateway.forwarding.notices import Sayer
-from gateway.forwarding.status import say_status
+from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.outbox import rewind_cursors
+from gateway.backends.secret import format_secret, read_secrets
+from gateway.forwarding.manager import open_upstreams
+from gateway.forwarding.notices import UpstreamReporter
+from gateway.forwarding.status import report_status
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
-from gateway.upstreams.settlement import BadUpstream, UpstreamAddress
-from mesh.commands.output import errors_shown, say
+from gateway.upstreams.settlement import BadUpstream, SettlementAddress
+from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.program import Options, Program, device_options, run_program
+from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
 
-SINCE: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M")
+SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M")
 
 
 @click.group()
@@ -37,23 +37,23 @@ def gateway() -> None:
 @gateway.command()
 @device_options
 @click.pass_context
-def run(context: click.Context, options: Options) -> None:
+def run(context: click.Context, options: ProgramOptions) -> None:
     """Forward until stopped. Commands on standard input: status, resend, quit."""
     if not options.upstreams:
         upstream = next(option for option in context.command.params if option.name == "upstreams")
         raise click.MissingParameter(ctx=context, param=upstream)
-    with errors_shown():
+    with exit_on_error():
         addresses = parse_upstreams(options.upstreams)
         # Forwarded here, where people can ask how it stands, and not beside the program.
-        run_program(replace(options, upstreams=()), partial(_body, addresses), role=Role.GATEWAY)
+        run_program(replace(options, upstreams=()), partial(_run_gateway, addresses), role=Role.GATEWAY)
 
 
-async def _body(addresses: list[AnyAddress], program: Program) -> None:
-    async with forwarding_to(program.device, addresses, Sayer(program, len(addresses)).say) as upstreams:
+async def _run_gateway(addresses: list[AnyAddress], program: Program) -> None:
+    async with open_upstreams(program.device, addresses, UpstreamReporter(program, len(addresses)).report) as upstreams:
         async for line in program.typed:
             match line.split():
                 case ["status"]:
-                    await say_status(program, upstreams)
+                    await report_status(program, upstreams)
                 case ["resend"]:
                     await upstreams.resend()
                 case ["quit"]:
@@ -70,10 +70,10 @@ def secret(directory: Path) -> None:
 
     It is in DIR/webhook-secret. While you change it let both stand there, one a line: requests are signed with each.
     """
-    with errors_shown():
+    with exit_on_error():
         load_identity(directory)  # there is a device
         for one in read_secrets(directory):
-            say(shown(one))
+            echo(format_secret(one))
 
 
 @gateway.command("dead-letters")
@@ -84,14 +84,14 @@ def dead_letters(directory: Path, as_json: bool) -> None:
 
     The device retries them while its program runs. A tap leaves the list when its backend accepts it.
     """
-    with errors_shown():
+    with exit_on_error():
         load_identity(directory)
-        letters = read_dead_letters(directory / BOOKS_FILE)
+        letters = read_dead_letters(directory / LOCAL_LEDGER_FILE)
     for letter in letters:
         text = f"tap {letter.tap}, wristband {letter.wristband}: {letter.reason}"
-        say(json.dumps(asdict(letter), ensure_ascii=False) if as_json else text)
+        echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else text)
     if not letters and not as_json:
-        say("No dead letters.")
+        echo("No dead letters.")
 
 
 @gateway.command()
@@ -99,7 +99,7 @@ def dead_letters(directory: Path, as_json: bool) -> None:
 @click.option("--upstream", "upstreams", multiple=True, help="Only to this backend; repeatable [default: to all].")
 @click.option(
     "--since",
-    type=click.DateTime(SINCE),
+    type=click.DateTime(SINCE_FORMATS),
     metavar="'DATE HH:MM'",
     help="What was told from then on [default: everything].",
 )
@@ -108,10 +108,10 @@ def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) 
 
     The program that forwards may run meanwhile, and does it. For settlement services type 'resend' there.
     """
-    with errors_shown():
+    with exit_on_error():
         addresses = parse_upstreams(upstreams)
-        if services := [str(one) for one in addresses if isinstance(one, UpstreamAddress)]:
+        if services := [str(one) for one in addresses if isinstance(one, SettlementAddress)]:
             raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' where its gateway runs")
         since_s, what = (0.0, "everything") if since is None else (since.timestamp(), f"what is new since {since}")
-        for told in tell_again(directory / BOOKS_FILE, [str(one) for one in addresses], since_s):
-            say(f"{told} is told {what} again, as soon as this device's program runs")
+        for told in rewind_cursors(directory / LOCAL_LEDGER_FILE, [str(one) for one in addresses], since_s):
+            echo(f"{told} is told {what} again, as soon as this device's program runs")

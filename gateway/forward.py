@@ -8,7 +8,7 @@ upstream. Cursors are guesses that the service corrects, and losing them costs n
 * NEED moves a cursor back; REFUSED puts that log aside for a while, by name, and no other.
 * Control logs go first: revocations are in them, and questions for which a guest waits at a bar. Then money, then
   telemetry. In each of these logs take turns, so that one with a long history does not keep the others waiting.
-* Batches are as large as the line carries within seconds (:class:`Pace`). What breaks off is sent again from its
+* Batches are as large as the line carries within seconds (:class:`UploadPacer`). What breaks off is sent again from its
   beginning, so over a weak line a large batch would never arrive, and all others would wait behind it.
 
 Two gateways may send the same at once: the service counts an entry once.
@@ -20,12 +20,12 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from gateway.settlement_api import HeadsAnswer, OfferedRun, Outcome, OutcomeCode
+from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.limits import (
-    RUN_BYTES_MAX,
-    RUN_ENTRIES_MAX,
+    BATCH_BYTES_MAX,
+    BATCH_ENTRIES_MAX,
     UPSTREAM_BATCH_BYTES_MAX,
     UPSTREAM_BATCH_BYTES_MIN,
     UPSTREAM_QUICK_S,
@@ -34,14 +34,14 @@ from mesh.limits import (
     UPSTREAM_RUNS_PER_BATCH_MAX,
 )
 
-_RUN_OVERHEAD_BYTES = 32
+_PER_BATCH_OVERHEAD_BYTES = 32
 """CBOR around one run of a batch: array head, log id, count, length; rounded up."""
-_BATCH_OVERHEAD_BYTES = 16
+_UPLOAD_OVERHEAD_BYTES = 16
 _RETRIES_AT_FULL_RATE = 16
 _RETRY_SLOWDOWN_MAX = 20
-_PROBE_BYTES = 16 * 1024
+_INITIAL_UPLOAD_BYTES = 16 * 1024
 """The first batch, and the smallest: four seconds at 32 kbit/s."""
-_TYPICAL_ENTRY_BYTES = RUN_BYTES_MAX // RUN_ENTRIES_MAX
+_TYPICAL_ENTRY_BYTES = BATCH_BYTES_MAX // BATCH_ENTRIES_MAX
 
 
 class Randomness(Protocol):
@@ -60,7 +60,7 @@ class LocalHead:
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingRange:
     """Entries of one branch that are not upstream yet: `first_seq` up to its head."""
 
     target: LocalHead
@@ -72,12 +72,12 @@ class Missing:
 
 
 @dataclass(frozen=True, slots=True)
-class Sent:
+class SentBatch:
     """One run of a batch, to be matched with its outcome."""
 
     target: LocalHead
     first_seq: int
-    run: OfferedRun
+    run: OfferedBatch
 
     @property
     def last_seq(self) -> int:
@@ -85,7 +85,7 @@ class Sent:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class UploadProgress:
     """What one answer brought."""
 
     sent: int
@@ -97,20 +97,20 @@ class Progress:
 
 
 @dataclass(slots=True)
-class _Refused:
+class _RefusedLog:
     until: float
     attempts: int
     sentence: str
 
 
-class Pace:
+class UploadPacer:
     """How large batches are: small at first, larger while full ones are quick, smaller after one that was not.
 
     Only the way counts. A service that is slow by itself books a few large batches sooner than many small ones.
     """
 
     def __init__(self) -> None:
-        self.bytes_wanted = _PROBE_BYTES
+        self.bytes_wanted = _INITIAL_UPLOAD_BYTES
 
     def took(self, sent_bytes: int, seconds: float) -> None:
         """A batch was on its way for so long, and its answer. One that was not full says nothing about larger ones."""
@@ -123,19 +123,19 @@ class Pace:
 
     def lost(self) -> None:
         """A batch was not answered."""
-        self.bytes_wanted = max(self.bytes_wanted // 2, _PROBE_BYTES)
+        self.bytes_wanted = max(self.bytes_wanted // 2, _INITIAL_UPLOAD_BYTES)
 
 
-class Batch:
+class Upload:
     """Runs for one POST, within its bounds. It is full once it has `bytes_wanted`."""
 
     def __init__(
         self, bytes_max: int = UPSTREAM_BATCH_BYTES_MAX, *, bytes_wanted: int = UPSTREAM_BATCH_BYTES_MAX
     ) -> None:
-        self.sent: list[Sent] = []
+        self.sent: list[SentBatch] = []
         self._wanted = bytes_wanted
         self._max = bytes_max
-        self._left = bytes_max - _BATCH_OVERHEAD_BYTES
+        self._left = bytes_max - _UPLOAD_OVERHEAD_BYTES
 
     @property
     def size_bytes(self) -> int:
@@ -145,24 +145,24 @@ class Batch:
     @property
     def is_full(self) -> bool:
         """Whether it has what is wanted, or may not have another run of any size."""
-        return self.size_bytes >= self._wanted or self.room_bytes < RUN_BYTES_MAX
+        return self.size_bytes >= self._wanted or self.room_bytes < BATCH_BYTES_MAX
 
     @property
     def room_bytes(self) -> int:
         """How long a blob still fits; not positive when the batch is full."""
         if len(self.sent) >= UPSTREAM_RUNS_PER_BATCH_MAX:
             return 0
-        return self._left - _RUN_OVERHEAD_BYTES
+        return self._left - _PER_BATCH_OVERHEAD_BYTES
 
     @property
     def run_entries_max(self) -> int | None:
         """How many entries to read at a time, or None if the batch is large enough for whole runs."""
-        return None if self._wanted >= RUN_BYTES_MAX else max(1, self._wanted // _TYPICAL_ENTRY_BYTES // 4)
+        return None if self._wanted >= BATCH_BYTES_MAX else max(1, self._wanted // _TYPICAL_ENTRY_BYTES // 4)
 
-    def add(self, sent: Sent) -> None:
+    def add(self, sent: SentBatch) -> None:
         """Add a run of at most `room_bytes`."""
         assert len(sent.run.blob) <= self.room_bytes, "the caller checks that the run fits"
-        self._left -= len(sent.run.blob) + _RUN_OVERHEAD_BYTES
+        self._left -= len(sent.run.blob) + _PER_BATCH_OVERHEAD_BYTES
         self.sent.append(sent)
 
 
@@ -174,7 +174,7 @@ class Forwarder:
         self._epoch: bytes | None = None
         self._heads: dict[bytes, tuple[Position, ...]] = {}
         self._cursors: dict[tuple[bytes, int], int] = {}
-        self._refused: dict[bytes, _Refused] = {}
+        self._refused: dict[bytes, _RefusedLog] = {}
         self._served: dict[bytes, int] = {}
         """When a log last had its turn: the number of the batch."""
         self._batches = 0
@@ -182,15 +182,17 @@ class Forwarder:
         """The number of the last batch that had control logs only."""
         self._failures = 0
         self._from_the_beginning = False
-        self.pace = Pace()
+        self.pace = UploadPacer()
 
     # -- Comparing -------------------------------------------------------------------------------------------------
 
-    def compared(self, answer: HeadsAnswer) -> bool:
+    def compared(self, answer: HeadsResponse) -> bool:
         """Take in what the service holds; True if it holds less than it was known to: everything is looked at anew."""
         heads = {log.log_id: log.heads for log in answer.logs}
         new_life = self._epoch is not None and answer.epoch != self._epoch
-        lost = [key for key, cursor in self._cursors.items() if new_life or _lacks(heads.get(key[0], ()), cursor)]
+        lost = [
+            key for key, cursor in self._cursors.items() if new_life or _is_behind_cursor(heads.get(key[0], ()), cursor)
+        ]
         for key in lost:
             del self._cursors[key]
         if new_life:
@@ -219,16 +221,16 @@ class Forwarder:
 
     # -- Sending ---------------------------------------------------------------------------------------------------
 
-    def missing(self, local: Iterable[LocalHead], now: float) -> list[Missing]:
+    def missing(self, local: Iterable[LocalHead], now: float) -> list[MissingRange]:
         """What is to be sent, in this order. Refused logs are left out until their time comes."""
         found = [
-            Missing(target, cursor)
+            MissingRange(target, cursor)
             for target in local
             if (cursor := self._cursor(target)) <= target.head.seq and not self._waits(target.log_id, now)
         ]
         return sorted(found, key=lambda m: (self._served.get(m.target.log_id, -1), m.target.log_id, m.target.branch))
 
-    def next_to_send(self, missing: Sequence[Missing], lane: Callable[[bytes], Lane | None]) -> list[Missing]:
+    def next_to_send(self, missing: Sequence[MissingRange], lane: Callable[[bytes], Lane | None]) -> list[MissingRange]:
         """What the next batch is filled with, in this order; `missing` is as :meth:`missing` gives it.
 
         Control logs travel alone where a backlog would hold them up, until batches have shown to be quick.
@@ -237,14 +239,14 @@ class Forwarder:
         ordered = sorted(missing, key=lambda one: (one.target.log_id in self._refused, lane(one.target.log_id) or 0))
         control = [one for one in ordered if lane(one.target.log_id) is Lane.CONTROL]
         control = [one for one in control if one.target.log_id not in self._refused]
-        is_backlog = sum(one.entries for one in ordered) > RUN_ENTRIES_MAX
+        is_backlog = sum(one.entries for one in ordered) > BATCH_ENTRIES_MAX
         is_slow = self.pace.bytes_wanted < UPSTREAM_BATCH_BYTES_MAX
         if control and is_backlog and is_slow and self._control_batch != self._batches - 1:
             self._control_batch = self._batches
             return control
         return ordered
 
-    def answered(self, sent: Sequence[Sent], outcomes: Sequence[Outcome], now: float) -> Progress:
+    def answered(self, sent: Sequence[SentBatch], outcomes: Sequence[BatchResult], now: float) -> UploadProgress:
         """Move the cursors by one answer. `outcomes` are in the order of `sent`."""
         self._failures = 0
         self._batches += 1
@@ -253,18 +255,18 @@ class Forwarder:
             self._served[one.target.log_id] = self._batches
             key = (one.target.log_id, one.target.branch)
             match outcome.code:
-                case OutcomeCode.ACCEPTED:
+                case BatchStatus.ACCEPTED:
                     self._cursors[key] = max(self._cursors.get(key, 0), one.last_seq + 1)
                     self._refused.pop(one.target.log_id, None)
-                case OutcomeCode.NEED if one.first_seq > 0:
+                case BatchStatus.NEED if one.first_seq > 0:
                     self._cursors[key] = min(outcome.need_from, one.first_seq - 1)
-                case OutcomeCode.NEED:
+                case BatchStatus.NEED:
                     refused[one.target.log_id] = "the service asks for what comes before the beginning of the log"
-                case OutcomeCode.REFUSED:
+                case BatchStatus.REFUSED:
                     refused[one.target.log_id] = outcome.sentence
         for log_id, sentence in refused.items():
             self._put_aside(log_id, sentence, now)
-        return Progress(
+        return UploadProgress(
             sent=sum(one.run.count for one in sent),
             stored=sum(outcome.stored for outcome in outcomes),
             known=sum(outcome.known for outcome in outcomes),
@@ -286,7 +288,7 @@ class Forwarder:
         key = (target.log_id, target.branch)
         cursor = self._cursors.get(key)
         if cursor is None:
-            cursor = self._cursors[key] = _guess(self._heads.get(target.log_id, ()), target.head)
+            cursor = self._cursors[key] = _initial_cursor(self._heads.get(target.log_id, ()), target.head)
         return cursor
 
     def _waits(self, log_id: bytes, now: float) -> bool:
@@ -298,7 +300,7 @@ class Forwarder:
         attempts = 1 if before is None else before.attempts + 1
         # A device over its quota can have thousands of refused logs. Retrying them must not fill the uplink.
         slowdown = min(_RETRY_SLOWDOWN_MAX, 1 + len(self._refused) // _RETRIES_AT_FULL_RATE)
-        self._refused[log_id] = _Refused(now + slowdown * self._pause(attempts), attempts, sentence)
+        self._refused[log_id] = _RefusedLog(now + slowdown * self._pause(attempts), attempts, sentence)
 
     def _pause(self, attempts: int) -> float:
         """Exponential, with jitter so that many gateways do not come back together."""
@@ -306,7 +308,7 @@ class Forwarder:
         return longest * self._random.uniform(0.5, 1.0)
 
 
-def _guess(heads: Sequence[Position], head: Position) -> int:
+def _initial_cursor(heads: Sequence[Position], head: Position) -> int:
     """Where to begin, from the service's heads alone; whether they lie on our chain only the service can say."""
     if head in heads:
         return head.seq + 1
@@ -316,6 +318,6 @@ def _guess(heads: Sequence[Position], head: Position) -> int:
     return 1 + max((other.seq for other in heads), default=-1)
 
 
-def _lacks(heads: Sequence[Position], cursor: int) -> bool:
+def _is_behind_cursor(heads: Sequence[Position], cursor: int) -> bool:
     """Whether a service with these heads can not hold every entry below `cursor`."""
     return cursor > 1 + max((head.seq for head in heads), default=-1)

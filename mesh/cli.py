@@ -13,7 +13,7 @@ from typing import Any, Final
 import click
 
 from mesh.commands.examples import with_examples
-from mesh.commands.output import errors_shown
+from mesh.commands.output import exit_on_error
 from mesh.commands.overview import COMMANDS_BY_ROLE
 from mesh.errors import LocalError
 from mesh.redaction import redact, redact_address
@@ -46,12 +46,12 @@ class LazyGroup(click.Group):
         try:
             command = point.load()
         except _LOAD_ERRORS as error:
-            return _unavailable(cmd_name, f"{type(error).__name__}: {error}")
+            return _placeholder_command(cmd_name, f"{type(error).__name__}: {error}")
         if not isinstance(command, click.Command):
-            return _unavailable(cmd_name, f"{point.value} is not a command")
+            return _placeholder_command(cmd_name, f"{point.value} is not a command")
         from mesh.commands.settings import with_settings  # noqa: PLC0415 - keeps --help and --version fast
 
-        _keep_summaries_whole(command)
+        _disable_summary_truncation(command)
         return with_examples(cmd_name, with_settings(command))
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -73,7 +73,7 @@ class LazyGroup(click.Group):
         """Run the subcommand; errors of ours become a paragraph and an exit code."""
         addresses = [argument for argument in ctx.args if "://" in argument]
         try:
-            with errors_shown():
+            with exit_on_error():
                 return super().invoke(ctx)
         except click.UsageError as error:
             # Click quotes arguments that it does not expect, such as a database address without its option.
@@ -90,15 +90,15 @@ class LazyGroup(click.Group):
         return self._found
 
 
-def _keep_summaries_whole(command: click.Command) -> None:
+def _disable_summary_truncation(command: click.Command) -> None:
     """Make command lists wrap each first sentence. Click truncates it unless `short_help` is set."""
     command.short_help = command.get_short_help_str(limit=sys.maxsize)
     if isinstance(command, click.Group):
         for subcommand in command.commands.values():
-            _keep_summaries_whole(subcommand)
+            _disable_summary_truncation(subcommand)
 
 
-def _unavailable(name: str, reason: str) -> click.Command:
+def _placeholder_command(name: str, reason: str) -> click.Command:
     def fail(**_ignored: object) -> None:
         raise CommandUnavailable(
             f"'tapmesh {name}' cannot be loaded ({reason}). Nothing was changed. The other commands still work; "

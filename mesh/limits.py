@@ -26,20 +26,20 @@ FRAME_BYTES_MAX: Final = 1024 * 1024
 """One frame on a link, without its 4-byte length."""
 HELLO_FRAME_BYTES_MAX: Final = 1024
 """Until the hello has been checked a peer may make us hold no more than this."""
-RUN_ENTRIES_MAX: Final = 512
-RUN_BYTES_MAX: Final = 256 * 1024
+BATCH_ENTRIES_MAX: Final = 512
+BATCH_BYTES_MAX: Final = 256 * 1024
 """A run stops at whichever comes first; one entry always fits."""
 BUCKETS_COUNT: Final = 64
 FRONTIER_LOGS_PER_FRAME_MAX: Final = 4096
 LOCATOR_IDS_MAX: Final = 40
 """Known ids at exponentially growing distances: 32 for the longest log, and the heads of forks."""
 ANNOUNCE_LOGS_PER_FRAME_MAX: Final = 4096
-KEPT_LOGS_PER_FRAME_MAX: Final = 4096
+ACK_LOGS_PER_FRAME_MAX: Final = 4096
 HOPS_MAX: Final = 255
 """Links between a device and the author of a log, on the way that the log takes; also said where nobody knows."""
 BRANCHES_PER_LOG_MAX: Final = 16
 """Heads and islands of one log that are held; more are named and stay where they were received."""
-ASIDE_BYTES_PER_LOG_MAX: Final = 1024 * 1024
+UNTRUSTED_BYTES_PER_LOG_MAX: Final = 1024 * 1024
 """What is taken in of one forked or revoked log from where it counts for nothing, by one run of a program: some 4,000
 taps. More is named and stays where it was received; if a ruling lets it count, it is taken in."""
 WANTS_IN_FLIGHT_PER_LINK_MAX: Final = 4096
@@ -75,8 +75,8 @@ PROOF_BYTES_PER_DEVICE_MAX: Final = 1024 * 1024
 """Fork proofs that one process publishes about one device. They count against the publisher's quota."""
 CHECKS_PER_DEVICE_MAX: Final = 32_768
 """Online authorisations that the service answers for one device. Answers count against the gateway's quota."""
-RECEIPT_BURST_BYTES_MAX: Final = 8 * 1024 * 1024
-RECEIPT_BYTES_PER_S_MAX: Final = 1024
+ACK_BURST_BYTES_MAX: Final = 8 * 1024 * 1024
+ACK_BYTES_PER_S_MAX: Final = 1024
 """Acknowledgements that a gateway publishes for one device, after the burst. A normal one has 700 bytes."""
 
 # --- Links ------------------------------------------------------------------------------------------------------
@@ -108,7 +108,7 @@ OUTBOX_BYTES_MAX: Final = 16 * 1024 * 1024
 
 REPLICA_SYNC_S: Final = 2.0
 """Others' entries are on the disk for good at most this long after they were written, and a commit later."""
-KEPT_HOLDERS_MAX: Final = 8
+TRACKED_REPLICAS_MAX: Final = 8
 """Devices that an author remembers as keeping one of its logs: those that keep most."""
 
 # --- Cards ------------------------------------------------------------------------------------------------------
@@ -147,9 +147,9 @@ STOCK_ROWS_MAX: Final = 1024
 STOCK_NUMBER_MAX: Final = 1_000_000
 """Of one product, that one line of a delivery brings or moves away, or one order of the online shop takes."""
 STOCK_CSV_BYTES_MAX: Final = 1024 * 1024
-CASE_TAPS_MAX: Final = 16
+DOUBLE_SPEND_TAPS_MAX: Final = 16
 """Taps that one double-spend case shows; two are proof enough."""
-CASE_BYTES_MAX: Final = CASE_TAPS_MAX * 2 * ENTRY_BYTES_MAX
+DOUBLE_SPEND_BYTES_MAX: Final = DOUBLE_SPEND_TAPS_MAX * 2 * ENTRY_BYTES_MAX
 """A double-spend case: a genesis and a tap for each branch, and the root."""
 
 # --- Offline allowance ------------------------------------------------------------------------------------------
@@ -157,11 +157,11 @@ ALLOWANCE_PERIOD_MAX: Final = 63
 """Venue periods; a packed card record has six bits for theirs."""
 ALLOWANCE_TAPS_MAX: Final = 1_000_000
 VELOCITY_WINDOW_S_MAX: Final = 3600
-PACE_MARKS_MAX: Final = 65_536
+VELOCITY_SAMPLES_MAX: Final = 65_536
 """Moments at which a reader saw a wristband or heard of a tap, kept for the velocity limit; the oldest go first."""
 CHECK_REQUEST_BYTES_MAX: Final = 64
 CHECK_ANSWER_BYTES_MAX: Final = 8 * 1024
-CHECK_PATIENCE_S: Final = 10.0
+CHECK_TIMEOUT_S: Final = 10.0
 """How long staff is told that an answer is on its way; a check over a healthy mesh takes one or two."""
 CHECKS_ASKED_MAX: Final = 1024
 """Questions that one reader remembers to have asked."""
@@ -171,19 +171,19 @@ CHECKS_PER_LOG_MAX: Final = 4096
 # --- Settlement -------------------------------------------------------------------------------------------------
 UPSTREAM_BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
 """Body of one POST of runs, and of any other answer of the service that a gateway reads."""
-UPSTREAM_BATCH_BYTES_MIN: Final = RUN_BYTES_MAX
+UPSTREAM_BATCH_BYTES_MIN: Final = BATCH_BYTES_MAX
 """A gateway fills its first batch until it has this much, and later ones as far as the line has shown to carry."""
 UPSTREAM_QUICK_S: Final = 5.0
 """A full batch that took no longer on its way is followed by one of twice the size; readers' checks wait behind one."""
 UPSTREAM_RUNS_PER_BATCH_MAX: Final = 4096
-SENTENCE_CHARS_MAX: Final = 400
+REFUSAL_CHARS_MAX: Final = 400
 """Longest reason that the service gives for refusing a run."""
-RECEIPT_BYTES_MAX: Final = 16 * 1024
-RECEIPT_SET_ASIDE_IDS_MAX: Final = 256
+ACK_BYTES_MAX: Final = 16 * 1024
+ACK_QUARANTINED_IDS_MAX: Final = 256
 """Entries set aside that one receipt names; it counts them all."""
 STORE_EPOCHS_MAX: Final = 64
 """Epochs that one succession supersedes; more take several statements."""
-RECEIPTS_PER_ANSWER_MAX: Final = 256
+ACKS_PER_RESPONSE_MAX: Final = 256
 """Receipts in one answer; 256 of the largest still fit into a batch."""
 SETTLEMENT_CONNECTIONS_MAX: Final = 64
 """Unused; kept for programs that import it. The service limits requests (gateway.settlement.admission)."""
@@ -201,7 +201,7 @@ VERIFY_ENTRIES_PER_STEP_MAX: Final = 512
 UPSTREAM_RETRY_S: Final = 0.5
 """First pause after a failure upstream; it doubles up to the most, with jitter."""
 UPSTREAM_RETRY_S_MAX: Final = 30.0
-RECEIPT_PATIENCE_S: Final = 5.0
+ACK_DELAY_S_MAX: Final = 5.0
 """How long a receipt may wait for its last signatures to be checked before a gateway publishes it all the same."""
 UPSTREAM_POLL_S: Final = 1.0
 """How often a gateway looks for new local entries and for receipts that advanced."""
@@ -216,7 +216,7 @@ FISCAL_CLAIMS_MAX: Final = 64
 """Marks about one register that are kept unverified; with one more, those that are newest are verified."""
 FISCAL_POLL_S: Final = 30.0
 """How often a gateway asks for new marks."""
-FISCAL_PATIENCE_S: Final = 600.0
+FISCAL_MARK_DELAY_S_MAX: Final = 600.0
 """How long a mark may wait that says of some more sales that they were sent, as every one of a live evening does."""
 FISCAL_WARN_S: Final = 18 * 3600
 """Age of a register's oldest unsent sale from which staff is told until when it must be sent,"""
@@ -281,15 +281,15 @@ STATUS_MISSING_LOGS_MAX: Final = 256
 """Logs known to exist and not held that one answer names; it counts them all."""
 
 # --- Phones that carry --------------------------------------------------------------------------------------------
-PARCEL_BYTES_MAX: Final = RUN_BYTES_MAX + 2 * ENTRY_BYTES_MAX
+PARCEL_BYTES_MAX: Final = BATCH_BYTES_MAX + 2 * ENTRY_BYTES_MAX
 """A run, the genesis of its log, and what seals them."""
 PARCELS_PER_PHONE_MAX: Final = 4096
 """Pieces of logs on one phone: two million taps."""
-PHONES_ASK_BYTES_MAX: Final = 512 * 1024
+PHONES_INVENTORY_BYTES_MAX: Final = 512 * 1024
 """What a phone says that it carries: a name of at most 90 bytes for each piece."""
 PHONES_CONNECTIONS_MAX: Final = 64
 """Connections of phones; one more ends the one that has lasted longest."""
-PHONES_SAID_S: Final = 10.0
+CARRIED_INTERVAL_S: Final = 10.0
 """At most one entry in this time says who carries what."""
 CARRIED_LOGS_MAX: Final = 512
 """Logs that one such entry names."""
@@ -299,31 +299,31 @@ BUNDLE_BYTES_MAX: Final = 1024 * 1024 * 1024
 """A file with what a phone, or a device, carries."""
 
 # --- A reader's screen --------------------------------------------------------------------------------------------
-SCREEN_SAID_BYTES_MAX: Final = 2048
+SCREEN_COMMAND_BYTES_MAX: Final = 2048
 """One message of the page: a command as staff would type it."""
 SCREEN_NUMBER_DIGITS_MAX: Final = 15
 SCREEN_VIEWERS_MAX: Final = 8
 """Pages that show a reader at once; one more takes the place of the one that has looked longest."""
-SCREEN_STRANGERS_MAX: Final = 16
+SCREEN_UNAUTHENTICATED_MAX: Final = 16
 """Connections that have not shown the key; one more ends the one that has taken longest."""
 SCREEN_TABLETS_MAX: Final = 16
 """Tablets that are let in; for another one somebody is thrown out first."""
 SCREEN_INVITED_S_MAX: Final = 300.0
 """How long the QR code works that lets a tablet in."""
-SCREEN_ASK_S_MAX: Final = 5.0
+SCREEN_REQUEST_S_MAX: Final = 5.0
 """How long a browser may take for its request, and for the answer."""
-SCREEN_TAKE_S_MAX: Final = 10.0
+SCREEN_SEND_S_MAX: Final = 10.0
 """A page that has not taken what it was sent for this long is gone, or stands still."""
 
 # --- Joining by code ----------------------------------------------------------------------------------------------
-JOIN_PLACES_MAX: Final = 1024
+JOIN_DEVICES_MAX: Final = 1024
 """Devices on one sheet of join codes, and in one readers.csv."""
 JOIN_SHEETS_MAX: Final = 4096
 JOIN_SHEET_BYTES_MAX: Final = 4 * 1024 * 1024
 JOIN_CSV_BYTES_MAX: Final = 4 * 1024 * 1024
 JOIN_ASK_BYTES_MAX: Final = 32
 """The first message of a device: until its secret was found good, it may make the office hold no more than this."""
-JOIN_WORD_BYTES_MAX: Final = 4096
+JOIN_REPLY_BYTES_MAX: Final = 4096
 """What the office says but for its answer: who the device will be, or why not."""
 JOIN_CONNECTIONS_MAX: Final = 32
 JOIN_CONNECTIONS_PER_ADDRESS_MAX: Final = 4

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from mesh.core.chain import PackedRun, Run
+from mesh.core.chain import EntryBatch, PackedBatch
 from mesh.core.entry import Position
 from mesh.core.signing import Domain
 from mesh.replication.events import Serve
@@ -29,7 +29,8 @@ class StatementSigner(Protocol):
 class EntrySigner(Protocol):
     """What signs a device's entries: a structured operation of its own, because it remembers what it signed.
 
-    Whatever a caller does, no two entries at one seq come out (:class:`mesh.core.signing.EntryMemory` gives the rules,
+    Whatever a caller does, no two entries at one seq come out (:class:`mesh.core.signing.EquivocationGuard` gives the
+    rules,
     and the errors).
     """
 
@@ -50,7 +51,7 @@ class Signer(StatementSigner, EntrySigner, Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
+class Chunk:
     """Consecutive entries as they are stored and sent: `count` of them, and the seq after the last.
 
     `cut` says that the piece ends inside a stored run, so that nobody has verified its last signature yet.
@@ -62,10 +63,10 @@ class Piece:
     cut: bool
 
 
-class StoredRuns(Protocol):
+class BatchSource(Protocol):
     """Reading a store: what answering a want and comparing branches need. It speaks runs, never rows of entries."""
 
-    def read_run(self, log_id: bytes, segment: Segment) -> Piece | None:
+    def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         """As many whole stored runs from the segment's start on as fit one frame; None where nothing is left."""
         ...
 
@@ -82,7 +83,7 @@ class StoredRuns(Protocol):
         ...
 
 
-class Store(StoredRuns, Protocol):
+class Store(BatchSource, Protocol):
     """A store that takes runs too, inside one transaction: what the node's `Accepted` and its like ask for."""
 
     def add_log(self, log_id: bytes, genesis: bytes) -> None:
@@ -95,7 +96,7 @@ class Store(StoredRuns, Protocol):
         """Begin a branch of a log; nothing happens where it is held."""
         ...
 
-    def append_run(self, run: Run | PackedRun, branch: int, *, verified: bool) -> None:
+    def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
         """Store a run that follows what the branch holds. `verified` says that every signature in it was checked."""
         ...
 
@@ -123,16 +124,16 @@ class Links(Protocol):
         """End a link once it was told why."""
         ...
 
-    def met(self, link: int) -> None:
+    def on_ready(self, link: int) -> None:
         """The peer of a link was accepted."""
         ...
 
-    def in_step(self, link: int) -> None:
+    def on_in_sync(self, link: int) -> None:
         """Both ends of a link hold the same."""
         ...
 
 
-class Standing(Protocol):
+class UpstreamHealth(Protocol):
     """One upstream, as a status document shows it."""
 
     @property

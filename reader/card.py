@@ -32,7 +32,7 @@ from typing import Final, TypeAlias
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.core.signing import Domain
-from mesh.entries.packed_record import MAC_SEALED_BYTES, is_vouched_for, mac
+from mesh.entries.packed_record import MAC_RECORD_BYTES, has_valid_mac, mac
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import (
     NO_PARENT,
@@ -43,11 +43,11 @@ from mesh.entries.wristband_record import (
     PACKED_VERSION,
     RECORD_BYTES,
     RECORD_VERSION,
-    SEALED_BYTES,
-    BadCardRecord,
-    CardRecord,
+    SIGNED_RECORD_BYTES,
+    BadWristbandRecord,
+    WristbandRecord,
     decode_record,
-    is_sealed_by,
+    is_signed_by,
     parent_field,
     reader_field,
     record_hash,
@@ -59,7 +59,7 @@ from mesh.ports import StatementSigner
 KeysById: TypeAlias = Callable[[bytes], Sequence[bytes]]
 """From a 4-byte key id to the 32-byte log keys of enrolled devices that have it (two by chance, at most)."""
 
-BLANK_SLOT: Final = bytes(SEALED_BYTES)
+BLANK_SLOT: Final = bytes(SIGNED_RECORD_BYTES)
 BLANK_HASH: Final = bytes(32)
 """Stands for the record before the first one, where a hash is asked for."""
 FIRST_SEQ: Final = 1
@@ -96,11 +96,11 @@ class Slot:
 
     state: SlotState
     sealed: bytes
-    record: CardRecord | None
+    record: WristbandRecord | None
 
 
 @dataclass(frozen=True, slots=True)
-class Blank:
+class BlankWristband:
     """No money has ever been on this card; the next write goes to slot 0, or to the one that a tear left."""
 
     idle: int = 0
@@ -111,37 +111,37 @@ class Blank:
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class ValidWristband:
     """A card that shows one valid record."""
 
-    record: CardRecord
+    record: WristbandRecord
     sealed: bytes
     """The record and its seal as read, 106 bytes or 50: the witness of the next tap."""
     idle: int
     """The slot to write next."""
-    previous: CardRecord | None
+    previous: WristbandRecord | None
     """The valid record in the idle slot, the parent of `record`; `None` after a tear or on the first record."""
     is_torn: bool = False
     """Whether the idle slot is neither blank nor valid, as a torn write leaves it: it is erased before a write."""
 
 
 @dataclass(frozen=True, slots=True)
-class Disagreeing:
+class InconsistentWristband:
     """Two valid slots that are not parent and child: something other than a reader put them there."""
 
-    slots: tuple[CardRecord, CardRecord]
+    slots: tuple[WristbandRecord, WristbandRecord]
 
 
 @dataclass(frozen=True, slots=True)
-class Unreadable:
+class UnreadableWristband:
     """No slot can be believed here; `unproven` is the record of an unknown writer, if that is the reason."""
 
-    unproven: CardRecord | None
+    unproven: WristbandRecord | None
     version: int = RECORD_VERSION
     """Of the records that this chip takes."""
 
 
-CardView: TypeAlias = Blank | Shown | Disagreeing | Unreadable
+CardView: TypeAlias = BlankWristband | ValidWristband | InconsistentWristband | UnreadableWristband
 
 
 def card_id(card_id_key: bytes, uid: bytes, serial: bytes) -> bytes:
@@ -154,7 +154,7 @@ def card_id(card_id_key: bytes, uid: bytes, serial: bytes) -> bytes:
     return hmac.new(card_id_key, b"tapmesh/card-id/1" + message, hashlib.sha256).digest()[:8]
 
 
-def seal(record: CardRecord, signer: StatementSigner, card_mac_key: bytes | None = None) -> bytes:
+def seal(record: WristbandRecord, signer: StatementSigner, card_mac_key: bytes | None = None) -> bytes:
     """Return the record with the writing device's signature over it, 106 bytes; a packed one with its MAC, 50."""
     encoded = record.encode()
     if record.version == PACKED_VERSION:
@@ -167,36 +167,36 @@ def open_slot(data: bytes, keys_by_id: KeysById, card_mac_key: bytes | None = No
     """Judge one slot by rule 1; never raises, whatever the bytes are."""
     if not any(data):
         return Slot(SlotState.BLANK, data, None)
-    if len(data) == MAC_SEALED_BYTES:
+    if len(data) == MAC_RECORD_BYTES:
         return _open_packed(data, card_mac_key)
-    if len(data) != SEALED_BYTES or not any(data[RECORD_BYTES:]):
+    if len(data) != SIGNED_RECORD_BYTES or not any(data[RECORD_BYTES:]):
         return Slot(SlotState.BROKEN, data, None)
     try:
         record = decode_record(data[:RECORD_BYTES])
-    except BadCardRecord:
+    except BadWristbandRecord:
         return Slot(SlotState.BROKEN, data, None)
     if record.version != RECORD_VERSION:
         return Slot(SlotState.BROKEN, data, None)
     keys = keys_by_id(record.reader)
     if not keys:
         return Slot(SlotState.UNKNOWN_WRITER, data, record)
-    sealed_by_one = any(is_sealed_by(data, key) for key in keys)
+    sealed_by_one = any(is_signed_by(data, key) for key in keys)
     return Slot(SlotState.VALID if sealed_by_one else SlotState.BROKEN, data, record)
 
 
 def _open_packed(data: bytes, card_mac_key: bytes | None) -> Slot:
     try:
         record = decode_record(data[:RECORD_BYTES])
-    except BadCardRecord:
+    except BadWristbandRecord:
         return Slot(SlotState.BROKEN, data, None)
     if record.version != PACKED_VERSION:
         return Slot(SlotState.BROKEN, data, None)
     if card_mac_key is None:
         return Slot(SlotState.UNKNOWN_WRITER, data, record)
-    return Slot(SlotState.VALID if is_vouched_for(card_mac_key, data) else SlotState.BROKEN, data, record)
+    return Slot(SlotState.VALID if has_valid_mac(card_mac_key, data) else SlotState.BROKEN, data, record)
 
 
-def is_child(child: CardRecord, parent: CardRecord) -> bool:
+def is_child(child: WristbandRecord, parent: WristbandRecord) -> bool:
     """Whether `child` is a record written directly over `parent`."""
     return (
         child.card == parent.card
@@ -209,44 +209,44 @@ def is_child(child: CardRecord, parent: CardRecord) -> bool:
 
 def read_card(slots: tuple[bytes, bytes], keys_by_id: KeysById, card_mac_key: bytes | None = None) -> CardView:
     """Apply rules 2 to 4 to the two slots as read."""
-    shown = _child_and_parent(slots, keys_by_id)
+    shown = _read_linked_slots(slots, keys_by_id)
     if shown is not None:
         return shown
     opened = [open_slot(data, keys_by_id, card_mac_key) for data in slots]
     valid = [index for index in (0, 1) if opened[index].state is SlotState.VALID]
     match valid:
         case [0, 1]:
-            return _newer_of(opened[0], opened[1])
+            return _resolve_two_valid(opened[0], opened[1])
         case [index]:
-            return _only(opened[index], opened[1 - index], idle=1 - index)
+            return _resolve_one_valid(opened[index], opened[1 - index], idle=1 - index)
         case _:
-            return _none_valid(opened[0], opened[1])
+            return _resolve_none_valid(opened[0], opened[1])
 
 
-def _child_and_parent(slots: tuple[bytes, bytes], keys_by_id: KeysById) -> Shown | None:
+def _read_linked_slots(slots: tuple[bytes, bytes], keys_by_id: KeysById) -> ValidWristband | None:
     """The usual case, in which one seal is enough: whoever wrote a valid child had read its parent and checked it.
 
     Under a MAC, which costs nothing, a record has 4 bytes of its parent's hash, and they vouch for nobody.
     """
-    if {len(data) for data in slots} != {SEALED_BYTES}:
+    if {len(data) for data in slots} != {SIGNED_RECORD_BYTES}:
         return None
     try:
         first, second = (decode_record(data[:RECORD_BYTES]) for data in slots)
-    except BadCardRecord:
+    except BadWristbandRecord:
         return None
     for child, parent, at in ((first, second, 0), (second, first, 1)):
         if is_child(child, parent) and open_slot(slots[at], keys_by_id).state is SlotState.VALID:
-            return Shown(child, slots[at], idle=1 - at, previous=parent)
+            return ValidWristband(child, slots[at], idle=1 - at, previous=parent)
     return None
 
 
-def record_of(sealed: bytes) -> CardRecord:
-    """The record inside bytes that were verified before they were kept, or `BadCardRecord`."""
+def record_of(sealed: bytes) -> WristbandRecord:
+    """The record inside bytes that were verified before they were kept, or `BadWristbandRecord`."""
     return decode_record(sealed[:RECORD_BYTES])
 
 
 def next_record(
-    current: CardRecord | None,
+    current: WristbandRecord | None,
     operation: Operation,
     amount_minor: int,
     *,
@@ -255,11 +255,11 @@ def next_record(
     reader: bytes,
     currency: Currency,
     version: int = RECORD_VERSION,
-) -> CardRecord:
+) -> WristbandRecord:
     """The record after this operation, or :class:`NotEnoughBalance`, :class:`BalanceTooHigh`, :class:`CardWornOut`.
 
     `current` is `None` on a blank card, which takes records of this `version`; `reader` is the writing device's 4-byte
-    key id. Whether a packed record has room for it all is for :func:`check_room` to say, when it is finished.
+    key id. Whether a packed record has room for it all is for :func:`check_capacity` to say, when it is finished.
     """
     version = current.version if current else version
     balance = current.balance if current else 0
@@ -277,7 +277,7 @@ def next_record(
         raise BalanceTooHigh(f"a wristband holds and spends at most {most}. Nothing was charged.")
     if current is not None and current.seq >= CARD_SEQ_MAX:
         raise CardWornOut("this wristband has been written as often as it can be: replace it. Nothing was charged.")
-    return CardRecord(
+    return WristbandRecord(
         card=card,
         event=event,
         seq=current.seq + 1 if current else FIRST_SEQ,
@@ -291,7 +291,7 @@ def next_record(
     )
 
 
-def check_room(record: CardRecord, currency: Currency) -> None:
+def check_capacity(record: WristbandRecord, currency: Currency) -> None:
     """Raise :class:`BalanceTooHigh`, :class:`CardWornOut` or :class:`AllowanceUsedUp` where its chip cannot hold it."""
     if record.version != PACKED_VERSION:
         return
@@ -307,16 +307,16 @@ def check_room(record: CardRecord, currency: Currency) -> None:
         )
 
 
-def _newer_of(first: Slot, second: Slot) -> CardView:
+def _resolve_two_valid(first: Slot, second: Slot) -> CardView:
     assert first.record is not None and second.record is not None
     if is_child(second.record, first.record):
-        return Shown(second.record, second.sealed, idle=0, previous=first.record)
+        return ValidWristband(second.record, second.sealed, idle=0, previous=first.record)
     if is_child(first.record, second.record):
-        return Shown(first.record, first.sealed, idle=1, previous=second.record)
-    return Disagreeing((first.record, second.record))
+        return ValidWristband(first.record, first.sealed, idle=1, previous=second.record)
+    return InconsistentWristband((first.record, second.record))
 
 
-def _only(valid: Slot, other: Slot, *, idle: int) -> CardView:
+def _resolve_one_valid(valid: Slot, other: Slot, *, idle: int) -> CardView:
     assert valid.record is not None
     if (
         other.state is SlotState.UNKNOWN_WRITER
@@ -324,22 +324,22 @@ def _only(valid: Slot, other: Slot, *, idle: int) -> CardView:
         and not is_child(valid.record, other.record)
         and is_child(other.record, valid.record)
     ):
-        return Unreadable(other.record)
-    return Shown(valid.record, valid.sealed, idle=idle, previous=None, is_torn=_is_torn(other))
+        return UnreadableWristband(other.record)
+    return ValidWristband(valid.record, valid.sealed, idle=idle, previous=None, is_torn=_needs_erase(other))
 
 
-def _none_valid(first: Slot, second: Slot) -> CardView:
+def _resolve_none_valid(first: Slot, second: Slot) -> CardView:
     states = {first.state, second.state}
-    version = PACKED_VERSION if len(first.sealed) == MAC_SEALED_BYTES else RECORD_VERSION
+    version = PACKED_VERSION if len(first.sealed) == MAC_RECORD_BYTES else RECORD_VERSION
     if states <= {SlotState.BLANK, SlotState.BROKEN} and SlotState.BLANK in states:
         idle, other = (0, first) if second.state is SlotState.BLANK else (1, second)
-        return Blank(idle, _is_torn(other), version)
+        return BlankWristband(idle, _needs_erase(other), version)
     for slot in (first, second):
         if slot.state is SlotState.UNKNOWN_WRITER and slot.record is not None:
-            return Unreadable(slot.record, version)
-    return Unreadable(None, version)
+            return UnreadableWristband(slot.record, version)
+    return UnreadableWristband(None, version)
 
 
-def _is_torn(slot: Slot) -> bool:
+def _needs_erase(slot: Slot) -> bool:
     """Whether a slot that does not hold the card has to be erased before it is written."""
-    return slot.state is not SlotState.BLANK and len(slot.sealed) != MAC_SEALED_BYTES
+    return slot.state is not SlotState.BLANK and len(slot.sealed) != MAC_RECORD_BYTES

@@ -8,11 +8,11 @@ from typing import Any, Final, Literal
 
 import click
 
-from mesh.commands.output import errors_shown
+from mesh.commands.output import exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.program import EndpointType, Options, device_options
+from mesh.shell.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.system.output import Output
 
 SCREEN_PORT: Final = 7480
@@ -62,7 +62,7 @@ def reader() -> None:
 @click.option("--texts", help=TEXTS_HELP)
 @click.option("--view", "fills_terminal", is_flag=True, help="Fill this terminal with what a screen would show.")
 def run(
-    options: Options,
+    options: ProgramOptions,
     device_path: str,
     screen_port: int | None,
     tablets: Endpoint | None,
@@ -83,17 +83,17 @@ def run(
     wristband that paid it. Without an order a wristband shows its balance, its number and its last five lines.
     """
     # Here, because nfcpy takes time to import, and asking for help should not.
-    from reader.display.translation import ENGLISH, read_texts  # noqa: PLC0415
-    from reader.program.app import Beside, Screens  # noqa: PLC0415
-    from reader.program.run import sell  # noqa: PLC0415
+    from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
+    from reader.program.app import EquipmentOptions, ScreenOptions  # noqa: PLC0415
+    from reader.program.run import run_reader  # noqa: PLC0415
 
     if tablets is not None and screen_port is None:
         raise click.UsageError("--tablets needs --screen: a tablet is let in on the bar's own screen")
-    beside = Beside(card_terminal, printer, device_path != "none")
-    with errors_shown():
-        spoken = ENGLISH if texts is None else read_texts(texts, options.directory)
-        screens = Screens(screen_port, tablets, fills_terminal, texts=spoken)
-        sell(options, device_path, screens, beside, Output(options.as_json))
+    beside = EquipmentOptions(card_terminal, printer, device_path != "none")
+    with exit_on_error():
+        spoken = ENGLISH if texts is None else load_translator(texts, options.directory)
+        screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=spoken)
+        run_reader(options, device_path, screens, beside, Output(options.as_json))
 
 
 @reader.command("texts")
@@ -120,8 +120,8 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
     Loads and uses everything that a tap needs: stores, keys, the venue document, the antenna, and the whole way of a
     tap with wristbands that exist only in memory. No money moves. 'tapmesh reader run' does the same when it starts.
     """
-    from reader.chips.radio import RadioAt  # noqa: PLC0415
-    from reader.program.app import check  # noqa: PLC0415
+    from reader.chips.radio import LazyRadio  # noqa: PLC0415
+    from reader.program.app import check_readiness  # noqa: PLC0415
 
-    with errors_shown():
-        run_interruptible(partial(check, directory, RadioAt(device_path), Output(as_json)))
+    with exit_on_error():
+        run_interruptible(partial(check_readiness, directory, LazyRadio(device_path), Output(as_json)))

@@ -15,7 +15,7 @@ import click
 import trio
 from click.core import ParameterSource
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.core.currencies import known_currency
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
@@ -23,7 +23,7 @@ from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.program import Options
+from mesh.shell.service.program import ProgramOptions
 from mesh.shell.service.settings import BY_PARAMETER, read_settings
 from mesh.shell.system.files import read_file
 from mesh.shell.system.output import Json, Output
@@ -32,13 +32,13 @@ from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
 
 _CHANGES_SHOWN_MAX: Final = 40
 _DEFAULT_CURRENCY: Final = "EUR"
-_SETTINGS: Final = ("device_path", "screen_port", "card_terminal", "printer", "texts")
+_SAVED_OPTIONS: Final = ("device_path", "screen_port", "card_terminal", "printer", "texts")
 """Options that hold tomorrow too."""
 _PRICES = click.Path(path_type=Path, dir_okay=False)
-_Tell: TypeAlias = Callable[[str], None]
+_Notify: TypeAlias = Callable[[str], None]
 
 
-class AnotherStall(LocalError):
+class StallMismatch(LocalError):
     """The stall in the directory is not the one that was named; nothing was changed."""
 
 
@@ -47,16 +47,16 @@ def stall() -> None:
     """Sell at a stall of your own: one machine, no office, no network."""
 
 
-def _with_its_settings(context: click.Context, _: click.Parameter, directory: Path) -> Path:
+def _load_saved_options(context: click.Context, _: click.Parameter, directory: Path) -> Path:
     """Let the other options fall back to what the stall was opened with before."""
     if not context.resilient_parsing:
-        with errors_shown():
+        with exit_on_error():
             context.default_map = read_settings(directory).by_parameter()
     return directory
 
 
 @stall.command("open")
-@click.argument("directory", type=DeviceDirectory(), is_eager=True, callback=_with_its_settings)
+@click.argument("directory", type=DeviceDirectory(), is_eager=True, callback=_load_saved_options)
 @click.option("--name", help="The stall's name, as on its receipts. Needed the first time.")
 @click.option("--prices", type=_PRICES, help="What is sold: a spreadsheet with the columns product and price, as CSV.")
 @click.option("--currency", help=f"Three letters; only the first time [default: {_DEFAULT_CURRENCY}].")
@@ -96,34 +96,34 @@ def open_command(
       tapmesh stall open ./crepes
     """
     # Here, because they take time to import, and asking for help should not.
-    from reader.display.translation import ENGLISH, read_texts  # noqa: PLC0415
-    from reader.program.app import Beside, Screens  # noqa: PLC0415
-    from reader.program.run import sell  # noqa: PLC0415
-    from reader.program.stall import drawer_is_open, is_stall, keep_settings, require_closed, settings_with  # noqa: PLC0415
+    from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
+    from reader.program.app import EquipmentOptions, ScreenOptions  # noqa: PLC0415
+    from reader.program.run import run_reader  # noqa: PLC0415
+    from reader.program.stall import drawer_is_open, is_stall, require_closed, save_settings, updated_settings  # noqa: PLC0415
 
-    typed = {key for key in _SETTINGS if context.get_parameter_source(key) is ParameterSource.COMMANDLINE}
+    typed = {key for key in _SAVED_OPTIONS if context.get_parameter_source(key) is ParameterSource.COMMANDLINE}
     tell = partial(click.echo, err=as_json)  # standard output is for programs then
-    with errors_shown():
+    with exit_on_error():
         spoken = ENGLISH
         if settings["texts"] is not None:
-            spoken = read_texts(settings["texts"], directory)
+            spoken = load_translator(settings["texts"], directory)
             if (written := Path(settings["texts"])).exists():
                 settings["texts"] = str(written.resolve())  # Tomorrow it may be opened from elsewhere.
         if is_stall(directory):
             require_closed(directory)
-            _go_on(directory, name, prices, currency, tell)
+            _reopen(directory, name, prices, currency, tell)
         else:
-            _make(directory, name, prices, currency or _DEFAULT_CURRENCY, tell)
-            typed = set(_SETTINGS)
-        tomorrow = settings_with(directory, _written({key: settings[key] for key in typed}))
-        words = _Words(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
+            _create(directory, name, prices, currency or _DEFAULT_CURRENCY, tell)
+            typed = set(_SAVED_OPTIONS)
+        tomorrow = updated_settings(directory, _as_settings({key: settings[key] for key in typed}))
+        words = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
 
         def opened(address: str) -> None:
-            keep_settings(directory, tomorrow)  # now that the register opened with them
+            save_settings(directory, tomorrow)  # now that the register opened with them
             if not as_json:
                 words.opened(address)
 
-        options = Options(
+        options = ProgramOptions(
             directory,
             zone=None,
             listen=None,
@@ -135,19 +135,19 @@ def open_command(
             network=False,
         )
         device_path, card_terminal = settings["device_path"], settings["card_terminal"]
-        screens = Screens(settings["screen_port"], opened=opened, texts=spoken)
-        beside = Beside(card_terminal, settings["printer"], device_path != "none")
-        sell(options, device_path, screens, beside, Output(as_json, is_news=_is_news))
+        screens = ScreenOptions(settings["screen_port"], opened=opened, texts=spoken)
+        beside = EquipmentOptions(card_terminal, settings["printer"], device_path != "none")
+        run_reader(options, device_path, screens, beside, Output(as_json, shows_text=_is_relevant))
     if not as_json:
-        say(f"Closed. What it took: tapmesh report {directory}")
+        echo(f"Closed. What it took: tapmesh report {directory}")
 
 
-def _written(settings: Mapping[str, str | int | Endpoint | None]) -> dict[str, str | bool]:
+def _as_settings(settings: Mapping[str, str | int | Endpoint | None]) -> dict[str, str | bool]:
     """Options as the settings file has them."""
     return {BY_PARAMETER[key].key: str(value) for key, value in settings.items() if value is not None}
 
 
-def _make(directory: Path, name: str | None, prices: Path | None, code: str, tell: _Tell) -> None:
+def _create(directory: Path, name: str | None, prices: Path | None, code: str, tell: _Notify) -> None:
     from reader.program.stall import NoStall, make_stall  # noqa: PLC0415
 
     if name is None:
@@ -156,7 +156,7 @@ def _make(directory: Path, name: str | None, prices: Path | None, code: str, tel
             f"'Crêpes Marie'. Nothing was made"
         )
     currency = known_currency(code)
-    listed = [] if prices is None else read_prices(_read(prices), currency)
+    listed = [] if prices is None else read_prices(_read_price_file(prices), currency)
     trio.run(make_stall, directory, plain_name(name), currency, listed)
     sells = f"products: {len(listed)}" if listed else "without a price list it sells amounts that are typed"
     tell(f"{plain_name(name)} is ready in {directory}; {sells}.")
@@ -164,18 +164,18 @@ def _make(directory: Path, name: str | None, prices: Path | None, code: str, tel
     tell("with --currency.")
 
 
-def _go_on(directory: Path, name: str | None, prices: Path | None, currency: str | None, tell: _Tell) -> None:
+def _reopen(directory: Path, name: str | None, prices: Path | None, currency: str | None, tell: _Notify) -> None:
     """What is said again of a stall that is there: the same changes nothing, and prices may be new."""
-    from reader.program.stall import prices_of  # noqa: PLC0415
+    from reader.program.stall import current_prices  # noqa: PLC0415
 
     called = load_identity(directory).certificate.name
     if name is not None and plain_name(name) != called:
-        raise AnotherStall(
+        raise StallMismatch(
             f"the stall in {directory} is called {called!r}, and keeps that name; nothing was changed. Another stall "
             f"needs another directory"
         )
-    if currency is not None and known_currency(currency) != (has := trio.run(prices_of, directory)[0]):
-        raise AnotherStall(
+    if currency is not None and known_currency(currency) != (has := trio.run(current_prices, directory)[0]):
+        raise StallMismatch(
             f"{called} sells in {has.code}, and what it sold stays so; nothing was changed. For another currency make "
             f"a new stall, in another directory"
         )
@@ -197,16 +197,16 @@ def prices_command(prices: Path, directory: Path) -> None:
     """
     from reader.program.stall import require_stall  # noqa: PLC0415
 
-    with errors_shown():
+    with exit_on_error():
         require_stall(directory)
-        _change_prices(directory, prices, say)
+        _change_prices(directory, prices, echo)
 
 
-def _change_prices(directory: Path, prices: Path, tell: _Tell) -> None:
-    from reader.program.stall import change_prices, price_changes, prices_of  # noqa: PLC0415
+def _change_prices(directory: Path, prices: Path, tell: _Notify) -> None:
+    from reader.program.stall import change_prices, current_prices, price_changes  # noqa: PLC0415
 
-    currency, before = trio.run(prices_of, directory)
-    after = trio.run(change_prices, directory, read_prices(_read(prices), currency))
+    currency, before = trio.run(current_prices, directory)
+    after = trio.run(change_prices, directory, read_prices(_read_price_file(prices), currency))
     changes = list(price_changes(before, after, currency))
     for line in changes[:_CHANGES_SHOWN_MAX]:
         tell(line)
@@ -218,19 +218,19 @@ def _change_prices(directory: Path, prices: Path, tell: _Tell) -> None:
         tell(f"Nothing changed: the stall sells by this list already. Products: {len(after.products)}.")
 
 
-def _read(prices: Path) -> bytes:
+def _read_price_file(prices: Path) -> bytes:
     return read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
 
 
 # -- What whoever sells is told ----------------------------------------------------------------------------------------
 
 
-def _is_news(event: str, fields: Mapping[str, Json]) -> bool:
+def _is_relevant(event: str, fields: Mapping[str, Json]) -> bool:
     """Not what only matters among many devices; a trial before doors counts where something stands in the way."""
     return event not in {"ready", "screen", "loaded"} and (event != "warm" or fields["obstacle"] is not None)
 
 
-class _Words:
+class _Greeting:
     """Says how to begin, once the page is there."""
 
     def __init__(self, directory: Path, name: str, is_open: bool, browser: bool) -> None:
@@ -239,13 +239,13 @@ class _Words:
     def opened(self, address: str) -> None:
         from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415
 
-        say(f"{self._name} is open. Its page, for this machine's browser:")
-        say(f"  {address}")
+        echo(f"{self._name} is open. Its page, for this machine's browser:")
+        echo(f"  {address}")
         if self._is_open:
-            say("The drawer was not counted at the end, so the day goes on. You can sell.")
+            echo("The drawer was not counted at the end, so the day goes on. You can sell.")
         else:
-            say("First count the money in the drawer, and type it here, for example:  float 100")
-        say("In the evening count it again, and type:  count 82.50      Then Ctrl-C closes the register.")
+            echo("First count the money in the drawer, and type it here, for example:  float 100")
+        echo("In the evening count it again, and type:  count 82.50      Then Ctrl-C closes the register.")
         if self._browser:
             # The file, not the address: others on this machine see what a program is started with, and the address has
             # the key. In a thread of its own, because some browsers end only when their window is closed.

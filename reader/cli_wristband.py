@@ -12,7 +12,7 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import errors_shown
+from mesh.commands.output import exit_on_error
 from reader.chips.image import BadImage, blank_image, load_image, newest_seq, save_image, slot_records
 from reader.chips.timing import LAYOUTS, Chip, whole_tap
 
@@ -66,9 +66,9 @@ def run(
     pace = NO_WAITING if no_waiting else REAL_CHIP
     if block_ms is not None:
         pace = replace(pace, block_us=block_ms * 1000)
-    with errors_shown():
+    with exit_on_error():
         if not image.exists():
-            save_image(image, blank_image(_serial(serial), Chip(chip)))
+            save_image(image, blank_image(_parse_serial(serial), Chip(chip)))
         emulator = Emulator(image, port, pace, tear_after, tell)
     tell("ready", 0)
     with suppress(PulledAway, KeyboardInterrupt):
@@ -81,10 +81,10 @@ def run(
 @_CHIP
 def new(file: Path, serial: str | None, chip: str) -> None:
     """Make a blank wristband."""
-    with errors_shown():
+    with exit_on_error():
         if file.exists():
             raise BadImage(f"{file} is there already, and a wristband is not overwritten: choose another file")
-        save_image(file, blank_image(_serial(serial), Chip(chip)))
+        save_image(file, blank_image(_parse_serial(serial), Chip(chip)))
 
 
 @wristband.command()
@@ -92,7 +92,7 @@ def new(file: Path, serial: str | None, chip: str) -> None:
 @click.option("--json", "as_json", is_flag=True, help="As one JSON object.")
 def show(file: Path, as_json: bool) -> None:
     """Show what a wristband holds. Seals are not checked here: amounts are in the currency's minor unit."""
-    with errors_shown():
+    with exit_on_error():
         image = load_image(file)
     slots = [
         None
@@ -125,7 +125,7 @@ def show(file: Path, as_json: bool) -> None:
 @click.argument("target", type=_IMAGE)
 def clone(source: Path, target: Path) -> None:
     """Copy a wristband with its uid and serial, as a forger with blank chips does."""
-    with errors_shown():
+    with exit_on_error():
         save_image(target, load_image(source))
 
 
@@ -134,7 +134,7 @@ def clone(source: Path, target: Path) -> None:
 @click.option("--to", "seq", type=click.IntRange(0), required=True, help="The seq that it is to show again.")
 def rollback(file: Path, seq: int) -> None:
     """Put an earlier state back, as somebody with a dump of his own wristband does."""
-    with errors_shown():
+    with exit_on_error():
         save_image(file, load_image(file).rolled_back(seq))
 
 
@@ -157,7 +157,7 @@ def times_command(as_json: bool) -> None:
         click.echo(f"{name:<20}  {stages}  = {sum(tap.values()):5.1f} ms")
 
 
-def _serial(text: str | None) -> bytes | None:
+def _parse_serial(text: str | None) -> bytes | None:
     if text is None:
         return None
     try:

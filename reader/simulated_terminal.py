@@ -17,14 +17,14 @@ from typing import Final
 import click
 import trio
 
-from mesh.commands.output import errors_shown
+from mesh.commands.output import exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.core.currencies import NUMBERS
 from mesh.core.currency import currency_of
 from mesh.errors import LocalError
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import input_lines
-from reader.bank_cards.caisse_ap import BadMessage, MessageReader, Status, Tag, encode_message
+from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, PaymentStatus, Tag, encode_message
 
 LOOPBACK: Final = "127.0.0.1"
 BEHAVIOURS: Final = {
@@ -35,8 +35,8 @@ BEHAVIOURS: Final = {
     "drops": "takes the money and hangs up without an answer",
     "garbage": "takes nothing and answers what nobody can read",
 }
-_LINE: Final = re.compile(r"pays|declines|late ([0-9]{1,4}(?:\.[0-9]{1,3})?)|silent|drops|garbage")
-_WHOLE: Final = {Tag.AMOUNT, Tag.ACTION, Tag.CURRENCY, Tag.TILL}
+_BEHAVIOUR_PATTERN: Final = re.compile(r"pays|declines|late ([0-9]{1,4}(?:\.[0-9]{1,3})?)|silent|drops|garbage")
+_REQUIRED_TAGS: Final = {Tag.AMOUNT, Tag.ACTION, Tag.CURRENCY, Tag.TILL}
 """A request has no end either: it is whole once all of these are there."""
 
 
@@ -49,9 +49,9 @@ class SimulatedTerminal:
         self._taken: list[tuple[str, int]] = []
         """Currency and amount; negative where money was given back."""
 
-    def obey(self, line: str) -> None:
+    def handle_command(self, line: str) -> None:
         """Do what was typed, or say what can be typed."""
-        if match := _LINE.fullmatch(line):
+        if match := _BEHAVIOUR_PATTERN.fullmatch(line):
             self._behaviour, self._late_s = line, float(match[1] or 0)
             self._output.emit("does", f"from now on: {line}", behaviour=line)
         elif line == "taken":
@@ -61,24 +61,24 @@ class SimulatedTerminal:
             choices = "".join(f"\n  {typed:<14}{meaning}" for typed, meaning in BEHAVIOURS.items())
             self._output.emit("help", f"type taken, or one of these:{choices}")
 
-    async def answer(self, stream: trio.abc.Stream) -> None:
+    async def handle_connection(self, stream: trio.abc.Stream) -> None:
         """Serve one connection, which is for one request."""
         request = MessageReader()
         async with stream:
             try:
-                while not request.fields.keys() >= _WHOLE:
+                while not request.fields.keys() >= _REQUIRED_TAGS:
                     if not (data := await stream.receive_some()):
                         return
                     request.feed(bytes(data))
                 await self._serve(stream, request.fields)
-            except BadMessage as error:
+            except BadCaisseMessage as error:
                 self._output.emit("misunderstood", f"a request cannot be read: {error}", why=str(error))
             except trio.BrokenResourceError:
                 self._output.emit("gone", "the till has gone away")
 
     async def _serve(self, stream: trio.abc.Stream, asked: dict[str, str]) -> None:
         if not asked[Tag.AMOUNT].isdecimal():
-            raise BadMessage("the amount is not a number")
+            raise BadCaisseMessage("the amount is not a number")
         code = next((code for code, number in NUMBERS.items() if number == asked[Tag.CURRENCY]), "XXX")
         amount = int(asked[Tag.AMOUNT]) * (-1 if asked[Tag.ACTION] == "1" else 1)
         behaviour = self._behaviour
@@ -94,10 +94,10 @@ class SimulatedTerminal:
                 said = b"\x02garbage\x03"
             case "declines":
                 said = encode_message(
-                    {"CZ": "0300", Tag.STATUS: Status.NOT_DONE, Tag.CAUSE: "04", Tag.AMOUNT: "0" * 12}
+                    {"CZ": "0300", Tag.STATUS: PaymentStatus.NOT_DONE, Tag.CAUSE: "04", Tag.AMOUNT: "0" * 12}
                 )
             case _:
-                done = {Tag.STATUS: Status.DONE, Tag.CARD: "############1234", Tag.AUTHORISATION: "123456"}
+                done = {Tag.STATUS: PaymentStatus.DONE, Tag.CARD: "############1234", Tag.AUTHORISATION: "123456"}
                 said = encode_message(asked | {Tag.AMOUNT: f"{abs(amount):012d}"} | done)
         message = said.decode("ascii")
         self._output.emit("answered", f"answered {message!r}" if said else "answered nothing", message=message)
@@ -114,9 +114,9 @@ class SimulatedTerminal:
         port = listeners[0].socket.getsockname()[1]
         self._output.emit("listening", f"a simulated card terminal listens on {LOOPBACK}:{port}", port=port)
         async with trio.open_nursery() as nursery, aclosing(input_lines()) as lines:
-            nursery.start_soon(trio.serve_listeners, self.answer, listeners)
+            nursery.start_soon(trio.serve_listeners, self.handle_connection, listeners)
             async for line in lines:
-                self.obey(line)
+                self.handle_command(line)
 
 
 @click.command()
@@ -125,11 +125,11 @@ class SimulatedTerminal:
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a line, for programs.")
 def simulated_terminal(port: int, does: str, as_json: bool) -> None:
     """Play a card terminal on 127.0.0.1; no card is charged. Type a line to change what it does."""
-    with errors_shown():
-        if _LINE.fullmatch(does) is None:
+    with exit_on_error():
+        if _BEHAVIOUR_PATTERN.fullmatch(does) is None:
             raise LocalError(f"a terminal cannot do {does!r}: choose one of {', '.join(BEHAVIOURS)}")
         terminal = SimulatedTerminal(Output(as_json))
-        terminal.obey(does)
+        terminal.handle_command(does)
         run_interruptible(partial(terminal.run, port))
 
 

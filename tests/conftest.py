@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 from hypothesis import settings
 
-from mesh.shell.system.garbage_collector import leave_loaded_alone
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
 # Set by continuous integration: what the system lacks is then a failure, because there a skipped test is a lost proof.
 SYSTEM_TESTS_REQUIRED: Final = "TAPMESH_REQUIRE_SYSTEM_TESTS"
@@ -24,7 +24,7 @@ settings.load_profile("default")
 
 def pytest_sessionstart() -> None:
     """Collect garbage less often while the test modules are imported."""
-    leave_loaded_alone()
+    freeze_loaded_objects()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -34,7 +34,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_collection_finish() -> None:
     """Thousands of collected tests stay to the end: as in our programs, no collection looks through them again."""
-    leave_loaded_alone()
+    freeze_loaded_objects()
 
 
 def unless_system(*, has: bool, lacking: str) -> None:

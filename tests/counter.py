@@ -18,57 +18,31 @@ from contextlib import AbstractContextManager, nullcontext
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.online_check import CheckRequest
-from mesh.entries.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, expand, pack
+from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, expand, pack
 from mesh.entries.sale import SaleBody, decode_sale
-from mesh.entries.wristband_record import SEALED_BYTES, CardRecord, key_id
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.membership.trust import TrustView
-from mesh.views.register.vouchers import Use, VouchersView
-from mesh.views.wristbands.caps import Cash
-from mesh.views.wristbands.view import CardStanding, CardsView
+from mesh.views.register.vouchers import Redemption, VouchersView
+from mesh.views.wristbands.caps import TillTotals
+from mesh.views.wristbands.view import WristbandStanding, WristbandsView
 from reader.card import BLANK_SLOT, card_id, seal
-from reader.orders.intent import Basket, IntentDraft, OpenIntent, Sold, decode_open_intents
-from reader.orders.order import Rung
-from reader.orders.saved_order import KEY, OpenOrder, split
+from reader.orders.intent import Basket, IntentDraft, OpenIntent, SalesState, decode_open_intents
+from reader.orders.order import CheckoutOrder
+from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder, split_intent_rows
 from reader.tap import checkout as product
-from reader.tap.events import (
-    Amber,
-    Arm,
-    AskTerminal,
-    Cancel,
-    CardCharged,
-    CardLost,
-    CardNotCharged,
-    CardRead,
-    CardUnknown,
-    Effect,
-    Event,
-    Green,
-    IntentDurable,
-    Misunderstood,
-    Notice,
-    NotServed,
-    ReadBack,
-    Red,
-    Screen,
-    Served,
-    Show,
-    SlotRead,
-    SlotWritten,
-    VoidLast,
-    WriteSlot,
-)
-from reader.tap.machine import Around, Machine
-from reader.tap.ports import Identity
-from reader.wristbands.authorisation import Presented
-from reader.wristbands.offline_limits import Asked, Backing
-from reader.wristbands.statement import AccountLines, account_lines
+from reader.tap import events
+from reader.tap.machine import TapContext, TapState
+from reader.tap.ports import ReaderIdentity
+from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.terms import VenueTerms
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 
 EUR = Currency("EUR", 2)
 CAP_MINOR = 5000
@@ -96,21 +70,21 @@ class Chip:
     @classmethod
     def small(cls, uid: bytes) -> Chip:
         """One with pages of 4 bytes and a MAC."""
-        return cls(uid, [bytes(MAC_SEALED_BYTES), bytes(MAC_SEALED_BYTES)])
+        return cls(uid, [bytes(MAC_RECORD_BYTES), bytes(MAC_RECORD_BYTES)])
 
     def clone(self) -> Chip:
         return deepcopy(self)
 
     def write(self, slot: int, data: bytes, torn_after: int | None = None, *, erases: bool = False) -> None:
         """Program a slot, over zeros if it is erased first; torn after so many bytes, those of the erasing included."""
-        if len(data) == MAC_SEALED_BYTES:
+        if len(data) == MAC_RECORD_BYTES:
             assert not erases, "nothing can be mixed up under a MAC"
             self._write_pages(slot, data, torn_after)
             return
         self.erased += erases
-        left = 2 * SEALED_BYTES if torn_after is None else torn_after
+        left = 2 * SIGNED_RECORD_BYTES if torn_after is None else torn_after
         for programmed in (BLANK_SLOT, data) if erases else (data,):
-            count = min(left, SEALED_BYTES)
+            count = min(left, SIGNED_RECORD_BYTES)
             self.slots[slot] = programmed[:count] + self.slots[slot][count:]
             left -= count
 
@@ -130,7 +104,7 @@ class World:
         self.terms: VenueTerms | None = VenueTerms(
             self.event, CARD_ID_KEY, EUR, CAP_MINOR, bytes(32), card_mac_key=MAC_KEY
         )
-        self.view = CardsView()
+        self.view = WristbandsView()
         self._vouchers: dict[int, VouchersView] = {}
         self.keys: dict[bytes, list[bytes]] = {}
         self.names: dict[bytes, str] = {}
@@ -140,11 +114,11 @@ class World:
         self._chips = 0
         self.tap_ids = 0
 
-    def vouchers(self, view: CardsView) -> VouchersView:
+    def vouchers(self, view: WristbandsView) -> VouchersView:
         """What those who share this view know of vouchers."""
         return self._vouchers.setdefault(id(view), VouchersView(view.trust))
 
-    def device(self, name: str, *roles: Role) -> VenueDevice:
+    def device(self, name: str, *roles: Role) -> EnrolledDevice:
         device = self.venue.device(name, *roles)
         self.keys.setdefault(key_id(device.public_key), []).append(device.public_key)
         return device
@@ -169,7 +143,7 @@ class World:
             self.terms = terms
         return chip
 
-    def counter(self, name: str, *roles: Role, view: CardsView | None = None) -> Counter:
+    def counter(self, name: str, *roles: Role, view: WristbandsView | None = None) -> Counter:
         device = self.device(name, *(roles or (Role.READER, Role.TILL)))
         log = LogWriter(device)
         self.names[log.log_id] = name
@@ -177,9 +151,9 @@ class World:
         counter.fold(0)
         return counter
 
-    def fold(self, log: LogWriter, first: int, view: CardsView | None = None) -> None:
+    def fold(self, log: LogWriter, first: int, view: WristbandsView | None = None) -> None:
         view = view or self.view
-        run = check_run(log.log_id, log.entries[first:])
+        run = validate_batch(log.log_id, log.entries[first:])
         if first == 0:
             view.open_log(log.log_id, parse_genesis(log.entries[0], self.venue.root))
         view.fold(run)
@@ -192,16 +166,18 @@ class World:
 class Counter:
     """One reader of the world. `screens` is all it ever showed; `edges` all transitions it ever made."""
 
-    def __init__(self, world: World, device: VenueDevice, log: LogWriter, view: CardsView | None = None) -> None:
+    def __init__(
+        self, world: World, device: EnrolledDevice, log: LogWriter, view: WristbandsView | None = None
+    ) -> None:
         self.world, self.signer, self.log = world, device, log
         self.view = view or world.view
         self.stored: dict[bytes, OpenIntent] = {}
-        self.half: OpenOrder | None = None
+        self.half: SavedOrder | None = None
         self.now_us = 1000
         """The clock that the tap machine is shown; tests move it."""
         self.cannot_save = ""
         """Why no intent can be kept now."""
-        self.screens: list[Screen] = []
+        self.screens: list[events.Screen] = []
         self.edges: set[tuple[type, type, type]] = set()
         self.taps: list[bytes] = []
         self.aborts: list[bytes] = []
@@ -209,60 +185,62 @@ class Counter:
         self.at_terminal: list[tuple[int, int]] = []
         """What the card terminal was asked, with the request's number."""
         self.asked: list[CheckRequest] = []
-        self.backing = Backing()
+        self.backing = SettlementStatus()
         """What this reader knows of the settlement service's view of whatever it reads next."""
-        self.signed: dict[int, Cash] = {}
+        self.signed: dict[int, TillTotals] = {}
         """What it put on wristbands and paid out before, by venue period."""
         self.restart()
 
     @property
-    def machine(self) -> Machine:
+    def machine(self) -> TapState:
         return self._counter.machine
 
     # -- What people do --------------------------------------------------------------------------------------------
 
-    def restart(self, last_sale: Rung | None = None) -> list[Screen]:
-        self._counter = product.Counter(
+    def restart(self, last_sale: CheckoutOrder | None = None) -> list[events.Screen]:
+        self._counter = product.Checkout(
             _Known(self),
-            Identity(self.signer.certificate, self.signer, TrustView()),
+            ReaderIdentity(self.signer.certificate, self.signer, TrustView()),
             lambda: self.now_us,
             list(self.stored.values()),
-            Sold(last=last_sale, half=self.half),
+            SalesState(last_sale=last_sale, partial=self.half),
             lambda: self.cannot_save or None,
         )
-        self._counter.stepped = self._stepped
+        self._counter.on_step = self._stepped
         return self._all()
 
     def ring(self, operation: Operation, amount_minor: int, about: bytes = b"", card: bytes = b"") -> bytes:
         self.world.tap_ids += 1
         tap_id = self.world.tap_ids.to_bytes(16, "big")
-        self.happens(Arm(Basket(operation, amount_minor, tap_id, about, card)))
+        self.happens(events.Arm(Basket(operation, amount_minor, tap_id, about, card)))
         return tap_id
 
-    def void_last(self) -> list[Screen]:
+    def void_last(self) -> list[events.Screen]:
         self.world.tap_ids += 1
-        return self.happens(VoidLast(self.world.tap_ids.to_bytes(16, "big")))
+        return self.happens(events.VoidLast(self.world.tap_ids.to_bytes(16, "big")))
 
     def sale(self, amount_minor: int) -> bytes:
         return self.ring(Operation.SALE, amount_minor)
 
-    def cancel(self) -> list[Screen]:
-        return self.happens(Cancel())
+    def cancel(self) -> list[events.Screen]:
+        return self.happens(events.Cancel())
 
-    def served(self) -> list[Screen]:
-        return self.happens(Served())
+    def served(self) -> list[events.Screen]:
+        return self.happens(events.Served())
 
-    def not_served(self) -> list[Screen]:
-        return self.happens(NotServed())
+    def not_served(self) -> list[events.Screen]:
+        return self.happens(events.NotServed())
 
-    def terminal_said(self, said: CardCharged | CardNotCharged | CardUnknown, request: int) -> list[Screen]:
+    def terminal_said(
+        self, said: events.CardCharged | events.CardNotCharged | events.CardResultUnknown, request: int
+    ) -> list[events.Screen]:
         """The card terminal answers, however late."""
-        self._counter.terminal_said(said, request)
+        self._counter.on_terminal_result(said, request)
         return self._all()
 
-    def mistype(self, why: str = "unknown command") -> list[Screen]:
+    def mistype(self, why: str = "unknown command") -> list[events.Screen]:
         """Staff types what cannot be meant."""
-        return self.happens(Misunderstood(why))
+        return self.happens(events.InvalidCommand(why))
 
     def hold(
         self,
@@ -271,72 +249,74 @@ class Counter:
         torn_after: int | None = None,
         away_after_write: bool = False,
         misread: bool = False,
-        killed_before: type[Effect] | None = None,
-    ) -> list[Screen]:
+        killed_before: type[events.Effect] | None = None,
+    ) -> list[events.Screen]:
         """Present a wristband, with what may go wrong; a kill leaves the counter to be restarted."""
         trouble = _Trouble(chip, torn_after, away_after_write, misread, killed_before)
         return self.happens(self.card_read(chip), trouble)
 
     # -- The events themselves, for tests that put them in any order -----------------------------------------------
 
-    def card_read(self, chip: Chip) -> CardRead:
+    def card_read(self, chip: Chip) -> events.WristbandRead:
         return self._counter.read((chip.slots[0], chip.slots[1]), chip.uid, b"", began_us=0)
 
     def basket(self, amount_minor: int, number: int) -> Basket:
         return Basket(Operation.SALE, amount_minor, number.to_bytes(16, "big"))
 
-    def intent_durable(self, draft: IntentDraft) -> IntentDurable:
-        return IntentDurable(OpenIntent(draft.sealed_as(seal(draft.record, self.signer, MAC_KEY)), committed=False))
+    def intent_durable(self, draft: IntentDraft) -> events.IntentDurable:
+        return events.IntentDurable(
+            OpenIntent(draft.to_intent(seal(draft.record, self.signer, MAC_KEY)), committed=False)
+        )
 
-    def around(self) -> Around:
-        return self._counter.around()
+    def around(self) -> TapContext:
+        return self._counter.context()
 
-    def presented(self, chip: Chip) -> Presented:
+    def presented(self, chip: Chip) -> PresentedWristband:
         return self.card_read(chip).presented
 
     # -- Carrying out what the counter asks for --------------------------------------------------------------------
 
     def happens(
-        self, event: Event, trouble: _Trouble | None = None, *, killed_before: type[Effect] | None = None
-    ) -> list[Screen]:
+        self, event: events.Event, trouble: _Trouble | None = None, *, killed_before: type[events.Effect] | None = None
+    ) -> list[events.Screen]:
         """One event and all that follows; returns what was shown. A kill ends it early."""
-        self._counter.happens(event)
+        self._counter.handle(event)
         return self._all(trouble or (None if killed_before is None else _Trouble(killed_before=killed_before)))
 
-    def _stepped(self, before: Machine, event: Event) -> None:
+    def _stepped(self, before: TapState, event: events.Event) -> None:
         self.edges.add((type(before.phase), type(event), type(self.machine.phase)))
 
-    def _all(self, trouble: _Trouble | None = None) -> list[Screen]:
+    def _all(self, trouble: _Trouble | None = None) -> list[events.Screen]:
         shown, pending = len(self.screens), self._counter.pending
         while pending:
             if trouble is not None and trouble.killed_before is type(pending[0]):
                 pending.clear()
                 break
-            self._counter.done(self._do(self._counter.next(), trouble))
+            self._counter.complete_action(self._do(self._counter.next_action(), trouble))
         return self.screens[shown:]
 
-    def _do(self, todo: product.Todo, trouble: _Trouble | None) -> product.Answer | None:
+    def _do(self, todo: product.CheckoutAction, trouble: _Trouble | None) -> product.ChipResponse | None:
         match todo:
-            case product.Keep():
+            case product.JournalTransaction():
                 self._keep(todo)
-            case WriteSlot(slot=slot, data=data, erases=erases):
+            case events.WriteSlot(slot=slot, data=data, erases=erases):
                 assert trouble is not None and any(data == one.intent.written for one in self.stored.values())
                 trouble.chip.write(slot, data, trouble.torn_after, erases=erases)
-                return SlotWritten() if trouble.torn_after is None else CardLost()
-            case ReadBack(slot=slot):
+                return events.SlotWritten() if trouble.torn_after is None else events.WristbandLost()
+            case events.ReadBack(slot=slot):
                 assert trouble is not None
                 if trouble.away_after_write:
-                    return CardLost()
-                return SlotRead(bytes(SEALED_BYTES) if trouble.misread else trouble.chip.slots[slot])
-            case AskTerminal(amount_minor=amount, request=request):
+                    return events.WristbandLost()
+                return events.SlotRead(bytes(SIGNED_RECORD_BYTES) if trouble.misread else trouble.chip.slots[slot])
+            case events.RequestCardPayment(amount_minor=amount, request=request):
                 self.at_terminal.append((amount, request))
-            case Show(screen=screen):
+            case events.Show(screen=screen):
                 self.screens.append(screen)
-                if isinstance(screen, Green):
+                if isinstance(screen, events.Green):
                     assert screen.intent.tap_id in self.taps, "green before its TAP entry was durable"
         return None
 
-    def _keep(self, work: product.Keep) -> None:
+    def _keep(self, work: product.JournalTransaction) -> None:
         for draft in work.entries:
             if draft.lane is Lane.MONEY:
                 if draft.kind == Kind.SALE:
@@ -346,8 +326,8 @@ class Counter:
                 self.log.append(draft.kind, draft.body)
                 self.fold(self.log.head_seq)
         for tap_id, stored in work.intents:
-            if tap_id == KEY:
-                _, self.half = split([] if stored is None else [(tap_id, stored)])
+            if tap_id == SAVED_ORDER_KEY:
+                _, self.half = split_intent_rows([] if stored is None else [(tap_id, stored)])
             elif stored is None:
                 del self.stored[tap_id]
             else:
@@ -358,13 +338,13 @@ class Counter:
 
 
 class _Known:
-    """Implements `reader.tap.ports.Venue` over what a test says and one cards view."""
+    """Implements `reader.tap.ports.TapVenue` over what a test says and one cards view."""
 
     def __init__(self, bar: Counter) -> None:
         self._bar = bar
         self.keys_by_id = bar.world.keys_by_id
 
-    def still(self) -> AbstractContextManager[object]:
+    def locked(self) -> AbstractContextManager[object]:
         return nullcontext()
 
     def terms(self) -> VenueTerms | None:
@@ -372,25 +352,25 @@ class _Known:
 
     def standing(
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
-    ) -> CardStanding:
+    ) -> WristbandStanding:
         return self._bar.view.standing(card, record_hash, parent, tap_id)
 
-    def account_of(self, presented: Presented) -> AccountLines:
-        return account_lines(presented, self._bar.view, self.name_of, lambda record: record.reader.hex())
+    def account_of(self, presented: PresentedWristband) -> MiniStatement:
+        return mini_statement(presented, self._bar.view, self.name_of, lambda record: record.reader.hex())
 
-    def voucher_uses(self, number: bytes) -> list[Use]:
+    def voucher_uses(self, number: bytes) -> list[Redemption]:
         return self._bar.world.vouchers(self._bar.view).uses(number)
 
-    def backing(self, card: bytes, record: CardRecord) -> Backing:
+    def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
         return self._bar.backing
 
-    def signed(self) -> Mapping[int, Cash]:
+    def till_totals(self) -> Mapping[int, TillTotals]:
         return self._bar.signed
 
-    def asked(self, request: CheckRequest, tap_id: bytes) -> None:
+    def on_check_requested(self, request: CheckRequest, tap_id: bytes) -> None:
         self._bar.asked.append(request)
 
-    def check_news(self, tap_id: bytes) -> Asked | None:
+    def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
         return None
 
     def name_of(self, log_id: bytes) -> str:
@@ -403,16 +383,16 @@ class _Trouble:
     torn_after: int | None = None
     away_after_write: bool = False
     misread: bool = False
-    killed_before: type[Effect] | None = None
+    killed_before: type[events.Effect] | None = None
 
 
-def notices(screens: list[Screen]) -> list[Notice]:
-    return [screen.notice for screen in screens if isinstance(screen, Amber)]
+def notices(screens: list[events.Screen]) -> list[events.TapNotice]:
+    return [screen.notice for screen in screens if isinstance(screen, events.Amber)]
 
 
-def greens(screens: list[Screen]) -> list[Green]:
-    return [screen for screen in screens if isinstance(screen, Green)]
+def greens(screens: list[events.Screen]) -> list[events.Green]:
+    return [screen for screen in screens if isinstance(screen, events.Green)]
 
 
-def reds(screens: list[Screen]) -> list[Red]:
-    return [screen for screen in screens if isinstance(screen, Red)]
+def reds(screens: list[events.Screen]) -> list[events.Red]:
+    return [screen for screen in screens if isinstance(screen, events.Red)]

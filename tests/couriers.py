@@ -9,19 +9,19 @@ from types import SimpleNamespace
 import trio
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.courier.server import Phones
-from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
+from mesh.courier.server import PhoneServer
+from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.revoke import revoke, rotate_bundle_key
-from mesh.shell.office.venue import accept_answer, create_venue, enrol, starter
-from mesh.shell.storage.bootstrap import import_starter
-from mesh.views.config.automerge_document import DocumentFields
+from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, enrol
+from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.views.config.automerge_document import ConfigFields
 from tests.browser import ask
 
 CASH_SALE = SaleBody(
-    1, bytes(16), Order(b"", 0, 0, 0, (open_line(500),)), (Tender(TenderKind.CASH, 500, b""),)
+    1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(500),)), (Tender(PaymentMethod.CASH, 500, b""),)
 ).encode()
 
 
@@ -33,7 +33,7 @@ class Office:
 
     async def create(self, *devices):
         await create_venue(
-            self.directory, "office", DocumentFields("Fair", "EUR", 2, ("main",), 5000, bytes(4), bytes(16))
+            self.directory, "office", ConfigFields("Fair", "EUR", 2, ("main",), 5000, bytes(4), bytes(16))
         )
         for name in devices:
             await self.enrol(name)
@@ -47,7 +47,7 @@ class Office:
 
     async def enrol(self, name, role=Role.READER):
         _, answer = await enrol(self.directory, make_device(self.path(name), name), frozenset({role}))
-        accept_answer(self.path(name), answer)
+        accept_response(self.path(name), answer)
 
     async def revoke(self, name):
         return (await revoke(self.directory, name, None)).device.serial
@@ -58,14 +58,14 @@ class Office:
 
     async def update(self, name):
         """Load this office's starter into a stopped device."""
-        import_starter(load_identity(self.path(name)), await starter(self.directory))
+        import_bootstrap(load_identity(self.path(name)), await build_bootstrap(self.directory))
 
     @asynccontextmanager
     async def running(self, name):
         async with open_device(self.path(name)) as device, trio.open_nursery() as nursery:
-            phones = Phones(SimpleNamespace(device=device, emit=lambda *_, **__: None))
+            phones = PhoneServer(SimpleNamespace(device=device, emit=lambda *_, **__: None))
             (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-            await nursery.start(trio.serve_listeners, phones.connection, [listener])
+            await nursery.start(trio.serve_listeners, phones.handle_connection, [listener])
             yield Place(listener.socket.getsockname()[1], device)
             nursery.cancel_scope.cancel()
 

@@ -19,7 +19,7 @@ from copy import copy
 from dataclasses import replace
 from typing import Final
 
-from mesh.core.chain import KnownHead, encode_genesis, encode_run
+from mesh.core.chain import KnownHead, encode_batch, encode_genesis
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.signing import Domain
@@ -29,28 +29,28 @@ from mesh.entries.wristband_record import (
     NO_PARENT,
     PACKED_VERSION,
     RECORD_BYTES,
-    CardRecord,
+    WristbandRecord,
     decode_record,
     key_id,
     parent_field,
     reader_field,
     record_hash,
 )
-from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.testing.virtual import authority as issued
-from mesh.testing.virtual.authority import VenueDevice, seed_of
+from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
 
-__all__ = ["LogWriter", "Venue", "VenueDevice", "Wristband"]
+__all__ = ["EnrolledDevice", "LogWriter", "Venue", "Wristband"]
 
 NOON_MS: Final = 1_780_000_000_000
 NO_DOCUMENT: Final = hashlib.sha256(b"").digest()
 _LOWERING: Final = frozenset({Operation.SALE, Operation.PAYOUT})
 
 
-class Venue(issued.Venue):
+class Venue(issued.VenueAuthority):
     """An authority and what it issued, for logs that tests write by hand."""
 
-    def revocation(self, device: VenueDevice, *cut: tuple[LogWriter, int], number: int = 1) -> bytes:
+    def revocation(self, device: EnrolledDevice, *cut: tuple[LogWriter, int], number: int = 1) -> bytes:
         """The authority's statement about a device: what of these logs counts, each up to the entry at a seq."""
         places = {log.log_id: Position(seq, log.ids[seq]) for log, seq in cut}
         return self.revoke(device, places, number=number)
@@ -61,7 +61,7 @@ class LogWriter:
 
     def __init__(
         self,
-        device: VenueDevice,
+        device: EnrolledDevice,
         lane: Lane = Lane.MONEY,
         *,
         number: int = 0,
@@ -71,7 +71,7 @@ class LogWriter:
         self.device = device
         self.time_ms = NOON_MS
         heads = [KnownHead(log.log_id, log.head_seq, log.head_id) for log in known]
-        nonce = seed_of(device.certificate.serial, lane, number)[:16]
+        nonce = derive_seed(device.certificate.serial, lane, number)[:16]
         body = encode_genesis(device.certificate.der, nonce, lane, heads)
         self.log_id: bytes = b""
         self.entries: list[bytes] = []
@@ -90,7 +90,7 @@ class LogWriter:
     def append(self, kind: int, body: bytes) -> bytes:
         """Sign the next entry and return its bytes; the log's clock moves on by one second."""
         entry = sign_entry(
-            self.device.sign_anything,
+            self.device.sign_raw,
             log_id=self.log_id,
             seq=len(self.entries),
             prev=self.ids[-1] if self.ids else NO_PREV,
@@ -120,33 +120,33 @@ class LogWriter:
         other.entries, other.ids = self.entries[:length], self.ids[:length]
         return other
 
-    def runs(self, first_seq: int = 0, *, entries_max: int = RUN_ENTRIES_MAX) -> list[tuple[bytes, int, bytes]]:
+    def runs(self, first_seq: int = 0, *, entries_max: int = BATCH_ENTRIES_MAX) -> list[tuple[bytes, int, bytes]]:
         """Everything from `first_seq` on as (log id, count, blob), each within the bounds of a run."""
         runs: list[tuple[bytes, int, bytes]] = []
         piece: list[bytes] = []
         for entry in self.entries[first_seq:]:
-            if piece and (len(piece) == entries_max or len(encode_run([*piece, entry])) > RUN_BYTES_MAX):
-                runs.append((self.log_id, len(piece), encode_run(piece)))
+            if piece and (len(piece) == entries_max or len(encode_batch([*piece, entry])) > BATCH_BYTES_MAX):
+                runs.append((self.log_id, len(piece), encode_batch(piece)))
                 piece = []
             piece.append(entry)
         if piece:
-            runs.append((self.log_id, len(piece), encode_run(piece)))
+            runs.append((self.log_id, len(piece), encode_batch(piece)))
         return runs
 
 
 class Wristband:
     """A card as an attendee wears it: its one sealed record, and nothing that stops anybody from copying it."""
 
-    def __init__(self, venue: issued.Venue, number: int, mac_key: bytes | None = None) -> None:
+    def __init__(self, venue: issued.VenueAuthority, number: int, mac_key: bytes | None = None) -> None:
         self.mac_key = mac_key
         """The event's, for a small chip, whose records are packed ones."""
-        self.card = seed_of(venue.name, "card", number)[:8]
+        self.card = derive_seed(venue.name, "card", number)[:8]
         self.event = venue.root.venue_id[:4]
         self.sealed = b""
         self._copies = 0
 
     @property
-    def record(self) -> CardRecord | None:
+    def record(self) -> WristbandRecord | None:
         return decode_record(self.sealed[:RECORD_BYTES]) if self.sealed else None
 
     @property
@@ -198,7 +198,7 @@ class Wristband:
 
     def propose(
         self,
-        device: VenueDevice,
+        device: EnrolledDevice,
         operation: Operation,
         amount_minor: int,
         *,
@@ -210,25 +210,25 @@ class Wristband:
         record = self._next(before, device, operation, amount_minor)
         sealed = seal(device, record) if self.mac_key is None else self._packed(record)
         if tap_id is None:
-            tap_id = seed_of("tap", device.certificate.serial, self._copies, sealed.hex())[:16]
+            tap_id = derive_seed("tap", device.certificate.serial, self._copies, sealed.hex())[:16]
         return TapBody(tap_id, operation, amount_minor, self.sealed, sealed, NO_DOCUMENT, about)
 
-    def _packed(self, record: CardRecord) -> bytes:
+    def _packed(self, record: WristbandRecord) -> bytes:
         reader, parent = reader_field(PACKED_VERSION, record.reader), parent_field(PACKED_VERSION, record.parent)
         packed = replace(record, version=PACKED_VERSION, reader=reader, parent=parent).encode()
         assert self.mac_key is not None
         return packed + mac(self.mac_key, packed)
 
     def _next(
-        self, before: CardRecord | None, device: VenueDevice, operation: Operation, amount_minor: int
-    ) -> CardRecord:
+        self, before: WristbandRecord | None, device: EnrolledDevice, operation: Operation, amount_minor: int
+    ) -> WristbandRecord:
         balance, spent, seq = (0, 0, 0) if before is None else (before.balance, before.offline_spent, before.seq)
         if operation in _LOWERING:
             balance = max(0, balance - amount_minor)
             spent += amount_minor
         else:
             balance += amount_minor
-        return CardRecord(
+        return WristbandRecord(
             card=self.card,
             event=self.event,
             seq=seq + 1,
@@ -241,7 +241,7 @@ class Wristband:
         )
 
 
-def seal(device: VenueDevice, record: CardRecord) -> bytes:
+def seal(device: EnrolledDevice, record: WristbandRecord) -> bytes:
     """The 106 bytes that go onto an ISO-DEP chip."""
     data = record.encode()
     return data + device.sign(Domain.CARD, data)

@@ -14,42 +14,42 @@ from urllib.parse import parse_qsl, urlsplit
 
 import trio
 
-from gateway.fiscal.agent import Around, News, SystemAgent
-from gateway.fiscal.client import ApiKey, Client, Lost, Pace, Tokens
-from gateway.fiscal.lookup import held_records
-from gateway.fiscal.order import MoneyLog, in_order
-from gateway.fiscal.outbox import Outbox, Sent, System, open_outbox
-from gateway.fiscal.pending import OtherAgent
+from gateway.fiscal.agent import AgentContext, AgentProgress, SystemAgent
+from gateway.fiscal.client import ApiKey, ApiThrottle, FiscalClient, RequestFailure, TokenCache
+from gateway.fiscal.lookup import fetch_remote_records
+from gateway.fiscal.ordering import MoneyLog, order_sales
+from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale, open_outbox
+from gateway.fiscal.pending import TakeoverState
 from gateway.fiscal.phases import Live
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import Declared
-from gateway.fiscal.sales_source import Sale, Waiting
-from gateway.fiscal.service import Marking
+from gateway.fiscal.sales_source import LedgerSale, PendingSales
+from gateway.fiscal.service import AcknowledgementPublisher
 from gateway.fiscal.settings import Settings, read_settings
 from gateway.fiscal.state import Chain
-from gateway.fiscal.takeover import chains, first_of
+from gateway.fiscal.takeover import first_record_key, group_into_chains
 from gateway.fiscal_trial import wire as trial_wire
-from gateway.fiscal_trial.initial_state import begin, set_up_venue
+from gateway.fiscal_trial.initial_state import create_state, set_up_venue
 from gateway.fiscal_trial.journal import report
 from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
-from gateway.fiscal_trial.rules import Around as TrialAround
-from gateway.fiscal_trial.rules import answer
+from gateway.fiscal_trial.rules import TrialContext as TrialAround
+from gateway.fiscal_trial.rules import handle_request
 from gateway.fiscal_trial.server import _json
 from gateway.fiscal_trial.settings import (
-    Finishes,
+    CompletionRule,
     OldAnchor,
-    Remaining,
+    RemainingRule,
     ReplayBase64,
     ReplayHash,
-    ReplayRecord,
-    ResolvedId,
-    Sums,
+    ReplayRecordRule,
+    ResolvedIdRule,
+    SumsRule,
 )
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
-from mesh.core.fiscal_mark import FiscalMark, read_kept_mark
+from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import Line, SaleBody, decode_sale
+from mesh.entries.sale import OrderLine, SaleBody, decode_sale
 from mesh.web.http import JSON, Request, Response
 from tests.factory import LogWriter, Venue
 from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
@@ -63,7 +63,7 @@ class Crash(Exception):
     """The agent's machine lost its power."""
 
 
-def turned(line: Line) -> Line:
+def turned(line: OrderLine) -> OrderLine:
     """The same line, taken back."""
     net = None if line.net_minor is None else -line.net_minor
     return replace(line, quantity=-line.quantity, gross_minor=-line.gross_minor, net_minor=net)
@@ -111,28 +111,28 @@ class Register:
 
     # -- The ledger, as the agent sees it --------------------------------------------------------------------------
 
-    def has_news(self, register: str) -> bool:
+    def has_new_entries(self, register: str) -> bool:
         return self.news
 
     def register_ms(self, register: str) -> int:
         return max((self._entries(log)[-1].time_ms for log in self.logs if self.arrived.get(log.log_id)), default=0)
 
-    def waiting(self, register: str, sent: Mapping[bytes, Sent]) -> Waiting:
+    def waiting(self, register: str, sent: Mapping[bytes, ProcessedSale]) -> PendingSales:
         self.news = False
         logs = [
             MoneyLog(parse_genesis(log.entries[0], VENUE.root), self._entries(log))
             for log in self.logs
             if self.arrived.get(log.log_id)
         ]
-        found = in_order(logs, (), max((one.receipt for one in sent.values()), default=0))
-        sales = (Sale(BAR.certificate.serial, *one) for one in found.sales if one[1].nonce not in sent)
-        return Waiting(tuple(sales), found.missing)
+        found = order_sales(logs, (), max((one.receipt for one in sent.values()), default=0))
+        sales = (LedgerSale(BAR.certificate.serial, *one) for one in found.sales if one[1].nonce not in sent)
+        return PendingSales(tuple(sales), found.missing)
 
-    def sale(self, sent: Sent) -> SaleBody | None:
+    def sale(self, sent: ProcessedSale) -> SaleBody | None:
         log = next(one for one in self.logs if one.log_id == sent.log_id)
         return decode_sale(decode_entry(log.entries[sent.seq]).body)
 
-    def prices(self, sale: Sale) -> Any:
+    def prices(self, sale: LedgerSale) -> Any:
         return PRICES
 
     def _entries(self, log: LogWriter) -> list[Entry]:
@@ -151,15 +151,24 @@ class Api:
     """What becomes of the next requests; empty: as chance has it."""
 
     def __post_init__(self) -> None:
-        state, group = begin(bytes(32), self.now)
+        state, group = create_state(bytes(32), self.now)
         self.state, self.key, self.systems = set_up_venue(state, group, 1, self.now)
         # One answer to each open question; the agent is told of those that it has a setting for.
-        kinds = (ReplayHash, ReplayBase64, ReplayRecord, ResolvedId, Remaining, OldAnchor, Finishes, Sums)
+        kinds = (
+            ReplayHash,
+            ReplayBase64,
+            ReplayRecordRule,
+            ResolvedIdRule,
+            RemainingRule,
+            OldAnchor,
+            CompletionRule,
+            SumsRule,
+        )
         names = "replay_hash replay_base64 replay_record resolved_id remaining old_anchor finishes sums".split()
         self.answers = {name: str(self.chance.choice(list(kind))) for name, kind in zip(names, kinds, strict=True)}
-        settings = self.state.settings.with_one("tokens_per_minute", "1000000")
+        settings = self.state.settings.with_value("tokens_per_minute", "1000000")
         for name, value in self.answers.items():
-            settings = settings.with_one(name, value)
+            settings = settings.with_value(name, value)
         self.state = replace(self.state, settings=settings)
 
     @property
@@ -171,7 +180,7 @@ class Api:
     def now(self) -> datetime:
         return datetime.fromtimestamp(self.now_ms / 1000, UTC)
 
-    async def send(self, request: Request) -> Response | Lost:
+    async def send(self, request: Request) -> Response | RequestFailure:
         self.now_ms += 200
         fate = "answered"
         if not self.is_up:
@@ -181,31 +190,31 @@ class Api:
             fate = self.chance.choice(("answered",) * 20 + troubles)
         match self.loses or fate:
             case "not sent":
-                return Lost("no network", may_have_arrived=False)
+                return RequestFailure("no network", may_have_arrived=False)
             case "lost":
-                return Lost("it broke off", may_have_arrived=True)
+                return RequestFailure("it broke off", may_have_arrived=True)
             case "crash":
                 raise Crash
             case "500" | "429" | "503":
-                return self._response(trial_wire.refusal(int(fate), "as it likes", 2 if fate == "503" else None))
+                return self._response(trial_wire.error_response(int(fate), "as it likes", 2 if fate == "503" else None))
             case "login page":
                 return Response(200, "text/html", b"<html>Welcome to the hotel")
             case _:
                 pass
         parts = urlsplit(request.path)
-        asked = trial_wire.Request(
+        asked = trial_wire.TrialRequest(
             request.method, parts.path, request.headers, request.body, dict(parse_qsl(parts.query))
         )
-        given, self.state = answer(self.state, asked, TrialAround(self.now))
+        given, self.state = handle_request(self.state, asked, TrialAround(self.now))
         if fate == "crash behind":
             raise Crash
         return (
-            Lost("it broke off", may_have_arrived=True)
+            RequestFailure("it broke off", may_have_arrived=True)
             if "lost answer" in (fate, self.loses)
             else self._response(given)
         )
 
-    def _response(self, given: trial_wire.Answer) -> Response:
+    def _response(self, given: trial_wire.TrialResponse) -> Response:
         return Response(
             given.status,
             JSON,
@@ -224,7 +233,7 @@ class Api:
     @property
     def transactions(self) -> list[str]:
         """Our names of the transactions that it has, in the order of the chain."""
-        records = self.state.books[self.systems[0]].records.values()
+        records = self.state.chains[self.systems[0]].records.values()
         return [one.metadata["entry"] for one in records if one.content["type"] == "TRANSACTION"]
 
 
@@ -235,7 +244,7 @@ class Agent:
         self.api, self.register, self.directory = api, register, directory
         codes = vat_codes(VAT_RATES, str(VAT_EXEMPTIONS[0]["code"]))
         self.declared: Declared = replace(DECLARED, register="B07", codes=codes, settings=api.settings)
-        self.news: list[News] = []
+        self.news: list[AgentProgress] = []
         self.marks: dict[int, FiscalMark] = {}
         """What the mesh has."""
         self.wrong_ms = api.chance.choice((0, 0, -600_000, 600_000, 40 * HOUR_MS))
@@ -244,7 +253,7 @@ class Agent:
         self.starts()
 
     @property
-    def outbox(self) -> Outbox:
+    def outbox(self) -> FiscalOutbox:
         return self._around.outbox
 
     def starts(self) -> None:
@@ -253,35 +262,35 @@ class Agent:
         outbox = self._open.enter_context(open_outbox(self.directory))
         if not outbox.systems():
             system = self.api.systems[0]
-            outbox.keep_system(System(system, "B07", 0, "", Chain(system)))
+            outbox.keep_system(FiscalSystem(system, "B07", 0, "", Chain(system)))
         self.register.news = True
         sent = {one.nonce: one for one in outbox.sales()}
         sleep: Callable[[float], Awaitable[None]] = trio.sleep
-        pace = Pace(lambda low, high: low, lambda: self.api.now_ms + self.wrong_ms)
-        self._around = Around(self.register, sent, outbox, pace.now_ms, lambda low, high: low, sleep)
-        tokens = Tokens(ApiKey(self.api.key.key, self.api.key.secret), self.api, pace)
-        self.client = Client(self.api, tokens, pace)
-        marking = Marking(self, sent.values(), self.news.append)
-        self.system = SystemAgent(outbox.systems()[0], self.declared, self.client, self._around, marking.tell)
+        pace = ApiThrottle(lambda low, high: low, lambda: self.api.now_ms + self.wrong_ms)
+        self._around = AgentContext(self.register, sent, outbox, pace.now_ms, lambda low, high: low, sleep)
+        tokens = TokenCache(ApiKey(self.api.key.key, self.api.key.secret), self.api, pace)
+        self.client = FiscalClient(self.api, tokens, pace)
+        marking = AcknowledgementPublisher(self, sent.values(), self.news.append)
+        self.system = SystemAgent(outbox.systems()[0], self.declared, self.client, self._around, marking.on_progress)
 
     async def takes_over(self, directory: Path, *, with_marks: bool) -> None:
         """Another machine goes on, which has the ledger and nothing else."""
         self.directory = directory
         self.starts()
-        held = await held_records(self.client)
+        held = await fetch_remote_records(self.client)
         assert isinstance(held, list), held
-        theirs = chains(held).get(first_of(self.api.systems[0]), [])
-        self.system.take_over(OtherAgent(theirs, {one.entry: one for one in held}, self.marks if with_marks else {}))
+        theirs = group_into_chains(held).get(first_record_key(self.api.systems[0]), [])
+        self.system.take_over(TakeoverState(theirs, {one.entry: one for one in held}, self.marks if with_marks else {}))
 
     def put(self, mark: FiscalMark) -> None:
-        """As :class:`gateway.settlement.fiscal_marks.FiscalMarks` does."""
+        """As :class:`gateway.settlement.fiscal_marks.FiscalAckStore` does."""
         assert mark.receipt >= (self.marks[mark.register].receipt if self.marks else 0)
-        self.marks[mark.register] = read_kept_mark(mark.encode())
+        self.marks[mark.register] = decode_stored_mark(mark.encode())
 
     async def works(self) -> bool:
         """One round; whether there is more to do."""
         try:
-            pause_s = await self.system.round()
+            pause_s = await self.system.run_once()
             self.api.now_ms += int(pause_s * 1000)
         except Crash:
             self.starts()

@@ -26,44 +26,21 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesh.core.chain import Run, check_run, encode_run
+from mesh.core.chain import EntryBatch, encode_batch, validate_batch
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane
-from mesh.core.revocation import Statement
+from mesh.core.revocation import RevocationStatement
 from mesh.device.outbox import Outbox
-from mesh.limits import KEEPALIVE_S, RUN_ENTRIES_MAX
-from mesh.ports import Piece
-from mesh.replication.anti_entropy import ASIDE_PAUSE_S
+from mesh.limits import BATCH_ENTRIES_MAX, KEEPALIVE_S
+from mesh.ports import Chunk
+from mesh.replication import events
+from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
 from mesh.replication.digest_exchange import COMPARE_PAUSE_S_MAX
-from mesh.replication.events import (
-    Accepted,
-    AppendProof,
-    Attached,
-    Close,
-    Compared,
-    Contested,
-    Effect,
-    Event,
-    InStep,
-    LinkDown,
-    LinkUp,
-    Note,
-    OwnAppended,
-    PeerPlan,
-    ReadBack,
-    Received,
-    Relabel,
-    Revoked,
-    Send,
-    Serve,
-    SignatureFailed,
-    Tick,
-)
 from mesh.replication.frontier import Segment
-from mesh.replication.messages import Hello, Message, RunMessage, decode_message, encode_message
+from mesh.replication.messages import BatchMessage, Hello, Message, decode_message, encode_message
 from mesh.replication.node import Node
-from mesh.views.wristbands.view import CardsView
-from tests.factory import LogWriter, VenueDevice
+from mesh.views.wristbands.view import WristbandsView
+from tests.factory import EnrolledDevice, LogWriter
 
 STEP_S: Final = 0.05
 """How far time moves when it is time's turn."""
@@ -71,20 +48,20 @@ TICK_S: Final = 0.25
 """How often a device looks at its clock when nothing happens."""
 ROUNDS_MAX: Final = 120
 """Keepalives until a healed world must have come to rest; it needs a handful, and those that show that it has."""
-QUIET_ROUNDS: Final = math.ceil((max(COMPARE_PAUSE_S_MAX, ASIDE_PAUSE_S) + KEEPALIVE_S) / KEEPALIVE_S)
+QUIET_ROUNDS: Final = math.ceil((max(COMPARE_PAUSE_S_MAX, QUARANTINE_PAUSE_S) + KEEPALIVE_S) / KEEPALIVE_S)
 """Keepalives without a change after which nothing can follow any more: the longest pause of all is over."""
 
 
 class MemoryStore:
-    """What `mesh.shell.storage.store.RunStore` does, in dictionaries: runs stay as they arrived, each with a verified
+    """What `mesh.shell.storage.store.BatchStore` does, in dictionaries: runs stay as they arrived, each with a verified
     tip."""
 
     def __init__(self, chance: random.Random | None = None) -> None:
         """With `chance` it reads less at once than it could, now and then."""
         self._chance = chance
-        self._branches: dict[tuple[bytes, int], list[Run]] = {}
+        self._branches: dict[tuple[bytes, int], list[EntryBatch]] = {}
 
-    def add(self, accepted: Accepted) -> None:
+    def add(self, accepted: events.Accepted) -> None:
         runs = self._branches.setdefault((accepted.run.log_id, accepted.branch), [])
         if runs:
             assert (accepted.run.first_seq, accepted.run.prev) == (runs[-1].last_seq + 1, runs[-1].tip_id)
@@ -112,7 +89,7 @@ class MemoryStore:
             found += [held[seq] for seq in range(segment.first_seq, segment.last_seq + 1)]
         return found
 
-    def read_run(self, log_id: bytes, segment: Segment) -> Piece | None:
+    def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         entries: list[bytes] = []
         cut = False
         for run in self._branches.get((log_id, segment.branch), ()):
@@ -120,13 +97,13 @@ class MemoryStore:
             if first > last:
                 continue
             taken = run.entries[first - run.first_seq : last - run.first_seq + 1]
-            if entries and len(entries) + len(taken) > RUN_ENTRIES_MAX:
+            if entries and len(entries) + len(taken) > BATCH_ENTRIES_MAX:
                 break
             entries += taken
             cut = last < run.last_seq
             if self._chance is not None and self._chance.random() < 0.2:
                 break
-        return Piece(len(entries), encode_run(entries), segment.first_seq + len(entries), cut) if entries else None
+        return Chunk(len(entries), encode_batch(entries), segment.first_seq + len(entries), cut) if entries else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         return self.read(log_id, [segment])
@@ -167,7 +144,7 @@ class End:
     @property
     def waits(self) -> bool:
         """Whether its owner may have something to say."""
-        return bool(self.outbox.frames or self.outbox.jobs)
+        return bool(self.outbox.frames or self.outbox.transfers)
 
     def speak(self) -> None:
         """Put what leaves next onto the wire, or read what comes after it."""
@@ -196,25 +173,25 @@ def messages_in(data: bytes | bytearray) -> list[Message]:
 class Mote:
     """One device: its node, store and cards view. Own entries are in the store before anybody hears of them."""
 
-    def __init__(self, world: World, device: VenueDevice, zone: str) -> None:
+    def __init__(self, world: World, device: EnrolledDevice, zone: str) -> None:
         self.world = world
         self.device = device
         self.node = Node(device.certificate, device.venue.root, zone)
         self.store = MemoryStore(world.random)
-        self.cards = CardsView()
+        self.cards = WristbandsView()
         self.ends: dict[int, End] = {}
-        self.questions: deque[ReadBack] = deque()
+        self.questions: deque[events.ReadBack] = deque()
         self.in_step: list[int] = []
         self.surfaced: list[bytes] = []
         self.contested: dict[bytes, int] = {}
-        self.closed: list[Close] = []
+        self.closed: list[events.Close] = []
         self.notes: list[str] = []
-        self.plans: list[PeerPlan] = []
-        self.proofs: list[AppendProof] = []
-        self.revoked: list[Statement] = []
+        self.plans: list[events.PeerPlan] = []
+        self.proofs: list[events.AppendProof] = []
+        self.revoked: list[RevocationStatement] = []
         self._control: LogWriter | None = None
 
-    def post(self, event: Event) -> None:
+    def post(self, event: events.Event) -> None:
         for effect in self.node.handle(event, self.world.now):
             self.carry_out(effect)
 
@@ -232,48 +209,48 @@ class Mote:
         """Entries of `log` from `first_seq` on were just written by this device."""
         self.world.written.update(log.entries[first_seq:])
         for run in runs_of(log, first_seq):
-            self.post(OwnAppended(run))
+            self.post(events.OwnAppended(run))
 
-    def carry_out(self, effect: Effect) -> None:
+    def carry_out(self, effect: events.Effect) -> None:
         match effect:
-            case Send(link, data):
+            case events.Send(link, data):
                 self.ends[link].outbox.send(data)
-            case Serve(link):
+            case events.Serve(link):
                 self.ends[link].outbox.serve(effect)
-            case Close():
+            case events.Close():
                 self.closed.append(effect)
                 self.world.hang_up(self.ends[effect.link])
-            case Accepted(run, _, genesis):
+            case events.Accepted(run, _, genesis):
                 self.store.add(effect)
                 self._fold(run, effect)
                 assert genesis.certificate.log_key
-            case Relabel(log_id, branch, into):
+            case events.Relabel(log_id, branch, into):
                 self.store.relabel(log_id, branch, into)
-            case Attached():
+            case events.Attached():
                 pass
-            case ReadBack():
+            case events.ReadBack():
                 self.questions.append(effect)
-            case AppendProof(_, body):
+            case events.AppendProof(_, body):
                 self.proofs.append(effect)
                 if self._control is None:
                     self._control = self.open_log(Lane.CONTROL)
                 self.append(self._control, Kind.FORK_PROOF, body)
-            case Contested(log_id, seq):
+            case events.LogUntrusted(log_id, seq):
                 self._contest(log_id, seq)
-            case Revoked(statement):
+            case events.Revoked(statement):
                 self.revoked.append(statement)
                 self.surfaced += self.cards.revoke(statement)
             case _:
                 self._take_note(effect)
 
-    def _take_note(self, effect: Effect) -> None:
+    def _take_note(self, effect: events.Effect) -> None:
         """Effects that nothing has to be done about."""
         match effect:
-            case PeerPlan():
+            case events.PeerPlan():
                 self.plans.append(effect)
-            case Note(text):
+            case events.Note(text):
                 self.notes.append(text)
-            case InStep(link):
+            case events.InSync(link):
                 self.in_step.append(link)
             case _:
                 pass
@@ -281,9 +258,9 @@ class Mote:
     def answer(self) -> None:
         """The store gets round to the oldest question: it says what it holds by now."""
         asked = self.questions.popleft()
-        self.post(Compared(asked.token, [self.store.read(asked.log_id, piece) for piece in asked.pieces]))
+        self.post(events.ReadBackDone(asked.token, [self.store.read(asked.log_id, piece) for piece in asked.pieces]))
 
-    def _fold(self, run: Run, accepted: Accepted) -> None:
+    def _fold(self, run: EntryBatch, accepted: events.Accepted) -> None:
         if accepted.genesis.lane is not Lane.MONEY:
             return
         self.cards.open_log(run.log_id, accepted.genesis)
@@ -303,17 +280,17 @@ class Mote:
         for log_id, log in list(self.node.frontier.logs.items()):
             for seq in self.world.forged.get(log_id, ()):
                 if any(b.from_seq <= seq <= b.head.seq for b in log.branches.values()):
-                    self.post(SignatureFailed(log_id, seq))
+                    self.post(events.SignatureFailed(log_id, seq))
 
 
 class Puppet:
     """A peer that a test moves by hand: it says what it is told to, and remembers what it hears."""
 
-    def __init__(self, mote: Mote, device: VenueDevice, zone: str = "", *, hello: bool = True) -> None:
+    def __init__(self, mote: Mote, device: EnrolledDevice, zone: str = "", *, hello: bool = True) -> None:
         self.mote = mote
         self.end = End(mote, mote.world.next_number())
         mote.ends[self.end.number] = self.end
-        mote.post(LinkUp(self.end.number, device.certificate))
+        mote.post(events.LinkUp(self.end.number, device.certificate))
         if hello:
             self.say(Hello(device.venue.root.venue_id, zone, mote.node.frontier.digest()))
 
@@ -322,15 +299,15 @@ class Puppet:
         return self.end.number in self.mote.ends
 
     def say(self, message: Message) -> None:
-        self.mote.post(Received(self.end.number, encode_message(message)))
+        self.mote.post(events.Received(self.end.number, encode_message(message)))
 
-    def send_run(self, run: Run) -> None:
-        self.say(RunMessage(run.log_id, len(run.entries), encode_run(run.entries)))
+    def send_run(self, run: EntryBatch) -> None:
+        self.say(BatchMessage(run.log_id, len(run.entries), encode_batch(run.entries)))
 
     def leave(self) -> None:
         if self.connected:
             del self.mote.ends[self.end.number]
-            self.mote.post(LinkDown(self.end.number))
+            self.mote.post(events.LinkDown(self.end.number))
 
     def heard(self) -> list[Message]:
         """What was said to it since it was asked last, answers from the store included."""
@@ -342,11 +319,11 @@ class Puppet:
 
 
 def runs_of(
-    log: LogWriter, first_seq: int = 0, last_seq: int | None = None, *, length: int = RUN_ENTRIES_MAX
-) -> list[Run]:
+    log: LogWriter, first_seq: int = 0, last_seq: int | None = None, *, length: int = BATCH_ENTRIES_MAX
+) -> list[EntryBatch]:
     """Checked runs over part of a log."""
     entries = log.entries[first_seq : None if last_seq is None else last_seq + 1]
-    return [check_run(log.log_id, entries[at : at + length]) for at in range(0, len(entries), length)]
+    return [validate_batch(log.log_id, entries[at : at + length]) for at in range(0, len(entries), length)]
 
 
 @dataclass
@@ -369,7 +346,7 @@ class World:
         self._numbers += 1
         return self._numbers
 
-    def join(self, device: VenueDevice, zone: str = "") -> Mote:
+    def join(self, device: EnrolledDevice, zone: str = "") -> Mote:
         """A device comes up. The same device twice is a key that was copied."""
         mote = Mote(self, device, zone)
         self.motes.append(mote)
@@ -387,7 +364,7 @@ class World:
         near.other, far.other = far, near
         for end, peer in ((near, other), (far, one)):
             end.owner.ends[end.number] = end
-            end.owner.post(LinkUp(end.number, peer.device.certificate))
+            end.owner.post(events.LinkUp(end.number, peer.device.certificate))
         return near
 
     def hang_up(self, end: End) -> None:
@@ -413,7 +390,7 @@ class World:
         if end.up:
             end.up = False
             del end.owner.ends[end.number]
-            end.owner.post(LinkDown(end.number))
+            end.owner.post(events.LinkDown(end.number))
 
     # -- Steps -----------------------------------------------------------------------------------------------------
 
@@ -443,12 +420,12 @@ class World:
         count = self.random.choice((1, self.random.randint(1, len(end.wire)), len(end.wire)))
         data = bytes(end.wire[:count])
         del end.wire[:count]
-        other.owner.post(Received(other.number, data))
+        other.owner.post(events.Received(other.number, data))
 
     def tick(self, seconds: float = STEP_S) -> None:
         self.now += seconds
         for mote in self.motes:
-            mote.post(Tick())
+            mote.post(events.Tick())
 
     def run(self, steps: int) -> None:
         """That many random steps; now and then it is time's turn."""

@@ -12,17 +12,17 @@ from typing import Any, Final
 
 import trio
 
-from mesh.core.join import Place
+from mesh.core.join import DeviceAssignment
 from mesh.core.join_code import JoinCode
 from mesh.core.kinds import Role
-from mesh.shell.join.client import Joined, join_venue
-from mesh.shell.join.server import WelcomeOptions, run_welcome
+from mesh.shell.join.client import JoinResult, join_venue
+from mesh.shell.join.server import JoinServerOptions, run_join_server
 from mesh.shell.join.stream import APPLICATION_PROTOCOL
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.join_codes import open_office
 from mesh.shell.office.venue import create_venue
 from mesh.shell.system.output import Output
-from mesh.views.config.automerge_document import DocumentFields
+from mesh.views.config.automerge_document import ConfigFields
 
 LOOPBACK: Final = "127.0.0.1"
 NOON_S: Final = 1_780_000_000.0
@@ -63,7 +63,7 @@ class OpenOffice:
         return Endpoint(LOOPBACK, self.port)
 
     def invite(self, *names: str, roles: frozenset[Role] = READER, zone: str | None = "north") -> list[JoinCode]:
-        places = [Place(name, roles, zone) for name in names]
+        places = [DeviceAssignment(name, roles, zone) for name in names]
         invited = open_office(self.venue).invite(places, until_s=None, now_s=NOON_S, anew=False)
         assert all(one.code is not None for one in invited)
         return [one.code for one in invited if one.code is not None]
@@ -71,14 +71,14 @@ class OpenOffice:
     def certificates(self) -> list[str]:
         return [certificate.name for certificate in open_office(self.venue).authority.issued()]
 
-    async def join(self, code: JoinCode, directory: Path, *, at: Endpoint | None = None) -> Joined:
+    async def join(self, code: JoinCode, directory: Path, *, at: Endpoint | None = None) -> JoinResult:
         with trio.fail_after(PATIENCE_S):
             return await join_venue(code, directory, at=at or self.at, interface=None, tell=lambda text: None)
 
 
 async def make_event(directory: Path, name: str = "Riverside") -> Path:
     """An event with the zones north and south."""
-    fields = DocumentFields(name, "EUR", 2, ("north", "south"), 5000, b"", b"")
+    fields = ConfigFields(name, "EUR", 2, ("north", "south"), 5000, b"", b"")
     await create_venue(directory, "manager", fields)
     return directory
 
@@ -88,9 +88,9 @@ async def open_for_joining(venue: Path) -> AsyncIterator[OpenOffice]:
     """Open the office of an event until the block ends."""
     said = Said()
     office = OpenOffice(venue, said)
-    options = WelcomeOptions(Endpoint(LOOPBACK, 0), mdns=False, interface=None, until_all_joined=False)
+    options = JoinServerOptions(Endpoint(LOOPBACK, 0), mdns=False, interface=None, until_all_joined=False)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_welcome, venue, options, said)
+        nursery.start_soon(run_join_server, venue, options, said)
         office.port = (await said.until("ready"))["port"]
         yield office
         nursery.cancel_scope.cancel()

@@ -8,12 +8,12 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from gateway.settlement import rows
-from gateway.settlement.authorisation import Question
-from gateway.settlement.ledger import Abort, Account, Lines
-from mesh.entries.transaction import TapFact
+from gateway.settlement.authorisation import CheckRow
+from gateway.settlement.ledger import AbortRow, Account, PostingLines
+from mesh.entries.transaction import Transaction
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import Taken
-from mesh.views.wristbands.account import Branches
+from mesh.views.lists.stock import StockMovement
+from mesh.views.wristbands.account import ConflictBranches
 
 KEY_FIELDS = {
     rows.LogRow: 1,
@@ -21,31 +21,31 @@ KEY_FIELDS = {
     rows.HeadRow: 2,
     rows.ForkedRow: 1,
     rows.RefusedForkRow: 1,
-    Question: 2,
+    CheckRow: 2,
     rows.RulesRow: 0,
 }
 """How many fields at the beginning name a row; rows of other kinds never change."""
 
 
 class MemoryRows:
-    """Implements :class:`gateway.settlement.rows.Rows`; see there."""
+    """Implements :class:`gateway.settlement.rows.LedgerRows`; see there."""
 
     def __init__(self) -> None:
         self.epoch = b"in memory only.."
         self._kept: defaultdict[type, dict[tuple[Any, ...], Any]] = defaultdict(dict)
         self._entries: defaultdict[int, dict[tuple[int, bytes], bytes]] = defaultdict(dict)
-        self._taps: list[tuple[bytes, TapFact]] = []
-        self._taken: dict[tuple[str, int, bytes], Taken] = {}
-        self._books: dict[bytes, tuple[rows.Sums, Lines, bool]] = {}
+        self._taps: list[tuple[bytes, Transaction]] = []
+        self._taken: dict[tuple[str, int, bytes], StockMovement] = {}
+        self._books: dict[bytes, tuple[rows.WristbandSums, PostingLines, bool]] = {}
         """By card; the last one says whether it is in conflict."""
 
     def transaction(self) -> AbstractContextManager[None]:
         return nullcontext()
 
-    def held(self, kind: type[rows.Held]) -> list[rows.Held]:
+    def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
         return [row for _, row in sorted(self._kept[kind].items())]
 
-    def keep(self, row: rows.Kept) -> None:
+    def keep(self, row: rows.WritableRow) -> None:
         self._kept[type(row)][row[: KEY_FIELDS.get(type(row))]] = row
 
     def add_entries(self, log: int, first_seq: int, ids: Sequence[bytes], entries: Sequence[bytes]) -> None:
@@ -60,13 +60,13 @@ class MemoryRows:
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]:
         return {identifier for identifier, _ in self.entries(log, first_seq, last_seq)}
 
-    def set_aside(self, log: int) -> list[rows.SetAsideRow]:
-        return sorted(row for row in self._kept[rows.SetAsideRow].values() if row.log == log)
+    def set_aside(self, log: int) -> list[rows.QuarantineRow]:
+        return sorted(row for row in self._kept[rows.QuarantineRow].values() if row.log == log)
 
-    def add_taps(self, taps: Iterable[tuple[bytes, TapFact]]) -> None:
+    def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         self._taps += [(card, fact._replace(author=b"", voided=b"")) for card, fact in taps]
 
-    def taps(self, card: bytes) -> list[TapFact]:
+    def taps(self, card: bytes) -> list[Transaction]:
         return [fact for one, fact in self._taps if one == card]
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
@@ -75,39 +75,39 @@ class MemoryRows:
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
         return {card for card, fact in self._taps if (fact.log, fact.tap_id) == (log, tap_id)}
 
-    def sums(self, cards: Iterable[bytes]) -> Iterable[rows.Sums]:
+    def sums(self, cards: Iterable[bytes]) -> Iterable[rows.WristbandSums]:
         held = [self._books[card][0] for card in cards if card in self._books]
         return [(card, list(amounts), seen) for card, amounts, seen in held]
 
-    def write_sums(self, sums: Iterable[rows.Sums]) -> None:
+    def write_sums(self, sums: Iterable[rows.WristbandSums]) -> None:
         for one in sums:
             self._books[one[0]] = (one, {}, False)
 
-    def write_books(self, sums: rows.Sums, lines: Lines, conflicts: Sequence[Branches]) -> None:
+    def write_books(self, sums: rows.WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
         self._books[sums[0]] = (sums, lines, bool(conflicts))
 
-    def add_taken(self, taken: Iterable[Taken]) -> None:
+    def add_taken(self, taken: Iterable[StockMovement]) -> None:
         for one in taken:
             self._taken[one[:3]] = min(one, self._taken.get(one[:3], one))
 
-    def taken(self, bar: str, product: int) -> list[Taken]:
+    def taken(self, bar: str, product: int) -> list[StockMovement]:
         return [one for one in self._taken.values() if one[:2] == (bar, product)]
 
     def forget_books(self, kept_reason: str) -> None:
         self._taken.clear()
         self._taps.clear()
         self._books.clear()
-        self._kept[Abort].clear()
+        self._kept[AbortRow].clear()
         self._kept[rows.ClaimRow].clear()
-        set_aside = self._kept[rows.SetAsideRow]
-        self._kept[rows.SetAsideRow] = {key: row for key, row in set_aside.items() if row.reason == kept_reason}
+        set_aside = self._kept[rows.QuarantineRow]
+        self._kept[rows.QuarantineRow] = {key: row for key, row in set_aside.items() if row.reason == kept_reason}
 
     def count(self) -> tuple[int, int, int]:
         return sum(map(len, self._entries.values())), len(self._taps), len({card for card, _ in self._taps})
 
     def _of_card(self, card: bytes) -> Counter[Account]:
         (_, amounts, _), lines, _ = self._books[card]
-        balances = Counter(dict(zip(rows.SUMMED, amounts, strict=True)))
+        balances = Counter(dict(zip(rows.SUMMED_ACCOUNTS, amounts, strict=True)))
         for (_, account), amount in lines.items():
             balances[account] += amount
         return balances

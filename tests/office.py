@@ -8,10 +8,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
 from mesh.core.kinds import Role
-from tests.factory import Venue, VenueDevice
+from tests.factory import EnrolledDevice, Venue
 
 
-def write_office(venue: Venue, directory: Path, *devices: VenueDevice) -> VenueDevice:
+def write_office(venue: Venue, directory: Path, *devices: EnrolledDevice) -> EnrolledDevice:
     """Lay out an authority whose register holds `devices`, and its manager; returns the manager."""
     manager = venue.device("office", Role.MANAGER)
     manager.write_directory(directory / "manager")

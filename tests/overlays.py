@@ -14,21 +14,8 @@ from functools import partial
 from typing import Final
 
 from mesh.limits import DIAL_S_MAX
+from mesh.replication import overlay_events
 from mesh.replication.overlay import LINKS_WANTED, TAKE_TURNS, Overlay
-from mesh.replication.overlay_events import (
-    Dial,
-    DialFailed,
-    Drop,
-    Effect,
-    Event,
-    Found,
-    InStep,
-    Linked,
-    Lost,
-    Met,
-    Parted,
-    Tick,
-)
 from mesh.replication.overlay_gateway import GatewayOverlay
 
 HEARD_S: Final = (0.1, 1.3)
@@ -79,13 +66,13 @@ class Overlays:
         jitter = random.Random(name).uniform
         overlay = Overlay(name, zone, jitter, self.now, bridges, kept, self._wanted)
         node = self.nodes[name] = Node(name, zone, overlay, bridges)
-        self.feed(node, Tick())
+        self.feed(node, overlay_events.Tick())
         return node
 
     def add_gateway(self, zone, count_entries) -> Node:
         node = self.add(zone, bridges=True)
         node.overlay = GatewayOverlay(node.name, zone, node.overlay.jitter, self.now, True, count_entries=count_entries)
-        self.feed(node, Tick())
+        self.feed(node, overlay_events.Tick())
         return node
 
     def announce(self, node: Node, to: Iterable[Node] | None = None) -> None:
@@ -117,7 +104,7 @@ class Overlays:
 
     def _hears(self, node: Node, of: Node) -> None:
         if node.on and of.on and not self.apart(node, of):
-            self.feed(node, Found(of.name, of.zone))
+            self.feed(node, overlay_events.CandidateFound(of.name, of.zone))
 
     # -- Time ------------------------------------------------------------------------------------------------------
 
@@ -132,7 +119,7 @@ class Overlays:
             action()
         self.now = end
 
-    def feed(self, node: Node, event: Event) -> None:
+    def feed(self, node: Node, event: overlay_events.Event) -> None:
         """Give a policy an event and carry out what it says."""
         if not node.on:
             return
@@ -146,20 +133,20 @@ class Overlays:
     def _wake(self, node: Node, deadline: float) -> None:
         if node.wakes_at == deadline:
             node.wakes_at = None
-            self.feed(node, Tick())
+            self.feed(node, overlay_events.Tick())
 
     # -- Links -----------------------------------------------------------------------------------------------------
 
-    def _carry_out(self, node: Node, effect: Effect) -> None:
+    def _carry_out(self, node: Node, effect: overlay_events.Effect) -> None:
         match effect:
-            case Dial(candidate):
+            case overlay_events.Dial(candidate):
                 node.dialled.append((self.now, candidate))
                 peer = self.nodes.get(candidate)
                 if peer is None or not peer.on or self.apart(node, peer):
-                    self.after(DIAL_S_MAX, lambda: self.feed(node, DialFailed(candidate)))
+                    self.after(DIAL_S_MAX, lambda: self.feed(node, overlay_events.DialFailed(candidate)))
                 else:
                     self.after(self.chance.uniform(*HANDSHAKE_S), lambda: self._through(node, peer, candidate))
-            case Drop(number, reason):
+            case overlay_events.Drop(number, reason):
                 node.dropped.append(self.now)
                 self._part(node, number, reason)
 
@@ -169,18 +156,18 @@ class Overlays:
             peer.overlay.has_room(node.name, self.now, bridges=node.bridges, candidate=None),
         )
         if not peer.on or peer.name in node.links.values() or not all(rooms):
-            self.feed(node, DialFailed(candidate, peer.name))
+            self.feed(node, overlay_events.DialFailed(candidate, peer.name))
             return
         self._numbers += 1
         number = self._numbers
         for one, other, dialled in ((node, peer, candidate), (peer, node, None)):
             one.links[number] = other.name
             one.most = max(one.most, sum(self.nodes[name].zone == one.zone for name in one.links.values()))
-            self.feed(one, Linked(number, other.name, other.bridges, dialled))
-            self.after(HELLO_S, partial(self._says, one, Met(number, other.zone)))
-            self.after(IN_STEP_S, partial(self._says, one, InStep(number)))
+            self.feed(one, overlay_events.LinkOpened(number, other.name, other.bridges, dialled))
+            self.after(HELLO_S, partial(self._says, one, overlay_events.LinkReady(number, other.zone)))
+            self.after(IN_STEP_S, partial(self._says, one, overlay_events.LinkInSync(number)))
 
-    def _says(self, node: Node, event: Met | InStep) -> None:
+    def _says(self, node: Node, event: overlay_events.LinkReady | overlay_events.LinkInSync) -> None:
         if event.link in node.links:
             self.feed(node, event)
 
@@ -191,11 +178,11 @@ class Overlays:
         other = self.nodes[peer]
         if other.links.get(number) == node.name:
             self.after(HELLO_S, lambda: self._part(other, number, reason))
-        self.feed(node, Parted(number, wait_turn=reason == TAKE_TURNS))
+        self.feed(node, overlay_events.LinkClosed(number, wait_turn=reason == TAKE_TURNS))
 
     def lose(self, node: Node, of: Node) -> None:
         """Discovery tells a device that another left."""
-        self.feed(node, Lost(of.name))
+        self.feed(node, overlay_events.CandidateLost(of.name))
 
     # -- What came of it -------------------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.screen.page_protocol import About
+from reader.screen.page_protocol import RegisterInfo
 from tests.chromium import Chromium
 from tests.fingers import Fingers
 from tests.menu import OFTEN, products
@@ -54,7 +54,7 @@ def main() -> None:
         Chromium(chromium, Path(place) / "profile", "--autoplay-policy=no-user-gesture-required") as browser,
     ):
         for name, panel, size, theme, touched in PICTURES:
-            about = About("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, TAKES, list="01" * 8)
+            about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, TAKES, list="01" * 8)
             with still_page(browser, products(60), about, size, {"theme": theme}, OFTEN) as still:
                 still.says(panel, 9)
                 Fingers(still.page).touch(*touched)

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from mesh.core.chain import Genesis, Run, check_run, parse_genesis
+from mesh.core.chain import EntryBatch, Genesis, parse_genesis, validate_batch
 from mesh.core.entry import Position
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Lane
 from mesh.replication.events import Effect
 from mesh.replication.frontier import Frontier
-from mesh.replication.ingest import Intake
-from tests.factory import LogWriter, VenueDevice
+from mesh.replication.ingest import Ingester
+from tests.factory import EnrolledDevice, LogWriter
 
 FILLER: Final = 999
 """A kind that means nothing to anybody."""
 
 
-def filled(device: VenueDevice, entries: int, *, number: int = 0, lane: Lane = Lane.MONEY) -> LogWriter:
+def filled(device: EnrolledDevice, entries: int, *, number: int = 0, lane: Lane = Lane.MONEY) -> LogWriter:
     """A log of that many entries, genesis included."""
     log = LogWriter(device, lane, number=number)
     for seq in range(1, entries):
@@ -34,9 +34,9 @@ def forked(log: LogWriter, at_seq: int, entries: int, text: bytes = b"other") ->
     return other
 
 
-def part(log: LogWriter, first_seq: int, last_seq: int) -> Run:
+def part(log: LogWriter, first_seq: int, last_seq: int) -> EntryBatch:
     """The entries `first_seq` to `last_seq` as one checked run."""
-    return check_run(log.log_id, log.entries[first_seq : last_seq + 1])
+    return validate_batch(log.log_id, log.entries[first_seq : last_seq + 1])
 
 
 def at(log: LogWriter, seq: int) -> Position:
@@ -66,36 +66,36 @@ class Desk:
 
     def __init__(self, *logs: LogWriter) -> None:
         self.frontier = Frontier()
-        self.intake = Intake(self.frontier, logs[0].device.venue.root)
+        self.intake = Ingester(self.frontier, logs[0].device.venue.root)
         for log in logs:
             self.frontier.open_log(log.log_id, genesis_of(log))
 
-    def take(self, *runs: Run) -> list[Effect]:
+    def take(self, *runs: EntryBatch) -> list[Effect]:
         effects: list[Effect] = []
         for run in runs:
-            self.intake.take_in(run, effects)
+            self.intake._ingest(run, effects)
         return effects
 
     def answer(self, token: int, *entries: Sequence[bytes]) -> list[Effect]:
         """What the store holds of each piece that was asked for."""
         effects: list[Effect] = []
-        self.intake.compared(token, entries, effects)
+        self.intake.on_read_back(token, entries, effects)
         return effects
 
-    def own(self, run: Run) -> list[Effect]:
+    def own(self, run: EntryBatch) -> list[Effect]:
         effects: list[Effect] = []
-        self.intake.own_appended(run, effects)
+        self.intake.append_own(run, effects)
         return effects
 
     def contest(self, log: LogWriter, seq: int) -> list[Effect]:
         effects: list[Effect] = []
-        self.intake.contest(log.log_id, seq, effects)
+        self.intake.distrust(log.log_id, seq, effects)
         return effects
 
     def restored(self, log: LogWriter) -> list[Effect]:
         """What follows when the branches that are held of a log come from the disk."""
         effects: list[Effect] = []
-        self.intake.restored(self.frontier.logs[log.log_id], effects)
+        self.intake.on_restored(self.frontier.logs[log.log_id], effects)
         return effects
 
     def news(self) -> dict[bytes, Position]:

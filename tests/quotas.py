@@ -1,9 +1,9 @@
 """Small quotas, and helpers that feed logs to a node or a ledger."""
 
-from gateway.settlement_api import OfferedRun
+from gateway.settlement_api import OfferedBatch
 from mesh import limits
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.replication.events import Brought
+from mesh.replication.events import BatchImported
 from tests.factory import LogWriter, Venue
 from tests.harness import runs_of
 from tests.pieces import filled, genesis_of
@@ -35,10 +35,10 @@ def revocation(*cutoff, number=1):
 def bring(node, *logs, length=4):
     for log in logs:
         for run in runs_of(log, length=length):
-            node.post(Brought(genesis_of(log), run))
+            node.post(BatchImported(genesis_of(log), run))
             while getattr(node, "questions", None):
                 node.answer()
 
 
 def offer(ledger, *logs, length=4):
-    return ledger.accept([OfferedRun(*run) for log in logs for run in log.runs(entries_max=length)])
+    return ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs(entries_max=length)])

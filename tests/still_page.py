@@ -17,10 +17,18 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.web.pages import LOOK
-from reader.display.panel_parts import Choice, Light, Panel, Shown
-from reader.display.translation import ENGLISH, Texts
-from reader.screen.page_protocol import FILES, About, Sold, about_text, prices_text, receipts_text, state_text
+from mesh.web.pages import STYLESHEET
+from reader.display.panel_parts import Choice, Light, Panel, ScreenState
+from reader.display.translation import ENGLISH, Translator
+from reader.screen.page_protocol import (
+    FILES,
+    ReceiptSummary,
+    RegisterInfo,
+    encode_about,
+    encode_prices,
+    encode_receipts,
+    encode_state,
+)
 from tests.chromium import Chromium, Page
 
 EUR: Final = Currency("EUR", 2)
@@ -45,7 +53,7 @@ class _Files(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         path = self.path.partition("?")[0]
-        package, name = ("mesh.web", LOOK[path]) if path in LOOK else ("reader.screen", FILES.get(path, ""))
+        package, name = ("mesh.web", STYLESHEET[path]) if path in STYLESHEET else ("reader.screen", FILES.get(path, ""))
         if not name:
             self.send_error(404)
             return
@@ -65,14 +73,14 @@ class _Files(BaseHTTPRequestHandler):
 class StillPage:
     """The page, what it said to its reader, and what the reader says next."""
 
-    def __init__(self, page: Page, texts: Texts = ENGLISH) -> None:
+    def __init__(self, page: Page, texts: Translator = ENGLISH) -> None:
         self.page, self._texts = page, texts
         self._number = 0
 
     def says(self, panel: Panel, seconds: float | None = None) -> None:
         """The reader shows this."""
         self._number += 1
-        text = state_text(Shown(self._number, panel, None, "", EUR, seconds), self._texts.say)
+        text = encode_state(ScreenState(self._number, panel, None, "", EUR, seconds), self._texts.translate)
         self.page.run(f"reader.onmessage({{data: {json.dumps(text)}}})")
 
     @property
@@ -86,12 +94,12 @@ class StillPage:
 def still_page(
     browser: Chromium,
     products: Sequence[Product] = (),
-    about: About | None = None,
+    about: RegisterInfo | None = None,
     size: tuple[int, int] = (1280, 800),
     look: dict[str, str] | None = None,
     often: Sequence[int] = (),
-    receipts: Sequence[Sold] = (),
-    texts: Texts = ENGLISH,
+    receipts: Sequence[ReceiptSummary] = (),
+    texts: Translator = ENGLISH,
 ) -> Iterator[StillPage]:
     """A page that sells these products."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), type("_Files", (_Files,), {"texts": texts}))
@@ -100,13 +108,13 @@ def still_page(
     catalogue = Catalogue(tuple(products), digest=b"\1" * 32) if products else None
     name = "" if catalogue is None else catalogue.digest.hex()[:16]
     may = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE)
-    about = about or About(
+    about = about or RegisterInfo(
         "Forest bar", 22 * 60 + 47, False, 41250, "", False, may, (Choice.CASH, Choice.CARD), list=name
     )
     answers = {
-        "/about": about_text(about),
-        "/prices": prices_text(catalogue, often),
-        "/receipts": receipts_text(receipts),
+        "/about": encode_about(about),
+        "/prices": encode_prices(catalogue, often),
+        "/receipts": encode_receipts(receipts),
     }
     kept = f"localStorage.setItem('look', {json.dumps(json.dumps(look or {}))})"
     try:

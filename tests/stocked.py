@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from gateway.settlement_api import OfferedRun
+from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
+from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
 from mesh.entries.stock import Delivery
 from tests.factory import LogWriter, Venue
 
@@ -16,8 +16,10 @@ PRODUCTS = (Product(1, "Beer", "", 650, None), Product(2, "Fries", "", 400, None
 
 def cash_sale(bar: str, number: int, goods: Mapping[int, int], about: bytes = b"") -> SaleBody:
     """Products by number, and how many of each; less than nothing comes back."""
-    lines = tuple(Line(LineKind.GOODS, one, many, 100, 0, 0, None, 100 * many, None) for one, many in goods.items())
-    paid = Tender(TenderKind.CASH, sum(line.gross_minor for line in lines), b"")
+    lines = tuple(
+        OrderLine(LineKind.GOODS, one, many, 100, 0, 0, None, 100 * many, None) for one, many in goods.items()
+    )
+    paid = Tender(PaymentMethod.CASH, sum(line.gross_minor for line in lines), b"")
     return SaleBody(number, f"{bar} {number}".encode().ljust(16)[:16], Order(b"", 0, 0, 0, lines), (paid,), about)
 
 
@@ -52,6 +54,6 @@ class Office:
         self.log.append(Kind.STOCK, Delivery(numbers, again).encode())
 
 
-def offered(logs: Sequence[LogWriter], entries_max: int = 512) -> list[OfferedRun]:
+def offered(logs: Sequence[LogWriter], entries_max: int = 512) -> list[OfferedBatch]:
     """All of these logs, as gateways send them."""
-    return [OfferedRun(*run) for log in logs for run in log.runs(entries_max=entries_max)]
+    return [OfferedBatch(*run) for log in logs for run in log.runs(entries_max=entries_max)]

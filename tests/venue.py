@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from mesh.core.enrolment import make_answer
+from mesh.core.enrolment import make_response
 from mesh.core.kinds import Role
-from mesh.shell.identity.enrolment import check_answer, install_certificate, make_device
+from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.office.authority import Authority
 
@@ -15,6 +15,6 @@ def enrol(authority: Authority, directory: Path, name: str, *roles: Role) -> Ide
     """Enrol one device in `directory` the way the commands do."""
     request = make_device(directory, name)
     certificate = authority.sign_request(request, frozenset(roles))
-    answer = check_answer(directory, make_answer(authority.root, certificate, ()))
+    answer = validate_response(directory, make_response(authority.root, certificate, ()))
     install_certificate(directory, answer)
     return load_identity(directory)

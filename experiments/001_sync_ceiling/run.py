@@ -21,19 +21,19 @@ from pathlib import Path
 from typing import cast
 
 from mesh.bench.sync import measure_sync
-from mesh.bench.workload import Bench, Scale
+from mesh.bench.workload import BenchVenue, WorkloadSize
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import Genesis, Run, check_run, encode_run, parse_genesis, split_run, verify_tip
+from mesh.core.chain import EntryBatch, Genesis, encode_batch, parse_genesis, split_batch, validate_batch, verify_tip
 from mesh.core.codec import are_canonical, decode_all_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, check_fields, entry_id
 from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_taps
-from mesh.replication.messages import RunMessage, decode_message, encode_message
+from mesh.replication.messages import BatchMessage, decode_message, encode_message
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context, server_context
-from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
-from mesh.shell.system.garbage_collector import leave_loaded_alone
-from mesh.views.wristbands.view import CardsView
+from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from mesh.views.wristbands.view import WristbandsView
 
 PAYLOAD_HEADER = 0x87
 TLS_RECORD_BYTES = 16 * 1024
@@ -55,17 +55,17 @@ class Stopwatch:
 def stages(frames: list[bytes], genesis: dict[bytes, Genesis], directory: Path) -> dict[str, float]:
     """Every stage of the receive path over all frames, one after the other."""
     watch = Stopwatch()
-    view = CardsView()
+    view = WristbandsView()
     for log_id, first in genesis.items():
         view.open_log(log_id, first)
-    runs: list[Run] = []
+    runs: list[EntryBatch] = []
     for frame in frames:
         with watch.stage("frame: decode the message"):
-            message = cast(RunMessage, decode_message(frame))
+            message = cast(BatchMessage, decode_message(frame))
         with watch.stage("entries: split the run"):
-            entries = split_run(message.count, message.blob)
+            entries = split_batch(message.count, message.blob)
         with watch.stage("entries: decode, types, canonical, hash, links"):
-            run = check_run(message.log_id, entries, message.blob)
+            run = validate_batch(message.log_id, entries, message.blob)
         with watch.stage("signature of the last entry"):
             verify_tip(run, genesis[run.log_id].certificate.log_key)
         with watch.stage("view: decode taps, apply the rules, find conflicts"):
@@ -78,7 +78,7 @@ def stages(frames: list[bytes], genesis: dict[bytes, Genesis], directory: Path) 
     return watch.seconds
 
 
-def _inside_check_run(runs: list[Run], watch: Stopwatch) -> None:
+def _inside_check_run(runs: list[EntryBatch], watch: Stopwatch) -> None:
     for run in runs:
         payloads = [entry[:-SIGNATURE_BYTES] for entry in run.entries]
         with watch.stage("  of which CBOR decode"):
@@ -93,23 +93,23 @@ def _inside_check_run(runs: list[Run], watch: Stopwatch) -> None:
                 entry_id(entry)
 
 
-def _inside_fold(runs: list[Run], watch: Stopwatch) -> None:
+def _inside_fold(runs: list[EntryBatch], watch: Stopwatch) -> None:
     for run in runs:
         bodies = [fields[6] for fields in run.fields if fields[5] == Kind.TAP]
         with watch.stage("  of which decode and re-encode the taps' bodies"):
             decode_taps(bodies)
 
 
-def _insert(runs: list[Run], genesis: dict[bytes, Genesis], directory: Path) -> None:
+def _insert(runs: list[EntryBatch], genesis: dict[bytes, Genesis], directory: Path) -> None:
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
-        store = RunStore(Path(scratch) / "alone.db", Durability.PROCESS)
+        store = BatchStore(Path(scratch) / "alone.db", Durability.PROCESS)
         for at in range(0, len(runs), 20):
             with store.transaction():
                 for run in runs[at : at + 20]:
                     if run.first_seq == 0:
                         store.add_log(run.log_id, genesis[run.log_id].entry)
                         store.add_branch(run.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                    store.append_run(run, 0, verified=False)
+                    store.append_batch(run, 0, verified=False)
         store.close()
 
 
@@ -135,22 +135,22 @@ def tls_seconds(data: bytes, sender: Path, receiver: Path) -> float:
 
 def load(directory: Path, root: VenueRoot) -> tuple[list[bytes], dict[bytes, Genesis]]:
     """The frames that a sender would send, without their lengths, and each log's genesis."""
-    store = RunStore(directory / REPLICA_FILE, Durability.PROCESS, read_only=True)
+    store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, read_only=True)
     frames: list[bytes] = []
     genesis: dict[bytes, Genesis] = {}
     for log in store.logs():
         genesis[log.log_id] = parse_genesis(log.genesis, root)
         runs = store.runs(log.log_id)
-        frames += [encode_message(RunMessage(log.log_id, len(run), encode_run(run)))[4:] for run in runs]
+        frames += [encode_message(BatchMessage(log.log_id, len(run), encode_batch(run)))[4:] for run in runs]
     store.close()
     return frames, genesis
 
 
-def measure(scale: Scale, rounds: int, say: Callable[[str], None]) -> dict[str, object]:
+def measure(scale: WorkloadSize, rounds: int, say: Callable[[str], None]) -> dict[str, object]:
     """The whole result."""
     taken: list[dict[str, float]] = []
     with tempfile.TemporaryDirectory(prefix="tapmesh-ceiling-") as scratch:
-        bench = Bench(Path(scratch))
+        bench = BenchVenue(Path(scratch))
         sender, receiver = bench.device("sender"), bench.device("receiver")
         bench.fill(sender, scale, seed=1)
         frames, genesis = load(sender, bench.root)
@@ -179,8 +179,8 @@ def main() -> None:
     parser.add_argument("--entries", type=int, default=200_000)
     parser.add_argument("--rounds", type=int, default=5)
     chosen = parser.parse_args()
-    leave_loaded_alone()
-    scale = Scale(chosen.entries, 50, chosen.entries * 2 // 5, 100)
+    freeze_loaded_objects()
+    scale = WorkloadSize(chosen.entries, 50, chosen.entries * 2 // 5, 100)
     result = measure(scale, chosen.rounds, lambda text: print(text, file=sys.stderr))
     print(json.dumps(result, indent=2))
 

@@ -29,10 +29,10 @@ from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX, FRAME_BYTES_MAX, WANTS_IN_F
 from mesh.replication.messages import Announce, Hello, Want, encode_message
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context
-from mesh.shell.system.garbage_collector import leave_loaded_alone
-from tests.factory import Venue, VenueDevice
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
+from tests.factory import EnrolledDevice, Venue
 
 WARM_UP_S: Final = 1.0
 MEASURED_S: Final = 1.0
@@ -60,7 +60,7 @@ class Attacker:
         path = self.directory / f"{name}-{secrets.token_hex(4)}"
         venue = Venue("Last year") if name == "stranger" else self.venue
         while len(path.parts) and not path.exists():
-            made: VenueDevice = venue.device(f"{name} {secrets.token_hex(4)}", Role.READER)
+            made: EnrolledDevice = venue.device(f"{name} {secrets.token_hex(4)}", Role.READER)
             made.write_directory(path)
         return path
 
@@ -177,8 +177,8 @@ async def under(name: str, victim: Device, port: int, directory: Path) -> dict[s
 async def measure(directory: Path) -> dict[str, object]:
     home = Venue().device("victim", Role.READER).write_directory(directory / "victim")
     async with open_device(home, zone="north") as victim, trio.open_nursery() as nursery:
-        leave_loaded_alone()
-        network = Network(victim, Settings(Endpoint("127.0.0.1", 0), mdns=False))
+        freeze_loaded_objects()
+        network = Network(victim, NetworkSettings(Endpoint("127.0.0.1", 0), mdns=False))
         port = await nursery.start(network.run)
         await appended_in(victim, MEASURED_S)
         found = {name: await under(name, victim, port, directory) for name in attacks(Attacker(0, directory))}

@@ -14,14 +14,14 @@ from typing import Final
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.sweep import cores, replay_command, sweep
+from mesh.testing.sweep import available_cores, replay_command, sweep
 
 SEEDS: Final = range(1_001, 2_001)
 """Others than those of `make test-full`."""
 
 
 def main() -> None:
-    at_once = int(sys.argv[1]) if len(sys.argv) > 1 else cores()
+    at_once = int(sys.argv[1]) if len(sys.argv) > 1 else available_cores()
     scenario, began = find_scenario("full-chaos"), time.perf_counter()
     fired: Counter[str] = Counter()
     failed: list[dict[str, object]] = []

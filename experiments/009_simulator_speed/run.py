@@ -14,8 +14,8 @@ from typing import Final
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from mesh.testing.scenario import People, Scenario, Zone
-from mesh.testing.venue_sim.faults import Faults
+from mesh.testing.scenario import PeopleConfig, Scenario, ZoneConfig
+from mesh.testing.venue_sim.faults import FaultInjector
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
 
@@ -23,17 +23,17 @@ ROUNDS: Final = 3
 WARM_UP_S: Final = 30.0
 TWENTY: Final = Scenario(
     name="twenty",
-    zones=(Zone("north", readers=8, tills=1, gateways=1), Zone("south", readers=8, tills=1)),
-    people=People(count=200, taps_per_s=1.0),
+    zones=(ZoneConfig("north", readers=8, tills=1, gateways=1), ZoneConfig("south", readers=8, tills=1)),
+    people=PeopleConfig(count=200, taps_per_s=1.0),
 )
 """With the office 20 devices."""
 THREE_HUNDRED: Final = Scenario(
     name="three-hundred",
     zones=(
-        Zone("zone 1", readers=27, tills=1, gateways=1),
-        *(Zone(f"zone {at}", readers=29, tills=1) for at in range(2, 11)),
+        ZoneConfig("zone 1", readers=27, tills=1, gateways=1),
+        *(ZoneConfig(f"zone {at}", readers=29, tills=1) for at in range(2, 11)),
     ),
-    people=People(count=3000, taps_per_s=4.0),
+    people=PeopleConfig(count=3000, taps_per_s=4.0),
 )
 """With the office 300 devices; four taps a second is a festival's mean."""
 
@@ -44,18 +44,18 @@ def measure(scenario: Scenario, simulated_s: float, seed: int) -> dict[str, floa
         crowd = Crowd(world, scenario.people)
         world.people = crowd
         world.switch_on()
-        world.clock.at(5.0, crowd.open_doors)
-        Faults(world, crowd).schedule()
+        world.clock.at(5.0, crowd.start_orders)
+        FaultInjector(world, crowd).schedule()
         world.clock.run_until(WARM_UP_S)
         held = sum(device.accepted for device in world.devices.values())
-        events, began = world.clock.happened, time.perf_counter()
+        events, began = world.clock.events_run, time.perf_counter()
         world.clock.run_until(WARM_UP_S + simulated_s)
         took = time.perf_counter() - began
         arrived = sum(device.accepted for device in world.devices.values()) - held
         return {
             "devices": len(world.devices),
             "simulated_s_per_s": round(simulated_s / took, 2),
-            "events_per_s": round((world.clock.happened - events) / took),
+            "events_per_s": round((world.clock.events_run - events) / took),
             "entries_arrived_per_s": round(arrived / took),
             "us_per_arrived_entry": round(1e6 * took / max(1, arrived), 1),
         }

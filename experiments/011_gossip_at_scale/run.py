@@ -13,19 +13,19 @@ from typing import Final
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Operation, Role
-from mesh.replication.messages import Announce, Message, RunMessage, decode_message
-from mesh.testing.scenario import Courier, People, Quality, Scenario, Zone
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.faults import Faults
-from mesh.testing.venue_sim.people import Crowd, Visit, card_of
+from mesh.replication.messages import Announce, BatchMessage, Message, decode_message
+from mesh.testing.scenario import CourierConfig, LinkQuality, PeopleConfig, Scenario, ZoneConfig
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.faults import FaultInjector
+from mesh.testing.venue_sim.people import CheckoutVisit, Crowd, wristband_id_of
 from mesh.testing.venue_sim.world import World
-from mesh.testing.venue_sim.wristband import Wristband
+from mesh.testing.venue_sim.wristband import SimWristband
 
 READERS: Final = 300
 TILLS_SHARE: Final = 0.3
-QUALITY: Final = Quality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
+QUALITY: Final = LinkQuality(latency_ms=(2.0, 8.0), loss=0.02, stall_ms=200.0)
 DOORS_S: Final = 95.0
 WARM_UP_S: Final = 122.0
 """From switching on: links have settled, and every reader's log has begun."""
@@ -45,9 +45,9 @@ class Travels:
         """By log and seq: when it was on its author's disk."""
         self.delays: list[float] = []
         self.entry_bytes = 0
-        world.watches.append(self.took_in)
+        world.observers.append(self.took_in)
 
-    def took_in(self, device: str, run: Run, is_own: bool) -> None:
+    def took_in(self, device: str, run: EntryBatch, is_own: bool) -> None:
         now = self._world.clock.now
         if is_own:
             self.written |= {(run.log_id, run.first_seq + at): now for at in range(len(run.ids))}
@@ -67,7 +67,7 @@ class Traffic:
         self.entries = 0
         self.announced = 0
         self.counting = False
-        world.network.watches.append(self._count)
+        world.network.observers.append(self._count)
 
     def _count(self, data: bytes) -> None:
         while self.counting and data:
@@ -79,7 +79,7 @@ class Traffic:
         name = type(message).__name__
         self.bytes[name] = self.bytes.get(name, 0) + size
         match message:
-            case RunMessage():
+            case BatchMessage():
                 self.entries += message.count
             case Announce(heads):
                 self.announced += len(heads)
@@ -89,12 +89,12 @@ class Traffic:
 
 def scenario(readers: int, taps_per_s: float, seconds: float) -> Scenario:
     tills = round(readers * TILLS_SHARE)
-    zone = Zone("field", readers=readers - tills - 1, tills=tills)
+    zone = ZoneConfig("field", readers=readers - tills - 1, tills=tills)
     return Scenario(
         name="scale",
         zones=(zone,),
         duration_s=WARM_UP_S + seconds,
-        people=People(
+        people=PeopleConfig(
             count=round(12 * taps_per_s),
             taps_per_s=taps_per_s,
             top_up_cents=(20_000, 40_000),
@@ -110,7 +110,7 @@ class Twins:
     """Now and then a wristband and its copy are held to two bars at one moment, before either can have heard."""
 
     def __init__(self, world: World, crowd: Crowd, count: int, since_s: float, until_s: float) -> None:
-        self._world, self._crowd, self._random = world, crowd, world.chance("twins")
+        self._world, self._crowd, self._random = world, crowd, world.make_rng("twins")
         for _ in range(count):
             world.clock.at(self._random.uniform(since_s, until_s), self._meet)
 
@@ -120,7 +120,7 @@ class Twins:
         bars = [
             device
             for device in self._world.devices.values()
-            if device.counter is not None
+            if device.checkout is not None
             and device.name not in crowd.visits
             and Role.TILL not in device.certificate.roles
         ]
@@ -129,21 +129,21 @@ class Twins:
             return
         guest = chance.choice(able)
         guest.is_busy = guest.is_thief = True
-        copy = guest.band.copy()
-        self._world.truth.copied_cards.add(card_of(guest.band))
+        copy = guest.band.clone()
+        self._world.truth.cloned_wristbands.add(wristband_id_of(guest.band))
         for bar, band in zip(chance.sample(bars, 2), (guest.band, copy), strict=True):
-            crowd.visits[bar.name] = Visit(guest, bar, Operation.SALE, TWIN_PRICE)
+            crowd.visits[bar.name] = CheckoutVisit(guest, bar, Operation.SALE, TWIN_PRICE)
             self._hold(bar, band)
 
-    def _hold(self, bar: Device, band: Wristband) -> None:
-        clock, counter = self._world.clock, bar.counter
+    def _hold(self, bar: SimDevice, band: SimWristband) -> None:
+        clock, counter = self._world.clock, bar.checkout
         assert counter is not None
-        counter.ring(Operation.SALE, TWIN_PRICE)
-        clock.after(0.1, lambda: counter.hold(band))
-        clock.after(1.0, counter.take_away)
+        counter.ring_up(Operation.SALE, TWIN_PRICE)
+        clock.after(0.1, lambda: counter.present(band))
+        clock.after(1.0, counter.remove_wristband)
         clock.after(1.1, lambda: self._over(bar))
 
-    def _over(self, bar: Device) -> None:
+    def _over(self, bar: SimDevice) -> None:
         self._crowd.visits.pop(bar.name, None)
 
 
@@ -160,16 +160,16 @@ def measure(readers: int, taps_per_s: float, clones: int, seconds: float, seed: 
         world.people = crowd
         travels, traffic = Travels(world, WARM_UP_S, until), Traffic(world)
         world.switch_on()
-        world.clock.at(DOORS_S, crowd.open_doors)
+        world.clock.at(DOORS_S, crowd.start_orders)
         Twins(world, crowd, clones, WARM_UP_S, until - 1.0)
         began = time.perf_counter()
         world.clock.run_until(WARM_UP_S)
         traffic.counting = True
-        paid, stalls, network_bytes = len(world.truth.paid), world.network.counts.stalls, world.network.counts.bytes
+        paid, stalls, network_bytes = len(world.truth.paid), world.network.stats.stalls, world.network.stats.bytes
         world.clock.run_until(until)
         traffic.counting = False
-        paid, stalls = len(world.truth.paid) - paid, world.network.counts.stalls - stalls
-        network_bytes = world.network.counts.bytes - network_bytes
+        paid, stalls = len(world.truth.paid) - paid, world.network.stats.stalls - stalls
+        network_bytes = world.network.stats.bytes - network_bytes
         accepted, entry_bytes = len(travels.delays), travels.entry_bytes
         world.clock.run_until(until + LATE_S)
         others = len(world.devices) - 1
@@ -217,7 +217,7 @@ def conflicts(world: World, travels: Travels) -> dict[str, float]:
         surfaced[card] - second
         for card, second in seconds.items()
         if second < world.scenario.duration_s
-        for surfaced in (world.truth.surfaced.get(name, {}) for name in world.devices)
+        for surfaced in (world.truth.proven_conflicts.get(name, {}) for name in world.devices)
         if card in surfaced
     ]
     missing = len(seconds) * len(world.devices) - len(delays)
@@ -238,10 +238,10 @@ class Contacts:
         self.met: dict[str, list[float]] = {}
         self.carried: dict[tuple[bytes, int], float] = {}
         self._stay = ""
-        world.watches.append(self.took_in)
+        world.observers.append(self.took_in)
         self._look()
 
-    def took_in(self, device: str, run: Run, is_own: bool) -> None:
+    def took_in(self, device: str, run: EntryBatch, is_own: bool) -> None:
         if device == COURIER and not is_own:
             for at in range(len(run.ids)):
                 self.carried.setdefault((run.log_id, run.first_seq + at), self._world.clock.now)
@@ -263,10 +263,12 @@ def measure_courier(seconds: float, seed: int) -> dict[str, object]:
     """Two zones that only a courier joins: from its first link there until every device has proven the conflict."""
     played = Scenario(
         name="contact",
-        zones=tuple(Zone(name, readers=10, tills=2, connected=False) for name in ("north", "forest")),
-        couriers=(Courier(("north", "forest"), dwell_s=20.0, walk_s=10.0),),
+        zones=tuple(ZoneConfig(name, readers=10, tills=2, connected=False) for name in ("north", "forest")),
+        couriers=(CourierConfig(("north", "forest"), dwell_s=20.0, walk_s=10.0),),
         duration_s=seconds,
-        people=People(count=120, taps_per_s=6.0, moves=0.5, top_up_cents=(20_000, 40_000), clone_pace_s=(2.0, 20.0)),
+        people=PeopleConfig(
+            count=120, taps_per_s=6.0, moves=0.5, top_up_cents=(20_000, 40_000), clone_pace_s=(2.0, 20.0)
+        ),
         network=QUALITY,
         faults={"card_cloned": 25},
     )
@@ -275,8 +277,8 @@ def measure_courier(seconds: float, seed: int) -> dict[str, object]:
         world.people = crowd
         travels, contacts = Travels(world, 0.0, 0.0), Contacts(world)
         world.switch_on()
-        world.clock.at(DOORS_S, crowd.open_doors)
-        Faults(world, crowd).schedule()
+        world.clock.at(DOORS_S, crowd.start_orders)
+        FaultInjector(world, crowd).schedule()
         world.clock.run_until(seconds + 60.0)
         delays: list[float] = []
         cards: set[bytes] = set()
@@ -285,7 +287,7 @@ def measure_courier(seconds: float, seed: int) -> dict[str, object]:
         for conflict in some.cards.all_conflicts():
             places = [(tap.log_id, tap.seq) for tap in conflict.taps]
             for device in world.devices.values():
-                proven = world.truth.surfaced.get(device.name, {}).get(conflict.card)
+                proven = world.truth.proven_conflicts.get(device.name, {}).get(conflict.card)
                 if device.name == COURIER or proven is None or len(conflict.taps) != 2:
                     continue
                 known = [contacts.carried[place] for place in places]

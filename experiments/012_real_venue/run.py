@@ -26,7 +26,7 @@ from mesh.core.certificate import parse_venue_root  # noqa: E402 - the tree is o
 from mesh.core.kinds import Role  # noqa: E402
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate  # noqa: E402
 from mesh.shell.storage.verify import verify_store  # noqa: E402
-from mesh.testing.virtual.authority import Venue  # noqa: E402
+from mesh.testing.virtual.authority import VenueAuthority  # noqa: E402
 from tests.programs import Program  # noqa: E402
 from tests.system.bars import (  # noqa: E402
     Bar,
@@ -132,7 +132,7 @@ def strangers(place: Lan, directory: Path, programs: ExitStack) -> float:
     """Pairs of nodes that never heard of each other, on networks that are joined after a minute: until all have met."""
     pairs: list[list[tuple[Host, Program]]] = []
     for number in range(PAIRS):
-        venue = Venue(f"Strangers {number}")
+        venue = VenueAuthority(f"Strangers {number}")
         pairs.append([])
         for side in ("left", "right"):
             host = place.host(f"{side} {number}", f"{side}{number}")

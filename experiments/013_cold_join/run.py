@@ -9,13 +9,13 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from mesh.bench.sync import Round, Track
-from mesh.bench.workload import Scale
+from mesh.bench.sync import SyncBenchmark, SyncRound
+from mesh.bench.workload import WorkloadSize
 
 ROUNDS: Final = 7
-USUAL: Final = Scale(200_000, logs=50, cards=80_000, clones=100)
+USUAL: Final = WorkloadSize(200_000, logs=50, cards=80_000, clones=100)
 """What `make bench` runs."""
-FESTIVAL: Final = Scale(400_000, logs=3_000, cards=80_000, clones=100, readers=300)
+FESTIVAL: Final = WorkloadSize(400_000, logs=3_000, cards=80_000, clones=100, readers=300)
 """Three days of a festival: 80,000 wristbands, and ten logs of each of 300 readers."""
 
 
@@ -25,11 +25,11 @@ def main() -> None:
         for number, scale in enumerate((USUAL, FESTIVAL)):
             directory = Path(scratch, str(number))
             directory.mkdir()
-            tracks.append(Track(directory, scale, seed=1))
-        pairs: list[tuple[Round, Round]] = []
+            tracks.append(SyncBenchmark(directory, scale, seed=1))
+        pairs: list[tuple[SyncRound, SyncRound]] = []
         for _ in range(ROUNDS):
             # In turns: both see the same machine.
-            usual, cold = (track.round() for track in tracks)
+            usual, cold = (track.run_round() for track in tracks)
             pairs.append((usual, cold))
             print(f"{usual.entries_per_s:,.0f} and {cold.entries_per_s:,.0f} entries/s", file=sys.stderr, flush=True)
         summary = tracks[1].summary([cold for _, cold in pairs])

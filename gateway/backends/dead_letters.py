@@ -10,7 +10,7 @@ from typing import Final
 import apsw
 
 from gateway.settlement.database import BUSY_MS, select
-from gateway.upstreams.addresses import name_of_key
+from gateway.upstreams.addresses import display_name
 from mesh.errors import StorageError
 from mesh.redaction import redact
 
@@ -37,4 +37,4 @@ def read_dead_letters(path: Path) -> list[DeadLetter]:
             rows = select(db, _LIST)
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be read ({error})") from error
-    return [DeadLetter(name_of_key(key), tap.hex(), card.hex(), redact(reason)) for key, tap, card, reason in rows]
+    return [DeadLetter(display_name(key), tap.hex(), card.hex(), redact(reason)) for key, tap, card, reason in rows]

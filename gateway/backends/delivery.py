@@ -23,15 +23,15 @@ from typing import Final
 
 from gateway.forward import Randomness
 
-EVENTS_FIRST: Final = 100
+EVENTS_INITIAL: Final = 100
 EVENTS_MAX: Final = 1000
 _QUICK_S: Final = 10.0
 """Only batches quicker than this grow, so that a slow link does not keep running into timeouts."""
 RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 300.0
-ASKED_S_MAX: Final = 900.0
+RETRY_AFTER_S_MAX: Final = 900.0
 """The longest pause that a backend may ask for."""
-FAILURES_A_CUT: Final = 3
+FAILURES_PER_NONCE: Final = 3
 """Failures after which a batch's bytes change: some receivers replay their first response to identical requests."""
 DEAD_LETTER_S: Final = 10.0
 DEAD_LETTER_S_MAX: Final = 300.0
@@ -40,33 +40,33 @@ _DEAD_LETTER_PAUSE_FACTOR: Final = 10
 """A failed retry is followed by a pause of this many times its duration, so slow failures cannot starve new taps."""
 
 
-class Kind(Enum):
+class DeliveryStatus(Enum):
     """How a request ended."""
 
-    TAKEN = "taken"
-    LOST = "lost"
+    ACCEPTED = "taken"
+    DISCONNECTED = "lost"
     """No connection, or it broke off."""
-    SLOW = "slow"
+    TIMED_OUT = "slow"
     """No answer in time."""
     FAILED = "failed"
     """5xx, 429."""
     TOO_LARGE = "too large"
     UNAUTHORISED = "unauthorised"
     REFUSED = "refused"
-    ELSEWHERE = "elsewhere"
+    MOVED = "elsewhere"
     """3xx, 410."""
-    BLOCKED = "blocked"
+    MISCONFIGURED = "blocked"
     """Something that only people can put right, before any event was looked at."""
     ROLLED_BACK = "rolled back"
     """The backend has lost batches that it acknowledged. Nothing was written."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class BackendResponse:
     """What came back; `sentence` is for people, `pause_s` what the backend asks for, `clock_s` its time."""
 
-    kind: Kind
-    sentence: str = ""
+    kind: DeliveryStatus
+    message: str = ""
     pause_s: float = 0.0
     clock_s: float | None = None
     is_outage: bool = False
@@ -79,50 +79,55 @@ class Answer:
     @property
     def may_be_bad_record(self) -> bool:
         """Whether an event in the batch could have caused this failure."""
-        return not self.is_outage and self.kind in {*_REJECTED, Kind.FAILED, Kind.LOST, Kind.SLOW}
+        return not self.is_outage and self.kind in {
+            *_REJECTED,
+            DeliveryStatus.FAILED,
+            DeliveryStatus.DISCONNECTED,
+            DeliveryStatus.TIMED_OUT,
+        }
 
 
-_REJECTED: Final = frozenset({Kind.REFUSED, Kind.TOO_LARGE})
+_REJECTED: Final = frozenset({DeliveryStatus.REFUSED, DeliveryStatus.TOO_LARGE})
 
 
-class Step(Enum):
+class DeliveryStep(Enum):
     """What to do about the batch that was answered."""
 
-    MOVE = "the cursor moves over it"
-    REPEAT = "it is sent again"
-    CONTROL = "a control request is sent, and its result is passed to `Delivery.control_answered`"
+    ADVANCE = "the cursor moves over it"
+    RETRY = "it is sent again"
+    CONTROL = "a control request is sent, and its result is passed to `DeliveryPolicy.on_control_response`"
     DEAD_LETTER = "its only event becomes a dead letter, and the cursor moves over it"
 
 
-def kind_of(status: int) -> Kind:
+def classify_status(status: int) -> DeliveryStatus:
     """What an HTTP status means here."""
     match status:
         case 401:
-            return Kind.UNAUTHORISED
+            return DeliveryStatus.UNAUTHORISED
         case 413:
-            return Kind.TOO_LARGE
+            return DeliveryStatus.TOO_LARGE
         case 408 | 425 | 429:
-            return Kind.FAILED
+            return DeliveryStatus.FAILED
         case 410:
-            return Kind.ELSEWHERE
+            return DeliveryStatus.MOVED
         case _:
-            by_class = {2: Kind.TAKEN, 3: Kind.ELSEWHERE, 4: Kind.REFUSED}
-            return by_class.get(status // 100, Kind.FAILED)
+            by_class = {2: DeliveryStatus.ACCEPTED, 3: DeliveryStatus.MOVED, 4: DeliveryStatus.REFUSED}
+            return by_class.get(status // 100, DeliveryStatus.FAILED)
 
 
-class Delivery:
+class DeliveryPolicy:
     """How one backend is told: how much at once, when, and by which clock."""
 
     def __init__(self, random: Randomness, now_s: Callable[[], float], events_max: int = EVENTS_MAX) -> None:
         """`now_s` is this device's own clock, in seconds since 1970; `events_max` go into one batch at most."""
         self._random = random
         self._now_s = now_s
-        self.events_wanted = EVENTS_FIRST
-        self.cut = 0
+        self.batch_size = EVENTS_INITIAL
+        self.nonce = 0
         """Changes the bytes of a batch."""
         self.pause_s = 0.0
         """How long to wait before the next request."""
-        self.trouble = ""
+        self.last_error = ""
         """What people are to be told; empty while all goes well."""
         self._events_max = self._events_allowed = events_max
         self._failures = 0
@@ -139,74 +144,74 @@ class Delivery:
         """The time by which a request is signed."""
         return self._now_s() + self._offset_s
 
-    def unique_cut(self) -> int:
+    def unique_nonce(self) -> int:
         """Return a random `cut`, so that a receiver cannot respond from its idempotency cache."""
         return int(self._random.uniform(1, 2**31 - 1))
 
-    def answered(self, events: int, answer: Answer, took_s: float) -> Step:
+    def on_response(self, events: int, answer: BackendResponse, took_s: float) -> DeliveryStep:
         """Decide what follows the response to a batch of `events` events, which came after `took_s` seconds."""
         is_last_attempt, self._is_last_attempt = self._is_last_attempt, False
-        self.trouble, self.pause_s = "", 0.0
-        if answer.kind is Kind.TAKEN:
-            self._taken(events, took_s)
-            return Step.MOVE
-        if answer.kind is Kind.ROLLED_BACK or self.adopt_clock(answer):
-            return Step.REPEAT
+        self.last_error, self.pause_s = "", 0.0
+        if answer.kind is DeliveryStatus.ACCEPTED:
+            self._on_accepted(events, took_s)
+            return DeliveryStep.ADVANCE
+        if answer.kind is DeliveryStatus.ROLLED_BACK or self.adopt_clock(answer):
+            return DeliveryStep.RETRY
         if not answer.may_be_bad_record:
             self._back_off(answer)
-            return Step.REPEAT
+            return DeliveryStep.RETRY
         if is_last_attempt and events == 1:
-            if answer.kind is Kind.TOO_LARGE:
+            if answer.kind is DeliveryStatus.TOO_LARGE:
                 self._events_max = self._events_allowed  # The event was at fault, not the batch size.
-            return Step.DEAD_LETTER
+            return DeliveryStep.DEAD_LETTER
         return self._isolate(events, answer)
 
-    def control_answered(self, events: int, failure: Answer, control: Answer) -> None:
+    def on_control_response(self, events: int, failure: BackendResponse, control: BackendResponse) -> None:
         """Record the response to the control request that followed the `failure` of a batch of `events` events."""
-        self._is_isolating = control.kind is Kind.TAKEN
+        self._is_isolating = control.kind is DeliveryStatus.ACCEPTED
         if self._is_isolating:
             self._is_last_attempt = events == 1
             self._failures = 0
-            self.cut += 1
-        elif control.kind is not Kind.ROLLED_BACK:
+            self.nonce += 1
+        elif control.kind is not DeliveryStatus.ROLLED_BACK:
             self._back_off(control if control.is_outage else failure)
 
-    def _isolate(self, events: int, answer: Answer) -> Step:
+    def _isolate(self, events: int, answer: BackendResponse) -> DeliveryStep:
         self._suspect_failures += 1
         is_narrowing = self._is_isolating or answer.kind in _REJECTED
-        if is_narrowing or answer.kind is Kind.SLOW:
+        if is_narrowing or answer.kind is DeliveryStatus.TIMED_OUT:
             if events == 1:
-                return Step.CONTROL
-            self.events_wanted = events // 2
-            if answer.kind is Kind.TOO_LARGE:
-                self._events_max = self.events_wanted
-        elif self._suspect_failures > FAILURES_A_CUT:
-            return Step.CONTROL
-        if not is_narrowing or answer.kind is Kind.SLOW:
+                return DeliveryStep.CONTROL
+            self.batch_size = events // 2
+            if answer.kind is DeliveryStatus.TOO_LARGE:
+                self._events_max = self.batch_size
+        elif self._suspect_failures > FAILURES_PER_NONCE:
+            return DeliveryStep.CONTROL
+        if not is_narrowing or answer.kind is DeliveryStatus.TIMED_OUT:
             self._back_off(answer)
-        return Step.REPEAT
+        return DeliveryStep.RETRY
 
-    def _taken(self, events: int, took_s: float) -> None:
-        self._failures = self._suspect_failures = self.cut = 0
+    def _on_accepted(self, events: int, took_s: float) -> None:
+        self._failures = self._suspect_failures = self.nonce = 0
         self._was_set = False
-        if events >= self.events_wanted and took_s < _QUICK_S:
-            self.events_wanted = min(2 * self.events_wanted, self._events_max)
+        if events >= self.batch_size and took_s < _QUICK_S:
+            self.batch_size = min(2 * self.batch_size, self._events_max)
 
-    def _back_off(self, answer: Answer) -> None:
+    def _back_off(self, answer: BackendResponse) -> None:
         """Pause exponentially, with jitter so that many devices do not come back together."""
-        self.trouble = answer.sentence
+        self.last_error = answer.message
         self._failures += 1
-        if answer.kind is Kind.FAILED and self._failures % FAILURES_A_CUT == 0:
-            self.cut += 1
+        if answer.kind is DeliveryStatus.FAILED and self._failures % FAILURES_PER_NONCE == 0:
+            self.nonce += 1
         longest = min(RETRY_S_MAX, RETRY_S * 2.0 ** min(self._failures - 1, 16))
-        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(answer.pause_s, ASKED_S_MAX))
+        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(answer.pause_s, RETRY_AFTER_S_MAX))
 
-    def adopt_clock(self, answer: Answer) -> bool:
+    def adopt_clock(self, answer: BackendResponse) -> bool:
         """After a 401, sign with the backend's time. Return whether that is worth an immediate retry.
 
         It is, once per accepted batch. If the device's own clock is corrected later, the next 401 adjusts the offset.
         """
-        if answer.kind is not Kind.UNAUTHORISED or answer.clock_s is None:
+        if answer.kind is not DeliveryStatus.UNAUTHORISED or answer.clock_s is None:
             return False
         is_first, self._was_set = not self._was_set, True
         self._offset_s = answer.clock_s - self._now_s()
@@ -222,14 +227,14 @@ class DeadLetterSchedule:
         """The change number up to which the current pass has come."""
         self._pause_s = DEAD_LETTER_S
 
-    def retried(self, change: int, answer: Answer, started_s: float, now_s: float) -> None:
+    def record_attempt(self, change: int, answer: BackendResponse, started_s: float, now_s: float) -> None:
         """Record one attempt. After a success the next is due at once."""
         self.after = change
-        if answer.kind is Kind.TAKEN:
+        if answer.kind is DeliveryStatus.ACCEPTED:
             self._pause_s = DEAD_LETTER_S
         else:
             share_s = _DEAD_LETTER_PAUSE_FACTOR * (now_s - started_s)
-            self.due_s = now_s + max(RETRY_S, share_s, min(answer.pause_s, ASKED_S_MAX))
+            self.due_s = now_s + max(RETRY_S, share_s, min(answer.pause_s, RETRY_AFTER_S_MAX))
 
     def finish_pass(self, now_s: float) -> None:
         """Schedule the next pass. The pause grows only while the list is not empty."""

@@ -14,13 +14,13 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from gateway.settlement.ledger import Account
-from gateway.settlement.logs import HeldLog
-from gateway.settlement.posted_amounts import BORNE, LOSS, Reason, Worth, name_of
+from gateway.settlement.logs import LedgerLog
+from gateway.settlement.posted_amounts import LOSS, REIMBURSEMENT, AdjustmentReason, PostedAmount, posting_id
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.transaction import CORRECTED, MOVED_AWAY
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 
 VERSION: Final = 1
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -30,7 +30,7 @@ _TYPES: Final = {
     MOVED_AWAY: "reissue",
     CORRECTED: "reissue",
     LOSS: "loss",
-    BORNE: "borne",
+    REIMBURSEMENT: "borne",
 }
 _ACCOUNTS: Final = {
     Account.CARD_LIABILITY: "card",
@@ -42,17 +42,17 @@ _ACCOUNTS: Final = {
     Account.BORNE_BY_VENUE: "borne",
 }
 _REASONS: Final = {
-    Reason.NONE: None,
-    Reason.ABORTED: "aborted",
-    Reason.REVOKED: "revoked",
-    Reason.CONTESTED: "contested",
-    Reason.REPEATED: "repeated",
-    Reason.UNFOUNDED: "unfounded",
+    AdjustmentReason.NONE: None,
+    AdjustmentReason.ABORTED: "aborted",
+    AdjustmentReason.REVOKED: "revoked",
+    AdjustmentReason.CONTESTED: "contested",
+    AdjustmentReason.REPEATED: "repeated",
+    AdjustmentReason.UNFOUNDED: "unfounded",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class BackendEvent:
     """One tap as it is now."""
 
     tap: str
@@ -94,14 +94,14 @@ class Event:
         return {name: value for name, value in fields.items() if value is not None}
 
 
-def event_of(worth: Worth, data: bytes, log: HeldLog) -> Event:
+def build_event(worth: PostedAmount, data: bytes, log: LedgerLog) -> BackendEvent:
     """The event for a worth, with the signed entry that it rests on, and the log of that."""
     entry = decode_entry(data)
     about = None
     if worth.operation == Operation.VOID:
-        about = name_of(worth.card, log.standing.author.key_id, decode_tap(entry.body).about).hex()
-    return Event(
-        tap=worth.name.hex(),
+        about = posting_id(worth.wristband, log.context.author.key_id, decode_tap(entry.body).about).hex()
+    return BackendEvent(
+        tap=worth.id.hex(),
         revision=worth.revision,
         type=_TYPES[worth.operation],
         account=_ACCOUNTS[worth.account],
@@ -109,7 +109,7 @@ def event_of(worth: Worth, data: bytes, log: HeldLog) -> Event:
         amount=-worth.debit_minor if worth.account is Account.VENUE_SALES else worth.debit_minor,
         bar="" if worth.operation == LOSS else log.certificate.name,
         time=_EPOCH + timedelta(milliseconds=min(entry.time_ms, _MS_MAX)),
-        wristband=worth.card.hex(),
+        wristband=worth.wristband.hex(),
         log=log.log_id.hex(),
         seq=worth.seq,
         about=about,
@@ -118,7 +118,7 @@ def event_of(worth: Worth, data: bytes, log: HeldLog) -> Event:
     )
 
 
-def batch_body(document: VenueDocument, events: Sequence[Event], cut: int = 0) -> bytes:
+def encode_events(document: VenueConfig, events: Sequence[BackendEvent], cut: int = 0) -> bytes:
     """The body of one request. Another `cut` makes other bytes of the same events."""
     batch: dict[str, object] = {
         "version": VERSION,

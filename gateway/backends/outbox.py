@@ -21,10 +21,17 @@ import apsw
 from gateway.backends.journal import BatchJournal
 from gateway.settlement.database import BUSY_MS, select, transaction
 from gateway.settlement.ledger import Account
-from gateway.settlement.posted_amounts import LOSS, Card, Reason, Worth, worth_alone, worths
-from gateway.settlement.rebuild import RULES
-from gateway.upstreams.addresses import name_of_key
-from mesh.entries.transaction import TapFact
+from gateway.settlement.posted_amounts import (
+    LOSS,
+    AdjustmentReason,
+    PostedAmount,
+    WristbandHistory,
+    independent_amount,
+    posted_amounts,
+)
+from gateway.settlement.rebuild import POSTING_RULES_VERSION
+from gateway.upstreams.addresses import display_name
+from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
 
 FIRST_RULES: Final = 2
@@ -44,9 +51,9 @@ CREATE TABLE IF NOT EXISTS refused (
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS tap_reads ON tap (consumed);
 """
-PROGRESS_S: Final = 60.0
+PROGRESS_INTERVAL_S: Final = 60.0
 """So often it is written down how far a backend was: "since nine o'clock" is known to the minute."""
-_BACK_TO: Final = """
+_REWIND: Final = """
 UPDATE backend SET told = coalesce((
     SELECT told FROM progress WHERE progress.address = backend.address AND unix_s <= ? ORDER BY unix_s DESC LIMIT 1
 ), 0) WHERE address = ?
@@ -70,15 +77,15 @@ _WITH_ENTRY: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class OutboxChange:
     """One tap as it is now, with the number under which it is to be told, and the signed entry."""
 
     number: int
-    worth: Worth
+    posted: PostedAmount
     entry: bytes
 
 
-class Outbox:
+class BackendOutbox:
     """The rows; those of taps are written within the transactions of the books, all others in their own."""
 
     def __init__(self, db: apsw.Connection) -> None:
@@ -89,96 +96,96 @@ class Outbox:
         ((newest,),) = select(db, "SELECT coalesce(max(change), 0) FROM worth")
         self.newest: int = newest
         """The number of the newest change."""
-        self.watched = {card for (card,) in select(db, "SELECT card FROM worth WHERE operation = ?", (LOSS,))}
+        self.loss_candidates = {card for (card,) in select(db, "SELECT card FROM worth WHERE operation = ?", (LOSS,))}
         """Cards of which a loss is told, if only that there is none: every tap of theirs may change that."""
 
     # -- Taps ------------------------------------------------------------------------------------------------------
 
-    def tell_alone(self, taps: Mapping[bytes, Sequence[TapFact]]) -> None:
+    def enqueue_independent(self, taps: Mapping[bytes, Sequence[Transaction]]) -> None:
         """New taps that changed nothing about others of their cards."""
-        self._write(worth_alone(card, fact) for card, facts in taps.items() for fact in facts)
+        self._write(independent_amount(card, fact) for card, facts in taps.items() for fact in facts)
 
-    def tell_whole(self, card: Card) -> None:
+    def enqueue_wristband(self, card: WristbandHistory) -> None:
         """Everything about one card, as far as more is known of it now."""
-        found = list(worths(card))
+        found = list(posted_amounts(card))
         if found and found[-1].operation == LOSS:
-            self.watched.add(card.card)
+            self.loss_candidates.add(card.card)
         self._write(found)
 
-    def readers_of(self, records: Collection[bytes]) -> set[bytes]:
+    def wristbands_consuming(self, records: Collection[bytes]) -> set[bytes]:
         """The cards of which a tap read one of these records, by 16 bytes of its hash."""
         found = self._db.executemany("SELECT card FROM tap WHERE consumed = ?", [(record,) for record in records])
         return {card for (card,) in found}
 
-    def _write(self, worths: Iterable[Worth]) -> None:
+    def _write(self, worths: Iterable[PostedAmount]) -> None:
         rows = []
         for change, worth in enumerate(worths, self.newest + 1):
-            rows.append((change, *worth._replace(revision=worth.revision + RULES - FIRST_RULES)))
+            rows.append((change, *worth._replace(revision=worth.revision + POSTING_RULES_VERSION - FIRST_RULES)))
         self._db.executemany(_WRITE, rows)
         self.newest += len(rows)
 
     # -- Backends --------------------------------------------------------------------------------------------------
 
-    def untold(self, address: str, limit: int) -> list[Change]:
+    def queued(self, address: str, limit: int) -> list[OutboxChange]:
         """What changed about taps since a backend was told, each as it is now, oldest change first."""
-        return self.changes_after(self.told(address), limit)
+        return self.changes_after(self.cursor(address), limit)
 
-    def changes_after(self, change: int, limit: int) -> list[Change]:
+    def changes_after(self, change: int, limit: int) -> list[OutboxChange]:
         """Return up to `limit` changes with a number above `change`, oldest first."""
         query = f"SELECT {_COLUMNS} FROM worth {_WITH_ENTRY} WHERE change > ? ORDER BY change LIMIT ?"
-        return list(_read(select(self._db, query, (change, limit))))
+        return list(_decode_changes(select(self._db, query, (change, limit))))
 
-    def newest_up_to(self, address: str, change: int) -> list[Change]:
+    def newest_up_to(self, address: str, change: int) -> list[OutboxChange]:
         """Return the newest change up to `change` that is not a dead letter of this backend, if there is one."""
         query = (
             f"SELECT {_COLUMNS} FROM worth {_WITH_ENTRY} WHERE change <= ? AND NOT EXISTS "
             "(SELECT 1 FROM refused WHERE address = ? AND refused.name = worth.name) ORDER BY change DESC LIMIT 1"
         )
-        return list(_read(select(self._db, query, (change, address))))
+        return list(_decode_changes(select(self._db, query, (change, address))))
 
     def count_dead_letters(self, address: str) -> int:
         """Count a backend's dead letters, except those that are queued for normal delivery again."""
         query = f"SELECT count(*) FROM {_DEAD_LETTERS} AND change <= ?"
-        return int(select(self._db, query, (address, self.told(address)))[0][0])
+        return int(select(self._db, query, (address, self.cursor(address)))[0][0])
 
     def count_undelivered(self, address: str) -> int:
         """Count the taps that a backend lacks, including dead letters."""
-        return self.count_untold(address) + self.count_dead_letters(address)
+        return self.count_queued(address) + self.count_dead_letters(address)
 
-    def count_untold(self, address: str) -> int:
+    def count_queued(self, address: str) -> int:
         """How many taps a backend is still to be told, those that it refused left out."""
-        ((count,),) = select(self._db, "SELECT count(*) FROM worth WHERE change > ?", (self.told(address),))
+        ((count,),) = select(self._db, "SELECT count(*) FROM worth WHERE change > ?", (self.cursor(address),))
         assert isinstance(count, int)
         return count
 
-    def told(self, address: str) -> int:
+    def cursor(self, address: str) -> int:
         """A backend knows every change up to this one, but for what it refused."""
         found = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))
         return found[0][0] if found else 0
 
-    def taken(self, address: str, since: int, changes: Sequence[Change], checkpoint: str) -> None:
+    def mark_delivered(self, address: str, since: int, changes: Sequence[OutboxChange], checkpoint: str) -> None:
         """Record that a backend committed `changes`. The cursor advances over them if it is still at `since`."""
         with transaction(self._db):
-            self._move(address, since, changes[-1].number)
+            self._advance_cursor(address, since, changes[-1].number)
             if checkpoint:
                 self.journal.append(address, checkpoint, changes[0].number)
-            gone = [(address, change.worth.name) for change in changes]
+            gone = [(address, change.posted.id) for change in changes]
             self._db.executemany("DELETE FROM refused WHERE address = ? AND name = ?", gone)
 
-    def refuse(self, address: str, since: int, change: int, name: bytes, answer: str) -> None:
+    def add_dead_letter(self, address: str, since: int, change: int, name: bytes, answer: str) -> None:
         """A backend refused this one tap alone: the others go on, and it is kept to be tried again."""
         with transaction(self._db):
-            self._move(address, since, change)
+            self._advance_cursor(address, since, change)
             self._db.execute("INSERT OR REPLACE INTO refused VALUES (?, ?, ?)", (address, name, answer))
 
-    def refused(self, address: str) -> list[bytes]:
+    def dead_letter_ids(self, address: str) -> list[bytes]:
         """Return the names of a backend's dead letters, oldest first."""
         return [name for (name,) in select(self._db, f"SELECT name FROM {_DEAD_LETTERS} ORDER BY change", (address,))]
 
-    def next_dead_letter(self, address: str, after: int) -> list[Change]:
+    def next_dead_letter(self, address: str, after: int) -> list[OutboxChange]:
         """Return the first dead letter after change `after`, unless it is queued for normal delivery anyway."""
         query = f"SELECT min(change) FROM {_DEAD_LETTERS} AND change > ? AND change <= ?"
-        ((change,),) = select(self._db, query, (address, after, self.told(address)))
+        ((change,),) = select(self._db, query, (address, after, self.cursor(address)))
         return [] if change is None else self.changes_after(change - 1, 1)
 
     def roll_back(self, address: str, checkpoint: str) -> None:
@@ -188,34 +195,34 @@ class Outbox:
             for table in ("backend", "progress"):  # Also `progress`, or `resend --since` could skip the lost taps.
                 self._db.execute(f"UPDATE {table} SET told = min(told, ?) WHERE address = ?", (cursor, address))
 
-    def tell_again(self, addresses: Iterable[str]) -> None:
+    def reset_cursors(self, addresses: Iterable[str]) -> None:
         """Forget what these backends were told."""
         with transaction(self._db):
             self._db.executemany("INSERT OR REPLACE INTO backend VALUES (?, 0)", [(one,) for one in addresses])
 
-    def _move(self, address: str, since: int, change: int) -> None:
+    def _advance_cursor(self, address: str, since: int, change: int) -> None:
         """Not where it was set back meanwhile: then everything is to be told again."""
-        if self.told(address) == since < change:
+        if self.cursor(address) == since < change:
             self._db.execute("INSERT OR REPLACE INTO backend VALUES (?, ?)", (address, change))
             now_s = time.time()
             found = select(self._db, "SELECT max(unix_s) FROM progress WHERE address = ?", (address,))
-            if found[0][0] is None or not 0 <= now_s - found[0][0] < PROGRESS_S:
+            if found[0][0] is None or not 0 <= now_s - found[0][0] < PROGRESS_INTERVAL_S:
                 self._db.execute("INSERT OR REPLACE INTO progress VALUES (?, ?, ?)", (address, now_s, change))
 
 
-def _read(rows: Iterable[tuple[Any, ...]]) -> Iterator[Change]:
+def _decode_changes(rows: Iterable[tuple[Any, ...]]) -> Iterator[OutboxChange]:
     for number, name, revision, card, operation, account, holder, debit_minor, reason, *place, entry in rows:
         accounts = (Account(account), Account(holder))
-        worth = Worth(name, revision, card, operation, *accounts, debit_minor, Reason(reason), *place)
-        yield Change(number, worth, entry)
+        worth = PostedAmount(name, revision, card, operation, *accounts, debit_minor, AdjustmentReason(reason), *place)
+        yield OutboxChange(number, worth, entry)
 
 
-def tell_again(path: Path, names: Collection[str], since_s: float = 0.0) -> list[str]:
+def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> list[str]:
     """Forget what these backends, or all, were told since then, by this device's clock; returns their names.
 
     The file may be in use by the program that tells them.
 
-    A name is an address as people see it (:func:`gateway.upstreams.addresses.name_of_key`).
+    A name is an address as people see it (:func:`gateway.upstreams.addresses.display_name`).
     """
     if not path.exists():
         raise LocalError(f"no backend was told anything yet by this device: there is no {path}")
@@ -223,11 +230,11 @@ def tell_again(path: Path, names: Collection[str], since_s: float = 0.0) -> list
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as db:
             db.set_busy_timeout(BUSY_MS)
             known = [address for (address,) in select(db, "SELECT address FROM backend ORDER BY address")]
-            chosen = [address for address in known if not names or name_of_key(address) in names]
-            db.executemany(_BACK_TO, [(since_s, address) for address in chosen])
+            chosen = [address for address in known if not names or display_name(address) in names]
+            db.executemany(_REWIND, [(since_s, address) for address in chosen])
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be written ({error}); nothing was changed") from error
     if not chosen:
-        told = ", ".join(map(name_of_key, known)) or "nobody"
+        told = ", ".join(map(display_name, known)) or "nobody"
         raise LocalError(f"this device tells {told}, and not {', '.join(names)}; nothing was changed")
-    return [name_of_key(address) for address in chosen]
+    return [display_name(address) for address in chosen]

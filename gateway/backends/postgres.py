@@ -1,7 +1,8 @@
 """The PostgreSQL backend: each batch is one transaction in a worker thread, committed with the sender's cursor.
 
 The server enforces lock and statement timeouts, because a waiting server process does not notice a closed socket and
-would keep its connection slot. If the server itself stalls, the socket is shut down after `PATIENCE_S`, which ends the
+would keep its connection slot. If the server itself stalls, the socket is shut down after `BATCH_TIMEOUT_S`, which ends
+the
 thread. All state is local to the transaction, as PgBouncer's transaction mode requires.
 """
 
@@ -19,17 +20,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from gateway.backends.delivery import Answer, Kind
-from gateway.backends.event import Event
+from gateway.backends.delivery import BackendResponse, DeliveryStatus
+from gateway.backends.event import BackendEvent
 from gateway.backends.postgres_cursor import CURSOR_TABLE, RemoteCursor
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.redaction import redact
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 
 if TYPE_CHECKING:
     import psycopg
 
-PATIENCE_S: Final = 30.0
+BATCH_TIMEOUT_S: Final = 30.0
 CONNECT_S: Final = 10
 LOCK_MS: Final = 5_000
 STATEMENT_MS: Final = 20_000
@@ -67,7 +68,7 @@ _OUTAGES: Final = ("25", "40", "53", "58")
 _REJECTIONS: Final = ("0A", "22", "23", "42501", "44", "P0")
 """Unsupported or invalid data, constraints, row security, view checks, and exceptions raised by triggers."""
 _TIMEOUTS: Final = ("55P03", "57014")
-_STAYS: Final = "Every tap stays here meanwhile"
+_TAPS_KEPT: Final = "Every tap stays here meanwhile"
 
 
 class _Session:
@@ -79,7 +80,7 @@ class _Session:
         """Whether the current transaction got as far as its rows. An earlier failure is an outage."""
         self._lock = threading.Lock()
         self._in_use = False
-        self.is_over = False
+        self.is_aborted = False
 
     def __enter__(self) -> None:
         with self._lock:
@@ -88,13 +89,13 @@ class _Session:
     def __exit__(self, *_: object) -> None:
         with self._lock:
             self._in_use = False
-            if self.is_over:
+            if self.is_aborted:
                 self.disconnect()
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """From another thread: one that waits for the server on this connection waits no longer."""
         with self._lock:
-            self.is_over = True
+            self.is_aborted = True
             if not self._in_use:
                 self.disconnect()
             elif self.connection is not None and not self.connection.closed:
@@ -107,7 +108,7 @@ class _Session:
             self.connection.close()
 
 
-class PostgresTable:
+class PostgresBackend:
     """The table `tapmesh_tap` of one database; batches go one after the other."""
 
     keeps_cursor = True
@@ -120,32 +121,34 @@ class PostgresTable:
         self._lock_id = secrets.randbits(63)
         """An advisory lock that allows one transaction at a time: no timeout ends a COMMIT that waits for a replica."""
 
-    async def tell(
-        self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float, checkpoint: str = ""
-    ) -> Answer:
+    async def deliver(
+        self, document: VenueConfig, events: Sequence[BackendEvent], cut: int, clock_s: float, checkpoint: str = ""
+    ) -> BackendResponse:
         """Write one batch if the database is still at `checkpoint`. Failures are returned, not raised."""
         session = self._session
         session.has_sent_rows = False
         write = partial(self._write, session, events, document.currency.code, checkpoint)
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_after(BATCH_TIMEOUT_S):
             return await trio.to_thread.run_sync(write, abandon_on_cancel=True, limiter=self._threads)
         await self.close()
-        text = f"{self._address} does not answer. {_STAYS}, and is sent again by itself"
-        return Answer(Kind.SLOW, text, is_outage=not session.has_sent_rows)
+        text = f"{self._address} does not answer. {_TAPS_KEPT}, and is sent again by itself"
+        return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
 
     async def close(self) -> None:
         """Let go of the connection, whatever is done on it."""
         session, self._session = self._session, _Session()
-        session.end()
+        session.abort()
 
-    def _write(self, session: _Session, events: Sequence[Event], currency: str, checkpoint: str) -> Answer:
+    def _write(
+        self, session: _Session, events: Sequence[BackendEvent], currency: str, checkpoint: str
+    ) -> BackendResponse:
         try:
             import psycopg  # noqa: PLC0415  (an extra: only who has a database needs it)
         except ImportError:
-            return Answer(
-                Kind.BLOCKED,
+            return BackendResponse(
+                DeliveryStatus.MISCONFIGURED,
                 f"{self._address} needs a library that is not installed: pip install 'tapmesh[postgres]', and start "
-                f"this program again. {_STAYS}",
+                f"this program again. {_TAPS_KEPT}",
             )
         # What it warns of is in our answer, in words.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
@@ -156,13 +159,16 @@ class PostgresTable:
                 try:
                     return self._transact(session, events, currency, checkpoint)
                 except UnicodeError:
-                    return Answer(Kind.BLOCKED, f"{self._address} has an invalid host name or encoding. {_STAYS}")
+                    return BackendResponse(
+                        DeliveryStatus.MISCONFIGURED,
+                        f"{self._address} has an invalid host name or encoding. {_TAPS_KEPT}",
+                    )
                 except psycopg.Error as error:
-                    answer = self._answer(error, has_sent_rows=session.has_sent_rows)
+                    answer = self._classify_error(error, has_sent_rows=session.has_sent_rows)
                     is_stale = was_open and session.connection is not None and session.connection.broken
                     if not answer.may_be_bad_record:
                         session.disconnect()  # The address may lead to a new primary by now.
-                    if not is_stale or session.is_over:
+                    if not is_stale or session.is_aborted:
                         return answer
 
     def _connect(self, session: _Session) -> psycopg.Connection[Any]:
@@ -171,7 +177,7 @@ class PostgresTable:
         if session.connection is None or session.connection.closed:
             session.disconnect()
             session.connection = psycopg.connect(
-                self._address.given,
+                self._address.conninfo,
                 connect_timeout=CONNECT_S,
                 application_name="tapmesh",
                 client_encoding="UTF8",  # The server then rejects only the rows that it cannot convert.
@@ -181,14 +187,16 @@ class PostgresTable:
             session.connection.execute(_KEEPALIVE, (session.connection.info.backend_pid,))
         return session.connection
 
-    def _transact(self, session: _Session, events: Sequence[Event], currency: str, checkpoint: str) -> Answer:
+    def _transact(
+        self, session: _Session, events: Sequence[BackendEvent], currency: str, checkpoint: str
+    ) -> BackendResponse:
         connection = self._connect(session)
         with connection.transaction():
             begun = connection.execute(_BEGIN, (str(LOCK_MS), str(STATEMENT_MS), self._lock_id))
             ((*_, has_lock, lacks_taps, may_add_cursor),) = begun
             if not has_lock:
-                text = f"{self._address} is still busy with an earlier batch. {_STAYS}"
-                return Answer(Kind.FAILED, text, is_outage=True)
+                text = f"{self._address} is still busy with an earlier batch. {_TAPS_KEPT}"
+                return BackendResponse(DeliveryStatus.FAILED, text, is_outage=True)
             if lacks_taps:
                 connection.execute(TABLE)
             if may_add_cursor:
@@ -197,14 +205,14 @@ class PostgresTable:
             connection.execute(_WRITE.format(rows=_NO_ROWS))
             cursor = RemoteCursor(connection, checkpoint)
             if (found := cursor.read()) != checkpoint:
-                return Answer(Kind.ROLLED_BACK, checkpoint=found)
+                return BackendResponse(DeliveryStatus.ROLLED_BACK, checkpoint=found)
             if events:
                 session.has_sent_rows = True
                 _upsert(connection, events, currency)
                 checkpoint = cursor.advance(events[-1].tap)
-        return Answer(Kind.TAKEN, checkpoint=checkpoint)
+        return BackendResponse(DeliveryStatus.ACCEPTED, checkpoint=checkpoint)
 
-    def _answer(self, error: psycopg.Error, *, has_sent_rows: bool) -> Answer:
+    def _classify_error(self, error: psycopg.Error, *, has_sent_rows: bool) -> BackendResponse:
         """Classify an error, and say what the operator can do."""
         import psycopg  # noqa: PLC0415
 
@@ -212,35 +220,48 @@ class PostgresTable:
         said = redact(message, *self._address.secrets).partition("\n")[0]
         is_outage = not has_sent_rows or state.startswith(_OUTAGES)
         if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
-            return Answer(Kind.REFUSED, f"{self._address} refuses what it is sent ({said}). {_STAYS}")
+            return BackendResponse(
+                DeliveryStatus.REFUSED, f"{self._address} refuses what it is sent ({said}). {_TAPS_KEPT}"
+            )
         match error:
             case psycopg.ProgrammingError() if is_outage and not state:
                 cause = said.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
                 todo = "percent-encode special characters, or use a passfile"
-                return Answer(Kind.BLOCKED, f"{self._address} is not a valid address ({cause}): {todo}. {_STAYS}")
+                return BackendResponse(
+                    DeliveryStatus.MISCONFIGURED,
+                    f"{self._address} is not a valid address ({cause}): {todo}. {_TAPS_KEPT}",
+                )
             case psycopg.errors.InsufficientPrivilege() if "schema" in said or "database" in said:
                 grant = _GRANT.format(tables="tapmesh_tap, tapmesh_cursor")
                 todo = f"let its owner run this once:\n{TABLE};\n{CURSOR_TABLE};\n{grant}"
-                return Answer(Kind.BLOCKED, f"{self._address} has no table for taps ({said}): {todo}")
+                return BackendResponse(
+                    DeliveryStatus.MISCONFIGURED, f"{self._address} has no table for taps ({said}): {todo}"
+                )
             case psycopg.errors.InsufficientPrivilege():
                 grant = _GRANT.format(tables="tapmesh_tap")
                 todo = f"this user needs three rights there, so let its owner run:\n{grant}"
-                return Answer(Kind.BLOCKED, f"{self._address} may not be written to ({said}): {todo}")
+                return BackendResponse(
+                    DeliveryStatus.MISCONFIGURED, f"{self._address} may not be written to ({said}): {todo}"
+                )
             case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference() if is_outage:
                 todo = f"the table tapmesh_tap is another one. Rename it, or give it these columns:\n{TABLE};"
-                return Answer(Kind.BLOCKED, f"{self._address} does not take taps ({said}): {todo}")
+                return BackendResponse(
+                    DeliveryStatus.MISCONFIGURED, f"{self._address} does not take taps ({said}): {todo}"
+                )
             case _:
-                kind = Kind.SLOW if state in _TIMEOUTS else Kind.FAILED
-                return Answer(kind, f"{self._address} cannot be written to now: {said}. {_STAYS}", is_outage=is_outage)
+                kind = DeliveryStatus.TIMED_OUT if state in _TIMEOUTS else DeliveryStatus.FAILED
+                return BackendResponse(
+                    kind, f"{self._address} cannot be written to now: {said}. {_TAPS_KEPT}", is_outage=is_outage
+                )
 
 
-def _upsert(connection: psycopg.Connection[Any], events: Sequence[Event], currency: str) -> None:
+def _upsert(connection: psycopg.Connection[Any], events: Sequence[BackendEvent], currency: str) -> None:
     """Write a batch as one statement, so that one timeout covers it, in key order, so that senders cannot deadlock."""
     newest = {event.tap: event for event in sorted(events, key=lambda event: (event.tap, event.revision))}
     values = [value for event in newest.values() for value in _row(event, currency)]
     connection.execute(_WRITE.format(rows="VALUES " + ", ".join([_ROW] * len(newest))), values)
 
 
-def _row(event: Event, currency: str) -> tuple[object, ...]:
+def _row(event: BackendEvent, currency: str) -> tuple[object, ...]:
     worth = (event.tap, event.revision, event.type, event.account, event.against, event.amount, currency)
     return (*worth, event.bar, event.wristband, event.time, event.about, event.reason, event.entry)

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.shell.system.files import AlreadyThere, read_private_file, write_new_file
+from mesh.shell.system.files import AlreadyExists, read_private_file, write_new_file
 
 SECRET_FILE: Final = "webhook-secret"
 _PREFIX: Final = "whsec_"
@@ -33,27 +33,27 @@ def read_secrets(directory: Path) -> list[bytes]:
     """The secrets of the device in `directory`; the first one is made here where there is none."""
     path = directory / SECRET_FILE
     if not path.exists():
-        with suppress(AlreadyThere):  # made by another program at this moment
-            write_new_file(path, f"{shown(secrets.token_bytes(_SECRET_BYTES))}\n".encode(), private=True)
+        with suppress(AlreadyExists):  # made by another program at this moment
+            write_new_file(path, f"{format_secret(secrets.token_bytes(_SECRET_BYTES))}\n".encode(), private=True)
     data = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the secret for backends")
     lines = data.decode("utf-8", "replace").split()
     if not lines:
         raise BadSecret(f"{path} is empty: write a secret into it, whsec_..., or delete it, and a new one is made")
-    return [_read(line, path) for line in lines]
+    return [_parse_secret(line, path) for line in lines]
 
 
-def shown(secret: bytes) -> str:
+def format_secret(secret: bytes) -> str:
     """A secret as it is written: `whsec_` and its bytes in base64."""
     return _PREFIX + b64encode(secret).decode()
 
 
-def signatures(secrets_: Sequence[bytes], identifier: str, timestamp: int, body: bytes) -> str:
+def signature_header(secrets_: Sequence[bytes], identifier: str, timestamp: int, body: bytes) -> str:
     """The value of the header `webhook-signature`."""
     signed = f"{identifier}.{timestamp}.".encode() + body
     return " ".join(f"v1,{b64encode(hmac.digest(secret, signed, 'sha256')).decode()}" for secret in secrets_)
 
 
-def _read(line: str, path: Path) -> bytes:
+def _parse_secret(line: str, path: Path) -> bytes:
     try:
         secret = b64decode(line.removeprefix(_PREFIX), validate=True)
     except binascii.Error:

@@ -11,24 +11,24 @@ from typing import Final
 
 import trio
 
-from gateway.backends.delivery import Answer, Kind, kind_of
-from gateway.backends.event import Event, batch_body
-from gateway.backends.secret import read_secrets, signatures
+from gateway.backends.delivery import BackendResponse, DeliveryStatus, classify_status
+from gateway.backends.event import BackendEvent, encode_events
+from gateway.backends.secret import read_secrets, signature_header
 from gateway.upstreams.addresses import WebAddress
-from gateway.upstreams.connection import BROKEN, KeptLine, reason
+from gateway.upstreams.connection import CONNECTION_ERRORS, KeepAliveConnection, describe_connection_error
 from mesh.errors import LocalError
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.redaction import redact, redact_address
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 from mesh.web.http import JSON, Request, Response
 
-_SAID_CHARS: Final = 200
+_EXCERPT_CHARS: Final = 200
 """So much of what a backend says to a refusal is passed on to people."""
 _INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
-_STAYS: Final = "Every tap stays here"
+_TAPS_KEPT: Final = "Every tap stays here"
 
 
-class Webhook:
+class WebhookBackend:
     """One address; requests go one after the other."""
 
     keeps_cursor = False
@@ -38,18 +38,18 @@ class Webhook:
         """`directory` is the device's: the secret is in it."""
         self._address = address
         self._directory = directory
-        self._line = KeptLine(address)
+        self._line = KeepAliveConnection(address)
 
-    async def tell(
-        self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float, checkpoint: str = ""
-    ) -> Answer:
+    async def deliver(
+        self, document: VenueConfig, events: Sequence[BackendEvent], cut: int, clock_s: float, checkpoint: str = ""
+    ) -> BackendResponse:
         """Send one batch; never raises for what the backend or the network does."""
-        body = batch_body(document, events, cut)
+        body = encode_events(document, events, cut)
         identifier = sha256(body).hexdigest()[:32]
         try:
-            signed = signatures(read_secrets(self._directory), identifier, int(clock_s), body)
+            signed = signature_header(read_secrets(self._directory), identifier, int(clock_s), body)
         except LocalError as error:
-            return Answer(Kind.BLOCKED, str(error))
+            return BackendResponse(DeliveryStatus.MISCONFIGURED, str(error))
         headers = {
             "content-type": JSON,
             "user-agent": "tapmesh",
@@ -61,12 +61,12 @@ class Webhook:
         request = Request("POST", self._address.target, {}, body, headers)
         if self._line.is_open:
             # The backend may have ended the kept connection long ago: that is no news, and another one is tried.
-            answer = await self._sent(request, is_probe=not events)
-            if answer.kind is not Kind.LOST:
+            answer = await self._send(request, is_probe=not events)
+            if answer.kind is not DeliveryStatus.DISCONNECTED:
                 return answer
-        return await self._sent(request, is_probe=not events)
+        return await self._send(request, is_probe=not events)
 
-    async def _sent(self, request: Request, *, is_probe: bool) -> Answer:
+    async def _send(self, request: Request, *, is_probe: bool) -> BackendResponse:
         is_connected = self._line.is_open
         try:
             if not is_connected:
@@ -74,45 +74,47 @@ class Webhook:
                 is_connected = True
             response = await self._line.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
         except trio.TooSlowError:
-            text = f"{self._address} does not answer in time. {_STAYS}, and is sent again by itself"
-            return Answer(Kind.SLOW, text, is_outage=not is_connected)
-        except BROKEN as error:
-            cause = redact(reason(error), *self._address.secrets)
-            text = f"{self._address} cannot be reached: {cause}. {_STAYS} meanwhile"
-            return Answer(Kind.LOST, text, is_outage=not is_connected)
+            text = f"{self._address} does not answer in time. {_TAPS_KEPT}, and is sent again by itself"
+            return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not is_connected)
+        except CONNECTION_ERRORS as error:
+            cause = redact(describe_connection_error(error), *self._address.secrets)
+            text = f"{self._address} cannot be reached: {cause}. {_TAPS_KEPT} meanwhile"
+            return BackendResponse(DeliveryStatus.DISCONNECTED, text, is_outage=not is_connected)
         if is_probe and response.status in _INVALID:
-            return Answer(Kind.TAKEN)  # The receiver is up, and its schema requires at least one event.
-        return self._answer(response)
+            return BackendResponse(
+                DeliveryStatus.ACCEPTED
+            )  # The receiver is up, and its schema requires at least one event.
+        return self._classify_response(response)
 
     async def close(self) -> None:
         """Let go of the connection."""
         await self._line.close()
 
-    def _answer(self, response: Response) -> Answer:
-        kind = kind_of(response.status)
-        if kind is Kind.TAKEN:
+    def _classify_response(self, response: Response) -> BackendResponse:
+        kind = classify_status(response.status)
+        if kind is DeliveryStatus.ACCEPTED:
             is_html = response.headers.get("content-type", "").lower().startswith("text/html")
-            return Answer(kind, is_html=is_html and response.status != HTTPStatus.NO_CONTENT)
+            return BackendResponse(kind, is_html=is_html and response.status != HTTPStatus.NO_CONTENT)
         # Error pages often quote the request. Redact before shortening, which could cut a secret in two.
-        body = response.body[: 64 * _SAID_CHARS].decode("utf-8", "replace")
-        said = " ".join(redact(body, *self._address.secrets)[: 4 * _SAID_CHARS].split())[:_SAID_CHARS]
+        body = response.body[: 64 * _EXCERPT_CHARS].decode("utf-8", "replace")
+        said = " ".join(redact(body, *self._address.secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
         said = f" ({said})" if said.isprintable() and said and not said.startswith("<") else ""
-        sentence = f"{self._address} answers {response.status}{said}: {_meaning(kind, response)}. {_STAYS}"
+        sentence = f"{self._address} answers {response.status}{said}: {_explain(kind, response)}. {_TAPS_KEPT}"
         pause_s = _retry_after_s(response)
-        is_outage = kind is Kind.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
-        return Answer(kind, sentence, pause_s, _unix_s(response.headers.get("date", "")), is_outage)
+        is_outage = kind is DeliveryStatus.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
+        return BackendResponse(kind, sentence, pause_s, _parse_http_date(response.headers.get("date", "")), is_outage)
 
 
-def _meaning(kind: Kind, response: Response) -> str:
+def _explain(kind: DeliveryStatus, response: Response) -> str:
     match kind:
-        case Kind.UNAUTHORISED:
+        case DeliveryStatus.UNAUTHORISED:
             return "it does not accept our signature. Give it the secret that 'tapmesh gateway secret' shows"
-        case Kind.ELSEWHERE if response.status == HTTPStatus.GONE:
+        case DeliveryStatus.MOVED if response.status == HTTPStatus.GONE:
             return "it says that it is no more. Give another address with --upstream"
-        case Kind.ELSEWHERE:
+        case DeliveryStatus.MOVED:
             where = redact_address(response.headers.get("location", "another address"))
             return f"it points to {where}, and nothing is sent there by itself. Give the right one with --upstream"
-        case Kind.REFUSED | Kind.TOO_LARGE:
+        case DeliveryStatus.REFUSED | DeliveryStatus.TOO_LARGE:
             return "it refuses what it is sent"
         case _:
             return "it could not take this now, and is sent it again"
@@ -123,11 +125,11 @@ def _retry_after_s(response: Response) -> float:
     text = response.headers.get("retry-after", "")
     if text.isascii() and text.isdigit():
         return float(text[:9])
-    until, now = _unix_s(text), _unix_s(response.headers.get("date", ""))
+    until, now = _parse_http_date(text), _parse_http_date(response.headers.get("date", ""))
     return 0.0 if until is None or now is None else max(0.0, until - now)
 
 
-def _unix_s(date: str) -> float | None:
+def _parse_http_date(date: str) -> float | None:
     try:
         return parsedate_to_datetime(date).timestamp()
     except (ValueError, OverflowError):

@@ -15,12 +15,19 @@ from typing import Final, Protocol
 
 import trio
 
-from gateway.backends.delivery import ASKED_S_MAX, Answer, DeadLetterSchedule, Delivery, Kind, Step
-from gateway.backends.event import Event
-from gateway.backends.ledger_updater import Keeper
-from gateway.backends.local_ledger import Page
+from gateway.backends.delivery import (
+    RETRY_AFTER_S_MAX,
+    BackendResponse,
+    DeadLetterSchedule,
+    DeliveryPolicy,
+    DeliveryStatus,
+    DeliveryStep,
+)
+from gateway.backends.event import BackendEvent
+from gateway.backends.ledger_updater import LedgerUpdater
+from gateway.backends.local_ledger import OutboxPage
 from mesh.limits import UPSTREAM_POLL_S
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 
 CONTROL_SAMPLES: Final = 4
 """Queued taps tried as control requests before each pause, besides the last one delivered and the newest."""
@@ -38,9 +45,9 @@ class Backend(Protocol):
     probe_s: float
     """Seconds between empty batches while there is nothing to send."""
 
-    async def tell(
-        self, document: VenueDocument, events: Sequence[Event], cut: int, clock_s: float, checkpoint: str = ""
-    ) -> Answer:
+    async def deliver(
+        self, document: VenueConfig, events: Sequence[BackendEvent], cut: int, clock_s: float, checkpoint: str = ""
+    ) -> BackendResponse:
         """Send one batch, signed at `clock_s`, to follow `checkpoint`. Failures are returned, not raised."""
         ...
 
@@ -48,7 +55,7 @@ class Backend(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class TapsDelivered:
     """A backend has committed what so many taps are worth; `remaining` are still to be told."""
 
     taps: int
@@ -59,24 +66,24 @@ class Told:
 class TapRefused:
     """A backend refuses one tap, and takes others."""
 
-    event: Event
-    sentence: str
+    event: BackendEvent
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
+class BackendUnavailable:
     """A backend takes nothing at the moment, and why."""
 
-    sentence: str
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class BackendRecovered:
     """A backend responds again after a reported failure."""
 
 
 @dataclass(frozen=True, slots=True)
-class RolledBack:
+class BackendRolledBack:
     """A backend may have lost acknowledged taps, which are queued again."""
 
     remaining: int
@@ -89,14 +96,19 @@ class BackendWarning:
     text: str
 
 
-BackendNotice = Told | TapRefused | Waiting | Recovered | RolledBack | BackendWarning
+BackendNotice = TapsDelivered | TapRefused | BackendUnavailable | BackendRecovered | BackendRolledBack | BackendWarning
 
 
-class Teller:
+class DeliveryWorker:
     """The delivery worker of one backend."""
 
     def __init__(
-        self, key: str, backend: Backend, keeper: Keeper, delivery: Delivery, notify: Callable[[BackendNotice], None]
+        self,
+        key: str,
+        backend: Backend,
+        keeper: LedgerUpdater,
+        delivery: DeliveryPolicy,
+        notify: Callable[[BackendNotice], None],
     ) -> None:
         """`key` names the backend in the books."""
         self._key = key
@@ -104,14 +116,14 @@ class Teller:
         self._keeper = keeper
         self._delivery = delivery
         self._notify = notify
-        self.trouble = _NOT_CONTACTED
+        self.last_error = _NOT_CONTACTED
         """Why the backend is not reached, for people; empty while it is."""
         self.warning = ""
         self.dead_letter_count = 0
-        self.told = 0
+        self.delivered_count = 0
         """Taps delivered since the start, including repeats."""
-        self._unanswered: Page | None = None
-        self._control: Page | None = None
+        self._unanswered: OutboxPage | None = None
+        self._control: OutboxPage | None = None
         """The last control request, if it succeeded."""
         self._dead_letters = DeadLetterSchedule()
         self._probe_due = float("-inf")
@@ -121,7 +133,7 @@ class Teller:
     @property
     def reached(self) -> bool:
         """Whether the backend was working when it was last contacted."""
-        return not self.trouble
+        return not self.last_error
 
     async def run(self) -> None:
         """Deliver until cancelled."""
@@ -131,7 +143,7 @@ class Teller:
                 await self._keeper.use(lambda books: books.outbox.roll_back(self._key, ""))
             while True:
                 self._wake = trio.Event()
-                pause_s = await self.round()
+                pause_s = await self.run_round()
                 self.dead_letter_count = await self._keeper.use(
                     lambda books: books.outbox.count_dead_letters(self._key)
                 )
@@ -142,29 +154,29 @@ class Teller:
 
     async def remaining(self) -> int:
         """Taps that are still to be told, those that are refused left out."""
-        return await self._keeper.use(lambda books: books.outbox.count_untold(self._key))
+        return await self._keeper.use(lambda books: books.outbox.count_queued(self._key))
 
     async def undelivered(self) -> int:
         """Count everything that the backend lacks: queued taps, dead letters, and money entries not yet posted."""
         unposted = await self._keeper.count_unposted()  # First, so that a tap posted meanwhile is not missed.
         return unposted + await self._keeper.use(lambda books: books.outbox.count_undelivered(self._key))
 
-    async def refused(self) -> list[str]:
+    async def dead_letter_ids(self) -> list[str]:
         """Return the ids of the taps on the dead-letter list."""
-        return [name.hex() for name in await self._keeper.use(lambda books: books.outbox.refused(self._key))]
+        return [name.hex() for name in await self._keeper.use(lambda books: books.outbox.dead_letter_ids(self._key))]
 
-    async def tell_again(self) -> None:
+    async def resend(self) -> None:
         """Everything, from the beginning, and at once."""
         self._unanswered = None
-        await self._keeper.use(lambda books: books.outbox.tell_again([self._key]))
+        await self._keeper.use(lambda books: books.outbox.reset_cursors([self._key]))
         self._wake.set()
 
-    async def round(self) -> float:
+    async def run_round(self) -> float:
         """Send one batch or a probe, and one dead letter if it is due. Return the seconds until the next round."""
         page, pause_s = await self._next_page(), UPSTREAM_POLL_S
         if page.document is None:
             if await self.remaining():
-                self._say(_NO_DOCUMENT)
+                self._report_error(_NO_DOCUMENT)
             return pause_s
         if page.events:
             pause_s = await self._deliver(page)
@@ -173,33 +185,33 @@ class Teller:
         may_retry = (self.reached or not page.events) and trio.current_time() >= self._dead_letters.due_s
         return 0.0 if may_retry and await self._retry_dead_letter() else pause_s
 
-    async def _next_page(self) -> Page:
+    async def _next_page(self) -> OutboxPage:
         """What was sent last, the same to the byte, if perhaps only its answer was lost; else what changed since."""
-        wanted = self._delivery.events_wanted
+        wanted = self._delivery.batch_size
         if self._unanswered is not None and len(self._unanswered.events) <= wanted:
             return self._unanswered
-        return await self._keeper.use(lambda books: books.untold(self._key, wanted))
+        return await self._keeper.use(lambda books: books.next_page(self._key, wanted))
 
-    async def _deliver(self, page: Page) -> float:
-        delivery, cut = self._delivery, self._delivery.cut
+    async def _deliver(self, page: OutboxPage) -> float:
+        delivery, cut = self._delivery, self._delivery.nonce
         self._unanswered, started_s = page, trio.current_time()
         answer = await self._send(page, cut)
-        step = delivery.answered(len(page.events), answer, trio.current_time() - started_s)
-        if step is Step.MOVE:
+        step = delivery.on_response(len(page.events), answer, trio.current_time() - started_s)
+        if step is DeliveryStep.ADVANCE:
             await self._report_delivered(page)
-        elif step is Step.DEAD_LETTER:
-            await self._keeper.use(lambda books: books.refuse(self._key, page, answer.sentence))
-            self._notify(TapRefused(page.events[0], answer.sentence))
-        elif step is Step.CONTROL:
-            if answer.kind is Kind.SLOW:
-                self._say(answer.sentence)  # Control requests may take as long again.
-            delivery.control_answered(len(page.events), answer, await self._send_control(page) or answer)
-        if step is not Step.REPEAT or cut != delivery.cut:
+        elif step is DeliveryStep.DEAD_LETTER:
+            await self._keeper.use(lambda books: books.add_dead_letter(self._key, page, answer.message))
+            self._notify(TapRefused(page.events[0], answer.message))
+        elif step is DeliveryStep.CONTROL:
+            if answer.kind is DeliveryStatus.TIMED_OUT:
+                self._report_error(answer.message)  # Control requests may take as long again.
+            delivery.on_control_response(len(page.events), answer, await self._send_control(page) or answer)
+        if step is not DeliveryStep.RETRY or cut != delivery.nonce:
             self._unanswered = None
-        self._say(delivery.trouble)
+        self._report_error(delivery.last_error)
         return delivery.pause_s
 
-    async def _send_control(self, failed: Page) -> Answer | None:
+    async def _send_control(self, failed: OutboxPage) -> BackendResponse | None:
         """Send other taps singly until one is accepted. Return the last response, or None if there is no other tap."""
         tried, answer = {failed.events[0].tap} if len(failed.events) == 1 else set(), None
         spread = [next(self._samples) * _GOLDEN_RATIO % 1 for _ in range(CONTROL_SAMPLES)]
@@ -209,24 +221,24 @@ class Teller:
                 continue
             tried.add(page.events[0].tap)
             answer = await self._send(page)
-            if answer.kind is Kind.TAKEN:
+            if answer.kind is DeliveryStatus.ACCEPTED:
                 self._control = page
             if not answer.may_be_bad_record:
                 break
         return answer
 
-    async def _probe(self, empty: Page) -> None:
+    async def _probe(self, empty: OutboxPage) -> None:
         """Check that an idle backend works and has lost nothing."""
-        had_failed = self.trouble not in {"", _NOT_CONTACTED}
+        had_failed = self.last_error not in {"", _NOT_CONTACTED}
         answer = await self._send(empty)
         if self._delivery.adopt_clock(answer):
             answer = await self._send(empty)
         if answer.may_be_bad_record and (delivered := await self._sample(0.0)).events:
             answer = await self._send(delivered)  # Some receivers fail on an empty batch.
         if had_failed and self.reached:
-            self._notify(Recovered())
-        self._say(answer.sentence)
-        self._probe_due = trio.current_time() + max(self._backend.probe_s, min(answer.pause_s, ASKED_S_MAX))
+            self._notify(BackendRecovered())
+        self._report_error(answer.message)
+        self._probe_due = trio.current_time() + max(self._backend.probe_s, min(answer.pause_s, RETRY_AFTER_S_MAX))
 
     async def _retry_dead_letter(self) -> bool:
         """Retry the next dead letter, and return whether it was delivered."""
@@ -237,39 +249,39 @@ class Teller:
             schedule.finish_pass(started_s)
             return False
         answer = await self._send(page)
-        schedule.retried(page.changes[0].number, answer, started_s, trio.current_time())
-        if answer.kind is Kind.TAKEN:
+        schedule.record_attempt(page.changes[0].number, answer, started_s, trio.current_time())
+        if answer.kind is DeliveryStatus.ACCEPTED:
             await self._report_delivered(page)
-        return answer.kind is Kind.TAKEN
+        return answer.kind is DeliveryStatus.ACCEPTED
 
-    async def _send(self, page: Page, cut: int | None = None) -> Answer:
+    async def _send(self, page: OutboxPage, cut: int | None = None) -> BackendResponse:
         """Make one request and record an acknowledgement or a loss. Without `cut`, the request's bytes are unique."""
         assert page.document is not None, "nothing is sent before the venue document arrives"
-        cut = self._delivery.unique_cut() if cut is None else cut
+        cut = self._delivery.unique_nonce() if cut is None else cut
         checkpoint = await self._checkpoint() if self._backend.keeps_cursor else ""
-        answer = await self._backend.tell(page.document, page.events, cut, self._delivery.clock_s, checkpoint)
-        if answer.kind is Kind.ROLLED_BACK:
+        answer = await self._backend.deliver(page.document, page.events, cut, self._delivery.clock_s, checkpoint)
+        if answer.kind is DeliveryStatus.ROLLED_BACK:
             self._unanswered = self._control = None
             await self._keeper.use(lambda books: books.outbox.roll_back(self._key, answer.checkpoint))
-            self._notify(RolledBack(await self.undelivered()))
-        elif answer.kind is Kind.TAKEN:
+            self._notify(BackendRolledBack(await self.undelivered()))
+        elif answer.kind is DeliveryStatus.ACCEPTED:
             if answer.is_html:
                 self._warn_of_html()
             if page.events:
-                await self._keeper.use(lambda books: books.taken(self._key, page, answer.checkpoint))
-            self.trouble, self._probe_due = "", trio.current_time() + self._backend.probe_s
+                await self._keeper.use(lambda books: books.mark_delivered(self._key, page, answer.checkpoint))
+            self.last_error, self._probe_due = "", trio.current_time() + self._backend.probe_s
         return answer
 
     async def _checkpoint(self) -> str:
         return await self._keeper.use(lambda books: books.outbox.journal.latest(self._key))
 
-    async def _sample(self, fraction: float) -> Page:
+    async def _sample(self, fraction: float) -> OutboxPage:
         return await self._keeper.use(lambda books: books.sample(self._key, fraction))
 
-    async def _report_delivered(self, page: Page) -> None:
-        self.told += len(page.events)
+    async def _report_delivered(self, page: OutboxPage) -> None:
+        self.delivered_count += len(page.events)
         self._control = None
-        self._notify(Told(len(page.events), await self.undelivered()))
+        self._notify(TapsDelivered(len(page.events), await self.undelivered()))
 
     def _warn_of_html(self) -> None:
         if not self.warning:
@@ -280,8 +292,8 @@ class Teller:
             )
             self._notify(BackendWarning(self.warning))
 
-    def _say(self, trouble: str) -> None:
+    def _report_error(self, trouble: str) -> None:
         """Report a failure once, not at every attempt."""
-        if trouble and trouble != self.trouble:
-            self.trouble = trouble
-            self._notify(Waiting(trouble))
+        if trouble and trouble != self.last_error:
+            self.last_error = trouble
+            self._notify(BackendUnavailable(trouble))

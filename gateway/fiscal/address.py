@@ -17,7 +17,7 @@ class BadApiAddress(LocalError):
     """What was given is not the address of a fiscal API."""
 
 
-def parse_api(text: str) -> WebAddress:
+def parse_api_address(text: str) -> WebAddress:
     """The API's address as the operator gives it, or :class:`BadApiAddress`."""
     try:
         parts = urlsplit(text)
@@ -26,12 +26,12 @@ def parse_api(text: str) -> WebAddress:
         raise BadApiAddress(f"{redact_address(text)!r} is no address: its host or port is invalid") from None
     if parts.scheme not in _PORTS or not host or parts.path.strip("/") or parts.query or parts.username is not None:
         raise BadApiAddress("the fiscal API's address is https://HOST or https://HOST:PORT, and nothing behind it")
-    if parts.scheme == "http" and not _is_here(host):
+    if parts.scheme == "http" and not _is_loopback(host):
         raise BadApiAddress(f"keys and sales would go to {host} in the open: write https. http is for 127.0.0.1 alone")
     return WebAddress(host, port or _PORTS[parts.scheme], "/", parts.scheme == "https")
 
 
-def _is_here(host: str) -> bool:
+def _is_loopback(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

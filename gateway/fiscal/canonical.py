@@ -21,7 +21,7 @@ JsonObject: TypeAlias = Mapping[str, Json]
 _REPLACED: Final = str.maketrans({"&": "+", "<": "‹", ">": "›"})
 
 
-class Base64(Enum):
+class Base64Alphabet(Enum):
     """The alphabet of a hash."""
 
     STANDARD = "standard"
@@ -30,7 +30,7 @@ class Base64(Enum):
     """With `-` and `_` (RFC 4648, 5)."""
 
 
-def canonical(value: Json) -> bytes:
+def canonical_json(value: Json) -> bytes:
     """The one encoding of this value.
 
     >>> canonical({"b": "é", "a": [True]})
@@ -39,13 +39,13 @@ def canonical(value: Json) -> bytes:
     return rfc8785.dumps(value)
 
 
-def in_base64(data: bytes, alphabet: Base64) -> str:
+def encode_base64(data: bytes, alphabet: Base64Alphabet) -> str:
     """With padding, in both alphabets."""
-    encode = base64.standard_b64encode if alphabet is Base64.STANDARD else base64.urlsafe_b64encode
+    encode = base64.standard_b64encode if alphabet is Base64Alphabet.STANDARD else base64.urlsafe_b64encode
     return encode(data).decode("ascii")
 
 
-def clean(text: str, chars_max: int) -> str:
+def sanitise_text(text: str, chars_max: int) -> str:
     """A text that everybody encodes alike, and no longer than this. It may come out empty.
 
     >>> clean("Fish & chips\\u2028 <small>", 16)

@@ -13,19 +13,19 @@ import click
 import trio
 
 from gateway.fiscal import service
-from gateway.fiscal.address import parse_api
-from gateway.fiscal.agent import News
-from gateway.fiscal.client import PATIENCE_S
+from gateway.fiscal.address import parse_api_address
+from gateway.fiscal.agent import AgentProgress
+from gateway.fiscal.client import REQUEST_TIMEOUT_S
 from gateway.fiscal.company import EXAMPLE, Company, read_company
-from gateway.fiscal.export import check_export, exported
-from gateway.fiscal.formats import amount, stamp
-from gateway.fiscal.outbox import NotSetUp, Outbox, look_into_outbox, open_outbox
-from gateway.fiscal.probe import probe as ask_all
-from gateway.fiscal.probe_requests import Bench
-from gateway.fiscal.reset import left_lines, reset_register
+from gateway.fiscal.export import build_export, check_export
+from gateway.fiscal.formats import format_euros, format_timestamp
+from gateway.fiscal.outbox import FiscalOutbox, NotSetUp, open_outbox, open_outbox_read_only
+from gateway.fiscal.probe import run_probes as ask_all
+from gateway.fiscal.probe_requests import ProbeSession
+from gateway.fiscal.reset import reset_register, unsent_rows
 from gateway.fiscal.setup import Setup, key_path
-from gateway.fiscal.status import standings
-from mesh.commands.output import errors_shown, say
+from gateway.fiscal.status import register_statuses
+from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.text import decode_text
@@ -33,11 +33,11 @@ from mesh.errors import LocalError
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.system.files import read_file, require_absent, write_new_file
 from mesh.shell.system.output import Output
-from mesh.shell.system.runtime import REAL
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
 
 COMPANY: Final = "company"
-_PROBE: Final = "tapmesh probe"
+_PROBE_REGISTER: Final = "tapmesh probe"
 """The register that the probe's own system stands for."""
 _COMPANY_BYTES_MAX: Final = 256 * 1024
 _EXPORT_BYTES_MAX: Final = 4 * 1024**3
@@ -57,7 +57,7 @@ def fiscal() -> None:
     """Declare each sale to the fiscal API of France. It was never tried with the real one: see docs/FISCAL.md."""
 
 
-def _example(context: click.Context, _parameter: click.Parameter, value: bool) -> None:
+def _print_example(context: click.Context, _parameter: click.Parameter, value: bool) -> None:
     if value:
         click.echo(EXAMPLE, nl=False)
         context.exit()
@@ -73,7 +73,7 @@ def _example(context: click.Context, _parameter: click.Parameter, value: bool) -
     is_flag=True,
     is_eager=True,
     expose_value=False,
-    callback=_example,
+    callback=_print_example,
     help="Print a COMPANY file to begin with.",
 )
 def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> None:
@@ -81,7 +81,7 @@ def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> 
 
     Run it again after any failure, or with more registers: what is there already is found, and nothing is made twice.
     """
-    with errors_shown():
+    with exit_on_error():
         text = read_file(company, bytes_max=_COMPANY_BYTES_MAX, meaning="the company's file")
         read = read_company(text)
         identity = load_identity(directory)
@@ -89,20 +89,20 @@ def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> 
             address = api or outbox.fact(service.API)
             if address is None:
                 raise LocalError("say where the fiscal API is: --api https://HOST. Nothing was sent")
-            parse_api(address)
-            _require_same(outbox, address)
+            parse_api_address(address)
+            _require_same_api(outbox, address)
             found = run_interruptible(
-                partial(_set_up, read, outbox, Setup(read, identity.root.venue_id, say), directory, address, key)
+                partial(_set_up, read, outbox, Setup(read, identity.root.venue_id, echo), directory, address, key)
             )
             outbox.keep_fact(COMPANY, decode_text(text))
             outbox.keep_fact(service.ZONE, read.time_zone)
-            outbox.keep_fact(service.SETTINGS, json.dumps(read.settings.as_texts()))
-            known = json.loads(outbox.fact(service.FOUND) or "[]")
-            outbox.keep_fact(service.FOUND, json.dumps(sorted({*known, *found})))
-    say("Everything is set up. 'tapmesh fiscal run' sends the sales")
+            outbox.keep_fact(service.SETTINGS, json.dumps(read.settings.as_strings()))
+            known = json.loads(outbox.fact(service.PREEXISTING_SYSTEMS) or "[]")
+            outbox.keep_fact(service.PREEXISTING_SYSTEMS, json.dumps(sorted({*known, *found})))
+    echo("Everything is set up. 'tapmesh fiscal run' sends the sales")
 
 
-def _require_same(outbox: Outbox, address: str) -> None:
+def _require_same_api(outbox: FiscalOutbox, address: str) -> None:
     known = outbox.fact(service.API)
     if known is not None and known != address and outbox.systems():
         raise LocalError(
@@ -112,14 +112,14 @@ def _require_same(outbox: Outbox, address: str) -> None:
 
 
 async def _set_up(
-    company: Company, outbox: Outbox, steps: Setup, directory: Path, address: str, key: Path | None
+    company: Company, outbox: FiscalOutbox, steps: Setup, directory: Path, address: str, key: Path | None
 ) -> list[str]:
     if not key_path(directory).exists():
         if key is None:
             raise LocalError("the account's key is needed the first time: --key FILE. Nothing was sent")
-        await steps.unit_key(service.line_to(address, key).client(), directory)
+        await steps.create_unit_key(service.make_client_factory(address, key).client(), directory)
     outbox.keep_fact(service.API, address)
-    return await steps.systems(service.line_of(outbox, directory).client(), outbox)
+    return await steps.systems(service.load_client_factory(outbox, directory).client(), outbox)
 
 
 @fiscal.command()
@@ -134,7 +134,7 @@ async def _set_up(
     "--patience",
     "patience_s",
     type=click.FloatRange(0.1, 600),
-    default=PATIENCE_S,
+    default=REQUEST_TIMEOUT_S,
     show_default=True,
     help="Seconds for an answer; then the same request is sent again.",
 )
@@ -144,9 +144,9 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
-    def tell(news: News) -> None:
-        if news.trouble:
-            output.emit("trouble", f"{news.register}: {news.trouble}", register=news.register, text=news.trouble)
+    def tell(news: AgentProgress) -> None:
+        if news.error:
+            output.emit("trouble", f"{news.register}: {news.error}", register=news.register, text=news.error)
         elif news.sale is not None:
             text = None if news.waiting else f"{news.register}: all is declared, up to receipt {news.sale.receipt}"
             output.emit("declared", text, register=news.register, receipt=news.sale.receipt, waiting=news.waiting)
@@ -165,7 +165,7 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
-    with errors_shown():
+    with exit_on_error():
         trio.run(main)
 
 
@@ -174,13 +174,13 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
 @_JSON
 def status(directory: Path, *, as_json: bool) -> None:
     """Show what each register has declared, and what waits. Also while the agent runs."""
-    with errors_shown(), look_into_outbox(directory) as outbox:
-        found = standings(directory, load_identity(directory).root, outbox)
+    with exit_on_error(), open_outbox_read_only(directory) as outbox:
+        found = register_statuses(directory, load_identity(directory).root, outbox)
         if as_json:
-            say(json.dumps([asdict(one) for one in found]))
+            echo(json.dumps([asdict(one) for one in found]))
             return
         for one in found:
-            say(one.line)
+            echo(one.line)
 
 
 @fiscal.command()
@@ -192,33 +192,33 @@ def probe(directory: Path, answers: Path) -> None:
     It makes a system of its own there and sends some fifty small records. Never on a live account: they would stand in
     its journal for ever.
     """
-    with errors_shown():
+    with exit_on_error():
         require_absent(answers)
         identity = load_identity(directory)
         with open_outbox(directory) as outbox:
             address = outbox.fact(service.API) or ""
-            if parse_api(address or "https://-").host.startswith("live"):
+            if parse_api_address(address or "https://-").host.startswith("live"):
                 raise LocalError(
                     f"{address} is a live account: what the probe sends would stand in its journal for ever"
                 )
-            steps = Setup(_company_of(outbox), identity.root.venue_id, say)
+            steps = Setup(_load_company(outbox), identity.root.venue_id, echo)
             run_interruptible(partial(_probe, outbox, steps, directory, identity.root, answers))
 
 
-async def _probe(outbox: Outbox, steps: Setup, directory: Path, root: VenueRoot, answers: Path) -> None:
-    client = service.line_of(outbox, directory).client()
+async def _probe(outbox: FiscalOutbox, steps: Setup, directory: Path, root: VenueRoot, answers: Path) -> None:
+    client = service.load_client_factory(outbox, directory).client()
     location = next((outbox.fact(f"location of {one.register}") for one in outbox.systems()), None)
-    system, _ = await steps.system(client, _PROBE, location or "", 0)
-    declared = service.declared_of(outbox, system, root)
-    bench = Bench(client, system.id, declared.codes, declared.zone, answers, declared.settings)
+    system, _ = await steps.ensure_system(client, _PROBE_REGISTER, location or "", 0)
+    declared = service.load_register_config(outbox, system, root)
+    bench = ProbeSession(client, system.id, declared.codes, declared.zone, answers, declared.settings)
     try:
         async for finding in ask_all(bench):
-            say(f"{finding.question}\n    {finding.answer}")
+            echo(f"{finding.question}\n    {finding.answer}")
     finally:
         with trio.CancelScope(shield=True):
             await steps.decommission(client, system.id)
-    outbox.keep_fact(service.SETTINGS, json.dumps(bench.settings.as_texts()))
-    say(f"The agent goes by this from its next start. Every call and answer is in {answers}")
+    outbox.keep_fact(service.SETTINGS, json.dumps(bench.settings.as_strings()))
+    echo(f"The agent goes by this from its next start. Every call and answer is in {answers}")
 
 
 @fiscal.command()
@@ -231,21 +231,24 @@ def reset(register: str, directory: Path, unsent: Path | None) -> None:
     The API takes no sale that is older. The old system is decommissioned; what it never got is listed here, and in
     every export.
     """
-    with errors_shown():
+    with exit_on_error():
         if unsent is not None:
             require_absent(unsent)
         identity = load_identity(directory)
         with open_outbox(directory) as outbox:
-            steps = Setup(_company_of(outbox), identity.root.venue_id, say)
+            steps = Setup(_load_company(outbox), identity.root.venue_id, echo)
             done = run_interruptible(partial(reset_register, directory, identity.root, outbox, register, steps))
-            zone = service.declared_of(outbox, done.system, identity.root).zone
-        lines = [f"{number},{stamp(time_ms, zone)},{amount(minor)}" for number, time_ms, minor in left_lines(done.left)]
+            zone = service.load_register_config(outbox, done.system, identity.root).zone
+        lines = [
+            f"{number},{format_timestamp(time_ms, zone)},{format_euros(minor)}"
+            for number, time_ms, minor in unsent_rows(done.unsent)
+        ]
         if unsent is not None:
             write_new_file(unsent, "\n".join(["receipt,time,with VAT", *lines, ""]).encode())
         else:
             for line in lines:
-                say(line)
-        say(f"{register} sells on with a new system. {len(lines)} sales are left for the accountant to declare")
+                echo(line)
+        echo(f"{register} sells on with a new system. {len(lines)} sales are left for the accountant to declare")
 
 
 @fiscal.command()
@@ -257,12 +260,12 @@ def export(file: Path, directory: Path) -> None:
     Signed sales, closings, what the API was sent and answered. Keep it for six years, with the venue's certificate:
     'tapmesh fiscal check' needs nothing else.
     """
-    with errors_shown(), look_into_outbox(directory) as outbox:
+    with exit_on_error(), open_outbox_read_only(directory) as outbox:
         require_absent(file)
         zone = outbox.fact(service.ZONE) or "Europe/Paris"
-        data = exported(directory, load_identity(directory).root, outbox, zone, REAL.unix_ms())
+        data = build_export(directory, load_identity(directory).root, outbox, zone, SYSTEM_RUNTIME.unix_ms())
         write_new_file(file, data)
-    say(f"{file} has {len(data):,} bytes. Check it with: tapmesh fiscal check {file} --root {directory / ROOT_FILE}")
+    echo(f"{file} has {len(data):,} bytes. Check it with: tapmesh fiscal check {file} --root {directory / ROOT_FILE}")
 
 
 @fiscal.command()
@@ -270,13 +273,13 @@ def export(file: Path, directory: Path) -> None:
 @click.option("--root", type=_FILE, required=True, help="The venue's certificate, from whoever keeps it.")
 def check(file: Path, root: Path) -> None:
     """Check an export by the venue's certificate alone: every signature, every table."""
-    with errors_shown():
+    with exit_on_error():
         authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
         found = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
-    say(f"{found.entries} entries are signed and whole. {found.declared} of {found.sales} sales have the API's answer")
+    echo(f"{found.entries} entries are signed and whole. {found.declared} of {found.sales} sales have the API's answer")
 
 
-def _company_of(outbox: Outbox) -> Company:
+def _load_company(outbox: FiscalOutbox) -> Company:
     text = outbox.fact(COMPANY)
     if text is None:
         raise NotSetUp("nothing was set up here yet: run 'tapmesh fiscal setup' first")

@@ -76,59 +76,59 @@ def read_company(data: bytes) -> Company:
         raise BadCompany(
             f"the company's file is not TOML: {error}. 'tapmesh fiscal setup --example' shows one"
         ) from error
-    company = _table(found, "company")
-    siren = _text(company, "siren", r"[0-9]{9}", "9 digits")
+    company = _require_table(found, "company")
+    siren = _require_text(company, "siren", r"[0-9]{9}", "9 digits")
     places = found.get("location")
     if not isinstance(places, list) or not places:
-        raise _bad("there is no [[location]]")
-    locations = tuple(_location(place, siren) for place in places)
+        raise _invalid("there is no [[location]]")
+    locations = tuple(_parse_location(place, siren) for place in places)
     registers = [name for one in locations for name in one.registers]
     if len(set(registers)) < len(registers) or len(registers) > _REGISTERS_MAX:
-        raise _bad(f"each register is named once, and there are at most {_REGISTERS_MAX}")
+        raise _invalid(f"each register is named once, and there are at most {_REGISTERS_MAX}")
     return Company(
-        legal_name=_text(company, "legal_name"),
-        trade_name=_text(company, "trade_name"),
+        legal_name=_require_text(company, "legal_name"),
+        trade_name=_require_text(company, "trade_name"),
         siren=siren,
-        fiscal_year_ends=_text(
+        fiscal_year_ends=_require_text(
             company, "fiscal_year_ends", r"(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])", "month and day, as 12-31"
         ),
-        proof=_text(company, "proof", "|".join(_PROOFS), f"one of {', '.join(_PROOFS)}"),
-        time_zone=_text({"time_zone": "Europe/Paris", **company}, "time_zone"),
+        proof=_require_text(company, "proof", "|".join(_PROOFS), f"one of {', '.join(_PROOFS)}"),
+        time_zone=_require_text({"time_zone": "Europe/Paris", **company}, "time_zone"),
         locations=locations,
-        settings=read_settings(_table(found, "settings") if "settings" in found else {}),
+        settings=read_settings(_require_table(found, "settings") if "settings" in found else {}),
     )
 
 
-def _location(place: object, siren: str) -> Location:
+def _parse_location(place: object, siren: str) -> Location:
     if not isinstance(place, Mapping):
-        raise _bad("a location is a table: [[location]]")
-    name = _text(place, "name")
+        raise _invalid("a location is a table: [[location]]")
+    name = _require_text(place, "name")
     if len(name) > _LOCATION_CHARS_MAX:
-        raise _bad(f"the API takes at most {_LOCATION_CHARS_MAX} characters for a location, and {name!r} is longer")
-    siret = _text(place, "siret", r"[0-9]{14}", "14 digits")
+        raise _invalid(f"the API takes at most {_LOCATION_CHARS_MAX} characters for a location, and {name!r} is longer")
+    siret = _require_text(place, "siret", r"[0-9]{14}", "14 digits")
     if not siret.startswith(siren):
-        raise _bad(f"a siret begins with the company's siren, and {siret} does not begin with {siren}")
+        raise _invalid(f"a siret begins with the company's siren, and {siret} does not begin with {siren}")
     registers = place.get("registers")
     if not isinstance(registers, list) or not all(isinstance(one, str) and one for one in registers):
-        raise _bad(f'{name!r} needs its registers: registers = ["Bar A", "Bar B"]')
+        raise _invalid(f'{name!r} needs its registers: registers = ["Bar A", "Bar B"]')
     return Location(name, siret, tuple(registers))
 
 
-def _table(found: Mapping[str, object], name: str) -> Mapping[str, object]:
+def _require_table(found: Mapping[str, object], name: str) -> Mapping[str, object]:
     table = found.get(name)
     if not isinstance(table, Mapping):
-        raise _bad(f"there is no [{name}]")
+        raise _invalid(f"there is no [{name}]")
     return table
 
 
-def _text(table: Mapping[str, object], name: str, pattern: str = "", rule: str = "") -> str:
+def _require_text(table: Mapping[str, object], name: str, pattern: str = "", rule: str = "") -> str:
     value = table.get(name)
     if not isinstance(value, str) or not 1 <= len(value) <= _TEXT_CHARS_MAX or not value.isprintable():
-        raise _bad(f"{name} must be a text of 1 to {_TEXT_CHARS_MAX} characters")
+        raise _invalid(f"{name} must be a text of 1 to {_TEXT_CHARS_MAX} characters")
     if pattern and re.fullmatch(pattern, value) is None:
-        raise _bad(f"{name} must be {rule}, not {value!r}")
+        raise _invalid(f"{name} must be {rule}, not {value!r}")
     return value
 
 
-def _bad(why: str) -> BadCompany:
+def _invalid(why: str) -> BadCompany:
     return BadCompany(f"in the company's file {why}. Nothing was sent. 'tapmesh fiscal setup --example' shows one")

@@ -25,8 +25,8 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 from gateway.fiscal.closings import CLOSING_COLUMNS, SALE_COLUMNS, Signed, closing_rows, sale_rows
-from gateway.fiscal.formats import stamp
-from gateway.fiscal.outbox import Outbox
+from gateway.fiscal.formats import format_timestamp
+from gateway.fiscal.outbox import FiscalOutbox
 from gateway.settlement.database import DATABASE_FILE, open_read_only, select
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
@@ -36,8 +36,8 @@ from mesh.entries.catalogue import decode_catalogue
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
 
-_LEFT_COLUMNS: Final = ("certificate", "receipt", "log", "seq", "given up at")
-_MEMBER_BYTES_MAX: Final = 4 * 1024**3
+_UNSENT_COLUMNS: Final = ("certificate", "receipt", "log", "seq", "given up at")
+_UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 
 
 class BadExport(PeerError):
@@ -45,7 +45,7 @@ class BadExport(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class ExportSummary:
     """What a good export holds."""
 
     entries: int
@@ -54,16 +54,18 @@ class Checked:
     """Sales of which the API's answer is there."""
 
 
-def exported(directory: Path, root: VenueRoot, outbox: Outbox, zone: str, now_ms: int) -> bytes:
+def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int) -> bytes:
     """The ZIP file. Reads the ledger, also while the service runs."""
     with closing(open_read_only(directory / DATABASE_FILE, root.venue_id)) as db:
         logs = [
             (number, parse_genesis(genesis, root)) for number, genesis in select(db, "SELECT number, genesis FROM log")
         ]
         query = "SELECT data FROM entry WHERE log = ? ORDER BY seq, id"
-        entries = [data for number, genesis in logs if _is_wanted(genesis) for (data,) in select(db, query, (number,))]
+        entries = [
+            data for number, genesis in logs if _is_exported(genesis) for (data,) in select(db, query, (number,))
+        ]
     left = [
-        (f"{one.serial:x}", one.receipt, one.log_id.hex(), one.seq, stamp(one.at_ms, ZoneInfo(zone)))
+        (f"{one.serial:x}", one.receipt, one.log_id.hex(), one.seq, format_timestamp(one.at_ms, ZoneInfo(zone)))
         for one in outbox.sales()
         if not one.record
     ]
@@ -72,24 +74,24 @@ def exported(directory: Path, root: VenueRoot, outbox: Outbox, zone: str, now_ms
     written = BytesIO()
     with zipfile.ZipFile(written, "w", zipfile.ZIP_DEFLATED) as file:
         file.writestr("about.json", json.dumps({"time_zone": zone, "written_ms": now_ms}))
-        file.writestr("entries.jsonl", _lines({"entry": b64encode(data).decode()} for data in entries))
-        for name, table in _tables(_signed(entries, root), zone).items():
+        file.writestr("entries.jsonl", _json_lines({"entry": b64encode(data).decode()} for data in entries))
+        for name, table in _build_tables(_verify_entries(entries, root), zone).items():
             file.writestr(name, table)
-        file.writestr("records.jsonl", _lines(requests))
-        file.writestr("left.csv", _csv(_LEFT_COLUMNS, left))
+        file.writestr("records.jsonl", _json_lines(requests))
+        file.writestr("left.csv", _csv(_UNSENT_COLUMNS, left))
     return written.getvalue()
 
 
-def check_export(data: bytes, root: VenueRoot) -> Checked:
+def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
     """Verify every signature, make the tables again, and compare; or :class:`BadExport` or another `PeerError`."""
     try:
         with zipfile.ZipFile(BytesIO(data)) as file:
-            if sum(one.file_size for one in file.infolist()) > _MEMBER_BYTES_MAX:
+            if sum(one.file_size for one in file.infolist()) > _UNPACKED_BYTES_MAX:
                 raise BadExport("this file would unpack to more than any export")
             zone = json.loads(file.read("about.json"))["time_zone"]
             entries = [b64decode(json.loads(line)["entry"]) for line in file.read("entries.jsonl").splitlines()]
-            signed = _signed(entries, root)
-            for name, table in _tables(signed, zone).items():
+            signed = _verify_entries(entries, root)
+            for name, table in _build_tables(signed, zone).items():
                 if file.read(name) != table:
                     raise BadExport(f"{name} does not say what the signed entries say: somebody changed it")
             records = [json.loads(line) for line in file.read("records.jsonl").splitlines()]
@@ -97,25 +99,25 @@ def check_export(data: bytes, root: VenueRoot) -> Checked:
         raise BadExport(f"this is no whole export of 'tapmesh fiscal export': {error}") from error
     names = {json.loads(one["body"])["metadata"]["entry"] for one in records if one["status"] == 200}
     declared = sum(f"{one.entry.log_id.hex()}/{one.entry.seq}/1" in names for one in signed.sales)
-    return Checked(len(entries), len(signed.sales), declared)
+    return ExportSummary(len(entries), len(signed.sales), declared)
 
 
 @dataclass(frozen=True, slots=True)
-class _Signed:
+class _VerifiedSales:
     sales: list[Signed]
     names: dict[tuple[bytes, int], str]
 
 
-def _is_wanted(genesis: Genesis) -> bool:
+def _is_exported(genesis: Genesis) -> bool:
     roles = genesis.certificate.roles
     return (
         bool(roles & SELLING) if genesis.lane is Lane.MONEY else genesis.lane is Lane.CONTROL and Role.MANAGER in roles
     )
 
 
-def _signed(entries: Iterable[bytes], root: VenueRoot) -> _Signed:
+def _verify_entries(entries: Iterable[bytes], root: VenueRoot) -> _VerifiedSales:
     """Sales and products, once every entry is signed by a device of this venue and follows the one before it."""
-    found = _Signed([], {})
+    found = _VerifiedSales([], {})
     genesis: Genesis | None = None
     ids = set[bytes]()
     seen = set[tuple[int, bytes]]()
@@ -129,12 +131,12 @@ def _signed(entries: Iterable[bytes], root: VenueRoot) -> _Signed:
         verify_signature(data, genesis.certificate.log_key)
         ids.add(entry.id)
         with suppress(PeerError):
-            _take(found, genesis, entry, seen)
+            _collect_entry(found, genesis, entry, seen)
     found.sales.sort(key=lambda one: (one.author.serial, one.sale.number, one.entry.id))
     return found
 
 
-def _take(found: _Signed, genesis: Genesis, entry: Entry, seen: set[tuple[int, bytes]]) -> None:
+def _collect_entry(found: _VerifiedSales, genesis: Genesis, entry: Entry, seen: set[tuple[int, bytes]]) -> None:
     if entry.kind == Kind.SALE:
         sale = decode_sale(entry.body)
         if (key := (genesis.certificate.serial, sale.nonce)) not in seen:
@@ -145,7 +147,7 @@ def _take(found: _Signed, genesis: Genesis, entry: Entry, seen: set[tuple[int, b
         found.names.update({(prices.digest, one.number): one.name for one in prices.products})
 
 
-def _tables(signed: _Signed, zone: str) -> dict[str, bytes]:
+def _build_tables(signed: _VerifiedSales, zone: str) -> dict[str, bytes]:
     where = ZoneInfo(zone)
     return {
         "sales.csv": _csv(SALE_COLUMNS, sale_rows(signed.sales, signed.names, where)),
@@ -159,7 +161,7 @@ def _csv(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
     return written.getvalue().encode("utf-8-sig")
 
 
-def _lines(found: Iterable[object]) -> bytes:
+def _json_lines(found: Iterable[object]) -> bytes:
     return b"".join(_line(one) for one in found)
 
 

@@ -17,7 +17,7 @@ _TIME_MS_LAST: Final = 253_402_128_000_000
 """30 December 9999: a later time has no four digits for its year in some zone."""
 
 
-def amount(minor: int) -> str:
+def format_euros(minor: int) -> str:
     """Cents as euros.
 
     >>> amount(-5)
@@ -26,7 +26,7 @@ def amount(minor: int) -> str:
     return f"{'-' if minor < 0 else ''}{abs(minor) // 100}.{abs(minor) % 100:02}"
 
 
-def percentage(rate: int) -> str:
+def format_percentage(rate: int) -> str:
     """Hundredths of a percent as the shortest decimal.
 
     >>> percentage(550), percentage(2000)
@@ -35,7 +35,7 @@ def percentage(rate: int) -> str:
     return f"{rate // 100}.{rate % 100:02}".rstrip("0").rstrip(".")
 
 
-def stamp(time_ms: int, zone: tzinfo) -> str:
+def format_timestamp(time_ms: int, zone: tzinfo) -> str:
     """A time since 1970 as 25 characters: by the venue's clocks, with their distance from UTC.
 
     >>> from datetime import UTC

@@ -5,24 +5,26 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from gateway.fiscal.client import Client, Lost
-from gateway.fiscal.takeover import Held, read_held
+from gateway.fiscal.client import FiscalClient, RequestFailure
+from gateway.fiscal.takeover import RemoteRecord, parse_remote_record
 
-PAGE: Final = 100
+PAGE_SIZE: Final = 100
 PAGES_MAX: Final = 20_000
 """Two million records: more than forty registers sell in a long festival."""
 
 
-async def listed(client: Client, path: str, until: Callable[[object], bool] = lambda one: False) -> list[object] | Lost:
+async def list_collection(
+    client: FiscalClient, path: str, until: Callable[[object], bool] = lambda one: False
+) -> list[object] | RequestFailure:
     """All that `GET` of a collection gives, page by page, or up to the page that has what is looked for."""
     found: list[object] = []
     token = ""
     for _ in range(PAGES_MAX):
-        answer = await client.get(path, limit=str(PAGE), **({"token": token} if token else {}))
-        if isinstance(answer, Lost):
+        answer = await client.get(path, limit=str(PAGE_SIZE), **({"token": token} if token else {}))
+        if isinstance(answer, RequestFailure):
             return answer
-        if not answer.is_good or not isinstance(answer.body, Mapping):
-            return Lost(f"{path} cannot be read: {answer.words}", may_have_arrived=False)
+        if not answer.is_success or not isinstance(answer.body, Mapping):
+            return RequestFailure(f"{path} cannot be read: {answer.message}", may_have_arrived=False)
         results = answer.body.get("results")
         page = results if isinstance(results, list) else []
         found += page
@@ -30,10 +32,14 @@ async def listed(client: Client, path: str, until: Callable[[object], bool] = la
         token = str(pagination.get("token", "")) if isinstance(pagination, Mapping) else ""
         if not token or any(map(until, page)):
             return found
-    return Lost(f"{path} has more than {PAGES_MAX * PAGE:,} entries", may_have_arrived=False)
+    return RequestFailure(f"{path} has more than {PAGES_MAX * PAGE_SIZE:,} entries", may_have_arrived=False)
 
 
-async def held_records(client: Client) -> list[Held] | Lost:
+async def fetch_remote_records(client: FiscalClient) -> list[RemoteRecord] | RequestFailure:
     """Every record that the token may see."""
-    found = await listed(client, "/records")
-    return found if isinstance(found, Lost) else [one for one in map(read_held, found) if one is not None]
+    found = await list_collection(client, "/records")
+    return (
+        found
+        if isinstance(found, RequestFailure)
+        else [one for one in map(parse_remote_record, found) if one is not None]
+    )

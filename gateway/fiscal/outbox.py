@@ -22,7 +22,7 @@ from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.state import Chain
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
-from mesh.shell.system.lock import StoreInUse, exclusive
+from mesh.shell.system.lock import StoreInUse, lock_directory
 
 DIRECTORY: Final = "fiscal"
 FILE: Final = "outbox.db"
@@ -42,15 +42,15 @@ CREATE TABLE IF NOT EXISTS sale (
     system TEXT NOT NULL, record TEXT NOT NULL, at_ms INTEGER NOT NULL
 );
 """
-_SENDS: Final = """
+_SAVE_REQUEST: Final = """
 INSERT INTO request (key, system, sent_ms, tries, headers, body) VALUES (?, ?, ?, 1, ?, ?)
 ON CONFLICT (key) DO UPDATE SET tries = tries + 1, headers = excluded.headers, body = excluded.body
 """
-_ANSWERED: Final = "UPDATE request SET status = ?, answer = ?, trace = ?, answered_ms = ? WHERE key = ?"
+_SAVE_RESPONSE: Final = "UPDATE request SET status = ?, answer = ?, trace = ?, answered_ms = ? WHERE key = ?"
 Row: TypeAlias = tuple[Any, ...]
 
 
-class AgentRuns(LocalError):
+class AgentAlreadyRunning(LocalError):
     """Another agent has this file: two would send the same chain."""
 
 
@@ -59,23 +59,23 @@ class NotSetUp(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class System:
+class FiscalSystem:
     """A system of the API that stands for a register."""
 
     id: str
     register: str
     """The name in the register's certificate."""
-    turn: int
+    generation: int
     """How many systems the register had before."""
     rates: str
     """JSON of its `vat_rates` and `vat_exemptions`."""
     chain: Chain
-    is_over: bool = False
+    is_decommissioned: bool = False
     """It was decommissioned."""
 
 
 @dataclass(frozen=True, slots=True)
-class Sent:
+class ProcessedSale:
     """A sale that needs no more: the API has it, or, without a record, it was left to the accountant."""
 
     nonce: bytes
@@ -90,7 +90,7 @@ class Sent:
     at_ms: int
 
 
-class Outbox:
+class FiscalOutbox:
     """The open file. What is written is durable when a call returns, but for answers; after a `StorageError` end."""
 
     def __init__(self, db: apsw.Connection) -> None:
@@ -109,37 +109,39 @@ class Outbox:
         with self._transaction():
             self._db.execute("INSERT OR REPLACE INTO fact VALUES (?, ?)", (name, value))
 
-    def systems(self) -> list[System]:
+    def systems(self) -> list[FiscalSystem]:
         """All that there ever were, those that are over too."""
         rows = self._select("SELECT id, register, turn, rates, chain, is_over FROM system ORDER BY register, turn")
         return [
-            System(id_, register, turn, rates, decode_chain(chain), bool(is_over))
+            FiscalSystem(id_, register, turn, rates, decode_chain(chain), bool(is_over))
             for id_, register, turn, rates, chain, is_over in rows
         ]
 
-    def keep_system(self, system: System) -> None:
+    def keep_system(self, system: FiscalSystem) -> None:
         with self._transaction():
-            self._keep_system(system)
+            self._write_system(system)
 
-    def replace_system(self, old: System, new: System, left: Sequence[Sent]) -> None:
+    def replace_system(self, old: FiscalSystem, new: FiscalSystem, left: Sequence[ProcessedSale]) -> None:
         """A register gets another system; `left` are the sales that the old one never got."""
         with self._transaction():
-            self._keep_system(replace(old, is_over=True))
-            self._keep_system(new)
-            self._keep_sales(left)
+            self._write_system(replace(old, is_decommissioned=True))
+            self._write_system(new)
+            self._write_sales(left)
 
     # -- What is sent ----------------------------------------------------------------------------------------------
 
-    def sends(self, chain: Chain, now_ms: int) -> None:
+    def save_request(self, chain: Chain, now_ms: int) -> None:
         """Before the request of this chain leaves the machine."""
         assert chain.request is not None, "there is something to send"
         headers = dict(chain.request.headers)
         with self._transaction():
-            self._keep_chain(chain)
+            self._write_chain(chain)
             row = (headers["X-Idempotency-Key"], chain.system, now_ms, json.dumps(headers), chain.request.body)
-            self._db.execute(_SENDS, row)
+            self._db.execute(_SAVE_REQUEST, row)
 
-    def answered(self, before: Chain, chain: Chain, answer: Answer | None, now_ms: int, sent: Sent | None) -> None:
+    def queue_response(
+        self, before: Chain, chain: Chain, answer: Answer | None, now_ms: int, sent: ProcessedSale | None
+    ) -> None:
         """What became of the request of the chain `before`; `sent` is the sale that the API has now.
 
         Durable with the next request of any system, or with :meth:`flush`: an answer that a power cut takes along is
@@ -147,13 +149,13 @@ class Outbox:
         """
 
         def write() -> None:
-            self._keep_chain(chain)
+            self._write_chain(chain)
             if before.sending is not None and answer is not None:
                 key = before.sending.request.headers["X-Idempotency-Key"]
                 said = json.dumps(answer.body, ensure_ascii=False)
-                self._db.execute(_ANSWERED, (answer.status, said, answer.trace, now_ms, key))
+                self._db.execute(_SAVE_RESPONSE, (answer.status, said, answer.trace, now_ms, key))
             if sent is not None:
-                self._keep_sales([sent])
+                self._write_sales([sent])
 
         self._later.append(write)
 
@@ -163,18 +165,18 @@ class Outbox:
             with self._transaction():
                 pass
 
-    def keep_chain(self, chain: Chain) -> None:
+    def save_chain(self, chain: Chain) -> None:
         with self._transaction():
-            self._keep_chain(chain)
+            self._write_chain(chain)
 
-    def keep_sales(self, sales: Sequence[Sent]) -> None:
+    def save_sales(self, sales: Sequence[ProcessedSale]) -> None:
         with self._transaction():
-            self._keep_sales(sales)
+            self._write_sales(sales)
 
-    def sales(self) -> list[Sent]:
+    def sales(self) -> list[ProcessedSale]:
         """Every sale that needs no more, in the order in which that became known."""
         rows = self._select("SELECT * FROM sale ORDER BY rowid")
-        return [Sent(nonce, int(serial, 16), *rest) for nonce, serial, *rest in rows]
+        return [ProcessedSale(nonce, int(serial, 16), *rest) for nonce, serial, *rest in rows]
 
     def requests(self) -> list[Row]:
         """Everything that was sent, for the export: key, system, time, tries, headers, body, status, answer, trace."""
@@ -183,14 +185,14 @@ class Outbox:
 
     # -- Below -----------------------------------------------------------------------------------------------------
 
-    def _keep_system(self, one: System) -> None:
-        row = (one.id, one.register, one.turn, one.is_over, one.rates, encode_chain(one.chain))
+    def _write_system(self, one: FiscalSystem) -> None:
+        row = (one.id, one.register, one.generation, one.is_decommissioned, one.rates, encode_chain(one.chain))
         self._db.execute("INSERT OR REPLACE INTO system VALUES (?, ?, ?, ?, ?, ?)", row)
 
-    def _keep_chain(self, chain: Chain) -> None:
+    def _write_chain(self, chain: Chain) -> None:
         self._db.execute("UPDATE system SET chain = ? WHERE id = ?", (encode_chain(chain), chain.system))
 
-    def _keep_sales(self, sales: Sequence[Sent]) -> None:
+    def _write_sales(self, sales: Sequence[ProcessedSale]) -> None:
         rows = [
             (one.nonce, f"{one.serial:x}", one.log_id, one.seq, one.receipt, one.system, one.record, one.at_ms)
             for one in sales
@@ -198,12 +200,12 @@ class Outbox:
         self._db.executemany("INSERT OR IGNORE INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?)", rows)
 
     def _select(self, query: str, values: tuple[apsw.SQLiteValue, ...] = ()) -> list[Row]:
-        with _blamed():
+        with _storage_errors():
             return self._db.execute(query, values).fetchall()
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:
-        with _blamed():
+        with _storage_errors():
             self._db.execute("BEGIN IMMEDIATE")
             try:
                 for write in self._later:
@@ -218,7 +220,7 @@ class Outbox:
 
 
 @contextmanager
-def _blamed() -> Iterator[None]:
+def _storage_errors() -> Iterator[None]:
     try:
         yield
     except apsw.Error as error:
@@ -229,38 +231,39 @@ def _blamed() -> Iterator[None]:
 
 
 @contextmanager
-def open_outbox(directory: Path) -> Iterator[Outbox]:
-    """The file for writing; `directory` is the settlement service's. :class:`AgentRuns` where somebody has it."""
+def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
+    """The file for writing; `directory` is the settlement service's. :class:`AgentAlreadyRunning` where somebody has
+    it."""
     own = directory / DIRECTORY
     if not own.exists():
         make_new_directory(own)
     flags = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
     try:
-        with exclusive(own), closing(_connect(own / FILE, flags)) as db:
-            with _blamed():
+        with lock_directory(own), closing(_connect(own / FILE, flags)) as db:
+            with _storage_errors():
                 db.execute("PRAGMA journal_mode=wal")
                 db.execute("PRAGMA synchronous=FULL")
                 db.execute(_SCHEMA)
-            yield Outbox(db)
+            yield FiscalOutbox(db)
     except StoreInUse as error:
-        raise AgentRuns(
+        raise AgentAlreadyRunning(
             f"another 'tapmesh fiscal' works with {own}. Exactly one may: two would send each sale twice. Stop that "
             f"one first; nothing was changed"
         ) from error
 
 
 @contextmanager
-def look_into_outbox(directory: Path) -> Iterator[Outbox]:
+def open_outbox_read_only(directory: Path) -> Iterator[FiscalOutbox]:
     """To read, also while the agent runs."""
     path = directory / DIRECTORY / FILE
     if not path.exists():
         raise NotSetUp(f"there is no fiscal agent in {directory} yet: run 'tapmesh fiscal setup' first")
     with closing(_connect(path, apsw.SQLITE_OPEN_READONLY)) as db:
-        yield Outbox(db)
+        yield FiscalOutbox(db)
 
 
 def _connect(path: Path, flags: int) -> apsw.Connection:
-    with _blamed():
+    with _storage_errors():
         db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags | apsw.SQLITE_OPEN_URI)
         db.set_busy_timeout(_BUSY_MS)
         return db

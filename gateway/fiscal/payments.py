@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.fiscal.canonical import JsonObject, clean
-from gateway.fiscal.formats import amount
+from gateway.fiscal.canonical import JsonObject, sanitise_text
+from gateway.fiscal.formats import format_euros
 from gateway.fiscal.settings import WristbandPayment
-from mesh.entries.sale import Tender, TenderKind
+from mesh.entries.sale import PaymentMethod, Tender
 
 PAYMENTS_MAX: Final = 10
 _CARD_NUMBER: Final = re.compile(r"[*0-9]{4,19}")
@@ -25,7 +25,7 @@ _WRISTBANDS: Final[dict[WristbandPayment, JsonObject]] = {
 }
 
 
-def payments(tenders: Sequence[Tender], wristband: WristbandPayment) -> list[JsonObject]:
+def build_payments(tenders: Sequence[Tender], wristband: WristbandPayment) -> list[JsonObject]:
     """Each tender; a sale without any was free. What was given back is less than nothing.
 
     An order can be paid in more parts than the API takes. Then those of one kind are added up.
@@ -38,23 +38,24 @@ def payments(tenders: Sequence[Tender], wristband: WristbandPayment) -> list[Jso
             at = next((at for at, (one, _) in enumerate(found) if one == payment), len(found))
             found[at : at + 1] = [(payment, tender.amount_minor + sum(minor for _, minor in found[at : at + 1]))]
     return [
-        {**payment, "details": {"amount": amount(minor), "currency": "EUR"}} for payment, minor in found or [(_FREE, 0)]
+        {**payment, "details": {"amount": format_euros(minor), "currency": "EUR"}}
+        for payment, minor in found or [(_FREE, 0)]
     ]
 
 
 def _payment(tender: Tender, wristband: WristbandPayment, *, is_numbered: bool) -> JsonObject:
     said = tender.reference.decode("ascii", "replace") if is_numbered else ""
     match tender.kind:
-        case TenderKind.WRISTBAND:
+        case PaymentMethod.WRISTBAND:
             return _WRISTBANDS[wristband]
-        case TenderKind.CARD:
+        case PaymentMethod.CARD:
             return _card(said)
-        case TenderKind.CASH:
+        case PaymentMethod.CASH:
             return {"type": "CASH"}
-        case TenderKind.VOUCHER:
-            number = clean(said, _VOUCHER_CHARS_MAX)
+        case PaymentMethod.VOUCHER:
+            number = sanitise_text(said, _VOUCHER_CHARS_MAX)
             return {"type": "VOUCHER", "number": number, "kind": "SINGLE"} if number else _VOUCHER
-        case TenderKind.GIVEN:
+        case PaymentMethod.GIVEN:
             return _FREE
 
 

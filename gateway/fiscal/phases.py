@@ -33,7 +33,7 @@ class Buffer:
     """Of the next record."""
     since_ms: int = 0
     """When its first record happened."""
-    left: int | None = None
+    remaining: int | None = None
     """How many were to come behind the last one, as the API was told; None before the first."""
 
 
@@ -70,7 +70,7 @@ class Closing:
     buffer: Buffer
 
 
-class Why(Enum):
+class StopReason(Enum):
     """Why nothing more is sent."""
 
     REFUSED = "refused"
@@ -85,8 +85,8 @@ class Why(Enum):
 class Stopped:
     """People, or the agent, must do something first. Other systems go on."""
 
-    why: Why
-    before: Phase
+    reason: StopReason
+    previous: Phase
     message: str = ""
     """What the API said."""
 
@@ -106,17 +106,17 @@ class Due:
     """The oldest record that was not accepted."""
     behind: int = 0
     """How many there are behind it."""
-    about_id: str = ""
-    """The API's id of the record that `first` takes back; see :attr:`FiscalRecord.about`."""
+    original_id: str = ""
+    """The API's id of the record that `first` takes back; see :attr:`FiscalRecord.original_nonce`."""
 
 
 @dataclass(frozen=True, slots=True)
-class Connected:
+class ApiReachable:
     """The API answers again: it gave a token, for example."""
 
 
 @dataclass(frozen=True, slots=True)
-class Accepted:
+class RecordAccepted:
     """The API has the record."""
 
     record_id: str
@@ -126,7 +126,7 @@ class Accepted:
 
 
 @dataclass(frozen=True, slots=True)
-class NoAnswer:
+class ResponseLost:
     """None came, or one of 500 and more: whether the API has the record is not known.
 
     Say so too when the program starts while something was being sent.
@@ -139,65 +139,67 @@ class NotSent:
 
 
 @dataclass(frozen=True, slots=True)
-class NotFound:
+class RecordNotFound:
     """`GET /records` was read, and does not have the record whose answer was lost."""
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class RecordRejected:
     """The API will never take the request as it is."""
 
     message: str
 
 
 @dataclass(frozen=True, slots=True)
-class Corrected:
+class RejectionCorrected:
     """The cause of a refusal is gone."""
 
 
-Event: TypeAlias = Due | Connected | Accepted | NoAnswer | NotSent | NotFound | Refused | Corrected
+Event: TypeAlias = (
+    Due | ApiReachable | RecordAccepted | ResponseLost | NotSent | RecordNotFound | RecordRejected | RejectionCorrected
+)
 
 
-TABLE: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
+TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
     New: {
         Due: frozenset({New, Stopped}),
-        Accepted: frozenset({Live}),
-        NoAnswer: frozenset({New}),
+        RecordAccepted: frozenset({Live}),
+        ResponseLost: frozenset({New}),
         NotSent: frozenset({New}),
-        Refused: frozenset({Stopped}),
+        RecordRejected: frozenset({Stopped}),
     },
     Live: {
         Due: frozenset({Live, Outage, Stopped}),
-        Accepted: frozenset({Live}),
-        NoAnswer: frozenset({Outage}),
+        RecordAccepted: frozenset({Live}),
+        ResponseLost: frozenset({Outage}),
         NotSent: frozenset({Outage}),
-        Refused: frozenset({Stopped}),
+        RecordRejected: frozenset({Stopped}),
     },
     Outage: {
         Due: frozenset({Outage, Stopped}),
-        Connected: frozenset({Replaying}),
-        NoAnswer: frozenset({Outage}),
+        ApiReachable: frozenset({Replaying}),
+        ResponseLost: frozenset({Outage}),
     },
     Replaying: {
         Due: frozenset({Replaying, Closing, Live, Stopped}),
-        Accepted: frozenset({Replaying, Live}),
-        NoAnswer: frozenset({Outage}),
+        RecordAccepted: frozenset({Replaying, Live}),
+        ResponseLost: frozenset({Outage}),
         NotSent: frozenset({Outage}),
-        Refused: frozenset({Stopped}),
+        RecordRejected: frozenset({Stopped}),
     },
     Closing: {
         Due: frozenset({Closing, Stopped}),
-        Accepted: frozenset({Live}),
-        NoAnswer: frozenset({Outage}),
+        RecordAccepted: frozenset({Live}),
+        ResponseLost: frozenset({Outage}),
         NotSent: frozenset({Outage}),
-        Refused: frozenset({Stopped}),
+        RecordRejected: frozenset({Stopped}),
     },
     Stopped: {
         Due: frozenset({Stopped}),
-        Accepted: frozenset({Live, Replaying}),
-        NoAnswer: frozenset({Stopped}),
-        NotFound: frozenset({New, Live, Replaying, Closing}),
-        Corrected: frozenset({New, Live, Replaying, Closing}),
+        RecordAccepted: frozenset({Live, Replaying}),
+        ResponseLost: frozenset({Stopped}),
+        RecordNotFound: frozenset({New, Live, Replaying, Closing}),
+        RejectionCorrected: frozenset({New, Live, Replaying, Closing}),
     },
 }
 """For each phase the events that may come, and the phases each may lead to. Anything else is `OutOfPlace`."""

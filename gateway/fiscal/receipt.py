@@ -14,11 +14,11 @@ from decimal import Decimal
 from typing import Final
 
 from gateway.fiscal.canonical import JsonObject
-from gateway.fiscal.formats import amount, percentage
+from gateway.fiscal.formats import format_euros, format_percentage
 from mesh.entries.catalogue import Catalogue, Product
-from mesh.entries.sale import Line, LineKind
+from mesh.entries.sale import LineKind, OrderLine
 from mesh.errors import LocalError
-from mesh.views.register.vat import net_of
+from mesh.views.register.vat import net_amount
 
 
 class NoVatCode(LocalError):
@@ -34,18 +34,18 @@ class VatCodes:
     exemption: str
     """For what has no VAT: deposits, tips."""
 
-    def of(self, rate: int | None) -> str | None:
+    def code_for(self, rate: int | None) -> str | None:
         """None for what is exempt."""
         if rate is None or (not rate and rate not in self.by_rate):
             return None
         if rate not in self.by_rate:
             raise NoVatCode(
-                f"the fiscal API has no VAT of {percentage(rate)} % for this register, so its sales wait here. Correct "
+                f"the fiscal API has no VAT of {format_percentage(rate)} % for this register, so its sales wait here. Correct "
                 f"the price list for new sales, and ask support how the old ones are declared"
             )
         return self.by_rate[rate]
 
-    def unknown(self, catalogue: Catalogue) -> tuple[Product, ...]:
+    def unsupported_products(self, catalogue: Catalogue) -> tuple[Product, ...]:
         """The products of a price list that could not be declared: look before somebody buys them."""
         known = {None, 0, *self.by_rate}
         return tuple(one for one in catalogue.products if not {one.rate, one.away_rate} <= known)
@@ -61,7 +61,7 @@ def vat_codes(vat_rates: Iterable[Mapping[str, object]], exemption: str) -> VatC
 class NamedLine:
     """A line with the text that stands for it, and its number on the receipt, from 1."""
 
-    line: Line
+    line: OrderLine
     text: str
     number: int
 
@@ -69,11 +69,11 @@ class NamedLine:
 _EXEMPT: Final = "VAT_EXEMPTION"
 
 
-def receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
+def build_receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
     """`entries`, `breakdown` and `totals` of these lines, or :class:`NoVatCode`."""
     sums: dict[int | None, tuple[int, int]] = {}
     for named in lines:
-        rate = named.line.rate if codes.of(named.line.rate) is not None else None
+        rate = named.line.rate if codes.code_for(named.line.rate) is not None else None
         gross, net = sums.get(rate, (0, 0))
         sums[rate] = gross + named.line.gross_minor, net + _net(named.line)
     total, total_net = (sum(one[at] for one in sums.values()) for at in (0, 1))
@@ -84,24 +84,28 @@ def receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
     }
 
 
-def _net(line: Line) -> int:
+def _net(line: OrderLine) -> int:
     return line.gross_minor if line.net_minor is None else line.net_minor
 
 
 def _vat(rate: int | None, gross_minor: int, net_minor: int, codes: VatCodes) -> JsonObject:
-    code = codes.of(rate)
+    code = codes.code_for(rate)
     if code is None or rate is None:
         return {"type": _EXEMPT, "code": codes.exemption}
     return {
         "type": "VAT_RATE",
         "code": code,
-        "percentage": percentage(rate),
+        "percentage": format_percentage(rate),
         **_amounts(gross_minor, net_minor),
     }
 
 
 def _amounts(gross_minor: int, net_minor: int) -> JsonObject:
-    return {"amount": amount(gross_minor - net_minor), "exclusive": amount(net_minor), "inclusive": amount(gross_minor)}
+    return {
+        "amount": format_euros(gross_minor - net_minor),
+        "exclusive": format_euros(net_minor),
+        "inclusive": format_euros(gross_minor),
+    }
 
 
 def _entry(named: NamedLine, codes: VatCodes) -> JsonObject:
@@ -109,10 +113,13 @@ def _entry(named: NamedLine, codes: VatCodes) -> JsonObject:
     gives_back = line.gross_minor < 0 or (not line.gross_minor and line.quantity < 0)
     gross, net = (-line.gross_minor, -_net(line)) if gives_back else (line.gross_minor, _net(line))
     unit = abs(line.unit_minor)
-    price = {"inclusive": amount(unit), "exclusive": amount(unit if line.rate is None else net_of(unit, line.rate))}
-    value = {"base": amount(net)}
+    price = {
+        "inclusive": format_euros(unit),
+        "exclusive": format_euros(unit if line.rate is None else net_amount(unit, line.rate)),
+    }
+    value = {"base": format_euros(net)}
     if line.discount_minor:
-        value["discount"] = amount(line.discount_minor)
+        value["discount"] = format_euros(line.discount_minor)
     return {
         "type": "RETURN" if gives_back else "SALE",
         "data": {

@@ -16,7 +16,8 @@ The API can take any sale that our own limits (`mesh.limits`) allow:
 * a name has at most 32 characters; the API takes 256;
 * an order can be paid in 16 parts and the API takes 10, so parts of one kind are added up where there are more.
 
-One thing is left: a rate of VAT that France does not have. :meth:`VatCodes.unknown` finds it in a price list.
+One thing is left: a rate of VAT that France does not have. :meth:`VatCodes.unsupported_products` finds it in a price
+list.
 """
 
 from __future__ import annotations
@@ -28,33 +29,33 @@ from datetime import tzinfo
 from enum import Enum, IntEnum
 from typing import Final
 
-from gateway.fiscal.canonical import JsonObject, clean
-from gateway.fiscal.formats import document_number, stamp
-from gateway.fiscal.payments import payments
-from gateway.fiscal.receipt import NamedLine, VatCodes, receipt
+from gateway.fiscal.canonical import JsonObject, sanitise_text
+from gateway.fiscal.formats import document_number, format_timestamp
+from gateway.fiscal.payments import build_payments
+from gateway.fiscal.receipt import NamedLine, VatCodes, build_receipt
 from gateway.fiscal.settings import Settings
 from mesh.core.entry import Entry
 from mesh.entries.catalogue import Catalogue
-from mesh.entries.sale import Line, LineKind, Order, SaleBody
+from mesh.entries.sale import LineKind, Order, OrderLine, SaleBody
 from mesh.errors import LocalError
-from mesh.views.register.vat import nets
+from mesh.views.register.vat import net_amounts
 
 OPEN_PRODUCT: Final = "Bar"
 """What is sold where staff types an amount: a product of the price list, with its VAT."""
 TEXT_CHARS_MAX: Final = 256
-BEGUN_MS_MAX: Final = 60_000
+INTENTION_LEAD_MS_MAX: Final = 60_000
 """An order can stay open for hours, and the API takes no record that is older than a day: its sale would be refused."""
 _TIP: Final = "Pourboire"
-_NOBODY: Final = "STAFF"
-_TAKEN_BACK: Final = "Annulation"
-_PART_TAKEN_BACK: Final = "Retour"
+_UNKNOWN_CASHIER: Final = "STAFF"
+_FULL_REFUND: Final = "Annulation"
+_PARTIAL_REFUND: Final = "Retour"
 
 
 class NoPriceList(LocalError):
     """The price list that a sale needs is not here, or lacks the product for typed amounts. The sale waits."""
 
 
-class Step(IntEnum):
+class RecordStep(IntEnum):
     """Which record of an entry; the numbers are in idempotency keys for ever."""
 
     INTENTION = 0
@@ -64,18 +65,18 @@ class Step(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class RecordSource:
     """Where a record comes from."""
 
     log_id: bytes
     seq: int
-    step: Step
+    step: RecordStep
 
 
-class What(Enum):
+class RecordOperation(Enum):
     """What a record says."""
 
-    BEGINS = "TRANSACTION"
+    START_SALE = "TRANSACTION"
     RECEIPT = "RECEIPT"
     CORRECTION = "CORRECTION"
     CANCELLATION = "CANCELLATION"
@@ -85,8 +86,8 @@ class What(Enum):
 class FiscalRecord:
     """One record, but for what is known only when it is sent."""
 
-    place: Place
-    what: What
+    source: RecordSource
+    kind: RecordOperation
     time_ms: int
     """When it happened, by the register's clock."""
     sold_ms: int
@@ -96,22 +97,22 @@ class FiscalRecord:
     body: JsonObject
     number: str = ""
     """Of the document; also to look for a record whose answer was lost."""
-    about: bytes = b""
+    original_nonce: bytes = b""
     """The nonce of the sale that it takes back: the record with this key is named. Empty for none."""
 
     def operation(self, at: str, about_id: str) -> JsonObject:
         """What is sent. `at` is its time; `about_id` the API's id of what it takes back."""
         document = {"document": {"number": self.number, "issued_at": at}}
-        about = {"type": self.what.value, "record": {"id": about_id}}
-        match self.what:
-            case What.BEGINS:
-                return {"type": self.what.value, **self.body}
-            case What.RECEIPT:
-                return {"type": self.what.value, **document, **self.body}
-            case What.CORRECTION:
-                return {**about, "reason": _PART_TAKEN_BACK, "data": {**document, **self.body}}
-            case What.CANCELLATION:
-                return {**about, "reason": _TAKEN_BACK}
+        about = {"type": self.kind.value, "record": {"id": about_id}}
+        match self.kind:
+            case RecordOperation.START_SALE:
+                return {"type": self.kind.value, **self.body}
+            case RecordOperation.RECEIPT:
+                return {"type": self.kind.value, **document, **self.body}
+            case RecordOperation.CORRECTION:
+                return {**about, "reason": _PARTIAL_REFUND, "data": {**document, **self.body}}
+            case RecordOperation.CANCELLATION:
+                return {**about, "reason": _FULL_REFUND}
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,45 +143,52 @@ def records_of(
     claimed = {
         # A cancellation has no document, and the accountant asks for every number.
         "receipt": number,
-        "begun_at": stamp(begun_ms, declared.zone),
-        "sold_at": stamp(entry.time_ms, declared.zone),
+        "begun_at": format_timestamp(begun_ms, declared.zone),
+        "sold_at": format_timestamp(entry.time_ms, declared.zone),
     }
-    cashier = f"C{sale.order.cashier}" if sale.order.cashier else _NOBODY
+    cashier = f"C{sale.order.cashier}" if sale.order.cashier else _UNKNOWN_CASHIER
     begins: JsonObject = {
         "details": {"creators": [{"type": "PERSON", "label": cashier}]},
         # What the register's clock showed: a time that goes back or lies in the future is not sent as the record's.
         "properties": claimed,
         **({"training": True} if declared.is_training else {}),
     }
-    lines = _named(sale.order, prices, original)
-    paid = payments(sale.tenders, declared.settings.wristband_payment)
-    body = {**receipt(lines, declared.codes), "payments": paid}
-    what = What.RECEIPT if original is None else _takes_back(sale.order, original.order)
+    lines = _name_lines(sale.order, prices, original)
+    paid = build_payments(sale.tenders, declared.settings.wristband_payment)
+    body = {**build_receipt(lines, declared.codes), "payments": paid}
+    what = RecordOperation.RECEIPT if original is None else _refund_operation(sale.order, original.order)
     about = b"" if original is None else sale.about
-    first, second = (Place(entry.log_id, entry.seq, step) for step in (Step.INTENTION, Step.TRANSACTION))
+    first, second = (
+        RecordSource(entry.log_id, entry.seq, step) for step in (RecordStep.INTENTION, RecordStep.TRANSACTION)
+    )
     return (
         FiscalRecord(
-            first, What.BEGINS, max(begun_ms, entry.time_ms - BEGUN_MS_MAX), entry.time_ms, sale.nonce, begins
+            first,
+            RecordOperation.START_SALE,
+            max(begun_ms, entry.time_ms - INTENTION_LEAD_MS_MAX),
+            entry.time_ms,
+            sale.nonce,
+            begins,
         ),
         FiscalRecord(second, what, entry.time_ms, entry.time_ms, sale.nonce, body, number, about),
     )
 
 
-def _takes_back(order: Order, original: Order) -> What:
+def _refund_operation(order: Order, original: Order) -> RecordOperation:
     left = Counter((line.kind, line.product, line.quantity, line.gross_minor) for line in original.lines)
     back = Counter((line.kind, line.product, -line.quantity, -line.gross_minor) for line in order.lines)
-    return What.CANCELLATION if left == back else What.CORRECTION
+    return RecordOperation.CANCELLATION if left == back else RecordOperation.CORRECTION
 
 
-def _named(order: Order, prices: Catalogue | None, original: SaleBody | None) -> list[NamedLine]:
-    lines = order.lines if order.catalogue else _priced(order.lines, prices)
+def _name_lines(order: Order, prices: Catalogue | None, original: SaleBody | None) -> list[NamedLine]:
+    lines = order.lines if order.catalogue else _apply_open_product(order.lines, prices)
     if order.catalogue and (prices is None or prices.digest != order.catalogue):
         raise NoPriceList(f"price list {order.catalogue.hex()[:8]} has not arrived here; its sales wait for it")
-    numbers = range(1, len(lines) + 1) if original is None else _numbers(order, original.order)
-    return [NamedLine(line, _text(line, prices), number) for line, number in zip(lines, numbers, strict=True)]
+    numbers = range(1, len(lines) + 1) if original is None else _original_line_numbers(order, original.order)
+    return [NamedLine(line, _line_text(line, prices), number) for line, number in zip(lines, numbers, strict=True)]
 
 
-def _priced(lines: Sequence[Line], prices: Catalogue | None) -> list[Line]:
+def _apply_open_product(lines: Sequence[OrderLine], prices: Catalogue | None) -> list[OrderLine]:
     """Typed amounts as the open product: nothing was stored of their VAT."""
     products = () if prices is None else prices.products
     bar = next((one for one in products if one.name.casefold() == OPEN_PRODUCT.casefold()), None)
@@ -189,21 +197,21 @@ def _priced(lines: Sequence[Line], prices: Catalogue | None) -> list[Line]:
             f"an amount was typed, and the price list has no product {OPEN_PRODUCT!r} that says its VAT. Publish "
             f"a list with one: the sale waits for it"
         )
-    found = nets([(line.gross_minor, bar.rate) for line in lines])
+    found = net_amounts([(line.gross_minor, bar.rate) for line in lines])
     return [
         replace(line, product=bar.number, rate=bar.rate, net_minor=net) for line, net in zip(lines, found, strict=True)
     ]
 
 
-def _text(line: Line, prices: Catalogue | None) -> str:
+def _line_text(line: OrderLine, prices: Catalogue | None) -> str:
     """Never refused: a name of which nothing can be written is replaced by the product's number."""
     if line.kind is LineKind.TIP:
         return _TIP
     product = None if prices is None else prices.product(line.product)
-    return clean("" if product is None else product.name, TEXT_CHARS_MAX) or f"Article {line.product}"
+    return sanitise_text("" if product is None else product.name, TEXT_CHARS_MAX) or f"Article {line.product}"
 
 
-def _numbers(order: Order, original: Order) -> list[int]:
+def _original_line_numbers(order: Order, original: Order) -> list[int]:
     """The line of the earlier receipt that each line takes back."""
     sold = [(line.kind, line.product, line.unit_minor) for line in original.lines]
     wanted = [(line.kind, line.product, line.unit_minor) for line in order.lines]

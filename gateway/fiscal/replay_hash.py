@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import Final
 
-from gateway.fiscal.canonical import Base64, Json, JsonObject, canonical, in_base64
+from gateway.fiscal.canonical import Base64Alphabet, Json, JsonObject, canonical_json, encode_base64
 
 
-class Reading(Enum):
+class HashVariant(Enum):
     """The setting `replay_hash`."""
 
     WHOLE_CONTENT = "whole_content"
@@ -26,18 +26,18 @@ class Reading(Enum):
     BODY_WITHOUT_METADATA = "body_without_metadata"
 
 
-def replay_hash(content: JsonObject, reading: Reading, alphabet: Base64) -> str:
+def replay_hash(content: JsonObject, reading: HashVariant, alphabet: Base64Alphabet) -> str:
     """The value of `X-Replay-Hash`, which is also the seed of the next record."""
-    return in_base64(hashlib.sha256(HASHED[reading](content)).digest(), alphabet)
+    return encode_base64(hashlib.sha256(HASHED[reading](content)).digest(), alphabet)
 
 
 def whole_content(content: JsonObject) -> bytes:
     """Seed, time and anchor are inside."""
-    return canonical(content)
+    return canonical_json(content)
 
 
 def operation(content: JsonObject) -> bytes:
-    return canonical(content["operation"])
+    return canonical_json(content["operation"])
 
 
 def seed_then_record(content: JsonObject) -> bytes:
@@ -50,11 +50,11 @@ def record_then_seed(content: JsonObject) -> bytes:
 
 def record_alone(content: JsonObject) -> bytes:
     """Without any seed: such hashes do not form a chain."""
-    return canonical(_of_operation(content, "content"))
+    return canonical_json(_of_operation(content, "content"))
 
 
 def body_without_metadata(content: JsonObject) -> bytes:
-    return canonical({"content": content})
+    return canonical_json({"content": content})
 
 
 def _seed(content: JsonObject) -> bytes:
@@ -67,11 +67,11 @@ def _of_operation(content: JsonObject, name: str) -> Json:
     return replay[name]
 
 
-HASHED: Final[Mapping[Reading, Callable[[JsonObject], bytes]]] = {
-    Reading.WHOLE_CONTENT: whole_content,
-    Reading.OPERATION: operation,
-    Reading.SEED_THEN_RECORD: seed_then_record,
-    Reading.RECORD_THEN_SEED: record_then_seed,
-    Reading.RECORD_ALONE: record_alone,
-    Reading.BODY_WITHOUT_METADATA: body_without_metadata,
+HASHED: Final[Mapping[HashVariant, Callable[[JsonObject], bytes]]] = {
+    HashVariant.WHOLE_CONTENT: whole_content,
+    HashVariant.OPERATION: operation,
+    HashVariant.SEED_THEN_RECORD: seed_then_record,
+    HashVariant.RECORD_THEN_SEED: record_then_seed,
+    HashVariant.RECORD_ALONE: record_alone,
+    HashVariant.BODY_WITHOUT_METADATA: body_without_metadata,
 }

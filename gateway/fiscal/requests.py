@@ -11,22 +11,22 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from gateway.fiscal.canonical import JsonObject, canonical
-from gateway.fiscal.records import Place
+from gateway.fiscal.canonical import JsonObject, canonical_json
+from gateway.fiscal.records import RecordSource
 
 API_VERSION: Final = "2026-06-01"
 KEY_DOMAIN: Final = b"tapmesh/fiscal/1"
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class RecordRequest:
     """One `POST /records`. The agent adds the header `Authorization`."""
 
     headers: Mapping[str, str]
     body: bytes
 
 
-def idempotency_key(place: Place, attempt: int) -> str:
+def idempotency_key(place: RecordSource, attempt: int) -> str:
     """The same for every repeat: a UUID of version 4 made of a hash, for the API refuses version 5.
 
     `attempt` rises only after a refusal whose cause was corrected.
@@ -38,14 +38,14 @@ def idempotency_key(place: Place, attempt: int) -> str:
     return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
 
 
-def name_of(place: Place) -> str:
+def source_key(place: RecordSource) -> str:
     """What the metadata of a record calls the entry that it was made from."""
     return f"{place.log_id.hex()}/{place.seq}/{int(place.step)}"
 
 
-def request(
-    content: JsonObject, place: Place, attempt: int, at_ms: int, replay: Mapping[str, str] | None = None
-) -> Request:
+def build_request(
+    content: JsonObject, place: RecordSource, attempt: int, at_ms: int, replay: Mapping[str, str] | None = None
+) -> RecordRequest:
     """`at_ms` is the time that the record has; `replay` are the two headers of a replayed one."""
     headers = {
         "Content-Type": "application/json",
@@ -55,7 +55,7 @@ def request(
     }
     # Metadata is not hashed. It finds a record whose answer was lost, also one without a document number; and with the
     # rest, which no answer shows, another agent makes the same bytes again.
-    metadata = {"entry": name_of(place), "time": str(at_ms)}
+    metadata = {"entry": source_key(place), "time": str(at_ms)}
     if replay is not None:
         metadata["remaining"] = replay["X-Replay-Remaining"]
-    return Request(headers, canonical({"content": content, "metadata": metadata}))
+    return RecordRequest(headers, canonical_json({"content": content, "metadata": metadata}))

@@ -15,8 +15,8 @@ from typing import Final
 
 import apsw
 
-from gateway.fiscal.order import MoneyLog, in_order
-from gateway.fiscal.outbox import Sent
+from gateway.fiscal.ordering import MoneyLog, order_sales
+from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.records import OPEN_PRODUCT
 from gateway.settlement.database import DATABASE_FILE, open_read_only, select
 from mesh.core.certificate import VenueRoot
@@ -33,7 +33,7 @@ _NEWEST: Final = "SELECT data FROM entry WHERE log = ? ORDER BY seq DESC LIMIT 1
 
 
 @dataclass(frozen=True, slots=True)
-class Sale:
+class LedgerSale:
     """One that was signed, and by whom."""
 
     serial: int
@@ -42,15 +42,15 @@ class Sale:
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
+class PendingSales:
     """What a register's system is still to be told, in order, and the logs of which a part has not come."""
 
-    sales: tuple[Sale, ...]
+    sales: tuple[LedgerSale, ...]
     missing: frozenset[bytes]
 
 
 @dataclass(slots=True)
-class _Log:
+class _LogCursor:
     number: int
     genesis: Genesis
     entries: int = 0
@@ -61,33 +61,33 @@ class _Log:
 
 
 @dataclass(slots=True)
-class Register:
+class RegisterLogs:
     """All devices that were enrolled under one name."""
 
     name: str
-    logs: dict[bytes, _Log] = field(default_factory=dict)
-    has_news: bool = True
-    """Something came since :meth:`Sold.waiting` was asked."""
+    logs: dict[bytes, _LogCursor] = field(default_factory=dict)
+    has_new_entries: bool = True
+    """Something came since :meth:`LedgerSalesSource.waiting` was asked."""
     newest_ms: int = 0
     """The time of its newest entry, by its own clock."""
-    heard_ms: int = 0
+    received_ms: int = 0
     """When that came here, by ours."""
 
 
-class Sold:
+class LedgerSalesSource:
     """One ledger. For one thread at a time; methods may block on the disk."""
 
     def __init__(self, directory: Path, root: VenueRoot, now_ms: Callable[[], int]) -> None:
         self._path, self._root, self._now_ms = directory / DATABASE_FILE, root, now_ms
         self._changed = 0
-        self.registers: dict[str, Register] = {}
+        self.registers: dict[str, RegisterLogs] = {}
         """By name: every device that may sell and has written something."""
-        self.given_up: frozenset[bytes] = frozenset()
+        self.abandoned_logs: frozenset[bytes] = frozenset()
         """Logs of which nothing more will come, because people said so."""
         self._lists: list[tuple[int, Catalogue]] = []
         self._managers: dict[int, int] = {}
 
-    def look(self) -> set[str]:
+    def refresh(self) -> set[str]:
         """Take in what is new; returns the names of the registers that it is about."""
         if not self._path.exists():
             return set()
@@ -97,32 +97,32 @@ class Sold:
                 self._changed = changed
                 read = parse_genesis(genesis, self._root)
                 if read.lane is Lane.MONEY and read.certificate.roles & SELLING:
-                    register = self.registers.setdefault(read.certificate.name, Register(read.certificate.name))
-                    log = register.logs.setdefault(log_id, _Log(number, read))
+                    register = self.registers.setdefault(read.certificate.name, RegisterLogs(read.certificate.name))
+                    log = register.logs.setdefault(log_id, _LogCursor(number, read))
                     if log.entries != entries:
-                        log.entries, register.has_news = entries, True
+                        log.entries, register.has_new_entries = entries, True
                         register.newest_ms = decode_entry(select(db, _NEWEST, (number,))[0][0]).time_ms
-                        register.heard_ms = self._now_ms()
+                        register.received_ms = self._now_ms()
                         heard.add(register.name)
                 elif read.lane is Lane.CONTROL and Role.MANAGER in read.certificate.roles:
-                    self._read_lists(db, number)
+                    self._read_price_lists(db, number)
         return heard
 
-    def has_news(self, register: str) -> bool:
+    def has_new_entries(self, register: str) -> bool:
         """Whether something came since :meth:`waiting` was asked."""
-        return register in self.registers and self.registers[register].has_news
+        return register in self.registers and self.registers[register].has_new_entries
 
     def register_ms(self, register: str) -> int:
         """What the register's clock shows now, as far as its newest entry tells."""
         found = self.registers.get(register)
-        return 0 if found is None else found.newest_ms + max(0, self._now_ms() - found.heard_ms)
+        return 0 if found is None else found.newest_ms + max(0, self._now_ms() - found.received_ms)
 
-    def waiting(self, name: str, sent: Mapping[bytes, Sent]) -> Waiting:
+    def waiting(self, name: str, sent: Mapping[bytes, ProcessedSale]) -> PendingSales:
         """The sales of a register that are not among `sent`, by nonce, up to the first that may have one missing."""
         if name not in self.registers:
-            return Waiting((), frozenset())
+            return PendingSales((), frozenset())
         register = self.registers[name]
-        register.has_news = False
+        register.has_new_entries = False
         by_device: defaultdict[int, list[MoneyLog]] = defaultdict(list)
         with closing(self._open()) as db:
             for log in register.logs.values():
@@ -134,19 +134,19 @@ class Sold:
                 log.entries = held
                 entries = [decode_entry(data) for (data,) in found]
                 by_device[log.genesis.certificate.serial].append(MoneyLog(log.genesis, entries, log.done_seq))
-        sales, missing = list[Sale](), set[bytes]()
+        sales, missing = list[LedgerSale](), set[bytes]()
         # A device that was enrolled anew under the name counts its receipts from 1 again.
         for serial, logs in sorted(by_device.items()):
             last = max((one.receipt for one in sent.values() if one.serial == serial), default=0)
-            ordered = in_order(logs, self.given_up, last)
-            new = [Sale(serial, *one) for one in ordered.sales if one[1].nonce not in sent]
+            ordered = order_sales(logs, self.abandoned_logs, last)
+            new = [LedgerSale(serial, *one) for one in ordered.sales if one[1].nonce not in sent]
             sales += new
             missing |= ordered.missing
             for one in logs:
-                _read_no_more(register.logs[one.log_id], one.entries, sent)
-        return Waiting(tuple(sales), frozenset(missing))
+                _advance_cursor(register.logs[one.log_id], one.entries, sent)
+        return PendingSales(tuple(sales), frozenset(missing))
 
-    def sale(self, sent: Sent) -> SaleBody | None:
+    def sale(self, sent: ProcessedSale) -> SaleBody | None:
         """A sale of before, as it was signed."""
         logs = (register.logs.get(sent.log_id) for register in self.registers.values())
         log = next((one for one in logs if one is not None), None)
@@ -158,7 +158,7 @@ class Sold:
         bodies = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
         return next((body for body in bodies if body.nonce == sent.nonce), None)
 
-    def prices(self, sale: Sale) -> Catalogue | None:
+    def prices(self, sale: LedgerSale) -> Catalogue | None:
         """The list that a sale names. Where it names none: the one that held then, or the first with typed amounts."""
         named = sale.body.order.catalogue
         if named:
@@ -167,7 +167,7 @@ class Sold:
         later = [one for at_ms, one in self._lists if at_ms > sale.entry.time_ms]
         return next((one for one in (*before, *later) if _has_open_product(one)), None)
 
-    def _read_lists(self, db: apsw.Connection, number: int) -> None:
+    def _read_price_lists(self, db: apsw.Connection, number: int) -> None:
         for (data,) in select(db, _ENTRIES, (number, self._managers.get(number, 0))):
             entry = decode_entry(data)
             self._managers[number] = entry.seq
@@ -180,7 +180,7 @@ class Sold:
         return open_read_only(self._path, self._root.venue_id)
 
 
-def _read_no_more(log: _Log, entries: Sequence[Entry], sent: Container[bytes]) -> None:
+def _advance_cursor(log: _LogCursor, entries: Sequence[Entry], sent: Container[bytes]) -> None:
     """What stands before the first sale that is not declared. A log that forked is read whole each time."""
     if len({entry.seq for entry in entries}) < len(entries):
         return

@@ -13,10 +13,10 @@ from dataclasses import fields, is_dataclass
 from enum import Enum
 from typing import Any, Final
 
-from gateway.fiscal.phases import Buffer, Closing, Live, New, Online, Outage, Replaying, Stopped, Why
-from gateway.fiscal.records import Place, Step
-from gateway.fiscal.requests import Request
-from gateway.fiscal.state import Chain, How, Intention, Sending
+from gateway.fiscal.phases import Buffer, Closing, Live, New, Online, Outage, Replaying, Stopped, StopReason
+from gateway.fiscal.records import RecordSource, RecordStep
+from gateway.fiscal.requests import RecordRequest
+from gateway.fiscal.state import Chain, InFlightRequest, Intention, SendMode
 from mesh.core.codec import Value, decode, encode
 from mesh.errors import StorageError, TapmeshError
 
@@ -25,21 +25,35 @@ CHAIN_BYTES_MAX: Final = 1024 * 1024
 _CLASSES: Final[dict[str, type[Any]]] = {
     one.__name__: one
     for one in (
-        *(Chain, Sending, Request, Intention, Place, New, Live, Outage, Replaying, Closing, Stopped, Buffer, Online),
-        *(How, Step, Why),
+        *(
+            Chain,
+            InFlightRequest,
+            RecordRequest,
+            Intention,
+            RecordSource,
+            New,
+            Live,
+            Outage,
+            Replaying,
+            Closing,
+            Stopped,
+            Buffer,
+            Online,
+        ),
+        *(SendMode, RecordStep, StopReason),
     )
 }
-_PAIRS: Final = "headers"
+_DICT_TAG: Final = "headers"
 
 
 def encode_chain(chain: Chain) -> bytes:
-    return encode(_value(chain))
+    return encode(_to_cbor(chain))
 
 
 def decode_chain(data: bytes) -> Chain:
     """What :func:`encode_chain` gave, or `StorageError`."""
     try:
-        chain = _object(decode(data, bytes_max=CHAIN_BYTES_MAX))
+        chain = _from_cbor(decode(data, bytes_max=CHAIN_BYTES_MAX))
     except (TapmeshError, LookupError, TypeError, ValueError) as error:
         raise StorageError(f"what was stored of a fiscal system cannot be read: {error}") from error
     if not isinstance(chain, Chain):
@@ -47,22 +61,22 @@ def decode_chain(data: bytes) -> Chain:
     return chain
 
 
-def _value(one: Any) -> Value:
+def _to_cbor(one: Any) -> Value:
     if isinstance(one, Enum):
         return [type(one).__name__, one.value]
     if isinstance(one, dict):
-        return [_PAIRS, *(text for pair in one.items() for text in pair)]
+        return [_DICT_TAG, *(text for pair in one.items() for text in pair)]
     if is_dataclass(one):
-        return [type(one).__name__, *(_value(getattr(one, field.name)) for field in fields(one))]
+        return [type(one).__name__, *(_to_cbor(getattr(one, field.name)) for field in fields(one))]
     plain: Value = one
     return plain
 
 
-def _object(value: Value) -> object:
+def _from_cbor(value: Value) -> object:
     match value:
-        case [str(name), *parts] if name == _PAIRS:
+        case [str(name), *parts] if name == _DICT_TAG:
             return dict(zip(parts[::2], parts[1::2], strict=True))
         case [str(name), *parts]:
-            return _CLASSES[name](*map(_object, parts))
+            return _CLASSES[name](*map(_from_cbor, parts))
         case _:
             return value

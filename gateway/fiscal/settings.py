@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from enum import Enum
 
-from gateway.fiscal.canonical import Base64
-from gateway.fiscal.replay_hash import Reading
+from gateway.fiscal.canonical import Base64Alphabet
+from gateway.fiscal.replay_hash import HashVariant
 from mesh.errors import LocalError
 
 
@@ -52,7 +52,7 @@ class SystemOf(Enum):
     """Not built."""
 
 
-class BadSetting(LocalError):
+class BadFiscalSetting(LocalError):
     """There is no such setting, or it cannot have this value; nothing was changed."""
 
 
@@ -60,8 +60,8 @@ class BadSetting(LocalError):
 class Settings:
     """All of them, each with what is most likely right."""
 
-    replay_hash: Reading = Reading.WHOLE_CONTENT
-    replay_base64: Base64 = Base64.STANDARD
+    replay_hash: HashVariant = HashVariant.WHOLE_CONTENT
+    replay_base64: Base64Alphabet = Base64Alphabet.STANDARD
     replay_record: ReplayRecord = ReplayRecord.ANCHOR
     resolved_id: ResolvedId = ResolvedId.ID
     late_after_s: int = 60
@@ -76,22 +76,22 @@ class Settings:
     event_ends: str = "OFFLINE_MODE_END"
     """Code of the EVENT that ends an outage."""
 
-    def with_one(self, name: str, value: str) -> Settings:
-        """The same with one setting changed, or :class:`BadSetting`."""
+    def with_value(self, name: str, value: str) -> Settings:
+        """The same with one setting changed, or :class:`BadFiscalSetting`."""
         known = {field.name: getattr(self, field.name) for field in fields(self)}
         if name not in known:
-            raise BadSetting(f"there is no setting {name!r}: there are {', '.join(known)}")
+            raise BadFiscalSetting(f"there is no setting {name!r}: there are {', '.join(known)}")
         kind = type(known[name])
         try:
             changed = replace(self, **{name: kind(value)})
         except ValueError:
             choices = ", ".join(one.value for one in kind) if issubclass(kind, Enum) else "whole numbers"
-            raise BadSetting(f"{name} cannot be {value!r}: there are {choices}") from None
+            raise BadFiscalSetting(f"{name} cannot be {value!r}: there are {choices}") from None
         if changed.topup_record is not TopUpRecord.NONE or changed.system_of is not SystemOf.REGISTER:
-            raise BadSetting(f"{name}={value} is not built")
+            raise BadFiscalSetting(f"{name}={value} is not built")
         return changed
 
-    def as_texts(self) -> dict[str, str]:
+    def as_strings(self) -> dict[str, str]:
         """By name; :func:`read_settings` reads them."""
         return {name: str(one.value if isinstance(one, Enum) else one) for name, one in asdict(self).items()}
 
@@ -99,6 +99,6 @@ class Settings:
 def read_settings(texts: Mapping[str, object]) -> Settings:
     """Those that are not named are as usual. What a setting is not known for here, is left out."""
     settings = Settings()
-    for name in settings.as_texts().keys() & texts.keys():
-        settings = settings.with_one(name, str(texts[name]))
+    for name in settings.as_strings().keys() & texts.keys():
+        settings = settings.with_value(name, str(texts[name]))
     return settings

@@ -6,16 +6,16 @@ from dataclasses import dataclass
 from enum import Enum
 
 from gateway.fiscal.phases import New, Outage, Phase, Stopped
-from gateway.fiscal.records import Place
-from gateway.fiscal.requests import Request
+from gateway.fiscal.records import RecordSource
+from gateway.fiscal.requests import RecordRequest
 from mesh.errors import LocalError
 
 
-class OutOfPlace(LocalError):
+class InvalidChainEvent(LocalError):
     """This event cannot happen in this phase, or the records do not come in their order."""
 
 
-class How(Enum):
+class SendMode(Enum):
     """How a request is made."""
 
     ONLINE = "online"
@@ -24,12 +24,12 @@ class How(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Sending:
+class InFlightRequest:
     """A request whose answer is not known."""
 
-    request: Request
-    how: How
-    place: Place
+    request: RecordRequest
+    mode: SendMode
+    source: RecordSource
     at_ms: int
     """The time that the record has."""
     since_ms: int
@@ -56,9 +56,9 @@ class Chain:
     system: str
     """Its id."""
     phase: Phase = New()  # noqa: RUF009  # frozen, and without a field
-    sending: Sending | None = None
+    sending: InFlightRequest | None = None
     intention: Intention | None = None
-    last: Place | None = None
+    last: RecordSource | None = None
     """Where the last accepted record comes from."""
     last_ms: int = 0
     """Its time."""
@@ -66,7 +66,7 @@ class Chain:
     """Refusals of the next record."""
 
     @property
-    def request(self) -> Request | None:
+    def request(self) -> RecordRequest | None:
         """What to send now: again and again, until an answer is known."""
         is_silent = self.sending is None or isinstance(self.phase, Outage | Stopped)
         return None if is_silent or self.sending is None else self.sending.request

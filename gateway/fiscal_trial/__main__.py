@@ -20,12 +20,12 @@ from typing import Final
 import click
 import trio
 
-from gateway.fiscal_trial.clock import moved
-from gateway.fiscal_trial.faults import parse_trouble
-from gateway.fiscal_trial.initial_state import Key, begin, set_up_venue
+from gateway.fiscal_trial.clock import parse_clock_offset
+from gateway.fiscal_trial.faults import parse_fault
+from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_venue
 from gateway.fiscal_trial.server import FiscalTrial
-from gateway.fiscal_trial.settings import Settings
-from mesh.commands.output import errors_shown
+from gateway.fiscal_trial.settings import TrialSettings
+from mesh.commands.output import exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError
 from mesh.shell.system.output import Output
@@ -34,7 +34,9 @@ from mesh.shell.system.standard_input import input_lines
 LOOPBACK: Final = "127.0.0.1"
 
 
-async def run(trial: FiscalTrial, output: Output, port: int, group: Key, unit: Key | None, systems: list[str]) -> None:
+async def run(
+    trial: FiscalTrial, output: Output, port: int, group: TrialKey, unit: TrialKey | None, systems: list[str]
+) -> None:
     """Listen, and obey what is typed; does not return."""
     try:
         listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
@@ -58,14 +60,14 @@ async def run(trial: FiscalTrial, output: Output, port: int, group: Key, unit: K
     async with trio.open_nursery() as nursery, aclosing(input_lines()) as typed:
         nursery.start_soon(trio.serve_listeners, trial.serve, listeners)
         async for line in typed:
-            trial.obey(line)
+            trial.run_command(line)
 
 
-def _settings(chosen: tuple[str, ...]) -> Settings:
-    settings = Settings()
+def _parse_settings(chosen: tuple[str, ...]) -> TrialSettings:
+    settings = TrialSettings()
     for one in chosen:
         name, _, value = one.partition("=")
-        settings = settings.with_one(name, value)
+        settings = settings.with_value(name, value)
     return settings
 
 
@@ -88,25 +90,25 @@ def fiscal_trial(
     port: int, systems: int, chosen: tuple[str, ...], does: str, clock: str, journal: Path | None, as_json: bool
 ) -> None:
     """Play the fiscal API on 127.0.0.1; nothing is reported. Type a line to change what it does, or help."""
-    with errors_shown():
+    with exit_on_error():
         output = Output(as_json)
         real = datetime.now(UTC)
         try:
-            settings = _settings(chosen)
-            ahead = moved(clock, real, timedelta())
+            settings = _parse_settings(chosen)
+            ahead = parse_clock_offset(clock, real, timedelta())
         except ValueError as error:
             raise LocalError(str(error)) from error
-        if does and parse_trouble(does) is None:
+        if does and parse_fault(does) is None:
             raise LocalError(f"{does!r} is no trouble that can be made: start without --does and type help")
         if journal:
             _check_writable(journal)
-        state, group = begin(secrets.token_bytes(32), real + ahead)
+        state, group = create_state(secrets.token_bytes(32), real + ahead)
         state, unit, ids = replace(state, settings=settings), None, list[str]()
         if systems:
             state, unit, ids = set_up_venue(state, group, systems, real + ahead)
         trial = FiscalTrial(output, state, ahead, journal)
         if does:
-            trial.obey(does)
+            trial.run_command(does)
         run_interruptible(partial(run, trial, output, port, group, unit, ids))
 
 

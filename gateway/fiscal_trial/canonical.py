@@ -13,7 +13,7 @@ class NotCanonical(ValueError):
     """The value holds something whose canonical form is not certain, such as a number."""
 
 
-def canonical(value: Any) -> bytes:
+def canonical_json(value: Any) -> bytes:
     """Keys sorted by their UTF-16 code units, no spaces, UTF-8."""
     try:
         return json.dumps(_sorted(value), ensure_ascii=False, separators=(",", ":")).encode("utf-8")

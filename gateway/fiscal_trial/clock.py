@@ -10,7 +10,7 @@ _UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 _STEP: Final = re.compile(r"([+-])([0-9]{1,6})([smhd])")
 
 
-def moved(typed: str, real: datetime, ahead: timedelta) -> timedelta:
+def parse_clock_offset(typed: str, real: datetime, ahead: timedelta) -> timedelta:
     """How far ahead of the real time the clock is after `+23h`, `-5m`, a time with its zone, or `now`.
 
     `ValueError` says what can be typed.

@@ -10,7 +10,7 @@ from typing import Final
 from gateway.fiscal_trial.wire import CODES
 
 
-class Kind(StrEnum):
+class ApiFaultKind(StrEnum):
     """The word that is typed for it."""
 
     REFUSE = "refuse"
@@ -24,12 +24,12 @@ class Kind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class ApiFault:
     """`number` is a status, seconds, bytes or milliseconds, as the kind says."""
 
-    kind: Kind
+    kind: ApiFaultKind
     number: int = 0
-    is_for_all: bool = False
+    is_persistent: bool = False
 
 
 HELP: Final = {
@@ -42,18 +42,18 @@ HELP: Final = {
     "means-no": "answers the next POST /records with 200, state REJECTED and logs; nothing is done",
     "slow MS": "does the work after so many milliseconds, and answers",
 }
-_WITH_NUMBER: Final = (Kind.REFUSE, Kind.BUSY, Kind.DROP, Kind.SLOW)
+_WITH_NUMBER: Final = (ApiFaultKind.REFUSE, ApiFaultKind.BUSY, ApiFaultKind.DROP, ApiFaultKind.SLOW)
 _LINE: Final = re.compile(r"(always )?([a-z-]+)(?: ([0-9]{1,9}))?")
 
 
-def parse_trouble(line: str) -> Trouble | None:
+def parse_fault(line: str) -> ApiFault | None:
     """What was typed, or None where it names no trouble. `always` before it means: until told otherwise."""
     found = _LINE.fullmatch(line)
-    if found is None or found[2] not in set(Kind):
+    if found is None or found[2] not in set(ApiFaultKind):
         return None
-    kind, number = Kind(found[2]), found[3]
-    if (number is None) == (kind in _WITH_NUMBER) and kind is not Kind.DOWN:
+    kind, number = ApiFaultKind(found[2]), found[3]
+    if (number is None) == (kind in _WITH_NUMBER) and kind is not ApiFaultKind.DOWN:
         return None
-    if kind is Kind.REFUSE and int(number) not in CODES:
+    if kind is ApiFaultKind.REFUSE and int(number) not in CODES:
         return None
-    return Trouble(kind, int(number or 1), found[1] is not None)
+    return ApiFault(kind, int(number or 1), found[1] is not None)

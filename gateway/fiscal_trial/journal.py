@@ -8,17 +8,17 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any, Final
 
-from gateway.fiscal_trial.state import Book, State, sign
+from gateway.fiscal_trial.state import RecordChain, TrialState, sign
 
 _NUMBERED: Final = re.compile(r"(.*?)([0-9]+)", re.DOTALL)
 
 
-def report(state: State) -> list[dict[str, Any]]:
+def report(state: TrialState) -> list[dict[str, Any]]:
     """One object for each system that was commissioned."""
-    return [{"system": system, **_of(book)} for system, book in state.books.items()]
+    return [{"system": system, **_summarise_chain(book)} for system, book in state.chains.items()]
 
 
-def _of(book: Book) -> dict[str, Any]:
+def _summarise_chain(book: RecordChain) -> dict[str, Any]:
     records = list(book.records.values())
     numbers = [one.content["operation"]["document"]["number"] for one in records if one.operation == "RECEIPT"]
     duplicates = sorted(number for number, count in Counter(numbers).items() if count > 1)
@@ -48,12 +48,12 @@ def _of(book: Book) -> dict[str, Any]:
     }
 
 
-def is_unbroken(book: Book) -> bool:
+def is_unbroken(book: RecordChain) -> bool:
     """Whether each record names the one before it and carries the signature over both."""
     before, signature = "", ""
     for record in book.records.values():
         signature = sign(signature, record.id, record.content, record.signed_at)
-        if (record.before, record.signature) != (before, signature):
+        if (record.previous_id, record.signature) != (before, signature):
             return False
         before = record.id
     return before == book.last
@@ -71,7 +71,7 @@ def _gaps(numbers: Iterable[str]) -> Iterator[tuple[str, int]]:
                 yield run[before], after - before - 1
 
 
-def in_words(state: State) -> str:
+def format_report(state: TrialState) -> str:
     """The same for people."""
     systems = report(state)
     if not systems:

@@ -5,36 +5,36 @@ from __future__ import annotations
 from typing import Any, Final
 
 from gateway.fiscal_trial.shape import (
-    Check,
+    Validator,
     an_object,
     array,
+    boolean,
     by_type,
     fields,
     matching,
     one_of,
+    string_map,
     text,
-    texts,
     time,
-    yes_or_no,
 )
-from gateway.fiscal_trial.wire import Refused
+from gateway.fiscal_trial.wire import TrialApiError
 
 UUID: Final = matching(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "an id: a UUID in lower case")
 AMOUNT: Final = matching(r"-?\d{1,12}(\.\d{1,8})?", "a text with a decimal number, like 13.00")
 PERCENTAGE: Final = matching(r"\d{1,3}(\.\d{1,2})?", "a text with a percentage, like 5.5")
 OFFSET: Final = matching(r"0|[1-9]\d{0,14}", "a text with the record's place in the outage, counted from 0")
-METADATA: Final = texts(20, 40, 500)
-_PROPERTIES: Final = texts(1_000, 1_000, 10_000)
+METADATA: Final = string_map(20, 40, 500)
+_PROPERTIES: Final = string_map(1_000, 1_000, 10_000)
 """Their limits are not published: these keep the trial server itself within bounds."""
 
 ID: Final = fields({"id": UUID})
 REFERENCE: Final = fields({"id": UUID}, {"offset": OFFSET})
 _TOTALS: Final = {"amount": AMOUNT, "exclusive": AMOUNT, "inclusive": AMOUNT}
-_PLACE: Final = {"fiscal_location": one_of("CORSICA", "GUADELOUPE", "MARTINIQUE", "REUNION")}
+_FISCAL_LOCATION: Final = {"fiscal_location": one_of("CORSICA", "GUADELOUPE", "MARTINIQUE", "REUNION")}
 _VAT: Final = by_type(
     {
-        "VAT_RATE": fields({"code": text(), "percentage": PERCENTAGE, **_TOTALS}, _PLACE),
-        "VAT_EXEMPTION": fields({"code": text()}, {"reason": text(), **_PLACE}),
+        "VAT_RATE": fields({"code": text(), "percentage": PERCENTAGE, **_TOTALS}, _FISCAL_LOCATION),
+        "VAT_EXEMPTION": fields({"code": text()}, {"reason": text(), **_FISCAL_LOCATION}),
     }
 )
 
@@ -74,11 +74,11 @@ _PAYMENT: Final = by_type(
 )
 
 
-def _one_for_each_code(value: Any, at: str) -> None:
+def _check_breakdown(value: Any, at: str) -> None:
     array(_VAT, 1, 100)(value, at)
     codes = [part["code"] for part in value]
     if len(set(codes)) != len(codes):
-        raise Refused(400, f"{at} must have one part for each VAT code, and has {', '.join(codes)}")
+        raise TrialApiError(400, f"{at} must have one part for each VAT code, and has {', '.join(codes)}")
 
 
 _RECEIPT: Final = fields(
@@ -88,7 +88,7 @@ _RECEIPT: Final = fields(
             {"issued_at": time},
         ),
         "entries": array(_ENTRY, 1, 1_000),
-        "breakdown": _one_for_each_code,
+        "breakdown": _check_breakdown,
         "totals": fields({"vat": fields(_TOTALS)}),
         "payments": array(_PAYMENT, 1, 10),
     },
@@ -96,20 +96,20 @@ _RECEIPT: Final = fields(
 )
 
 
-def _not_here(why: str) -> Check:
+def _unsupported(why: str) -> Validator:
     def check(_value: Any, at: str) -> None:
-        raise Refused(400, f"{at}.type: {why}")
+        raise TrialApiError(400, f"{at}.type: {why}")
 
     return check
 
 
-_UNKNOWN: Final = _not_here("this trial server does not know the fields of this operation, which no bar needs")
+_UNKNOWN: Final = _unsupported("this trial server does not know the fields of this operation, which no bar needs")
 _TRANSACTION_OPERATION: Final = by_type(
     {
         "RECEIPT": _RECEIPT,
         "CORRECTION": fields({"record": REFERENCE, "data": an_object, "reason": text()}),
         "CANCELLATION": fields({"record": REFERENCE, "reason": text()}),
-        "ABORT": _not_here("ABORT is not in the French list"),
+        "ABORT": _unsupported("ABORT is not in the French list"),
         **dict.fromkeys("PROOF_OF_PAYMENT DRAFT_RECEIPT PRO_FORMA_INVOICE INVOICE ENRICHMENT".split(), _UNKNOWN),
     }
 )
@@ -120,7 +120,7 @@ _INTENTIONS: Final = {
         {},
         {
             "details": fields({}, {"creators": array(_CREATOR, 1, 1)}),
-            "training": yes_or_no,
+            "training": boolean,
             "properties": _PROPERTIES,
         },
     ),

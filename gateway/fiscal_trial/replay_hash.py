@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from hashlib import sha256
 from typing import Any
 
-from gateway.fiscal_trial.canonical import canonical
+from gateway.fiscal_trial.canonical import canonical_json
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash
 
 
@@ -22,14 +22,14 @@ def _hashed(content: Mapping[str, Any], reading: ReplayHash) -> bytes:
     seed: bytes = operation["seed"].encode("utf-8")
     match reading:
         case ReplayHash.WHOLE_CONTENT:
-            return canonical(content)
+            return canonical_json(content)
         case ReplayHash.OPERATION:
-            return canonical(operation)
+            return canonical_json(operation)
         case ReplayHash.SEED_THEN_RECORD:
-            return seed + canonical(operation["content"])
+            return seed + canonical_json(operation["content"])
         case ReplayHash.RECORD_THEN_SEED:
-            return canonical(operation["content"]) + seed
+            return canonical_json(operation["content"]) + seed
         case ReplayHash.RECORD_ALONE:
-            return canonical(operation["content"])
+            return canonical_json(operation["content"])
         case ReplayHash.BODY_WITHOUT_METADATA:
-            return canonical({"content": content})
+            return canonical_json({"content": content})

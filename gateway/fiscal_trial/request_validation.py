@@ -11,7 +11,7 @@ from typing import Any, Final
 from gateway.fiscal_trial.record_shapes import METADATA, RECORD
 from gateway.fiscal_trial.setup_shapes import CHANGED, CREATED, TOKEN
 from gateway.fiscal_trial.shape import an_object, fields
-from gateway.fiscal_trial.wire import Refused, Request
+from gateway.fiscal_trial.wire import TrialApiError, TrialRequest
 
 VERSION: Final = "2026-06-01"
 _COLLECTIONS: Final = ("tokens", "subjects", "organizations", "taxpayers", "locations", "systems", "records", "files")
@@ -26,7 +26,7 @@ _HEADERS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class TrialRoute:
     """What a path and a method ask for; `id` is empty for a whole collection."""
 
     method: str
@@ -34,58 +34,58 @@ class Route:
     id: str
 
 
-def route(request: Request) -> Route:
+def parse_route(request: TrialRequest) -> TrialRoute:
     """404 for a path that there is not, 405 for a method that it does not have."""
     match request.path.split("/"):
         case ["", collection] if collection in _COLLECTIONS:
-            found = Route(request.method, collection, "")
+            found = TrialRoute(request.method, collection, "")
         case ["", collection, id_] if collection in _COLLECTIONS and id_:
-            found = Route(request.method, collection, id_)
+            found = TrialRoute(request.method, collection, id_)
         case _:
-            raise Refused(404, f"there is no path {request.path}: paths are /{', /'.join(_COLLECTIONS)}")
+            raise TrialApiError(404, f"there is no path {request.path}: paths are /{', /'.join(_COLLECTIONS)}")
     allowed: tuple[str, ...]
     match found:
-        case Route(_, "tokens", id_):
+        case TrialRoute(_, "tokens", id_):
             allowed = () if id_ else ("POST",)
-        case Route(_, "files", _):
+        case TrialRoute(_, "files", _):
             allowed = ("GET",)
-        case Route(_, _, ""):
+        case TrialRoute(_, _, ""):
             allowed = ("GET", "POST")
         case _:
             allowed = ("GET",) if found.collection in _NOTHING_TO_PATCH else ("GET", "PATCH")
     if request.method not in allowed:
         there_is = f"it has {' and '.join(allowed)}" if allowed else "it has none"
-        raise Refused(405, f"{request.path} has no method {request.method}: {there_is}")
+        raise TrialApiError(405, f"{request.path} has no method {request.method}: {there_is}")
     return found
 
 
-def check_headers(asked: Route, headers: Mapping[str, str]) -> None:
+def check_headers(asked: TrialRoute, headers: Mapping[str, str]) -> None:
     """The formats of all headers but `Authorization`, which belongs to the token."""
     version = headers.get("x-api-version")
     if version != VERSION:
-        raise Refused(400, f"X-Api-Version must be {VERSION}, and is {_shown(version)}")
+        raise TrialApiError(400, f"X-Api-Version must be {VERSION}, and is {_describe_header(version)}")
     if asked.method != "GET" and re.fullmatch(_KEY, headers.get("x-idempotency-key", "")) is None:
-        found = _shown(headers.get("x-idempotency-key"))
-        raise Refused(
+        found = _describe_header(headers.get("x-idempotency-key"))
+        raise TrialApiError(
             400, f"X-Idempotency-Key must be a UUID of version 3 or 4, in lower case, on POST and PATCH, and is {found}"
         )
     for name, (pattern, rule) in _HEADERS.items():
         if name in headers and re.fullmatch(pattern, headers[name]) is None:
-            raise Refused(400, f"{name.title()} must be {rule}, and is {_shown(headers[name])}")
+            raise TrialApiError(400, f"{name.title()} must be {rule}, and is {_describe_header(headers[name])}")
 
 
-def _shown(value: str | None) -> str:
+def _describe_header(value: str | None) -> str:
     return "missing" if value is None else repr(value[:80])
 
 
-def read_body(asked: Route, request: Request) -> Mapping[str, Any]:
+def read_body(asked: TrialRoute, request: TrialRequest) -> Mapping[str, Any]:
     """The checked body of a POST or PATCH: `content`, and `metadata` where there is some."""
     try:
-        body = json.loads(request.body.decode("utf-8"), object_pairs_hook=_each_name_once)
+        body = json.loads(request.body.decode("utf-8"), object_pairs_hook=_reject_duplicate_keys)
         # NaN and half a surrogate pair can be read, but not written again.
         json.dumps(body, ensure_ascii=False, allow_nan=False).encode("utf-8")
     except (ValueError, RecursionError) as error:
-        raise Refused(400, f"the body must be JSON in UTF-8: {error}") from error
+        raise TrialApiError(400, f"the body must be JSON in UTF-8: {error}") from error
     if asked.method == "PATCH":
         content = CHANGED
     elif asked.collection == "tokens":
@@ -97,7 +97,7 @@ def read_body(asked: Route, request: Request) -> Mapping[str, Any]:
     if asked.collection == "records":
         _check_replay_headers(body["content"], request.headers)
     if asked.collection == "subjects" and "x-scope-identifier" not in request.headers:
-        raise Refused(400, "X-Scope-Identifier is missing: a subject is made for the unit that this header names")
+        raise TrialApiError(400, "X-Scope-Identifier is missing: a subject is made for the unit that this header names")
     return dict(body)
 
 
@@ -105,12 +105,12 @@ def _check_replay_headers(content: Mapping[str, Any], headers: Mapping[str, str]
     is_replay = content["operation"]["type"] == "REPLAY"
     for name in ("x-replay-hash", "x-replay-remaining"):
         if is_replay and name not in headers:
-            raise Refused(400, f"{name.title()} is missing: each replayed record needs both replay headers")
+            raise TrialApiError(400, f"{name.title()} is missing: each replayed record needs both replay headers")
         if not is_replay and name in headers:
-            raise Refused(400, f"{name.title()} belongs to replayed records only, and this is none")
+            raise TrialApiError(400, f"{name.title()} belongs to replayed records only, and this is none")
 
 
-def _each_name_once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) != len(pairs):
         raise ValueError("an object has the same name twice, so nobody can say what its hash is")

@@ -12,20 +12,20 @@ from uuid import uuid4
 
 import trio
 
-from gateway.fiscal_trial.clock import moved
-from gateway.fiscal_trial.faults import HELP, Kind, Trouble, parse_trouble
-from gateway.fiscal_trial.journal import in_words, report
-from gateway.fiscal_trial.rules import Around, answer
-from gateway.fiscal_trial.state import State
-from gateway.fiscal_trial.wire import Answer, Request, refusal
-from mesh.shell.net.connection import OneConnection
+from gateway.fiscal_trial.clock import parse_clock_offset
+from gateway.fiscal_trial.faults import HELP, ApiFault, ApiFaultKind, parse_fault
+from gateway.fiscal_trial.journal import format_report, report
+from gateway.fiscal_trial.rules import TrialContext, handle_request
+from gateway.fiscal_trial.state import TrialState
+from gateway.fiscal_trial.wire import TrialRequest, TrialResponse, error_response
+from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.system.output import Output
 from mesh.web import http
 
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 """A receipt of 1,000 lines takes about a sixth of it."""
-_TOLD: Final = "as this trial server was told to answer"
-_OTHER_LINES: Final = {
+_INJECTED: Final = "as this trial server was told to answer"
+_COMMAND_HELP: Final = {
     "always TROUBLE": "the same for all requests, until you type well",
     "well": "no trouble any more",
     "clock +23h": "moves the clock; also -5m, a time with its zone, or now",
@@ -34,7 +34,7 @@ _OTHER_LINES: Final = {
 }
 
 
-class Line(trio.abc.Stream):
+class BreakableStream(trio.abc.Stream):
     """A connection that can be told to break after so many more bytes."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
@@ -68,54 +68,54 @@ class Line(trio.abc.Stream):
 class FiscalTrial:
     """The state of the rules, the trouble that comes next, and the clock."""
 
-    def __init__(self, output: Output, state: State, ahead: timedelta, journal: Path | None) -> None:
+    def __init__(self, output: Output, state: TrialState, ahead: timedelta, journal: Path | None) -> None:
         self._output = output
         self._state = state
         self._ahead = ahead
         self._journal = journal
-        self._trouble: Trouble | None = None
+        self._trouble: ApiFault | None = None
         self._running: set[str] = set()
         """Idempotency keys of requests that wait for their answer."""
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         """One connection, to its end."""
-        line = Line(stream)
+        line = BreakableStream(stream)
 
         async def handle(request: http.Request) -> http.Response:
             headers = dict(request.headers)
-            asked = Request(request.method, request.path, headers, request.body, dict(request.query))
-            return _response(await self._answer(line, asked))
+            asked = TrialRequest(request.method, request.path, headers, request.body, dict(request.query))
+            return _response(await self._respond(line, asked))
 
         async with stream:
-            with OneConnection():
+            with ConnectionGuard():
                 await http.serve_connection(line, handle, _unreadable, body_bytes_max=BODY_BYTES_MAX)
 
-    async def _answer(self, line: Line, request: Request) -> Answer:
-        trouble = self._next_trouble(request)
+    async def _respond(self, line: BreakableStream, request: TrialRequest) -> TrialResponse:
+        trouble = self._next_fault(request)
         match trouble:
-            case Trouble(Kind.REFUSE, status):
-                given = refusal(status, _TOLD)
-            case Trouble(Kind.BUSY, seconds):
-                given = refusal(429, _TOLD, seconds)
-            case Trouble(Kind.DOWN, seconds):
-                given = refusal(503, _TOLD, seconds)
-            case Trouble(Kind.DROP_BEFORE):
+            case ApiFault(ApiFaultKind.REFUSE, status):
+                given = error_response(status, _INJECTED)
+            case ApiFault(ApiFaultKind.BUSY, seconds):
+                given = error_response(429, _INJECTED, seconds)
+            case ApiFault(ApiFaultKind.DOWN, seconds):
+                given = error_response(503, _INJECTED, seconds)
+            case ApiFault(ApiFaultKind.DROP_BEFORE):
                 line.bytes_left = 0
-                given = refusal(503, "nothing was done, and this is never sent")
+                given = error_response(503, "nothing was done, and this is never sent")
             case _:
-                given = await self._work(line, request, trouble)
-        self._tell(request, given, trouble)
+                given = await self._process(line, request, trouble)
+        self._log_exchange(request, given, trouble)
         return given
 
-    async def _work(self, line: Line, request: Request, trouble: Trouble | None) -> Answer:
+    async def _process(self, line: BreakableStream, request: TrialRequest, trouble: ApiFault | None) -> TrialResponse:
         """What the rules say to it, now or after a while. The same key on another line is told that this one runs."""
         key = request.headers.get("x-idempotency-key", "")
         is_running = key != "" and key in self._running
-        if trouble and trouble.kind in {Kind.SLOW, Kind.STALL} and not is_running:
+        if trouble and trouble.kind in {ApiFaultKind.SLOW, ApiFaultKind.STALL} and not is_running:
             self._running.add(key)
             self._output.emit("waits", None, key=key)
             try:
-                if trouble.kind is Kind.SLOW:
+                if trouble.kind is ApiFaultKind.SLOW:
                     await trio.sleep(trouble.number / 1000)
                 else:
                     with suppress(trio.BrokenResourceError):
@@ -124,24 +124,24 @@ class FiscalTrial:
                     line.bytes_left = 0
             finally:
                 self._running.discard(key)
-        if trouble and trouble.kind is Kind.DROP:
+        if trouble and trouble.kind is ApiFaultKind.DROP:
             line.bytes_left = trouble.number
-        means_no = trouble is not None and trouble.kind is Kind.MEANS_NO
-        given, self._state = answer(self._state, request, Around(self._now(), is_running, means_no))
+        means_no = trouble is not None and trouble.kind is ApiFaultKind.MEANS_NO
+        given, self._state = handle_request(self._state, request, TrialContext(self._now(), is_running, means_no))
         return given
 
-    def _next_trouble(self, request: Request) -> Trouble | None:
+    def _next_fault(self, request: TrialRequest) -> ApiFault | None:
         trouble = self._trouble
-        if trouble and trouble.kind is Kind.MEANS_NO and (request.method, request.path) != ("POST", "/records"):
+        if trouble and trouble.kind is ApiFaultKind.MEANS_NO and (request.method, request.path) != ("POST", "/records"):
             return None
-        if trouble and not trouble.is_for_all:
+        if trouble and not trouble.is_persistent:
             self._trouble = None
         return trouble
 
     def _now(self) -> datetime:
         return datetime.now(UTC) + self._ahead
 
-    def _tell(self, request: Request, given: Answer, trouble: Trouble | None) -> None:
+    def _log_exchange(self, request: TrialRequest, given: TrialResponse, trouble: ApiFault | None) -> None:
         content = given.body.get("content", {})
         said = content.get("message") or content.get("state") or ""
         what = content.get("operation", {}).get("type", "")
@@ -157,9 +157,9 @@ class FiscalTrial:
             trouble=kind,
         )
         if self._journal and request.method == "POST" and request.path == "/records":
-            self._write(self._journal, request, given)
+            self._append_to_journal(self._journal, request, given)
 
-    def _write(self, journal: Path, request: Request, given: Answer) -> None:
+    def _append_to_journal(self, journal: Path, request: TrialRequest, given: TrialResponse) -> None:
         """One line of JSON for each record that was sent, with its headers, but never with a token."""
         headers = {name: value for name, value in request.headers.items() if name.startswith("x-")}
         sent = request.body.decode("utf-8", "replace")
@@ -167,7 +167,7 @@ class FiscalTrial:
         with journal.open("a", encoding="utf-8") as file:
             file.write(json.dumps({**entry, "answer": given.body}, ensure_ascii=False) + "\n")
 
-    def obey(self, typed: str) -> None:
+    def run_command(self, typed: str) -> None:
         """Do what was typed, or say what can be typed."""
         command, _, rest = typed.partition(" ")
         try:
@@ -176,38 +176,38 @@ class FiscalTrial:
                     self._trouble = None
                     self._output.emit("does", "no trouble from now on", trouble="")
                 case "clock":
-                    self._ahead = moved(rest, datetime.now(UTC), self._ahead)
+                    self._ahead = parse_clock_offset(rest, datetime.now(UTC), self._ahead)
                     now = self._now().isoformat(timespec="seconds")
                     self._output.emit("clock", f"it is {now}", now=now)
                 case "set":
                     name, _, value = rest.partition(" ")
                     self.change_setting(name, value)
                 case "journal":
-                    self._output.emit("journal", in_words(self._state), systems=report(self._state))
-                case _ if trouble := parse_trouble(typed):
+                    self._output.emit("journal", format_report(self._state), systems=report(self._state))
+                case _ if trouble := parse_fault(typed):
                     self._trouble = trouble
-                    when = "for all requests" if trouble.is_for_all else "for the next request"
+                    when = "for all requests" if trouble.is_persistent else "for the next request"
                     self._output.emit("does", f"{when}: {typed.removeprefix('always ')}", trouble=typed)
                 case _:
-                    lines = "".join(f"\n  {line:<16}{meaning}" for line, meaning in (HELP | _OTHER_LINES).items())
+                    lines = "".join(f"\n  {line:<16}{meaning}" for line, meaning in (HELP | _COMMAND_HELP).items())
                     self._output.emit("help", f"type one of these:{lines}")
         except ValueError as error:
             self._output.emit("misunderstood", str(error), why=str(error))
 
     def change_setting(self, name: str, value: str) -> None:
         """`ValueError` where there is no such setting or value."""
-        self._state = replace(self._state, settings=self._state.settings.with_one(name, value))
+        self._state = replace(self._state, settings=self._state.settings.with_value(name, value))
         self._output.emit("set", f"{name} is {value} from now on", name=name, value=value)
 
 
-def _response(given: Answer) -> http.Response:
+def _response(given: TrialResponse) -> http.Response:
     headers: dict[str, str] = {**given.headers, "x-trace-identifier": str(uuid4())}
     return http.Response(given.status, http.JSON, _json(given.body), headers=headers)
 
 
 def _unreadable(_status: int, why: str) -> http.Response:
     """For what never became a request. The published rules know no finer status for it than 400."""
-    return http.Response(400, http.JSON, _json(refusal(400, why).body))
+    return http.Response(400, http.JSON, _json(error_response(400, why).body))
 
 
 def _json(body: Any) -> bytes:

@@ -24,14 +24,14 @@ class ReplayBase64(StrEnum):
     URL = "url"
 
 
-class ReplayRecord(StrEnum):
+class ReplayRecordRule(StrEnum):
     """The `record.id` beside an offset: the last record made online, or what the replayed record became."""
 
     ANCHOR = "anchor"
     RESOLVED = "resolved"
 
 
-class ResolvedId(StrEnum):
+class ResolvedIdRule(StrEnum):
     """Where the answer to a replay has the id by which later calls name the record."""
 
     ID = "id"
@@ -39,7 +39,7 @@ class ResolvedId(StrEnum):
     REPLAYED_BY = "replayed_by"
 
 
-class Remaining(StrEnum):
+class RemainingRule(StrEnum):
     """Whether sales made during the replay may join its end, which makes `X-Replay-Remaining` rise."""
 
     MAY_RISE = "may_rise"
@@ -60,14 +60,14 @@ class OldAnchor(StrEnum):
     REFUSED = "refused"
 
 
-class Finishes(StrEnum):
+class CompletionRule(StrEnum):
     """Whether the answer to a record is final, or says PROCESSING until the record is read again, as live may do."""
 
     AT_ONCE = "at_once"
     WHEN_READ = "when_read"
 
 
-class Sums(StrEnum):
+class SumsRule(StrEnum):
     """Whether amounts have to add up."""
 
     UNCHECKED = "unchecked"
@@ -75,21 +75,21 @@ class Sums(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class TrialSettings:
     """One answer to each open question."""
 
     replay_hash: ReplayHash = ReplayHash.WHOLE_CONTENT
     replay_base64: ReplayBase64 = ReplayBase64.STANDARD
-    replay_record: ReplayRecord = ReplayRecord.ANCHOR
-    resolved_id: ResolvedId = ResolvedId.ID
-    remaining: Remaining = Remaining.MAY_RISE
+    replay_record: ReplayRecordRule = ReplayRecordRule.ANCHOR
+    resolved_id: ResolvedIdRule = ResolvedIdRule.ID
+    remaining: RemainingRule = RemainingRule.MAY_RISE
     first_anchor: FirstAnchor = FirstAnchor.LAST
     old_anchor: OldAnchor = OldAnchor.GOES_ON
-    finishes: Finishes = Finishes.AT_ONCE
-    sums: Sums = Sums.UNCHECKED
+    finishes: CompletionRule = CompletionRule.AT_ONCE
+    sums: SumsRule = SumsRule.UNCHECKED
     tokens_per_minute: int = 10
 
-    def with_one(self, name: str, value: str) -> Settings:
+    def with_value(self, name: str, value: str) -> TrialSettings:
         """The same with one setting changed; `ValueError` says what there is."""
         current = {field.name: getattr(self, field.name) for field in fields(self)}
         if name not in current:

@@ -9,7 +9,7 @@ from datetime import date
 from typing import Any, Final
 
 from gateway.fiscal_trial.record_shapes import ID
-from gateway.fiscal_trial.shape import Check, by_type, fields, matching, one_of, text, wrong
+from gateway.fiscal_trial.shape import Validator, by_type, fields, invalid_field, matching, one_of, text
 
 
 def _day_of_year(value: Any, at: str) -> None:
@@ -18,7 +18,7 @@ def _day_of_year(value: Any, at: str) -> None:
     try:
         date.fromisoformat(f"2024-{value}")
     except ValueError:
-        raise wrong(at, rule, value) from None
+        raise invalid_field(at, rule, value) from None
 
 
 _FRENCH: Final = by_type(
@@ -38,7 +38,7 @@ _PRODUCER: Final = by_type(
 )
 
 TOKEN: Final = by_type({"API_KEY": fields({"key": text(), "secret": text()})})
-CREATED: Final[dict[str, Check]] = {
+CREATED: Final[dict[str, Validator]] = {
     "organizations": by_type({"UNIT": fields({}, open_=True)}),
     "subjects": fields(
         {"name": matching(r"[a-z0-9\-]{3,30}", "3 to 30 lower case letters, digits and hyphens")}, open_=True

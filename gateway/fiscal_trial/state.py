@@ -9,16 +9,16 @@ from datetime import UTC, datetime, timedelta
 from hashlib import sha256, sha384
 from typing import Any, Final
 
-from gateway.fiscal_trial.canonical import canonical
-from gateway.fiscal_trial.settings import Settings
-from gateway.fiscal_trial.wire import Answer
+from gateway.fiscal_trial.canonical import canonical_json
+from gateway.fiscal_trial.settings import TrialSettings
+from gateway.fiscal_trial.wire import TrialResponse
 
 DAY: Final = timedelta(hours=24)
 """A token's life, an idempotency key's, and the longest outage."""
 
 
 @dataclass(frozen=True, slots=True)
-class Account:
+class TrialAccount:
     """An API key. `unit` is empty for the key of the GROUP, which sets units up and sells nothing."""
 
     subject: str
@@ -28,15 +28,15 @@ class Account:
 
 
 @dataclass(frozen=True, slots=True)
-class Token:
+class TrialToken:
     """What a bearer may do, and until when."""
 
-    account: Account
+    account: TrialAccount
     expires_at: datetime
 
 
 @dataclass(frozen=True, slots=True)
-class Resource:
+class TrialResource:
     """An organization, subject, taxpayer, location or system, with what was sent for it."""
 
     id: str
@@ -47,14 +47,14 @@ class Resource:
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class TrialRecord:
     """One link of a system's chain. `replay` is the id of the REPLAY intention that brought it, if one did."""
 
     id: str
     content: Mapping[str, Any]
     metadata: Mapping[str, str]
     signed_at: datetime
-    before: str
+    previous_id: str
     """Id of the record before it in the chain."""
     signature: str
     number: int
@@ -72,7 +72,7 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
+class OutageReplay:
     """The replay of one outage, so far."""
 
     anchor: str
@@ -87,58 +87,58 @@ class Outage:
 
 
 @dataclass(frozen=True, slots=True)
-class Book:
+class RecordChain:
     """The records of one system, in the order of their chain."""
 
-    records: Mapping[str, Record] = field(default_factory=dict)
+    records: Mapping[str, TrialRecord] = field(default_factory=dict)
     last: str = ""
     online: tuple[str, ...] = ()
     """The last two records made online, oldest first."""
-    outage: Outage | None = None
+    outage: OutageReplay | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class CachedResponse:
     """The answer under an idempotency key, and a hash of the request that it belongs to."""
 
     request: bytes
-    answer: Answer
+    response: TrialResponse
     at: datetime
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class TrialState:
     """Everything. `nonce` makes the ids and secrets of two servers differ."""
 
     nonce: bytes
-    settings: Settings = field(default_factory=Settings)
-    accounts: Mapping[str, Account] = field(default_factory=dict)
+    settings: TrialSettings = field(default_factory=TrialSettings)
+    accounts: Mapping[str, TrialAccount] = field(default_factory=dict)
     """By API key."""
-    tokens: Mapping[str, Token] = field(default_factory=dict)
+    tokens: Mapping[str, TrialToken] = field(default_factory=dict)
     """By bearer."""
-    resources: Mapping[str, Resource] = field(default_factory=dict)
-    books: Mapping[str, Book] = field(default_factory=dict)
+    resources: Mapping[str, TrialResource] = field(default_factory=dict)
+    chains: Mapping[str, RecordChain] = field(default_factory=dict)
     """By system."""
-    answers: Mapping[str, Stored] = field(default_factory=dict)
+    responses: Mapping[str, CachedResponse] = field(default_factory=dict)
     """By idempotency key."""
     tokens_issued: tuple[datetime, ...] = ()
     """Within the last minute."""
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class ValidatedCall:
     """A request whose form, token and idempotency key are in order."""
 
     now: datetime
     key: str
     id: str
-    account: Account
+    account: TrialAccount
     headers: Mapping[str, str]
     content: Mapping[str, Any]
     metadata: Mapping[str, str]
 
 
-def secret_bytes(state: State, call: Call, purpose: str, size: int = 32) -> bytes:
+def secret_bytes(state: TrialState, call: ValidatedCall, purpose: str, size: int = 32) -> bytes:
     """Bytes that nobody can guess. One call makes the same ones again, so nothing has to be counted."""
     made, block = b"", 0
     while len(made) < size:
@@ -147,7 +147,7 @@ def secret_bytes(state: State, call: Call, purpose: str, size: int = 32) -> byte
     return made[:size]
 
 
-def new_id(state: State, call: Call, purpose: str) -> str:
+def new_id(state: TrialState, call: ValidatedCall, purpose: str) -> str:
     """A UUID of version 7, as the real server makes them: milliseconds first, then chance."""
     milliseconds = int(call.now.timestamp() * 1000) & (1 << 48) - 1
     chance = int.from_bytes(secret_bytes(state, call, purpose, 10))
@@ -158,10 +158,12 @@ def new_id(state: State, call: Call, purpose: str) -> str:
 
 def sign(before: str, id_: str, content: Mapping[str, Any], signed_at: datetime) -> str:
     """64 characters of URL-safe base64 over the record and the signature before it."""
-    signed = canonical({"before": before, "content": content, "id": id_, "signed_at": as_received(signed_at)})
+    signed = canonical_json(
+        {"before": before, "content": content, "id": id_, "signed_at": format_response_time(signed_at)}
+    )
     return urlsafe_b64encode(sha384(signed).digest()).decode("ascii")
 
 
-def as_received(moment: datetime) -> str:
+def format_response_time(moment: datetime) -> str:
     """A time as the API writes it, unlike those it takes: with Z and nanoseconds."""
     return f"{moment.astimezone(UTC).replace(tzinfo=None).isoformat(timespec='microseconds')}000Z"

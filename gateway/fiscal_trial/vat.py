@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
-from gateway.fiscal_trial.wire import Refused
+from gateway.fiscal_trial.wire import TrialApiError
 
 _RATES: Final = {str(rate["code"]): Decimal(str(rate["percentage"])) for rate in VAT_RATES}
 _EXEMPTIONS: Final = {exemption["code"] for exemption in VAT_EXEMPTIONS}
@@ -20,11 +20,13 @@ def check_rates(receipt: Mapping[str, Any]) -> None:
         code = vat["code"]
         if vat["type"] == "VAT_EXEMPTION":
             if code not in _EXEMPTIONS:
-                raise Refused(422, f"{code} is not among the vat_exemptions of this system")
+                raise TrialApiError(422, f"{code} is not among the vat_exemptions of this system")
         elif code not in _RATES:
-            raise Refused(422, f"{code} is not among the vat_rates of this system")
+            raise TrialApiError(422, f"{code} is not among the vat_rates of this system")
         elif Decimal(vat["percentage"]) != _RATES[code]:
-            raise Refused(422, f"{code} is {_RATES[code]} % in the vat_rates of this system, not {vat['percentage']} %")
+            raise TrialApiError(
+                422, f"{code} is {_RATES[code]} % in the vat_rates of this system, not {vat['percentage']} %"
+            )
 
 
 def check_sums(receipt: Mapping[str, Any]) -> None:
@@ -37,7 +39,7 @@ def check_sums(receipt: Mapping[str, Any]) -> None:
     with_rate = [vat for vat in [total, *breakdown, *(item["vat"] for item in items)] if "amount" in vat]
     for vat in with_rate:
         if Decimal(vat["exclusive"]) + Decimal(vat["amount"]) != Decimal(vat["inclusive"]):
-            raise Refused(422, f"{vat['exclusive']} and VAT of {vat['amount']} do not make {vat['inclusive']}")
+            raise TrialApiError(422, f"{vat['exclusive']} and VAT of {vat['amount']} do not make {vat['inclusive']}")
     _compare("payments", _sum(one["details"]["amount"] for one in receipt["payments"]), total["inclusive"])
     if any(vat["type"] == "VAT_EXEMPTION" for vat in breakdown):
         return  # An exempt part states no amount, so the others are less than the total.
@@ -51,7 +53,7 @@ def check_sums(receipt: Mapping[str, Any]) -> None:
 
 def _compare(what: str, added: Decimal, stated: str) -> None:
     if added != Decimal(stated):
-        raise Refused(422, f"{what}: the parts make {added}, and {stated} is stated")
+        raise TrialApiError(422, f"{what}: the parts make {added}, and {stated} is stated")
 
 
 def _sum(amounts: Iterable[str]) -> Decimal:

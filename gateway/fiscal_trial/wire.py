@@ -22,7 +22,7 @@ CODES: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class TrialRequest:
     """Header names are in lower case."""
 
     method: str
@@ -33,7 +33,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class TrialResponse:
     """Status, the JSON body, and headers beyond those that every answer has."""
 
     status: int
@@ -41,7 +41,7 @@ class Answer:
     headers: Mapping[str, str] = field(default_factory=dict)
 
 
-class Refused(Exception):
+class TrialApiError(Exception):
     """The request breaks a rule, which the text names. 400: seen in the request alone; 422: against what is held."""
 
     def __init__(self, status: int, message: str, retry_after_s: int | None = None) -> None:
@@ -51,10 +51,10 @@ class Refused(Exception):
         self.retry_after_s = retry_after_s
 
 
-def refusal(status: int, message: str, retry_after_s: int | None = None) -> Answer:
+def error_response(status: int, message: str, retry_after_s: int | None = None) -> TrialResponse:
     """The body that every refusal has."""
     code = CODES[status]
     error = code.removeprefix("E_").replace("_", " ").capitalize()
     content = {"status": status, "code": code, "error": error, "message": message}
     headers = {} if retry_after_s is None else {"retry-after": str(retry_after_s)}
-    return Answer(status, {"content": content}, headers)
+    return TrialResponse(status, {"content": content}, headers)

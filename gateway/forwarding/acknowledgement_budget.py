@@ -6,10 +6,10 @@ Without a limit, one device could use that quota up and stop acknowledgements fo
 
 from __future__ import annotations
 
-from mesh.limits import RECEIPT_BURST_BYTES_MAX, RECEIPT_BYTES_PER_S_MAX
+from mesh.limits import ACK_BURST_BYTES_MAX, ACK_BYTES_PER_S_MAX
 
 
-class ReceiptBudget:
+class AcknowledgementBudget:
     """One token bucket per device."""
 
     def __init__(self) -> None:
@@ -17,8 +17,8 @@ class ReceiptBudget:
 
     def spend(self, serial: int, size_bytes: int, now: float) -> bool:
         """Charge an acknowledgement to a device, or return False if it must wait. `now` is monotonic seconds."""
-        left, since = self._buckets.get(serial, (RECEIPT_BURST_BYTES_MAX, now))
-        left = min(RECEIPT_BURST_BYTES_MAX, left + (now - since) * RECEIPT_BYTES_PER_S_MAX)
+        left, since = self._buckets.get(serial, (ACK_BURST_BYTES_MAX, now))
+        left = min(ACK_BURST_BYTES_MAX, left + (now - since) * ACK_BYTES_PER_S_MAX)
         if left <= 0:
             return False
         self._buckets[serial] = left - size_bytes, now

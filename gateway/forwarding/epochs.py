@@ -13,15 +13,15 @@ from typing import Final
 from gateway.settlement_api import (
     EPOCHS_PER_REQUEST_MAX,
     EVIDENCE_PER_REQUEST_MAX,
-    HeadsAnswer,
+    HeadsResponse,
     SuccessionRefused,
     SuccessionRequest,
 )
-from mesh.core.acknowledgement import Receipt, VerifiedReceipt
+from mesh.core.acknowledgement import Acknowledgement, VerifiedAcknowledgement
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.succession import verify_succession
 from mesh.limits import UPSTREAM_RETRY_S_MAX
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 
 OVERDUE_S: Final = 60.0
 """How far another service may lag behind this one before the operator is warned."""
@@ -38,7 +38,7 @@ class EpochTracker:
 
     def __init__(
         self,
-        views: Views,
+        views: DeviceViews,
         root: VenueRoot,
         ask: Callable[[SuccessionRequest], Awaitable[bytes]],
         publish: Callable[[bytes], Awaitable[object]],
@@ -52,26 +52,26 @@ class EpochTracker:
         """The last seq of each log that the ledger is known to store."""
         self._retry_at = -math.inf
         self._refusal = ""
-        self._sample: tuple[Receipt, float] | None = None
+        self._sample: tuple[Acknowledgement, float] | None = None
         """A published receipt and its time, kept until every other service has acknowledged as much."""
 
-    def connected(self, answer: HeadsAnswer) -> None:
+    def on_connected(self, answer: HeadsResponse) -> None:
         """Record the ledger's state at the start of a connection."""
         if answer.epoch != self._epoch:
             self._service, self._epoch = None, answer.epoch
         self._heads = {log.log_id: max(head.seq for head in log.heads) for log in answer.logs}
         self._retry_at = -math.inf
 
-    def received(self, verified: VerifiedReceipt) -> None:
+    def on_received(self, verified: VerifiedAcknowledgement) -> None:
         """Record a receipt that came directly from the service."""
         receipt = verified.receipt
         if receipt.store_epoch == self._epoch:
             self._service = verified.signer
             self._heads[receipt.log_id] = max(receipt.head_seq, self._heads.get(receipt.log_id, -1))
 
-    def published(self, receipt: Receipt) -> None:
+    def on_published(self, receipt: Acknowledgement) -> None:
         """Record a receipt that entered the mesh."""
-        if not self._awaited():
+        if not self._lagging_services():
             self._sample = receipt, self._now()
 
     async def reconcile(self, *, drained: bool) -> None:
@@ -79,7 +79,7 @@ class EpochTracker:
 
         Entries missing from the ledger count as lost only once the backlog is `drained`: resending repairs most.
         """
-        request = self._request(drained)
+        request = self._build_request(drained)
         if request is None:
             self._refusal = ""
             return
@@ -100,13 +100,13 @@ class EpochTracker:
         """Return why booked sales do not count as settled at the bars, or an empty string."""
         if self._refusal or self._sample is None or self._now() - self._sample[1] < OVERDUE_S:
             return self._refusal
-        names = " and ".join(repr(service.name) for service in self._awaited())
+        names = " and ".join(repr(service.name) for service in self._lagging_services())
         return names and (
             f"sales do not count as settled, and offline limits do not renew, until the settlement service {names} "
             f"acknowledges them too. If it was replaced, retire it with 'tapmesh venue revoke'"
         )
 
-    def _awaited(self) -> list[DeviceCertificate]:
+    def _lagging_services(self) -> list[DeviceCertificate]:
         if self._sample is None:
             return []
         receipt, _ = self._sample
@@ -114,7 +114,7 @@ class EpochTracker:
             awaited = self._views.receipts.awaited_services(receipt.log_id, receipt.head_seq)
         return [service for service in awaited if service.der != receipt.certificate]
 
-    def _request(self, drained: bool) -> SuccessionRequest | None:
+    def _build_request(self, drained: bool) -> SuccessionRequest | None:
         if self._service is None:
             return None
         view = self._views.receipts

@@ -1,7 +1,8 @@
 """Bringing the settlement service's fiscal marks into the mesh, where the venue says `fiscal`. Elsewhere nobody asks.
 
 After the sender's own work, and less often. Each mark becomes an entry on every device, and a register has hours: of
-those that only say that a few more sales were sent, one in :data:`FISCAL_PATIENCE_S` is enough. Published at once are
+those that only say that a few more sales were sent, one in :data:`FISCAL_MARK_DELAY_S_MAX` is enough. Published at once
+are
 
 * the first mark of a register, and one that says that an outage begins or ends, or names another system;
 * one that is much later than what the mesh has: a courier may be waiting for it.
@@ -19,23 +20,23 @@ from typing import Protocol
 
 import trio
 
-from gateway.forwarding.sender import Marked
-from gateway.settlement_api import ReceiptsAnswer
+from gateway.forwarding.sender import FiscalAcksPublished
+from gateway.settlement_api import StatementPage
 from mesh.core.fiscal_mark import FiscalMark, verify_mark
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
-from mesh.limits import FISCAL_PATIENCE_S, FISCAL_POLL_S
+from mesh.limits import FISCAL_MARK_DELAY_S_MAX, FISCAL_POLL_S
 from mesh.shell.devices.device import Device
 
 
-class GivesMarks(Protocol):
+class FiscalAckSource(Protocol):
     """The settlement service; errors are `PeerError`."""
 
-    async def marks(self, since: int) -> ReceiptsAnswer: ...
+    async def marks(self, since: int) -> StatementPage: ...
 
 
 @dataclass(frozen=True, slots=True)
-class _Waiting:
+class _PendingFiscalAck:
     """The newest mark of a register that the mesh has not got."""
 
     mark: FiscalMark
@@ -45,23 +46,23 @@ class _Waiting:
     """The place of what the mesh had then."""
 
 
-class Marks:
-    """Of one service. Call :meth:`look` as often as you like."""
+class FiscalAckRelay:
+    """Of one service. Call :meth:`poll_if_due` as often as you like."""
 
     def __init__(
         self,
         device: Device,
-        upstream: GivesMarks,
-        notify: Callable[[Marked], None],
+        upstream: FiscalAckSource,
+        notify: Callable[[FiscalAcksPublished], None],
         now: Callable[[], float] = trio.current_time,
     ) -> None:
         """`now` gives seconds on a monotonic clock."""
         self._device, self._upstream, self._notify, self._now = device, upstream, notify, now
-        self._waiting: dict[int, _Waiting] = {}
+        self._waiting: dict[int, _PendingFiscalAck] = {}
         self._epoch, self._since = b"", 0
         self._next_s = -math.inf
 
-    async def look(self) -> None:
+    async def poll_if_due(self) -> None:
         """Bring what is new, if it is time to ask. A service that does not answer is asked again later."""
         document, now_s = self._device.venue.document(), self._now()
         if document is None or document.fiscal is None or now_s < self._next_s:
@@ -69,9 +70,9 @@ class Marks:
         self._next_s = now_s + FISCAL_POLL_S * self._device.surroundings.jitter(0.5, 1.5)
         # The sender says where nobody answers, and a service of an earlier version has no marks.
         with suppress(PeerError):
-            await self.bring()
+            await self.poll()
 
-    async def bring(self) -> None:
+    async def poll(self) -> None:
         """Ask for what is new, and publish what is due."""
         more = True
         while more:
@@ -81,24 +82,24 @@ class Marks:
                 if asked_since:
                     continue  # Another file of marks, which counts from its own beginning.
             for data in page.receipts:
-                self._take(data)
+                self._enqueue(data)
             self._since, more = page.next_since, page.more
-        due = [waiting for register in list(self._waiting) if (waiting := self._due(register)) is not None]
+        due = [waiting for register in list(self._waiting) if (waiting := self._due_for(register)) is not None]
         for waiting in due:
             await self._device.append(Lane.CONTROL, Kind.FISCAL_MARK, waiting.data)
             self._waiting.pop(waiting.mark.register, None)
         if due:
-            self._notify(Marked(len(due)))
+            self._notify(FiscalAcksPublished(len(due)))
 
-    def _take(self, data: bytes) -> None:
+    def _enqueue(self, data: bytes) -> None:
         mark = verify_mark(data, self._device.root).mark
         before = self._waiting.get(mark.register)
         if before is None:
             known = self._device.views.fiscal_marks.newest(mark.register)
-            before = _Waiting(mark, data, self._now(), None if known is None else known.place)
+            before = _PendingFiscalAck(mark, data, self._now(), None if known is None else known.place)
         self._waiting[mark.register] = replace(before, mark=mark, data=data)
 
-    def _due(self, register: int) -> _Waiting | None:
+    def _due_for(self, register: int) -> _PendingFiscalAck | None:
         """What is to be published of this register now."""
         waiting, known = self._waiting[register], self._device.views.fiscal_marks.newest(register)
         mark = waiting.mark
@@ -111,6 +112,6 @@ class Marks:
             # Another gateway brought one meanwhile.
             waiting = self._waiting[register] = replace(waiting, since_s=self._now(), known=known.place)
         says_more = (known.state, known.system) != (mark.state, mark.system)
-        is_much_later = mark.acknowledged_ms - known.acknowledged_ms >= FISCAL_PATIENCE_S * 1000
-        has_waited = self._now() - waiting.since_s >= FISCAL_PATIENCE_S
+        is_much_later = mark.acknowledged_ms - known.acknowledged_ms >= FISCAL_MARK_DELAY_S_MAX * 1000
+        has_waited = self._now() - waiting.since_s >= FISCAL_MARK_DELAY_S_MAX
         return waiting if says_more or is_much_later or has_waited else None

@@ -12,14 +12,14 @@ from typing import Protocol
 
 import trio
 
-from gateway.forward import Batch, Forwarder, LocalHead, Missing, Sent
-from gateway.forwarding.acknowledgements import ReceiptsToPublish
+from gateway.forward import Forwarder, LocalHead, MissingRange, SentBatch, Upload
+from gateway.forwarding.acknowledgements import AcknowledgementQueue
 from gateway.forwarding.epochs import EpochTracker
-from gateway.settlement_api import HeadsAnswer, OfferedRun, ReceiptsAnswer, RunsAnswer
-from mesh.core.acknowledgement import VerifiedReceipt, decode_receipt, verify_receipt
+from gateway.settlement_api import HeadsResponse, OfferedBatch, StatementPage, UploadResponse
+from mesh.core.acknowledgement import VerifiedAcknowledgement, decode_acknowledgement, verify_acknowledgement
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Lane
-from mesh.core.online_check import verify_check_answer
+from mesh.core.online_check import verify_check_response
 from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
 
@@ -35,7 +35,7 @@ class LocalLogs(Protocol):
         """The lane of a log that is held here."""
         ...
 
-    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedRun:
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedBatch:
         """Return a non-empty run from `first_seq` that ends at a verified signature, by `last_seq` if possible."""
         ...
 
@@ -43,29 +43,29 @@ class LocalLogs(Protocol):
         """Append a RECEIPT entry to this device's control log."""
         ...
 
-    def holds_answer(self, answer: bytes) -> bool:
+    def has_check_response(self, answer: bytes) -> bool:
         """Whether the answer to a check, or a later one, is in the mesh already."""
         ...
 
-    async def publish_answer(self, answer: bytes) -> None:
+    async def publish_check_response(self, answer: bytes) -> None:
         """Append a CHECK_ANSWER entry to this device's control log."""
         ...
 
 
-class Upstream(Protocol):
+class LedgerUpstream(Protocol):
     """The settlement service; errors are `PeerError`."""
 
-    async def heads(self) -> HeadsAnswer: ...
+    async def heads(self) -> HeadsResponse: ...
 
-    async def post_runs(self, runs: list[OfferedRun]) -> RunsAnswer: ...
+    async def post_runs(self, runs: list[OfferedBatch]) -> UploadResponse: ...
 
-    async def receipts(self, since: int) -> ReceiptsAnswer: ...
+    async def receipts(self, since: int) -> StatementPage: ...
 
-    async def checks(self, since: int) -> ReceiptsAnswer: ...
+    async def checks(self, since: int) -> StatementPage: ...
 
 
 @dataclass(slots=True)
-class Tally:
+class SenderCounters:
     """What was done since the start, in entries; `published` counts receipts."""
 
     sent: int = 0
@@ -85,7 +85,7 @@ class Forwarded:
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class LogRefused:
     """The service refuses one log; the others go on."""
 
     log_id: bytes
@@ -93,21 +93,21 @@ class Refused:
 
 
 @dataclass(frozen=True, slots=True)
-class Unreachable:
+class ServiceUnreachable:
     """The service cannot be reached, or refused a whole request; tried again after a pause."""
 
     sentence: str
 
 
 @dataclass(frozen=True, slots=True)
-class Reached:
+class ServiceConnected:
     """The service answers (again)."""
 
     epoch: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class SentAgain:
+class ResendFinished:
     """Everything was sent once more: `changed` of `resent` entries were new to the service."""
 
     resent: int
@@ -115,27 +115,36 @@ class SentAgain:
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
+class CheckResponsesPublished:
     """Answers to readers' checks were published as entries of this device."""
 
     answers: int
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class AcknowledgementsPublished:
     """Receipts were published as entries of this device."""
 
     receipts: int
 
 
 @dataclass(frozen=True, slots=True)
-class Marked:
+class FiscalAcksPublished:
     """Fiscal marks were published as entries of this device (gateway.marks)."""
 
     marks: int
 
 
-SenderNotice = Forwarded | Refused | Unreachable | Reached | SentAgain | Published | Answered | Marked
+SenderNotice = (
+    Forwarded
+    | LogRefused
+    | ServiceUnreachable
+    | ServiceConnected
+    | ResendFinished
+    | AcknowledgementsPublished
+    | CheckResponsesPublished
+    | FiscalAcksPublished
+)
 
 
 @dataclass(slots=True)
@@ -143,23 +152,23 @@ class Sender:
     """Runs until cancelled; see the module's docstring."""
 
     local: LocalLogs
-    upstream: Upstream
+    upstream: LedgerUpstream
     root: VenueRoot
     random: Random
     notify: Callable[[SenderNotice], None]
     now: Callable[[], float] = trio.current_time
     """Seconds on a monotonic clock."""
-    besides: Callable[[], Awaitable[None]] | None = None
+    after_round: Callable[[], Awaitable[None]] | None = None
     """What else is asked of the service, at the end of each round."""
     epochs: EpochTracker | None = None
     """None for an upstream that signs no receipts."""
-    tally: Tally = field(default_factory=Tally)
+    counters: SenderCounters = field(default_factory=SenderCounters)
     reached: bool = False
     author: Callable[[bytes], int | None] = lambda log_id: None
     """Maps a log to its device's serial, for :mod:`gateway.forwarding.acknowledgement_budget`."""
     _forwarder: Forwarder = field(init=False)
-    _receipts: ReceiptsToPublish = field(default_factory=ReceiptsToPublish)
-    _early: dict[bytes, VerifiedReceipt] = field(default_factory=dict)
+    _receipts: AcknowledgementQueue = field(default_factory=AcknowledgementQueue)
+    _early: dict[bytes, VerifiedAcknowledgement] = field(default_factory=dict)
     """Receipts that arrived before their log. The service does not repeat them unless the log grows."""
     _since: int = 0
     _checks_since: int = 0
@@ -174,7 +183,7 @@ class Sender:
         self._forwarder = Forwarder(self.random)
 
     def resend(self) -> None:
-        """Forget what is upstream and send everything again; answered by :class:`SentAgain`."""
+        """Forget what is upstream and send everything again; answered by :class:`ResendFinished`."""
         self._resend = True
         self._wake.set()
 
@@ -196,11 +205,11 @@ class Sender:
         """Forward for ever."""
         while True:
             self._wake = trio.Event()
-            pause = await self.round()
+            pause = await self.run_round()
             with trio.move_on_after(pause):
                 await self._wake.wait()
 
-    async def round(self) -> float:
+    async def run_round(self) -> float:
         """Everything that can be done now: compare, send, fetch receipts; returns how many seconds to wait then."""
         try:
             await self._round()
@@ -223,8 +232,8 @@ class Sender:
         await self._fetch_receipts()
         if self.epochs is not None:
             await self.epochs.reconcile(drained=True)
-        if self.besides is not None:
-            await self.besides()
+        if self.after_round is not None:
+            await self.after_round()
 
     async def _compare(self) -> None:
         answer = await self.upstream.heads()
@@ -234,9 +243,9 @@ class Sender:
             self._since = self._checks_since = 0
             self._early.clear()
         if self.epochs is not None:
-            self.epochs.connected(answer)
+            self.epochs.on_connected(answer)
         self.reached, self._last_trouble = True, ""
-        self.notify(Reached(answer.epoch))
+        self.notify(ServiceConnected(answer.epoch))
 
     async def _send(self, held: Callable[[], list[LocalHead]]) -> list[LocalHead]:
         """Send what is missing of `held`, batch by batch, until all is upstream that was held before the last one.
@@ -253,28 +262,28 @@ class Sender:
                 await self.epochs.reconcile(drained=False)
         return heads
 
-    async def _batch(self, missing: list[Missing]) -> Batch:
-        batch = Batch(bytes_wanted=self._forwarder.pace.bytes_wanted)
+    async def _batch(self, missing: list[MissingRange]) -> Upload:
+        batch = Upload(bytes_wanted=self._forwarder.pace.bytes_wanted)
         for one in self._forwarder.next_to_send(missing, self.local.lane):
             first_seq = one.first_seq
             while first_seq <= one.target.head.seq and not batch.is_full:
                 last_seq = min(one.target.head.seq, first_seq + (batch.run_entries_max or one.entries) - 1)
                 run = await self.local.read(one.target, first_seq, last_seq)
-                batch.add(Sent(one.target, first_seq, run))
+                batch.add(SentBatch(one.target, first_seq, run))
                 first_seq += run.count
         return batch
 
-    async def _post(self, batch: Batch, heads: list[LocalHead]) -> None:
+    async def _post(self, batch: Upload, heads: list[LocalHead]) -> None:
         began = self.now()
         answer = await self.upstream.post_runs([sent.run for sent in batch.sent])
         self._forwarder.pace.took(batch.size_bytes, self.now() - began - answer.busy_s)
         progress = self._forwarder.answered(batch.sent, answer.outcomes, self.now())
-        self.tally.sent += progress.sent
-        self.tally.stored += progress.stored
-        self.tally.known += progress.known
-        self.tally.set_aside += progress.set_aside
+        self.counters.sent += progress.sent
+        self.counters.stored += progress.stored
+        self.counters.known += progress.known
+        self.counters.set_aside += progress.set_aside
         for log_id, sentence in progress.refused:
-            self.notify(Refused(log_id, sentence))
+            self.notify(LogRefused(log_id, sentence))
         left = self._forwarder.missing(heads, self.now())
         self.notify(Forwarded(progress.sent, progress.stored, sum(one.entries for one in left)))
         await self._take_receipts(answer.receipts)
@@ -283,12 +292,12 @@ class Sender:
 
     async def _send_again(self, heads: list[LocalHead]) -> None:
         """Send what was just sent from its beginning; what has come meanwhile is new, not again."""
-        sent, stored = self.tally.sent, self.tally.stored
+        sent, stored = self.counters.sent, self.counters.stored
         self._forwarder.forget()
         await self._send(lambda: heads)
         self._forwarder.trust()
         self._resend = False
-        self.notify(SentAgain(self.tally.sent - sent, self.tally.stored - stored))
+        self.notify(ResendFinished(self.counters.sent - sent, self.counters.stored - stored))
 
     async def _fetch_answers(self) -> None:
         """Bring answers to readers' checks into the mesh, unless another gateway, or an earlier start, has done so."""
@@ -299,13 +308,13 @@ class Sender:
                 await self._compare()
                 return
             for data in page.receipts:
-                verify_check_answer(data, self.root)
-                if not self.local.holds_answer(data):
-                    await self.local.publish_answer(data)
+                verify_check_response(data, self.root)
+                if not self.local.has_check_response(data):
+                    await self.local.publish_check_response(data)
                     published += 1
             self._checks_since, more = page.next_since, page.more
         if published:
-            self.notify(Answered(published))
+            self.notify(CheckResponsesPublished(published))
 
     async def _fetch_receipts(self) -> None:
         more = True
@@ -322,7 +331,7 @@ class Sender:
         for log_id in [log_id for log_id in self._early if self.local.lane(log_id) is not None]:
             self._receipts.offer(self._early.pop(log_id), self.local.lane(log_id), now)
         for data in receipts:
-            verified = verify_receipt(data, self.root)
+            verified = verify_acknowledgement(data, self.root)
             self._signer_changed |= self._signer not in {None, verified.signer.serial}
             self._signer = verified.signer.serial
             lane = self.local.lane(verified.receipt.log_id)
@@ -330,19 +339,19 @@ class Sender:
                 self._early[verified.receipt.log_id] = verified
             self._receipts.offer(verified, lane, now)
             if self.epochs is not None:
-                self.epochs.received(verified)
-        due = self._receipts.due(now, self.author)
+                self.epochs.on_received(verified)
+        due = self._receipts.pop_due(now, self.author)
         for data in due:
             await self.local.publish(data)
         if due:
             if self.epochs is not None:
-                self.epochs.published(decode_receipt(due[-1]))
-            self.tally.published += len(due)
-            self.notify(Published(len(due)))
+                self.epochs.on_published(decode_acknowledgement(due[-1]))
+            self.counters.published += len(due)
+            self.notify(AcknowledgementsPublished(len(due)))
 
     def _trouble(self, sentence: str) -> None:
         """Say it once, not at every attempt."""
         self.reached = False
         if sentence != self._last_trouble:
             self._last_trouble = sentence
-            self.notify(Unreachable(sentence))
+            self.notify(ServiceUnreachable(sentence))

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Sequence
 
 import trio
 
-from gateway.forwarding.manager import forwarding_to
-from gateway.forwarding.notices import Sayer
+from gateway.forwarding.manager import open_upstreams
+from gateway.forwarding.notices import UpstreamReporter
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
 from mesh.shell.service.program import Program
 
@@ -18,5 +18,7 @@ def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None
 
 
 async def _forward(program: Program, addresses: Sequence[AnyAddress]) -> None:
-    async with forwarding_to(program.device, addresses, Sayer(program, len(addresses), is_aside=True).say):
+    async with open_upstreams(
+        program.device, addresses, UpstreamReporter(program, len(addresses), is_aside=True).report
+    ):
         await trio.sleep_forever()

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
-from gateway.forwarding.manager import Upstreams
+from gateway.forwarding.manager import UpstreamManager
 from mesh.shell.service.program import Program
 
 
-async def say_status(program: Program, upstreams: Upstreams) -> None:
+async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     """One event with the sums, and with each upstream."""
-    found, held = await upstreams.standings(), program.device.entries_held
-    tallies = [sender.tally for sender in upstreams.senders.values()]
+    found, held = await upstreams.statuses(), program.device.entries_held
+    tallies = [sender.counters for sender in upstreams.senders.values()]
     reached, remaining = all(one.reached for one in found), sum(one.remaining for one in found)
     refused = [text for one in found for text in one.refused]
-    sent = sum(tally.sent for tally in tallies) + sum(teller.told for teller in upstreams.tellers.values())
+    sent = sum(tally.sent for tally in tallies) + sum(teller.delivered_count for teller in upstreams.workers.values())
     stored, published = sum(tally.stored for tally in tallies), sum(tally.published for tally in tallies)
     text = (
         f"upstream {_reached(is_so=reached)}; {held} entries held, {remaining} to forward, {sent} sent, {stored} of "

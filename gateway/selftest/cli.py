@@ -8,21 +8,25 @@ from typing import Final
 
 import click
 
-from gateway.selftest.preconditions import Books, NotPrepared, Register, find_books, find_register
-from gateway.selftest.prompts import Keyboard, People
-from gateway.selftest.scenarios import TESTS, Course, Outcome, Result
-from gateway.selftest.web_shop import OURS, WebShop
+from gateway.selftest.preconditions import NotPrepared, RegisterUnderTest, SelftestLedger, find_ledger, find_register
+from gateway.selftest.prompts import OperatorInput, OperatorPrompts
+from gateway.selftest.scenarios import TESTS, SelftestResult, SelftestRunner, SelftestVerdict
+from gateway.selftest.web_shop import ORDER_PREFIX, ShopClient
 from gateway.settlement.shop import SHOP_PORT
-from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, errors_shown
-from mesh.entries.sale import TenderKind
+from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
+from mesh.entries.sale import PaymentMethod
 from mesh.errors import LocalError
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.settings import read_settings
 from mesh.shell.system.output import Output
 
-_WAYS: Final = {"cash": TenderKind.CASH, "card": TenderKind.CARD, "wristband": TenderKind.WRISTBAND}
-_BEFORE: Final = "If the register asks who sells, sign in there. If its drawer is closed, type 'float 100'."
-_WORDS: Final = {Outcome.HELD: "HELD", Outcome.WRONG: "WRONG", Outcome.NOT_DONE: "NOT DONE"}
+_METHODS: Final = {"cash": PaymentMethod.CASH, "card": PaymentMethod.CARD, "wristband": PaymentMethod.WRISTBAND}
+_SIGN_IN_HINT: Final = "If the register asks who sells, sign in there. If its drawer is closed, type 'float 100'."
+_VERDICT_LABELS: Final = {
+    SelftestVerdict.PASSED: "HELD",
+    SelftestVerdict.FAILED: "WRONG",
+    SelftestVerdict.NOT_DONE: "NOT DONE",
+}
 
 
 @click.command()
@@ -33,7 +37,7 @@ _WORDS: Final = {Outcome.HELD: "HELD", Outcome.WRONG: "WRONG", Outcome.NOT_DONE:
     "--pay",
     "ways",
     multiple=True,
-    type=click.Choice(list(_WAYS)),
+    type=click.Choice(list(_METHODS)),
     help="How guests can pay there; repeatable [default: all of these].",
 )
 @click.option("--shop", "port", type=click.IntRange(1, 65535), help="The service's port for the online shop.")
@@ -70,25 +74,25 @@ def selftest(
       tapmesh selftest --dir /var/lib/tapmesh/settlement --from 3
     """
     output = Output(as_json)
-    with errors_shown():
-        books = find_books(directory)
-        register = _register(books, name, output)
+    with exit_on_error():
+        books = find_ledger(directory)
+        register = _select_register(books, name, output)
         stated = read_settings(directory).text("shop") or ""
-        shop = WebShop(directory, port or (int(stated) if stated.isdecimal() else SHOP_PORT))
-        _tidy(books, shop)
-        course = Course(
-            People(output, Keyboard(), register.device.name),
-            partial(books.look, register.device),
+        shop = ShopClient(directory, port or (int(stated) if stated.isdecimal() else SHOP_PORT))
+        _cancel_leftover_orders(books, shop)
+        course = SelftestRunner(
+            OperatorPrompts(output, OperatorInput(), register.device.name),
+            partial(books.snapshot, register.device),
             shop,
             register.device.name,
             register.product,
-            {_WAYS[way] for way in ways or _WAYS},
+            {_METHODS[way] for way in ways or _METHODS},
             silence,
             register.currency,
         )
-        results: dict[int, Result] = {}
+        results: dict[int, SelftestResult] = {}
         try:
-            _play(course, first, results, output)
+            _run_tests(course, first, results, output)
         except KeyboardInterrupt:
             again = first + len(results)
             raise LocalError(
@@ -96,11 +100,11 @@ def selftest(
                 f"--dir {directory} --from {again}"
             ) from None
     outcomes = {result.outcome for result in results.values()}
-    if outcomes != {Outcome.HELD}:
-        raise click.exceptions.Exit(EXIT_OTHER if Outcome.WRONG in outcomes else EXIT_LOCAL)
+    if outcomes != {SelftestVerdict.PASSED}:
+        raise click.exceptions.Exit(EXIT_OTHER if SelftestVerdict.FAILED in outcomes else EXIT_LOCAL)
 
 
-def _register(books: Books, name: str | None, output: Output) -> Register:
+def _select_register(books: SelftestLedger, name: str | None, output: Output) -> RegisterUnderTest:
     try:
         return find_register(books, name)
     except NotPrepared as error:
@@ -108,32 +112,32 @@ def _register(books: Books, name: str | None, output: Output) -> Register:
         raise
 
 
-def _tidy(books: Books, shop: WebShop) -> None:
+def _cancel_leftover_orders(books: SelftestLedger, shop: ShopClient) -> None:
     """Give back what a run took that was killed: it would be missing from the stock."""
-    for order in books.orders(OURS):
-        shop.give_back(order)
+    for order in books.orders(ORDER_PREFIX):
+        shop.cancel_order(order)
 
 
-def _play(course: Course, first: int, results: dict[int, Result], output: Output) -> None:
+def _run_tests(course: SelftestRunner, first: int, results: dict[int, SelftestResult], output: Output) -> None:
     """All tests from this one on, then what became of them."""
-    output.emit("begin", f"First one sale with the cable in, to see that it arrives.\n{_BEFORE}")
-    course.try_line()
+    output.emit("begin", f"First one sale with the cable in, to see that it arrives.\n{_SIGN_IN_HINT}")
+    course.check_connection()
     for number in range(first, len(TESTS) + 1):
         title, _ = TESTS[number]
         output.emit("test", f"\nTest {number} of {len(TESTS)}: {title}", test=number, title=title)
         result = results[number] = course.run(number)
-        _say(number, result, output)
-        if result.outcome is not Outcome.HELD and number < len(TESTS):
-            course.try_line()
-    held = sum(result.outcome is Outcome.HELD for result in results.values())
-    missed = next((number for number, result in results.items() if result.outcome is not Outcome.HELD), None)
+        _print_result(number, result, output)
+        if result.outcome is not SelftestVerdict.PASSED and number < len(TESTS):
+            course.check_connection()
+    held = sum(result.outcome is SelftestVerdict.PASSED for result in results.values())
+    missed = next((number for number, result in results.items() if result.outcome is not SelftestVerdict.PASSED), None)
     again = "" if missed is None else f". Put cable and plug back in. To begin again there: --from {missed}"
     output.emit("end", f"\n{held} OF {len(results)} TESTS HELD{again}", held=held, tests=len(results))
     if not output.as_json:
         for number, result in results.items():
-            _say(number, result, output)
+            _print_result(number, result, output)
 
 
-def _say(number: int, result: Result, output: Output) -> None:
-    text = f"{number} {_WORDS[result.outcome]}: {result.text}"
+def _print_result(number: int, result: SelftestResult, output: Output) -> None:
+    text = f"{number} {_VERDICT_LABELS[result.outcome]}: {result.text}"
     output.emit("result", text, test=number, outcome=result.outcome.value, text=result.text)

@@ -15,9 +15,9 @@ from io import StringIO
 from pathlib import Path
 from typing import Final
 
-from gateway.selftest.scenarios import most_left
-from gateway.selftest.snapshot import Seen, look_at
-from gateway.settlement.audit import NOT_BOOKED_ANEW
+from gateway.selftest.scenarios import best_stocked
+from gateway.selftest.snapshot import RegisterSnapshot, take_snapshot
+from gateway.settlement.audit import REBUILD_NEEDED
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
@@ -26,14 +26,14 @@ from mesh.core.device_name import same_device_name
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate
 
-_MAKE_ONE: Final = "tapmesh venue init ./test-event --test-event --name Test --zone test --per-tap-cap 50"
+_INIT_COMMAND: Final = "tapmesh venue init ./test-event --test-event --name Test --zone test --per-tap-cap 50"
 
 
 class RealEvent(LocalError):
     """The directory belongs to a device of a real event."""
 
 
-class NoLedger(LocalError):
+class LedgerNotFound(LocalError):
     """The directory has no ledger in it."""
 
 
@@ -47,16 +47,16 @@ class NotPrepared(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Books:
+class SelftestLedger:
     """The ledger of a test event, which its service goes on writing."""
 
     path: Path
     root: VenueRoot
 
-    def look(self, register: DeviceCertificate) -> Seen:
+    def snapshot(self, register: DeviceCertificate) -> RegisterSnapshot:
         """What it has of this register now."""
         with closing(self.open()) as ledger:
-            return look_at(ledger, register)
+            return take_snapshot(ledger, register)
 
     def orders(self, beginning: str) -> list[str]:
         """Orders of the online shop that hold something, with ids that begin like this."""
@@ -70,7 +70,7 @@ class Books:
 
 
 @dataclass(frozen=True, slots=True)
-class Register:
+class RegisterUnderTest:
     """Where people sell, and what."""
 
     device: DeviceCertificate
@@ -79,30 +79,30 @@ class Register:
     currency: Currency
 
 
-def find_books(directory: Path) -> Books:
-    """The ledger in this directory, or :class:`RealEvent` or :class:`NoLedger`."""
+def find_ledger(directory: Path) -> SelftestLedger:
+    """The ledger in this directory, or :class:`RealEvent` or :class:`LedgerNotFound`."""
     no_ledger = (
         f"there is no ledger in {directory}: no test was begun. Give the directory of the settlement service, on the "
         f"machine where that runs"
     )
     if not (directory / ROOT_FILE).exists():
-        raise NoLedger(no_ledger)
+        raise LedgerNotFound(no_ledger)
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     if not root.is_test:
         raise RealEvent(
             f"{directory} belongs to a real event, and these tests sell things that nobody buys: no test was begun. "
-            f"Make an event for tests, and let your devices join it, each in a new directory: {_MAKE_ONE}"
+            f"Make an event for tests, and let your devices join it, each in a new directory: {_INIT_COMMAND}"
         )
     if not (directory / DATABASE_FILE).exists():
-        raise NoLedger(no_ledger)
-    return Books(directory / DATABASE_FILE, root)
+        raise LedgerNotFound(no_ledger)
+    return SelftestLedger(directory / DATABASE_FILE, root)
 
 
-def find_register(books: Books, name: str | None) -> Register:
+def find_register(books: SelftestLedger, name: str | None) -> RegisterUnderTest:
     """The register with this name, or the first one with a stock; :class:`NotPrepared` where something is missing."""
     with closing(books.open()) as ledger:
         if not ledger.is_up_to_date:
-            raise NoLedger(f"no test was begun: {NOT_BOOKED_ANEW}")
+            raise LedgerNotFound(f"no test was begun: {REBUILD_NEEDED}")
         registers = [
             bar.device
             for bar in ledger.open_bars()
@@ -117,34 +117,34 @@ def find_register(books: Books, name: str | None) -> Register:
         if document is None or prices is None or not prices.at(registers[0].name).products:
             raise NotPrepared(
                 f"no price list for {registers[0].name} has arrived here",
-                *_prices(),
-                *_delivery(registers[0].name, "Lemonade"),
+                *_price_commands(),
+                *_delivery_commands(registers[0].name, "Lemonade"),
             )
         for register in registers:
             products = [one.name for one in prices.at(register.name).products if one.price_minor]
-            last = most_left(look_at(ledger, register))
+            last = best_stocked(take_snapshot(ledger, register))
             if products and last is not None:
                 others = [product for product in products if product != last.product]
-                return Register(register, [*others, last.product][0], document.currency)
+                return RegisterUnderTest(register, [*others, last.product][0], document.currency)
         wanted = prices.at(registers[0].name).products[0].name
-        again = any(shelf.product == wanted for shelf in look_at(ledger, registers[0]).shelves)
+        again = any(shelf.product == wanted for shelf in take_snapshot(ledger, registers[0]).shelves)
         raise NotPrepared(
             f"{registers[0].name} has nothing in stock that could be sold twice",
-            *_delivery(registers[0].name, wanted, again=again),
+            *_delivery_commands(registers[0].name, wanted, again=again),
         )
 
 
-def _prices() -> Iterator[str]:
-    yield _write("test-prices.csv", ("product", "price"), ("Beer", "6.50"), ("Lemonade", "3.20"))
+def _price_commands() -> Iterator[str]:
+    yield _csv_command("test-prices.csv", ("product", "price"), ("Beer", "6.50"), ("Lemonade", "3.20"))
     yield "tapmesh catalogue publish test-prices.csv --venue ./test-event"
 
 
-def _delivery(bar: str, product: str, *, again: bool = False) -> Iterator[str]:
-    yield _write("test-stock.csv", ("bar", "product", "number"), (bar, product, "1"))
+def _delivery_commands(bar: str, product: str, *, again: bool = False) -> Iterator[str]:
+    yield _csv_command("test-stock.csv", ("bar", "product", "number"), (bar, product, "1"))
     yield f"tapmesh stock deliver test-stock.csv --venue ./test-event{' --again' if again else ''}"
 
 
-def _write(name: str, *rows: Sequence[str]) -> str:
+def _csv_command(name: str, *rows: Sequence[str]) -> str:
     """The command that writes a spreadsheet; people's names may have quotes in them."""
     written = StringIO()
     csv.writer(written, delimiter=";", lineterminator="\n").writerows(rows)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from mesh.entries.sale import TenderKind
+from mesh.entries.sale import PaymentMethod
 from mesh.errors import LocalError
 from mesh.limits import COMMAND_BYTES_MAX
 from mesh.shell.system.output import Output
@@ -21,10 +21,14 @@ from mesh.shell.system.standard_input import STANDARD_INPUT
 SKIP: Final = "skip"
 """Typed by whoever cannot do a step, or waits for what does not come."""
 _READ_BYTES: Final = 4096
-WAYS: Final = {TenderKind.CASH: "in cash", TenderKind.CARD: "by card", TenderKind.WRISTBAND: "with a wristband"}
+METHOD_PHRASES: Final = {
+    PaymentMethod.CASH: "in cash",
+    PaymentMethod.CARD: "by card",
+    PaymentMethod.WRISTBAND: "with a wristband",
+}
 
 
-class Do(StrEnum):
+class OperatorActionKind(StrEnum):
     """What people do; programs get these names."""
 
     RING_UP = "ring_up"
@@ -38,32 +42,32 @@ class Do(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Action:
+class OperatorAction:
     """One thing to do at the register."""
 
-    do: Do
+    kind: OperatorActionKind
     product: str = ""
-    way: TenderKind = TenderKind.CASH
+    method: PaymentMethod = PaymentMethod.CASH
 
     @property
     def text(self) -> str:
-        match self.do:
-            case Do.RING_UP:
+        match self.kind:
+            case OperatorActionKind.RING_UP:
                 return f"Ring up 1 {self.product}. Do not pay yet."
-            case Do.PAY:
-                return f"Pay {WAYS[self.way]}."
-            case Do.SELL:
-                return f"Sell 1 {self.product}, paid {WAYS[self.way]}."
-            case Do.TOP_UP:
+            case OperatorActionKind.PAY:
+                return f"Pay {METHOD_PHRASES[self.method]}."
+            case OperatorActionKind.SELL:
+                return f"Sell 1 {self.product}, paid {METHOD_PHRASES[self.method]}."
+            case OperatorActionKind.TOP_UP:
                 # A real event declines wristbands that were used at another one.
                 return "Put 20 on a wristband that no guest will get, at a till: type 'topup 20' and hold it there."
-            case Do.SHOW_RECEIPT:
+            case OperatorActionKind.SHOW_RECEIPT:
                 return "Let the register show the receipt: type 'receipt'."
-            case Do.CABLE_OUT:
+            case OperatorActionKind.CABLE_OUT:
                 return "Pull the register's network cable. If it has Wi-Fi, switch that off."
-            case Do.CABLE_IN:
+            case OperatorActionKind.CABLE_IN:
                 return "Put the network cable in, or switch Wi-Fi on."
-            case Do.POWER_CUT:
+            case OperatorActionKind.POWER_CUT:
                 return (
                     "Pull the power plug of the register's board, and put it back in. Wait for READY. If it asks about "
                     "the last sale, answer that first."
@@ -72,64 +76,66 @@ class Action:
     @property
     def fields(self) -> dict[str, str]:
         """The same for programs."""
-        return {"do": self.do, "product": self.product, "way": self.way.name.lower()}
+        return {"do": self.kind, "product": self.product, "way": self.method.name.lower()}
 
 
-class NobodyAnswers(LocalError):
+class OperatorInputClosed(LocalError):
     """Standard input has ended: there is nobody to ask."""
 
 
-class Keyboard:
+class OperatorInput:
     """Lines from standard input, waited for no longer than asked."""
 
     def __init__(self) -> None:
         self._typed = b""
 
-    def line(self, seconds: float | None = None) -> str | None:
+    def read_line(self, seconds: float | None = None) -> str | None:
         """The next line; None where none came within so many seconds."""
         while b"\n" not in self._typed:
             if not select.select([STANDARD_INPUT], [], [], seconds)[0]:
                 return None
             data = os.read(STANDARD_INPUT, _READ_BYTES)
             if not data:
-                raise NobodyAnswers(
+                raise OperatorInputClosed(
                     "nobody is there to answer, because standard input has ended: start this in a terminal"
                 )
             self._typed = self._typed[-COMMAND_BYTES_MAX:] + data
         line, _, self._typed = self._typed.partition(b"\n")
         return line.decode("utf-8", "replace").strip().lower()
 
-    def forget(self) -> None:
+    def discard_pending(self) -> None:
         """Drop what was typed before a question: it is no answer to it."""
-        while self.line(0) is not None:
+        while self.read_line(0) is not None:
             pass
 
 
-class People:
+class OperatorPrompts:
     """Whoever stands at the register, and whoever sits here."""
 
-    def __init__(self, output: Output, keyboard: Keyboard, register: str) -> None:
+    def __init__(self, output: Output, keyboard: OperatorInput, register: str) -> None:
         self._output, self._keyboard, self._register = output, keyboard, register
 
-    def do(self, actions: Sequence[Action]) -> bool:
+    def confirm(self, actions: Sequence[OperatorAction]) -> bool:
         """Ask for these, in this order; False where somebody says that it cannot be done."""
-        self._ask("step", actions, f"Press Enter here when all of it is done, or type {SKIP} if it cannot be done.")
-        return self._keyboard.line() != SKIP
+        self._prompt("step", actions, f"Press Enter here when all of it is done, or type {SKIP} if it cannot be done.")
+        return self._keyboard.read_line() != SKIP
 
-    def tell(self, event: str, text: str) -> None:
+    def inform(self, event: str, text: str) -> None:
         """Say something that needs no answer."""
         self._output.emit(event, text)
 
-    def begin(self, actions: Sequence[Action]) -> None:
+    def instruct(self, actions: Sequence[OperatorAction]) -> None:
         """Ask for these, and wait for no answer: what comes of them is seen in the ledger."""
-        self._ask("wait", actions, f"This goes on by itself when the sales are here. If they do not come, type {SKIP}.")
+        self._prompt(
+            "wait", actions, f"This goes on by itself when the sales are here. If they do not come, type {SKIP}."
+        )
 
-    def gave_up(self, seconds: float) -> bool:
+    def wait_for_skip(self, seconds: float) -> bool:
         """Whether somebody does not want to wait any longer; asked for so long."""
-        return self._keyboard.line(seconds) == SKIP
+        return self._keyboard.read_line(seconds) == SKIP
 
-    def _ask(self, event: str, actions: Sequence[Action], then: str) -> None:
-        self._keyboard.forget()
+    def _prompt(self, event: str, actions: Sequence[OperatorAction], then: str) -> None:
+        self._keyboard.discard_pending()
         steps = "\n".join(f"  {number}. {action.text}" for number, action in enumerate(actions, 1))
         text = f"At {self._register}:\n{steps}\n{then}"
         self._output.emit(event, text, register=self._register, actions=[action.fields for action in actions])

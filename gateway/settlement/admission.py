@@ -23,7 +23,7 @@ SETTLEMENT_SMALL_BODY_BYTES_MAX: Final = 64 * 1024
 """A body up to this size is read without waiting."""
 
 
-class Admission:
+class RequestAdmission:
     """The request limits of one service. Devices are identified by certificate serial number."""
 
     def __init__(self) -> None:

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import trio
 
-from gateway.settlement.backups import Found, look_at, missing_log
+from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.fiscal_marks import FiscalMarks
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.server import listen, require_settlement, serve
-from gateway.settlement.service import BatchTaken, SettlementService
-from gateway.settlement.shop import Door, Shop, read_shop_secrets
+from gateway.settlement.service import SettlementService, UploadSummary
+from gateway.settlement.shop import ShopApi, ShopListener, read_shop_secrets
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.system.lock import exclusive
+from mesh.shell.system.lock import lock_directory
 
 
 async def run_settlement(
@@ -25,9 +25,9 @@ async def run_settlement(
     port: int,
     *,
     new_epoch: bool = False,
-    taken: Callable[[BatchTaken], None] = lambda batch: None,
+    taken: Callable[[UploadSummary], None] = lambda batch: None,
     report: Callable[[str], None] = lambda text: None,
-    shop: Door | None = None,
+    shop: ShopListener | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled; reports the port that is listened on when ready.
@@ -36,21 +36,21 @@ async def run_settlement(
     """
     identity = load_identity(directory)
     require_settlement(identity)
-    with exclusive(directory):
+    with lock_directory(directory):
         listeners = await listen(host, port)
         known = [] if shop is None else read_shop_secrets(directory)
         for_shop = [] if shop is None else await shop.listen()
         path = directory / DATABASE_FILE
-        if look_at(path) is Found.WITHOUT_ITS_LOG:
-            report(missing_log(path))
+        if inspect_ledger_file(path) is LedgerFileState.WAL_MISSING:
+            report(missing_wal_warning(path))
             new_epoch = True
         store = SqliteLedger(path, identity.root, new_epoch=new_epoch, progress=report)
         try:
-            marks = FiscalMarks(directory, identity.root)
+            marks = FiscalAckStore(directory, identity.root)
             service = SettlementService(store, identity.certificate, identity.signer, marks=marks, taken=taken)
             async with trio.open_nursery() as nursery:
                 if for_shop:
-                    nursery.start_soon(trio.serve_listeners, Shop(service, known).connection, for_shop)
+                    nursery.start_soon(trio.serve_listeners, ShopApi(service, known).connection, for_shop)
                 await nursery.start(partial(serve, service, identity, listeners, report=report))
                 task_status.started(listeners[0].socket.getsockname()[1])
         finally:

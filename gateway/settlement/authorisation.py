@@ -21,22 +21,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from mesh.core.online_check import Verdict
-from mesh.entries.transaction import HASH_PREFIX_BYTES, TapFact
+from mesh.core.online_check import CheckVerdict
+from mesh.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.views.config.document import VenueDocument
-from mesh.views.wristbands.account import CardAccount
+from mesh.views.config.document import VenueConfig
+from mesh.views.wristbands.account import WristbandAccount
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class CheckDecision:
     """A verdict, and what may be spent."""
 
-    verdict: Verdict
+    verdict: CheckVerdict
     allowed_minor: int = 0
 
 
-class Question(NamedTuple):
+class CheckRow(NamedTuple):
     """A record that somebody asked about, with the answer that the ledger gives."""
 
     card: bytes
@@ -51,26 +51,26 @@ class Question(NamedTuple):
     """The place of the answer among all that were given, from 1 on; 0 without one."""
 
     @property
-    def judgement(self) -> Judgement | None:
+    def judgement(self) -> CheckDecision | None:
         """`None` where the ledger cannot say yet."""
-        return None if self.verdict is None else Judgement(Verdict(self.verdict), self.allowed_minor)
+        return None if self.verdict is None else CheckDecision(CheckVerdict(self.verdict), self.allowed_minor)
 
 
-def writer_of(record_hash: bytes, facts: Sequence[TapFact]) -> TapFact | None:
+def find_writer(record_hash: bytes, facts: Sequence[Transaction]) -> Transaction | None:
     """The tap that wrote a record, whether or not it counts."""
     written = record_hash[:HASH_PREFIX_BYTES]
     return next((fact for fact in facts if fact.written == written), None)
 
 
-def judge(
+def decide_check(
     record_hash: bytes,
     shown_minor: int,
-    account: CardAccount,
+    account: WristbandAccount,
     *,
     has_holes: bool,
     is_moved_twice: bool = False,
     tap_minor_max: int = AMOUNT_MINOR_MAX,
-) -> Judgement | None:
+) -> CheckDecision | None:
     """Apply the module's table; `shown_minor` is the balance in the record, of no matter where nobody wrote it.
 
     `tap_minor_max` is the most that one honest tap takes from a wristband (:func:`tap_minor_max`). A till of an earlier
@@ -78,20 +78,20 @@ def judge(
     """
     shown = record_hash[:HASH_PREFIX_BYTES]
     if account.conflicts or is_moved_twice:
-        return Judgement(Verdict.HELD)
+        return CheckDecision(CheckVerdict.HELD)
     if any(fact.consumed == shown for fact in account.counted):
-        return Judgement(Verdict.SPENT)
+        return CheckDecision(CheckVerdict.SPENT)
     if not any(fact.written == shown for fact in account.counted):
-        is_known = writer_of(record_hash, account.uncounted) is not None
-        return Judgement(Verdict.NOT_COUNTED) if is_known else None
+        is_known = find_writer(record_hash, account.uncounted) is not None
+        return CheckDecision(CheckVerdict.NOT_COUNTED) if is_known else None
     if account.balance_minor < shown_minor and has_holes:
         return None
     if account.balance_minor < 0:
-        return Judgement(Verdict.OVERDRAWN)
-    return Judgement(Verdict.ALLOWED, min(account.balance_minor, tap_minor_max))
+        return CheckDecision(CheckVerdict.OVERDRAWN)
+    return CheckDecision(CheckVerdict.ALLOWED, min(account.balance_minor, tap_minor_max))
 
 
-def tap_minor_max(document: VenueDocument | None) -> int:
+def tap_minor_max(document: VenueConfig | None) -> int:
     """The most that one honest tap takes from a wristband: a sale, or a payout."""
     if document is None:
         return AMOUNT_MINOR_MAX

@@ -24,10 +24,10 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement.database import UNNAMED_EPOCH, open_read_only
+from gateway.settlement.database import BACKUP_EPOCH, open_read_only
 from gateway.settlement.rows import LedgerDamaged
 from mesh.errors import LocalError, StorageError
-from mesh.shell.system.files import AlreadyThere, require_absent, sync_directory
+from mesh.shell.system.files import AlreadyExists, require_absent, sync_directory
 
 _HEADER_BYTES: Final = 100
 _READ_VERSION: Final = 19
@@ -35,18 +35,18 @@ _READ_VERSION: Final = 19
 _APPLICATION: Final = slice(68, 72)
 
 
-class Found(Enum):
+class LedgerFileState(Enum):
     """What lies where a ledger should be."""
 
-    NOTHING = auto()
-    WHOLE = auto()
-    WITHOUT_ITS_LOG = auto()
+    ABSENT = auto()
+    COMPLETE = auto()
+    WAL_MISSING = auto()
 
 
-def look_at(path: Path) -> Found:
+def inspect_ledger_file(path: Path) -> LedgerFileState:
     """What the file at `path` is, before anything opens it; :class:`LedgerDamaged` where it must not be opened."""
     if not path.exists():
-        return Found.NOTHING
+        return LedgerFileState.ABSENT
     log = path.with_name(f"{path.name}-wal")
     has_log = log.exists()
     with path.open("rb") as file:
@@ -63,11 +63,11 @@ def look_at(path: Path) -> Found:
             f"{log} belongs to another ledger than {path.name}: together they would be damaged. That happens where a "
             f"backup is put in the place of a ledger. Nothing was changed. Move {log.name} away, and start again"
         )
-    return Found.WHOLE if has_log or header[_READ_VERSION] == 1 else Found.WITHOUT_ITS_LOG
+    return LedgerFileState.COMPLETE if has_log or header[_READ_VERSION] == 1 else LedgerFileState.WAL_MISSING
 
 
-def missing_log(path: Path) -> str:
-    """For people: what :attr:`Found.WITHOUT_ITS_LOG` means."""
+def missing_wal_warning(path: Path) -> str:
+    """For people: what :attr:`LedgerFileState.WAL_MISSING` means."""
     return (
         f"{path.name}-wal is not there. After an update of tapmesh that is as it should be. If {path.name} was copied "
         f"while the service ran, its newest entries are missing: gateways send them again once the service runs"
@@ -77,7 +77,7 @@ def missing_log(path: Path) -> str:
 def back_up(ledger: Path, venue_id: bytes, path: Path) -> int:
     """Write the ledger as it is now to a new file, whole and durable; returns how many entries it has.
 
-    The service may go on meanwhile. Raises :class:`AlreadyThere`, :class:`LedgerDamaged` or another `TapmeshError`;
+    The service may go on meanwhile. Raises :class:`AlreadyExists`, :class:`LedgerDamaged` or another `TapmeshError`;
     then there is no new file.
     """
     require_absent(path)
@@ -86,9 +86,9 @@ def back_up(ledger: Path, venue_id: bytes, path: Path) -> int:
         try:
             with copy.backup("main", source, "main") as backup:
                 backup.step()
-            _require_whole(copy, ledger)
+            _check_integrity(copy, ledger)
             copy.execute("PRAGMA journal_mode=delete").fetchall()
-            copy.execute("UPDATE store SET epoch = ?", (UNNAMED_EPOCH,))
+            copy.execute("UPDATE store SET epoch = ?", (BACKUP_EPOCH,))
             ((entries,),) = copy.execute("SELECT count(*) FROM entry").fetchall()
         finally:
             copy.close()
@@ -96,7 +96,7 @@ def back_up(ledger: Path, venue_id: bytes, path: Path) -> int:
     return entries
 
 
-def _require_whole(copy: apsw.Connection, ledger: Path) -> None:
+def _check_integrity(copy: apsw.Connection, ledger: Path) -> None:
     try:
         faults = [str(row[0]) for row in copy.execute("PRAGMA integrity_check(3)") if row[0] != "ok"]
     except (apsw.CorruptError, apsw.NotADBError) as error:
@@ -127,7 +127,7 @@ def _new_file(path: Path) -> Iterator[Path]:
                 left.unlink()
         sync_directory(path.parent)
     except FileExistsError as error:
-        raise AlreadyThere(f"{path} is there already and was not touched; give another name") from error
+        raise AlreadyExists(f"{path} is there already and was not touched; give another name") from error
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
         raise LocalError(f"{path} cannot be written: {error.strerror}; there is no backup") from error
     except (OSError, apsw.Error) as error:

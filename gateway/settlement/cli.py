@@ -17,19 +17,26 @@ import click
 import trio
 
 from gateway.settlement.app import run_settlement
-from gateway.settlement.audit import NOT_BOOKED_ANEW, audit
-from gateway.settlement.backups import Found, back_up, look_at, missing_log
+from gateway.settlement.audit import REBUILD_NEEDED, audit
+from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.products import cashier_names
 from gateway.settlement.report import ledger_report
-from gateway.settlement.service import BatchTaken
-from gateway.settlement.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, Door
-from gateway.settlement.show import shown
+from gateway.settlement.service import UploadSummary
+from gateway.settlement.shop import LOOPBACK, SECRET_FILE, SHOP_PORT, ShopListener
+from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, taker_rows
-from gateway.settlement.takings import takings
-from gateway.settlement.takings_report import cash_lines, lines, product_lines, product_rows, rows, wristband_rows
-from mesh.commands.output import errors_shown, say
+from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
+from gateway.settlement.takings import compute_takings
+from gateway.settlement.takings_report import (
+    payment_lines,
+    product_lines,
+    product_rows,
+    takings_lines,
+    takings_rows,
+    wristband_rows,
+)
+from mesh.commands.output import echo, exit_on_error
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
@@ -37,7 +44,7 @@ from mesh.shell.service.program import EndpointType
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.shell.system.output import Output
-from mesh.shell.system.runtime import REAL
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from mesh.shell.system.standard_output import queue_standard_output
 
 _DIRECTORY = click.option(
@@ -85,7 +92,7 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
-    def taken(batch: BatchTaken) -> None:
+    def taken(batch: UploadSummary) -> None:
         output.emit(
             "batch",
             f"{batch.sender}: {batch.stored} new entries, {batch.known} known",
@@ -110,7 +117,7 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
                 start = partial(run_settlement, directory, listen.host, new_epoch=after_restore, taken=taken)
-                shop = None if shop_port is None else Door(shop_port, shop_opened)
+                shop = None if shop_port is None else ShopListener(shop_port, shop_opened)
                 bound: int = await nursery.start(partial(start, report=remark, shop=shop), listen.port)
                 where = f"https://{Endpoint(listen.host, bound)}"
                 is_test = load_identity(directory).root.is_test
@@ -119,7 +126,7 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
-    with errors_shown():
+    with exit_on_error():
         trio.run(main)
 
 
@@ -128,14 +135,14 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
 @_JSON
 def show(directory: Path, as_json: bool) -> None:
     """Show the ledger: totals, cash by till, double spends, what to look at. Also while the service runs."""
-    with errors_shown():
+    with exit_on_error():
         identity = load_identity(directory)
-        with closing(SqliteLedger(_ledger(directory), identity.root, read_only=True)) as store:
+        with closing(SqliteLedger(_checked_ledger_path(directory), identity.root, read_only=True)) as store:
             if as_json:
-                say(json.dumps(ledger_report(store)))
+                echo(json.dumps(ledger_report(store)))
                 return
-            for line in shown(store, REAL.unix_ms()):
-                say(line)
+            for line in format_ledger(store, SYSTEM_RUNTIME.unix_ms()):
+                echo(line)
 
 
 @settlement.command("takings")
@@ -151,26 +158,28 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
     What a bar is to be paid is what it sold, less what it gave back. Hours are those of the devices' clocks, in this
     machine's time zone.
     """
-    with errors_shown():
+    with exit_on_error():
         for path in (to_csv, to_wristbands, to_products):
             if path is not None:
                 require_absent(path)
-        with closing(SqliteLedger(_ledger(directory), load_identity(directory).root, read_only=True)) as store:
-            document, report, names = store.document(), takings(store, _hour_of), cashier_names(store)
+        with closing(
+            SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
+        ) as store:
+            document, report, names = store.document(), compute_takings(store, _start_of_hour), cashier_names(store)
         if document is None:
             raise LocalError("no venue document has come here yet, so the currency is not known: let a gateway forward")
-        for line in lines(report, document.currency, _hour_text):
-            say(line)
-        for line in cash_lines(report, document.currency, lambda number: names.get(number, "")):
-            say(line)
+        for line in takings_lines(report, document.currency, _format_hour):
+            echo(line)
+        for line in payment_lines(report, document.currency, lambda number: names.get(number, "")):
+            echo(line)
         for line in product_lines(report.products, document.currency):
-            say(line)
+            echo(line)
         if to_products is not None:
-            write_new_file(to_products, _csv(product_rows(report.products, document.currency)))
+            write_new_file(to_products, _encode_csv(product_rows(report.products, document.currency)))
         if to_csv is not None:
-            write_new_file(to_csv, _csv(rows(report, document.currency, _hour_text)))
+            write_new_file(to_csv, _encode_csv(takings_rows(report, document.currency, _format_hour)))
         if to_wristbands is not None:
-            write_new_file(to_wristbands, _csv(wristband_rows(report, document.currency)))
+            write_new_file(to_wristbands, _encode_csv(wristband_rows(report, document.currency)))
 
 
 @settlement.command("stock")
@@ -183,36 +192,38 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
 
     Left is what was delivered ('tapmesh stock deliver'), less what the bar sold and the online shop took.
     """
-    with errors_shown():
+    with exit_on_error():
         for path in (to_csv, to_sales):
             if path is not None:
                 require_absent(path)
-        with closing(SqliteLedger(_ledger(directory), load_identity(directory).root, read_only=True)) as store:
+        with closing(
+            SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
+        ) as store:
             if not store.is_up_to_date:
-                raise LocalError(f"there is no stock yet: {NOT_BOOKED_ANEW}")
+                raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
             shelves, behind = store.stock(), store.bars_behind()
         if as_json:
-            say(json.dumps(stock_report(shelves, behind)))
+            echo(json.dumps(stock_report(shelves, behind)))
         else:
             for line in stock_lines(shelves, behind):
-                say(line)
+                echo(line)
         if to_csv is not None:
-            write_new_file(to_csv, _csv(stock_rows(shelves)))
+            write_new_file(to_csv, _encode_csv(stock_rows(shelves)))
         if to_sales is not None:
-            write_new_file(to_sales, _csv(taker_rows(shelves)))
+            write_new_file(to_sales, _encode_csv(withdrawal_rows(shelves)))
 
 
-def _hour_of(time_ms: int) -> int:
+def _start_of_hour(time_ms: int) -> int:
     """In this machine's time zone, which may be half an hour off from others."""
     moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
     return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
 
 
-def _hour_text(began_ms: int) -> str:
+def _format_hour(began_ms: int) -> str:
     return datetime.fromtimestamp(began_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
 
 
-def _csv(table: Iterable[Sequence[object]]) -> bytes:
+def _encode_csv(table: Iterable[Sequence[object]]) -> bytes:
     """As spreadsheets read it: with a byte order mark, or they take names for another encoding."""
     written = StringIO(newline="")
     csv.writer(written).writerows(table)
@@ -223,15 +234,15 @@ def _csv(table: Iterable[Sequence[object]]) -> bytes:
 @_DIRECTORY
 def verify(directory: Path) -> None:
     """Book every stored entry again, check every signature, and compare with the ledger. Changes nothing."""
-    with errors_shown():
-        outcome = audit(_ledger(directory).parent, load_identity(directory).root)
+    with exit_on_error():
+        outcome = audit(_checked_ledger_path(directory).parent, load_identity(directory).root)
         if outcome.differences:
             raise StorageError(
                 f"the ledger differs from its own entries: {'; '.join(outcome.differences)}. It was left as it is; the "
                 f"entries decide. Put a backup in its place ('tapmesh settlement backup --help' says how); gateways "
                 f"then send again what came after it"
             )
-    say(f"{outcome.entries} entries booked again: the ledger is what its entries say")
+    echo(f"{outcome.entries} entries booked again: the ledger is what its entries say")
 
 
 @settlement.command()
@@ -243,13 +254,13 @@ def backup(directory: Path, file: Path) -> None:
     To restore it, stop the service, move settlement.db and settlement.db-wal away, copy FILE there as settlement.db,
     and start the service. Gateways send again what came after the backup.
     """
-    with errors_shown():
-        entries = back_up(_ledger(directory), load_identity(directory).root.venue_id, file)
-    say(f"{entries} entries are in {file}; it was read through and is whole")
+    with exit_on_error():
+        entries = back_up(_checked_ledger_path(directory), load_identity(directory).root.venue_id, file)
+    echo(f"{entries} entries are in {file}; it was read through and is whole")
 
 
-def _ledger(directory: Path) -> Path:
+def _checked_ledger_path(directory: Path) -> Path:
     path = directory / DATABASE_FILE
-    if look_at(path) is Found.WITHOUT_ITS_LOG:
-        click.echo(f"Note: {missing_log(path)}", err=True)
+    if inspect_ledger_file(path) is LedgerFileState.WAL_MISSING:
+        click.echo(f"Note: {missing_wal_warning(path)}", err=True)
     return path

@@ -7,29 +7,29 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from gateway.settlement.accounts import Books
-from gateway.settlement.ledger import CASH, SALES, Account
-from gateway.settlement.logs import HeldLogs
-from gateway.settlement.results import BorneByVenue, Sold, TillCash, UsedTwice, VoucherSale
-from gateway.settlement.rows import Rows
+from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.ledger import CASH_OPERATIONS, SALES_OPERATIONS, Account
+from gateway.settlement.logs import LedgerLogs
+from gateway.settlement.results import DeviceSales, PostedReimbursement, ReusedVoucher, TillCash, VoucherSale
+from gateway.settlement.rows import LedgerRows
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
 from mesh.entries.tap_body import decode_taps
-from mesh.entries.tap_validation import judge_taps
+from mesh.entries.tap_validation import validate_taps
 from mesh.views.membership.devices import DevicesView
 from mesh.views.monitoring.open_bars import OpenBar, OpenBarsView
-from mesh.views.monitoring.shutdowns import EndsView
-from mesh.views.register.voucher_number import grouped
-from mesh.views.register.vouchers import MARK, VouchersView
-from mesh.views.wristbands.caps import Beyond, CashView
+from mesh.views.monitoring.shutdowns import ShutdownsView
+from mesh.views.register.voucher_number import group_digits
+from mesh.views.register.vouchers import VOUCHER_TENDER_PREFIX, VouchersView
+from mesh.views.wristbands.caps import CapViolation, TillTotalsView
 
 
-def cash_by_till(rows: Rows, logs: HeldLogs) -> list[TillCash]:
+def cash_by_till(rows: LedgerRows, logs: LedgerLogs) -> list[TillCash]:
     """What each device took for top-ups and paid out, by name. Together it is the account "top-up cash"."""
     devices = {log.number: log.certificate for log in logs.by_id.values()}
     taken_minor: defaultdict[int, int] = defaultdict(int)
     paid_out_minor: defaultdict[int, int] = defaultdict(int)
-    for log, operation, amount_minor in rows.posted(Account.TOP_UP_CASH, CASH):
+    for log, operation, amount_minor in rows.posted(Account.TOP_UP_CASH, CASH_OPERATIONS):
         if operation == Operation.PAYOUT:
             paid_out_minor[devices[log].serial] += abs(amount_minor)
         else:
@@ -39,41 +39,41 @@ def cash_by_till(rows: Rows, logs: HeldLogs) -> list[TillCash]:
     return [TillCash(names[serial], serial, taken_minor[serial], paid_out_minor[serial]) for serial in serials]
 
 
-def sold_by_device(rows: Rows, logs: HeldLogs) -> list[Sold]:
+def sold_by_device(rows: LedgerRows, logs: LedgerLogs) -> list[DeviceSales]:
     """What each device sold and gave back, by name. Together it is the account "venue sales"."""
     devices = {log.number: log.certificate for log in logs.by_id.values()}
     names: dict[int, str] = {}
     sold_minor: defaultdict[int, int] = defaultdict(int)
     back_minor: defaultdict[int, int] = defaultdict(int)
-    for log, operation, amount_minor in rows.posted(Account.VENUE_SALES, SALES):
+    for log, operation, amount_minor in rows.posted(Account.VENUE_SALES, SALES_OPERATIONS):
         device = devices[log]
         names[device.serial] = device.name
         (sold_minor if operation == Operation.SALE else back_minor)[device.serial] += abs(amount_minor)
     return [
-        Sold(name, serial, sold_minor[serial], back_minor[serial])
+        DeviceSales(name, serial, sold_minor[serial], back_minor[serial])
         for serial, name in sorted(names.items(), key=lambda one: (one[1], one[0]))
     ]
 
 
-def beyond_caps(rows: Rows, logs: HeldLogs) -> list[Beyond]:
+def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
     """The devices that signed more top-ups or payouts than the venue document allows; none where there is none."""
     document = logs.document.document()
     if document is None:
         return []
-    cash = CashView()
+    cash = TillTotalsView()
     for log in logs.by_id.values():
         if log.lane is Lane.MONEY and Role.TILL in log.certificate.roles:
             entries = [decode_entry(data) for _, data in rows.entries(log.number)]
             taps = [entry for entry in entries if entry.kind == Kind.TAP]
             decoded = decode_taps([entry.body for entry in taps])
             cash.open_log(log.log_id, log.certificate)
-            cash.fold(log.log_id, [entry.id for entry in taps], decoded, judge_taps(decoded, log.standing.author))
+            cash.fold(log.log_id, [entry.id for entry in taps], decoded, validate_taps(decoded, log.context.author))
     return cash.beyond(document.caps, document.limits.period)
 
 
-def open_bars(rows: Rows, logs: HeldLogs) -> list[OpenBar]:
+def open_bars(rows: LedgerRows, logs: LedgerLogs) -> list[OpenBar]:
     """The selling devices that did not close: what they sold since they were last heard of may be on them only."""
-    devices, ends, bars = DevicesView(logs.root), EndsView(), OpenBarsView()
+    devices, ends, bars = DevicesView(logs.root), ShutdownsView(), OpenBarsView()
     for log in logs.by_id.values():
         roles = log.certificate.roles
         devices.add(log.certificate)
@@ -94,7 +94,7 @@ def open_bars(rows: Rows, logs: HeldLogs) -> list[OpenBar]:
     return bars.open_bars(devices.all(), ended | set(logs.trust.revocations.serials()))
 
 
-def borne_by_venue(books: Books, logs: HeldLogs, limit: int) -> list[BorneByVenue]:
+def list_reimbursements(books: WristbandAccounts, logs: LedgerLogs, limit: int) -> list[PostedReimbursement]:
     """What tills gave back to owners of copied wristbands, by wristband."""
     names = {log.number: log.certificate.name for log in logs.by_id.values()}
     found = []
@@ -103,22 +103,28 @@ def borne_by_venue(books: Books, logs: HeldLogs, limit: int) -> list[BorneByVenu
         for one in sorted(account.borne):
             began = (consumed[one.entry_id], one.tap_id)
             bought = next(fact for fact in account.counted if (fact.consumed, fact.tap_id) == began)
-            till, bar = logs.standings[one.log].log_id, names[bought.log]
-            found.append(BorneByVenue(card, one.amount_minor, names[one.log], till, one.seq, bar, bought.amount_minor))
+            till, bar = logs.contexts[one.log].log_id, names[bought.log]
+            found.append(
+                PostedReimbursement(card, one.amount_minor, names[one.log], till, one.seq, bar, bought.amount_minor)
+            )
     return found[:limit]
 
 
-def vouchers_used_twice(rows: Rows, logs: HeldLogs) -> list[UsedTwice]:
+def vouchers_used_twice(rows: LedgerRows, logs: LedgerLogs) -> list[ReusedVoucher]:
     """Vouchers that paid more than one sale, by number."""
     vouchers = VouchersView(logs.trust)
     names = {log.log_id: log.certificate.name for log in logs.by_id.values()}
     for log in logs.by_id.values():
         for identifier, data in rows.entries(log.number) if log.lane is Lane.MONEY else ():
-            if MARK in data and (entry := decode_entry(data)).kind == Kind.SALE and log.certificate.roles & SELLING:
+            if (
+                VOUCHER_TENDER_PREFIX in data
+                and (entry := decode_entry(data)).kind == Kind.SALE
+                and log.certificate.roles & SELLING
+            ):
                 vouchers.add(log.log_id, entry.seq, identifier, entry.time_ms, entry.body)
     return [
-        UsedTwice(
-            grouped(number.decode()),
+        ReusedVoucher(
+            group_digits(number.decode()),
             tuple(VoucherSale(names[use.log_id], use.receipt, use.amount_minor, use.time_ms) for use in uses),
         )
         for number, uses in vouchers.used_twice().items()

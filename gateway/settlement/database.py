@@ -22,7 +22,7 @@ import apsw
 from gateway.settlement.rows import LedgerDamaged
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.errors import LocalError, StorageError
-from mesh.shell.system.wal import write_out
+from mesh.shell.system.wal import checkpoint_wal
 
 DATABASE_FILE: Final = "settlement.db"
 APPLICATION_ID: Final = 0x74617073  # "taps"
@@ -34,10 +34,10 @@ WAL_PAGES_MAX: Final = 4096
 """Pages in the WAL before a checkpoint: 16 MiB."""
 CACHE_KIB: Final = 32_000
 """Pages that SQLite keeps in memory. A batch touches more than its own 2,000 KiB, and would write them many times."""
-UNNAMED_EPOCH: Final = bytes(STORE_EPOCH_BYTES)
+BACKUP_EPOCH: Final = bytes(STORE_EPOCH_BYTES)
 """In a backup: each ledger that is begun from it is another life of the database, and gets a name of its own."""
 
-TAPS: Final = """
+TAP_SCHEMA: Final = """
 CREATE TABLE tap (
     number INTEGER PRIMARY KEY, card BLOB NOT NULL, entry_id BLOB NOT NULL, consumed BLOB NOT NULL,
     written BLOB NOT NULL, tap_id BLOB NOT NULL, log INTEGER NOT NULL, seq INTEGER NOT NULL,
@@ -48,7 +48,7 @@ CREATE INDEX tap_of_log ON tap (log, tap_id);
 """
 """In the order of arrival, so that a batch writes only the last pages; its keys are small, or near each other."""
 _SCHEMA: Final = (
-    TAPS
+    TAP_SCHEMA
     + """
 CREATE TABLE store (epoch BLOB NOT NULL, venue_id BLOB NOT NULL);
 CREATE TABLE log (
@@ -101,12 +101,12 @@ def open_database(
     everything again. Raises :class:`LedgerDamaged`, :class:`WrongVenue` or :class:`StorageError`.
     """
     flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
-    with _opened(path, flags, vfs) as db:
+    with _connect(path, flags, vfs) as db:
         if not _is_empty(db):
             # Before the journal mode is set: that writes to the file.
-            _require_ours(db, path, venue_id)
+            _check_identity(db, path, venue_id)
         _prepare(db, path, venue_id, random_bytes(STORE_EPOCH_BYTES))
-        if new_epoch or db.execute("SELECT epoch FROM store").fetchall() == [(UNNAMED_EPOCH,)]:
+        if new_epoch or db.execute("SELECT epoch FROM store").fetchall() == [(BACKUP_EPOCH,)]:
             begin_epoch(db, random_bytes)
         return db
 
@@ -123,10 +123,10 @@ def open_read_only(path: Path, venue_id: bytes) -> apsw.Connection:
     """Open a ledger to look at it, also while the service runs: as it is at this moment, until it is closed."""
     if not path.exists():
         raise LocalError(f"there is no ledger at {path}: no settlement service has run there")
-    with _opened(path, apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY, None) as db:
+    with _connect(path, apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY, None) as db:
         # One transaction around everything that is read, so that all of it belongs together. The service writes on.
         db.execute("BEGIN")
-        _require_ours(db, path, venue_id)
+        _check_identity(db, path, venue_id)
         return db
 
 
@@ -161,7 +161,7 @@ def close(db: apsw.Connection) -> None:
     """Let go of the file, and leave it whole without its WAL if nobody else has it open."""
     try:
         try:
-            _leave_whole(db)
+            _leave_wal_mode(db)
         finally:
             db.close()
     except apsw.Error as error:
@@ -171,7 +171,7 @@ def close(db: apsw.Connection) -> None:
         ) from error
 
 
-def _leave_whole(db: apsw.Connection) -> None:
+def _leave_wal_mode(db: apsw.Connection) -> None:
     try:
         if db.readonly("main"):
             return
@@ -192,9 +192,9 @@ def select(db: apsw.Connection, query: str, values: tuple[apsw.SQLiteValue, ...]
 
 
 @contextmanager
-def _opened(path: Path, flags: int, vfs: str | None) -> Iterator[apsw.Connection]:
+def _connect(path: Path, flags: int, vfs: str | None) -> Iterator[apsw.Connection]:
     """A connection that is closed again, without a trace in the file, if anything in the block goes wrong."""
-    with _blamed(path):
+    with _translate_open_errors(path):
         db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags, vfs=vfs)
         try:
             db.set_busy_timeout(BUSY_MS)
@@ -210,7 +210,7 @@ def _opened(path: Path, flags: int, vfs: str | None) -> Iterator[apsw.Connection
 
 
 @contextmanager
-def _blamed(path: Path) -> Iterator[None]:
+def _translate_open_errors(path: Path) -> Iterator[None]:
     """Say whether a ledger is damaged, or whole on a disk that cannot be used now: one needs a backup, one does not."""
     try:
         yield
@@ -230,7 +230,7 @@ def _prepare(db: apsw.Connection, path: Path, venue_id: bytes, epoch: bytes) -> 
         raise StorageError(f"{path}: this file system does not allow a write-ahead log ({mode[0][0]})")
     db.execute("PRAGMA synchronous=FULL")
     db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
-    write_out(db, path)
+    checkpoint_wal(db, path)
     with transaction(db):
         if is_new:
             db.execute(_SCHEMA)
@@ -239,10 +239,10 @@ def _prepare(db: apsw.Connection, path: Path, venue_id: bytes, epoch: bytes) -> 
         # Also where it is there already. The truncation is not synced: after a power cut the old log would be back,
         # without what its failed sync had lost, and a batch that was answered as known would be gone. A commit that
         # writes makes the truncation durable before anything is answered.
-        db.execute(f"PRAGMA user_version={SCHEMA_VERSION if is_new else version_of(db)}")
+        db.execute(f"PRAGMA user_version={SCHEMA_VERSION if is_new else schema_version(db)}")
 
 
-def version_of(db: apsw.Connection) -> int:
+def schema_version(db: apsw.Connection) -> int:
     """The version of the tables in this file."""
     ((version,),) = select(db, "PRAGMA user_version")
     assert isinstance(version, int)
@@ -253,9 +253,9 @@ def _is_empty(db: apsw.Connection) -> bool:
     return db.execute("SELECT count(*) FROM sqlite_schema").fetchall() == [(0,)]
 
 
-def _require_ours(db: apsw.Connection, path: Path, venue_id: bytes) -> None:
+def _check_identity(db: apsw.Connection, path: Path, venue_id: bytes) -> None:
     application = db.execute("PRAGMA application_id").fetchall()
-    version = version_of(db)
+    version = schema_version(db)
     if application != [(APPLICATION_ID,)]:
         raise LedgerDamaged(f"{path} is not a ledger of this program; it was left as it is")
     if version not in READ_VERSIONS:

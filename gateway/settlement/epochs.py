@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import SuccessionRequest
-from mesh.core.acknowledgement import verify_receipt
+from mesh.core.acknowledgement import verify_acknowledgement
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.succession import verify_succession
 from mesh.errors import PeerError
@@ -20,7 +20,7 @@ class DuplicateService(PeerError):
     """Another running service has this one's identity."""
 
 
-class EpochKeeper:
+class SuccessionHandler:
     """Decides succession requests for one run of a service. Call it in the ledger's thread."""
 
     def __init__(self, ledger: SqliteLedger, certificate: DeviceCertificate) -> None:
@@ -52,7 +52,7 @@ class EpochKeeper:
 
     def _proves_loss(self, data: bytes) -> bool:
         with suppress(PeerError):
-            receipt = verify_receipt(data, self._ledger.root).receipt
+            receipt = verify_acknowledgement(data, self._ledger.root).receipt
             if (receipt.certificate, receipt.store_epoch) == (self._certificate.der, self._ledger.epoch):
                 stored = [
                     head.seq for log in self._ledger.heads() if log.log_id == receipt.log_id for head in log.heads

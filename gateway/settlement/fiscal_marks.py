@@ -21,13 +21,13 @@ from gateway.settlement.database import BUSY_MS, DATABASE_FILE, select
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import VenueRoot
-from mesh.core.fiscal_mark import FiscalMark, read_kept_mark
+from mesh.core.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError, PeerError, StorageError
-from mesh.limits import RECEIPTS_PER_ANSWER_MAX
-from mesh.views.settlement.fiscal_marks import FiscalMarksView
+from mesh.limits import ACKS_PER_RESPONSE_MAX
+from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 
-MARKS_FILE: Final = "fiscal-marks.db"
+FISCAL_ACKS_FILE: Final = "fiscal-marks.db"
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS life (epoch BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS mark (register TEXT PRIMARY KEY, changed INTEGER NOT NULL UNIQUE, body BLOB NOT NULL)
@@ -35,12 +35,12 @@ WITHOUT ROWID;
 """
 
 
-class GoesBack(LocalError):
+class FiscalAckRegression(LocalError):
     """A mark would say less than is said already; it was not kept."""
 
 
 @dataclass(frozen=True, slots=True)
-class MarksPage:
+class FiscalAckPage:
     """Marks that changed after some moment of this file's life, and the moment to ask from next."""
 
     epoch: bytes
@@ -49,7 +49,7 @@ class MarksPage:
     more: bool
 
 
-class FiscalMarks:
+class FiscalAckStore:
     """What the fiscal API has of each register's sales. For the agent; its process may be another than the service's.
 
     ::
@@ -69,15 +69,16 @@ class FiscalMarks:
 
     def __init__(self, directory: Path, root: VenueRoot) -> None:
         self._directory, self._root = directory, root
-        self._path = directory / MARKS_FILE
+        self._path = directory / FISCAL_ACKS_FILE
 
     def put(self, mark: FiscalMark) -> None:
         """Keep the newest mark of a register; its `turn` is counted here.
 
-        :class:`GoesBack` where its receipt number is lower than the one that is kept, and `BadMark` where a field
+        :class:`FiscalAckRegression` where its receipt number is lower than the one that is kept, and `BadMark` where a
+        field
         is out of its range.
         """
-        read_kept_mark(mark.encode())
+        decode_stored_mark(mark.encode())
         with self._open() as db, _transaction(db):
             _put(db, mark)
 
@@ -86,35 +87,35 @@ class FiscalMarks:
 
         Reads all control logs of the ledger: some seconds after a long event.
         """
-        found = self._in_the_mesh()
+        found = self._read_from_ledger()
         if found or self._path.exists():
             with self._open() as db, _transaction(db):
-                kept = _kept(db)
+                kept = _read_all(db)
                 for mark in found:
                     if mark.register not in kept or kept[mark.register].place < mark.place:
                         _write(db, mark)
-                return _kept(db)
+                return _read_all(db)
         return {}
 
-    def page(self, since: int) -> MarksPage:
+    def page(self, since: int) -> FiscalAckPage:
         """For the service: what changed after `since`, which is 0 or what an earlier page of this epoch gave."""
         if not self._path.exists():
-            return MarksPage(bytes(STORE_EPOCH_BYTES), (), 0, more=False)
+            return FiscalAckPage(bytes(STORE_EPOCH_BYTES), (), 0, more=False)
         with self._open() as db:
             query = "SELECT changed, body FROM mark WHERE changed > ? ORDER BY changed LIMIT ?"
-            rows = select(db, query, (since, RECEIPTS_PER_ANSWER_MAX + 1))
-            page = rows[:RECEIPTS_PER_ANSWER_MAX]
+            rows = select(db, query, (since, ACKS_PER_RESPONSE_MAX + 1))
+            page = rows[:ACKS_PER_RESPONSE_MAX]
             ((epoch,),) = select(db, "SELECT epoch FROM life")
             next_since = page[-1][0] if page else since
-            marks = tuple(read_kept_mark(body) for _, body in page)
-            return MarksPage(epoch, marks, next_since, len(rows) > len(page))
+            marks = tuple(decode_stored_mark(body) for _, body in page)
+            return FiscalAckPage(epoch, marks, next_since, len(rows) > len(page))
 
-    def _in_the_mesh(self) -> list[FiscalMark]:
+    def _read_from_ledger(self) -> list[FiscalMark]:
         ledger = self._directory / DATABASE_FILE
         if not ledger.exists():
             return []
         with closing(SqliteLedger(ledger, self._root, read_only=True)) as store:
-            view = FiscalMarksView(self._root, store.revoked_serials().__contains__)
+            view = FiscalAcknowledgementsView(self._root, store.revoked_serials().__contains__)
             for _, entry in store.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
                 view.fold(entry.body)
         newest = [view.newest(register) for register in sorted(view.registers())]
@@ -154,19 +155,19 @@ def _transaction(db: apsw.Connection) -> Iterator[None]:
     db.execute("COMMIT")
 
 
-def _kept(db: apsw.Connection) -> dict[int, FiscalMark]:
-    marks = [read_kept_mark(body) for (body,) in select(db, "SELECT body FROM mark")]
+def _read_all(db: apsw.Connection) -> dict[int, FiscalMark]:
+    marks = [decode_stored_mark(body) for (body,) in select(db, "SELECT body FROM mark")]
     return {mark.register: mark for mark in marks}
 
 
 def _put(db: apsw.Connection, mark: FiscalMark) -> None:
     known = None
     for (body,) in select(db, "SELECT body FROM mark WHERE register = ?", (f"{mark.register:x}",)):
-        known = read_kept_mark(body)
+        known = decode_stored_mark(body)
     turn = 0
     if known is not None:
         if mark.receipt < known.receipt:
-            raise GoesBack(
+            raise FiscalAckRegression(
                 f"receipts up to {known.receipt} of this register are with the fiscal API already, so a mark cannot "
                 f"say {mark.receipt}. Nothing was changed: read newest() first, and go on from there"
             )

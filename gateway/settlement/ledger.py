@@ -19,9 +19,10 @@ Lines are double entry: a positive amount is a debit, a negative one a credit, a
 Which taps count is decided by the same code as on every reader: `mesh.entries.tap_validation` and
 `mesh.views.wristbands.account`;
 whether entries are missing, by `mesh.views.wristbands.missing_writes`.
-A tap that its device aborted books nothing. :func:`book_card` makes the books of a card from all its taps, so the order
+A tap that its device aborted books nothing. :func:`compute_postings` makes the books of a card from all its taps, so
+the order
 of arrival cannot matter. Most taps change nothing about the others of their card: such a tap adds its own lines, and
-:func:`stands_alone` says which ones may.
+:func:`is_independent` says which ones may.
 """
 
 from __future__ import annotations
@@ -34,15 +35,15 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
-from mesh.entries.rules import FIRST, LONE_WORDS
+from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
 from mesh.entries.tap_body import ABOUT_BYTES, AbortBody
-from mesh.entries.tap_validation import Author, undoes
-from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, TapFact
+from mesh.entries.tap_validation import LogAuthor, abort_applies
+from mesh.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.views.membership.trust import TrustView
-from mesh.views.wristbands.account import Branches, CardAccount, settle_card
-from mesh.views.wristbands.missing_writes import has_holes
-from mesh.views.wristbands.reimbursements import Claim, bear
-from mesh.views.wristbands.uncorroborated import without_lone_words
+from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
+from mesh.views.wristbands.missing_writes import has_gaps
+from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
+from mesh.views.wristbands.uncorroborated import exclude_uncorroborated
 
 
 class Account(IntEnum):
@@ -59,7 +60,7 @@ class Account(IntEnum):
     """What copies of wristbands bought and their owners got back."""
 
 
-AGAINST: Final[dict[int, Account]] = {
+CONTRA_ACCOUNT: Final[dict[int, Account]] = {
     Operation.ISSUE: Account.TOP_UP_CASH,
     Operation.TOP_UP: Account.TOP_UP_CASH,
     Operation.PAYOUT: Account.TOP_UP_CASH,
@@ -71,24 +72,28 @@ AGAINST: Final[dict[int, Account]] = {
 }
 """Where an operation's money comes from, or goes to."""
 
-CASH: Final = frozenset(operation for operation, account in AGAINST.items() if account is Account.TOP_UP_CASH)
+CASH_OPERATIONS: Final = frozenset(
+    operation for operation, account in CONTRA_ACCOUNT.items() if account is Account.TOP_UP_CASH
+)
 """Operations that put money into a till's box, or take it out."""
-SALES: Final = frozenset(operation for operation, account in AGAINST.items() if account is Account.VENUE_SALES)
+SALES_OPERATIONS: Final = frozenset(
+    operation for operation, account in CONTRA_ACCOUNT.items() if account is Account.VENUE_SALES
+)
 """Operations that sell, or take a sale back."""
-_ABOUT_ITSELF: Final = frozenset(int(operation) for operation in Operation) - ABOUT_BYTES.keys()
+_SELF_CONTAINED_OPERATIONS: Final = frozenset(int(operation) for operation in Operation) - ABOUT_BYTES.keys()
 """Operations of taps that say nothing about another tap or wristband."""
-_MARK_BYTES: Final = 4
+_FINGERPRINT_PART_BYTES: Final = 4
 
-Lines: TypeAlias = dict[tuple[bytes, Account], int]
+PostingLines: TypeAlias = dict[tuple[bytes, Account], int]
 """(posting(16), account) -> amount in the currency's minor unit. A posting is named by 16 bytes of an entry id."""
 
 
 @dataclass(frozen=True, slots=True)
-class LogStanding:
+class LogContext:
     """What the books need to know about a log: who writes it, and which of its entries count."""
 
     log_id: bytes
-    author: Author
+    author: LogAuthor
     known_heads: tuple[KnownHead, ...]
     trust: TrustView
 
@@ -105,7 +110,7 @@ class LogStanding:
         return not self.trust.counts(self.log_id, seq, entry_id)
 
 
-class Abort(NamedTuple):
+class AbortRow(NamedTuple):
     """An ABORT entry: what it gives up, and its place; `log` is the store's number of the log."""
 
     tap_id: bytes
@@ -115,17 +120,17 @@ class Abort(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Aborts:
+class AbortIndex:
     """All that devices gave up."""
 
-    of_tap: defaultdict[bytes, list[Abort]] = field(default_factory=lambda: defaultdict(list))
+    of_tap: defaultdict[bytes, list[AbortRow]] = field(default_factory=lambda: defaultdict(list))
     """By tap id; by 16 bytes of its own id for what the venue was to bear."""
-    of_record: defaultdict[bytes, list[Abort]] = field(default_factory=lambda: defaultdict(list))
+    of_record: defaultdict[bytes, list[AbortRow]] = field(default_factory=lambda: defaultdict(list))
     """By 16 bytes of the hash of the record that may be on a wristband all the same."""
     of_log: defaultdict[int, list[tuple[int, AbortBody]]] = field(default_factory=lambda: defaultdict(list))
     """By the log that says so, each with its seq."""
 
-    def add(self, body: AbortBody, abort: Abort) -> None:
+    def add(self, body: AbortBody, abort: AbortRow) -> None:
         self.of_tap[body.tap_id].append(abort)
         self.of_record[body.written_hash[:HASH_PREFIX_BYTES]].append(abort)
         self.of_log[abort.log].append((abort.seq, body))
@@ -137,12 +142,13 @@ class Aborts:
 
 
 @dataclass(frozen=True, slots=True)
-class CardBooks:
+class WristbandPostings:
     """Everything the ledger says about one card."""
 
-    lines: Lines
-    """Of what counts. What the card spent beyond its credits is judged when somebody asks: :func:`beyond_credits`."""
-    account: CardAccount
+    lines: PostingLines
+    """Of what counts. What the card spent beyond its credits is judged when somebody asks:
+    :func:`overdraft_account`."""
+    account: WristbandAccount
     has_holes: bool
     """Some tap read a record whose writing is not known here (mesh.views.wristbands.missing_writes)."""
 
@@ -152,28 +158,28 @@ class CardBooks:
         return not (self.account.uncounted or self.account.conflicts or self.account.borne)
 
     @property
-    def conflicts(self) -> tuple[Branches, ...]:
+    def conflicts(self) -> tuple[ConflictBranches, ...]:
         return self.account.conflicts
 
 
-def book_card(
-    facts: Sequence[TapFact],
-    logs: Mapping[int, LogStanding],
-    aborts: Aborts,
-    record_read: Callable[[TapFact], bytes],
-    claims: Iterable[Claim] = (),
-    rules: int = FIRST,
-) -> CardBooks:
+def compute_postings(
+    facts: Sequence[Transaction],
+    logs: Mapping[int, LogContext],
+    aborts: AbortIndex,
+    record_read: Callable[[Transaction], bytes],
+    claims: Iterable[ReimbursementClaim] = (),
+    rules: int = RULES_INITIAL,
+) -> WristbandPostings:
     """The books of one card from all its facts, and from what tills say that the venue bears of it.
 
     `rules` are the event's (mesh.views.membership.rules_version); `record_read` is that of
-    :func:`mesh.views.wristbands.missing_writes.has_holes`.
+    :func:`mesh.views.wristbands.missing_writes.has_gaps`.
     """
     aborted = {fact for fact in facts if is_aborted(fact.tap_id, fact, aborts, logs)}
     contested = {f for f in facts if logs[f.log].is_contested(f.seq, f.entry_id)}
-    account = settle_card(facts, {fact.entry_id for fact in aborted | contested})
-    if rules >= LONE_WORDS:
-        heeded = without_lone_words(account, lambda log: logs[log].is_revoked)
+    account = compute_account(facts, {fact.entry_id for fact in aborted | contested})
+    if rules >= RULES_CORROBORATION:
+        heeded = exclude_uncorroborated(account, lambda log: logs[log].is_revoked)
         contested |= set(account.counted) - set(heeded.counted)
         account = heeded
     standing = [
@@ -183,8 +189,8 @@ def book_card(
         and not is_aborted(claim.entry_id, claim, aborts, logs)
     ]
     if standing:
-        account = bear(account, standing)
-    lines: Lines = {}
+        account = apply_reimbursements(account, standing)
+    lines: PostingLines = {}
     for one in account.borne:
         lines[one.entry_id, Account.BORNE_BY_VENUE] = one.amount_minor
         lines[one.entry_id, Account.CARD_LIABILITY] = -one.amount_minor
@@ -193,71 +199,72 @@ def book_card(
     # A void whose sale is contested counts for nothing on the card; the bar has taken it back all the same.
     contested |= {fact for fact in account.uncounted if fact.operation == Operation.VOID}
     if in_suspense := contested - aborted:
-        for fact in _contested_money(facts, account.counted, in_suspense):
+        for fact in _suspense_transactions(facts, account.counted, in_suspense):
             _post(lines, fact, Account.SUSPENSE)
-    return CardBooks(lines, account, _has_holes(facts, logs, aborts, record_read))
+    return WristbandPostings(lines, account, _history_has_gaps(facts, logs, aborts, record_read))
 
 
-def beyond_credits(
-    facts: Sequence[TapFact],
-    logs: Mapping[int, LogStanding],
-    aborts: Aborts,
-    record_read: Callable[[TapFact], bytes],
+def overdraft_account(
+    facts: Sequence[Transaction],
+    logs: Mapping[int, LogContext],
+    aborts: AbortIndex,
+    record_read: Callable[[Transaction], bytes],
 ) -> Account:
     """What stands for the money that a card with these facts spent beyond its credits; see the module's table."""
-    return Account.SUSPENSE if _has_holes(facts, logs, aborts, record_read) else Account.LOSS
+    return Account.SUSPENSE if _history_has_gaps(facts, logs, aborts, record_read) else Account.LOSS
 
 
-def _has_holes(
-    facts: Sequence[TapFact],
-    logs: Mapping[int, LogStanding],
-    aborts: Aborts,
-    record_read: Callable[[TapFact], bytes],
+def _history_has_gaps(
+    facts: Sequence[Transaction],
+    logs: Mapping[int, LogContext],
+    aborts: AbortIndex,
+    record_read: Callable[[Transaction], bytes],
 ) -> bool:
     def given_up_by(record: bytes) -> set[bytes]:
         places = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
         return {log.author.log_key for log, at in places if not log.is_contested(at.seq, at.entry_id)}
 
-    return has_holes(facts, given_up_by, record_read)
+    return has_gaps(facts, given_up_by, record_read)
 
 
-def marks_of(fact: TapFact) -> bytes:
+def tap_fingerprint(fact: Transaction) -> bytes:
     """By what another tap of the same card would meet this one: the record that it read, and its tap id."""
-    return fact.consumed[:_MARK_BYTES] + fact.tap_id[:_MARK_BYTES]
+    return fact.consumed[:_FINGERPRINT_PART_BYTES] + fact.tap_id[:_FINGERPRINT_PART_BYTES]
 
 
-def stands_alone(fact: TapFact, seen: bytes, aborts: Aborts) -> bool:
+def is_independent(fact: Transaction, seen: bytes, aborts: AbortIndex) -> bool:
     """Whether a new tap counts, and changes nothing about the other taps of its card: then its lines are added.
 
-    `seen` has the marks of all others (:func:`marks_of`), whose books are plain, and the tap's log is not contested. No
+    `seen` has the marks of all others (:func:`tap_fingerprint`), whose books are plain, and the tap's log is not
+    contested. No
     other tap consumed the same record, so there is no conflict and no second entry for one write. None has its tap id,
     so no void names it either: a void counts only together with its sale. Bytes that are equal by chance only make this
-    False, and then :func:`book_card` decides.
+    False, and then :func:`compute_postings` decides.
     """
     return (
-        fact.consumed[:_MARK_BYTES] not in seen
-        and fact.tap_id[:_MARK_BYTES] not in seen
-        and fact.operation in _ABOUT_ITSELF
+        fact.consumed[:_FINGERPRINT_PART_BYTES] not in seen
+        and fact.tap_id[:_FINGERPRINT_PART_BYTES] not in seen
+        and fact.operation in _SELF_CONTAINED_OPERATIONS
         and fact.tap_id not in aborts.of_tap
     )
 
 
-def lines_of(fact: TapFact) -> tuple[Account, int]:
+def contra_line(fact: Transaction) -> tuple[Account, int]:
     """The account against which a tap that stands alone is booked, and its debit there: the card has the credit."""
-    return AGAINST[fact.operation], fact.delta_minor
+    return CONTRA_ACCOUNT[fact.operation], fact.delta_minor
 
 
-def _post(lines: Lines, fact: TapFact, holder: Account) -> None:
+def _post(lines: PostingLines, fact: Transaction, holder: Account) -> None:
     """Book one tap; `holder` is what stands for the attendee's money: the card, or suspense while contested."""
     if fact.operation == CORRECTED:
         return
     lines[fact.entry_id, holder] = -fact.delta_minor
-    lines[fact.entry_id, AGAINST[fact.operation]] = fact.delta_minor
+    lines[fact.entry_id, CONTRA_ACCOUNT[fact.operation]] = fact.delta_minor
 
 
-def _contested_money(
-    facts: Iterable[TapFact], counted: Sequence[TapFact], contested: set[TapFact]
-) -> tuple[TapFact, ...]:
+def _suspense_transactions(
+    facts: Iterable[Transaction], counted: Sequence[Transaction], contested: set[Transaction]
+) -> tuple[Transaction, ...]:
     """Contested taps whose money is not posted yet: once per device and tap id and once per written record."""
     tap_ids = {(fact.author, fact.tap_id) for fact in counted}
     writes = {(fact.consumed, fact.written) for fact in counted}
@@ -268,26 +275,29 @@ def _contested_money(
         and (fact.author, fact.tap_id) not in tap_ids
         and (fact.consumed, fact.written) not in writes
     ]
-    return settle_card(open_money, posted=counted).counted
+    return compute_account(open_money, posted=counted).counted
 
 
-def aborts_of(
-    tap_id: bytes, place: TapFact | Claim, aborts: Aborts, logs: Mapping[int, LogStanding]
-) -> Iterator[Abort]:
+def find_aborts(
+    tap_id: bytes, place: Transaction | ReimbursementClaim, aborts: AbortIndex, logs: Mapping[int, LogContext]
+) -> Iterator[AbortRow]:
     """The aborts that are about a tap, or about what the venue was to bear, whether or not they count themselves."""
     for abort in aborts.of_tap.get(tap_id, ()):
-        if undoes(logs[abort.log], abort.seq, logs[place.log], place.seq):
+        if abort_applies(logs[abort.log], abort.seq, logs[place.log], place.seq):
             yield abort
 
 
-def is_aborted(tap_id: bytes, place: TapFact | Claim, aborts: Aborts, logs: Mapping[int, LogStanding]) -> bool:
+def is_aborted(
+    tap_id: bytes, place: Transaction | ReimbursementClaim, aborts: AbortIndex, logs: Mapping[int, LogContext]
+) -> bool:
     """Whether the device that signed it gave it up."""
     return any(
-        not logs[abort.log].is_contested(abort.seq, abort.entry_id) for abort in aborts_of(tap_id, place, aborts, logs)
+        not logs[abort.log].is_contested(abort.seq, abort.entry_id)
+        for abort in find_aborts(tap_id, place, aborts, logs)
     )
 
 
-def signed_sales_minor(facts: Iterable[TapFact]) -> int:
+def signed_sales_minor(facts: Iterable[Transaction]) -> int:
     """A receipt's sum: signed sales less signed voids, before the ledger judges them."""
     signs: dict[int, int] = {Operation.SALE: 1, Operation.VOID: -1}
     return sum(signs.get(fact.operation, 0) * fact.amount_minor for fact in facts)

@@ -10,30 +10,30 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from gateway.settlement.ledger import LogStanding
-from gateway.settlement.rows import ForkedRow, HeadRow, LedgerDamaged, LogRow, RevocationRow, Rows
+from gateway.settlement.ledger import LogContext
+from gateway.settlement.rows import ForkedRow, HeadRow, LedgerDamaged, LedgerRows, LogRow, RevocationRow
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import Statement, parse_statement
+from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.entries.catalogue import decode_catalogue
-from mesh.entries.rules import FIRST
+from mesh.entries.rules import RULES_INITIAL
 from mesh.entries.tap_body import TapBody, decode_tap
 from mesh.entries.tap_validation import author_of
-from mesh.entries.transaction import TapFact
+from mesh.entries.transaction import Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
-from mesh.views.config.document import VenueDocumentView
+from mesh.views.config.document import VenueConfigView
 from mesh.views.lists.catalogue import CatalogueView
 from mesh.views.lists.stock import StockView
 from mesh.views.membership.trust import TrustView
 
-OFFICE: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
+MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
 """What managers decide, in their control logs: few entries, which the ledger reads at every start."""
 
 
 @dataclass(slots=True)
-class Head:
+class BranchHead:
     """One head; `branch` is the store's number for it and stays when the head moves on."""
 
     branch: int
@@ -47,16 +47,16 @@ class Head:
 
 
 @dataclass(slots=True)
-class HeldLog:
+class LedgerLog:
     """One log."""
 
     number: int
     genesis: Genesis
-    standing: LogStanding
+    context: LogContext
     entries: int = 0
     changed: int = 0
     """The place of its newest change in the list of all changes."""
-    heads: list[Head] = field(default_factory=list)
+    heads: list[BranchHead] = field(default_factory=list)
 
     @property
     def certificate(self) -> DeviceCertificate:
@@ -68,39 +68,39 @@ class HeldLog:
 
     @property
     def log_id(self) -> bytes:
-        return self.standing.log_id
+        return self.context.log_id
 
     @property
     def is_forked(self) -> bool:
         return len(self.heads) > 1
 
     @property
-    def listed_heads(self) -> list[Head]:
+    def listed_heads(self) -> list[BranchHead]:
         """The heads that fit in a response, by position. The newest may have been admitted for a cutoff."""
         return sorted(self.heads[-BRANCHES_PER_LOG_MAX:], key=lambda head: head.position)
 
-    def head_at(self, identifier: bytes) -> Head | None:
+    def head_at(self, identifier: bytes) -> BranchHead | None:
         return next((head for head in self.heads if head.position.id == identifier), None)
 
 
-class HeldLogs:
+class LedgerLogs:
     """All logs of one ledger, by id and by number."""
 
-    def __init__(self, rows: Rows, root: VenueRoot) -> None:
+    def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
         self._rows = rows
         self.root = root
         self.trust = TrustView()
         """Which entries count. It is told the ids of a log's entries only once its device is revoked."""
-        self.document = VenueDocumentView(self.trust)
+        self.document = VenueConfigView(self.trust)
         """What managers decided, caps and currency among it."""
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
         self.stock = StockView(self.trust)
-        self.by_id: dict[bytes, HeldLog] = {}
-        self.standings: dict[int, LogStanding] = {}
+        self.by_id: dict[bytes, LedgerLog] = {}
+        self.contexts: dict[int, LogContext] = {}
         self.changes = 0
         """The place of the newest change of any log."""
         for row in rows.held(LogRow):
-            log = self._hold(row.number, row.log_id, parse_genesis(row.genesis, root))
+            log = self._register(row.number, row.log_id, parse_genesis(row.genesis, root))
             log.entries, log.changed = row.entries, row.changed
             if row.contested_from is not None:
                 self.trust.contest(row.log_id, row.contested_from)
@@ -108,27 +108,27 @@ class HeldLogs:
         numbers = {log.number: log for log in self.by_id.values()}
         for head in rows.held(HeadRow):
             at = Position(head.seq, head.id)
-            numbers[head.log].heads.append(Head(head.branch, at, head.sum_minor, head.verified_up_to))
+            numbers[head.log].heads.append(BranchHead(head.branch, at, head.sum_minor, head.verified_up_to))
         for (body,) in rows.held(RevocationRow):
-            self.revoke(parse_statement(body, root))
+            self.revoke(parse_revocation(body, root))
         for log in self.by_id.values():
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
-                self._read_office(log)
+                self._load_manager_log(log)
         self._forked: dict[bytes, int] = dict(rows.held(ForkedRow))
         """Logs that are not held yet, and the lowest seq at which somebody proved that they forked."""
 
-    def money_rules(self) -> int:
+    def rules_version(self) -> int:
         """The rules of money that the event goes by."""
         document = self.document.document()
-        return FIRST if document is None else document.rules
+        return RULES_INITIAL if document is None else document.rules
 
-    def _read_office(self, log: HeldLog) -> None:
+    def _load_manager_log(self, log: LedgerLog) -> None:
         for identifier, data in self._rows.entries(log.number):
             entry = decode_entry(data)
-            self.decide(log, entry.seq, identifier, entry.kind, entry.body)
+            self.apply_manager_entry(log, entry.seq, identifier, entry.kind, entry.body)
 
-    def decide(self, log: HeldLog, seq: int, entry_id: bytes, kind: int, body: bytes) -> None:
-        """Take in an entry of a control log, if it is of a kind in :data:`OFFICE`."""
+    def apply_manager_entry(self, log: LedgerLog, seq: int, entry_id: bytes, kind: int, body: bytes) -> None:
+        """Take in an entry of a control log, if it is of a kind in :data:`MANAGER_KINDS`."""
         entry = (log.log_id, seq, entry_id, log.certificate.roles, body)
         match kind:
             case Kind.VENUE_CHANGE:
@@ -145,44 +145,44 @@ class HeldLogs:
         for identifier, data in self._rows.entries(log, seq, seq):
             if identifier.startswith(entry_id):
                 return decode_entry(data).body
-        raise _lacks(entry_id)
+        raise _missing_entry_error(entry_id)
 
-    def tap(self, fact: TapFact) -> TapBody:
+    def tap(self, fact: Transaction) -> TapBody:
         """What was signed, from the entry of a fact."""
         return decode_tap(self.body(fact.log, fact.seq, fact.entry_id))
 
-    def open_log(self, log_id: bytes, genesis: Genesis) -> HeldLog:
+    def open_log(self, log_id: bytes, genesis: Genesis) -> LedgerLog:
         """Begin to hold a log whose genesis and first run were checked."""
-        log = self._hold(len(self.by_id) + 1, log_id, genesis)
-        self.changed(log)
+        log = self._register(len(self.by_id) + 1, log_id, genesis)
+        self.mark_changed(log)
         if (forked_from := self._forked.get(log_id)) is not None:
-            self.contest(log, forked_from)
+            self.distrust(log, forked_from)
         return log
 
-    def proven_forked(self, log_id: bytes, from_seq: int) -> None:
+    def record_early_fork(self, log_id: bytes, from_seq: int) -> None:
         """Remember the fork of a log that is not held yet, until it is."""
         if from_seq < self._forked.get(log_id, from_seq + 1):
             self._forked[log_id] = from_seq
             self._rows.keep(ForkedRow(log_id, from_seq))
 
-    def advance(self, log: HeldLog, head: Head, new_entries: int) -> None:
+    def advance(self, log: LedgerLog, head: BranchHead, new_entries: int) -> None:
         """Write a head that moved on, or a new one, after `new_entries` were stored."""
         if head not in log.heads:
             log.heads.append(head)
         log.entries += new_entries
         self.write_head(log, head)
-        self.changed(log)
+        self.mark_changed(log)
 
-    def write_head(self, log: HeldLog, head: Head) -> None:
+    def write_head(self, log: LedgerLog, head: BranchHead) -> None:
         at = head.position
         self._rows.keep(HeadRow(log.number, head.branch, at.seq, at.id, head.sum_minor, head.verified_up_to))
 
-    def changed(self, log: HeldLog) -> None:
+    def mark_changed(self, log: LedgerLog) -> None:
         """Give the log's receipts a place at the end of the list of changes."""
         self.changes = log.changed = self.changes + 1
         self._write(log)
 
-    def contest(self, log: HeldLog, from_seq: int) -> bool:
+    def distrust(self, log: LedgerLog, from_seq: int) -> bool:
         """Contest a log from `from_seq` on; False if it was contested from there or earlier already."""
         known = self.trust.contested_from(log.log_id)
         if known is not None and known <= from_seq:
@@ -191,12 +191,12 @@ class HeldLogs:
         self._write(log)
         return True
 
-    def _write(self, log: HeldLog) -> None:
+    def _write(self, log: LedgerLog) -> None:
         contested_from = self.trust.contested_from(log.log_id)
         row = LogRow(log.number, log.log_id, log.genesis.entry, contested_from, log.entries, log.changed)
         self._rows.keep(row)
 
-    def is_untroubled(self, log: HeldLog) -> bool:
+    def is_fully_trusted(self, log: LedgerLog) -> bool:
         """Whether every entry of the log counts, as far as its author's trust goes: nothing speaks against any."""
         return self.trust.contested_from(log.log_id) is None and log.certificate.serial not in self.trust.revocations
 
@@ -204,14 +204,14 @@ class HeldLogs:
         """Of all logs together."""
         return sum(log.entries for log in self.by_id.values())
 
-    def stand(self, log: HeldLog, first_seq: int, prev: bytes, ids: list[bytes]) -> bool:
+    def track_if_revoked(self, log: LedgerLog, first_seq: int, prev: bytes, ids: list[bytes]) -> bool:
         """Entries were stored; True if other entries of the log may count or not count by that."""
         if log.certificate.serial not in self.trust.revocations:
             return False
         self.trust.hold(log.log_id, first_seq, prev, ids)
         return True
 
-    def revoke(self, statement: Statement) -> list[HeldLog]:
+    def revoke(self, statement: RevocationStatement) -> list[LedgerLog]:
         """Take in a checked statement of the authority; returns the logs whose entries it says something about."""
         known = statement.serial in self.trust.revocations
         self.trust.revoke(statement)
@@ -222,12 +222,12 @@ class HeldLogs:
                 self.trust.hold(log.log_id, 0, NO_PREV, [identifier for identifier, _ in chain])
         return logs
 
-    def of_revoked(self) -> list[HeldLog]:
+    def revoked_logs(self) -> list[LedgerLog]:
         """The logs of devices that were revoked."""
         return [log for log in self.by_id.values() if log.certificate.serial in self.trust.revocations]
 
     def chain(
-        self, log: HeldLog, tip: Position, first_seq: int, *, entries_max: int = ENTRY_SEQ_MAX
+        self, log: LedgerLog, tip: Position, first_seq: int, *, entries_max: int = ENTRY_SEQ_MAX
     ) -> list[tuple[bytes, bytes]]:
         """(id, entry) from `first_seq` towards `tip`, at most `entries_max`, along the one chain that ends there."""
         last_seq = tip.seq if log.is_forked else min(tip.seq, first_seq + entries_max - 1)
@@ -238,15 +238,15 @@ class HeldLogs:
         backwards = list(_ancestors(by_id, tip.id, tip.seq - first_seq + 1))
         return backwards[::-1][:entries_max]
 
-    def _hold(self, number: int, log_id: bytes, genesis: Genesis) -> HeldLog:
+    def _register(self, number: int, log_id: bytes, genesis: Genesis) -> LedgerLog:
         self.trust.open_log(log_id, genesis.certificate.serial)
-        standing = LogStanding(log_id, author_of(genesis.certificate), genesis.known_heads, self.trust)
-        log = self.by_id[log_id] = HeldLog(number, genesis, standing)
-        self.standings[number] = standing
+        standing = LogContext(log_id, author_of(genesis.certificate), genesis.known_heads, self.trust)
+        log = self.by_id[log_id] = LedgerLog(number, genesis, standing)
+        self.contexts[number] = standing
         return log
 
 
-def _lacks(entry_id: bytes) -> LedgerDamaged:
+def _missing_entry_error(entry_id: bytes) -> LedgerDamaged:
     return LedgerDamaged(f"the ledger lacks entry {entry_id.hex()}, which a later one follows: restore a backup")
 
 
@@ -255,6 +255,6 @@ def _ancestors(by_id: dict[bytes, bytes], tip_id: bytes, count: int) -> Iterator
     for _ in range(count):
         data = by_id.get(identifier)
         if data is None:
-            raise _lacks(identifier)
+            raise _missing_entry_error(identifier)
         yield identifier, data
         identifier = decode_entry(data).prev

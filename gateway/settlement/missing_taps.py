@@ -10,24 +10,24 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from gateway.settlement.ledger import Aborts
-from gateway.settlement.logs import HeldLogs
+from gateway.settlement.ledger import AbortIndex
+from gateway.settlement.logs import LedgerLogs
 from gateway.settlement.results import MissingTaps
-from gateway.settlement.rows import Rows
+from gateway.settlement.rows import LedgerRows
 from mesh.entries.transaction import BLANK, MOVED_AWAY
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer, key_id
-from mesh.views.wristbands.gaps import Gap, KnownRecord, gap_below, known_record
+from mesh.views.wristbands.gaps import Gap, KnownRecord, gap_ending_at, known_record
 
 
-def missing_taps(rows: Rows, logs: HeldLogs, aborts: Aborts, cards_max: int) -> list[MissingTaps]:
+def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, cards_max: int) -> list[MissingTaps]:
     """By the device that the wristbands name, as far as these many wristbands show; "" where it is not known here."""
-    names = {log.standing.author.log_key: log.certificate.name for log in logs.by_id.values()}
+    names = {log.context.author.log_key: log.certificate.name for log in logs.by_id.values()}
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
     for card in rows.unexplained_cards(BLANK, MOVED_AWAY, cards_max):
-        for record, gap in _gaps(rows, logs, card):
+        for record, gap in _find_gaps(rows, logs, card):
             writers = [log_key for log_key in names if is_writer(record, key_id(log_key))]
             hashed = known_record(decode_record(record)).hash
-            given_up = {logs.standings[abort.log].author.log_key for abort in aborts.of_record.get(hashed, ())}
+            given_up = {logs.contexts[abort.log].author.log_key for abort in aborts.of_record.get(hashed, ())}
             if gap.writes > 1 or not given_up.intersection(writers):
                 gaps[" or ".join(sorted({names[log_key] for log_key in writers}))].append(gap)
     return [
@@ -42,7 +42,7 @@ def missing_taps(rows: Rows, logs: HeldLogs, aborts: Aborts, cards_max: int) -> 
     ]
 
 
-def _gaps(rows: Rows, logs: HeldLogs, card: bytes) -> list[tuple[bytes, Gap]]:
+def _find_gaps(rows: LedgerRows, logs: LedgerLogs, card: bytes) -> list[tuple[bytes, Gap]]:
     """The holes of one card, each with the record that ends it."""
     written: dict[bytes, KnownRecord] = {}
     read: dict[bytes, bytes] = {}
@@ -56,4 +56,4 @@ def _gaps(rows: Rows, logs: HeldLogs, card: bytes) -> list[tuple[bytes, Gap]]:
     missing = {hashed: record for hashed, record in read.items() if hashed not in written}
     shown = {hashed: known_record(decode_record(record)) for hashed, record in missing.items()}
     known = [*written.values(), *shown.values()]
-    return [(missing[hashed], gap_below(shown[hashed], known)) for hashed in sorted(missing)]
+    return [(missing[hashed], gap_ending_at(shown[hashed], known)) for hashed in sorted(missing)]

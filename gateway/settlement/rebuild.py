@@ -13,25 +13,25 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from gateway.settlement.accounts import Books
-from gateway.settlement.ingest import BAD_SIGNATURE, Intake
-from gateway.settlement.logs import HeldLog, HeldLogs
-from gateway.settlement.rows import LedgerDamaged, Rows, RulesRow
+from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
+from gateway.settlement.logs import LedgerLog, LedgerLogs
+from gateway.settlement.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
 
-RULES: Final = 3
+POSTING_RULES_VERSION: Final = 3
 """The number of today's rules. It rises when some stored entry would be booked otherwise than before."""
-ENTRIES_PER_LINE: Final = 50_000
+PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 """People are told of the progress after so many entries."""
 
 
-def todays_rules(logs: HeldLogs) -> RulesRow:
+def current_rules_row(logs: LedgerLogs) -> RulesRow:
     """What stands in a ledger of which everything is booked by the rules of today."""
-    return RulesRow(RULES, logs.changes)
+    return RulesRow(POSTING_RULES_VERSION, logs.changes)
 
 
-def read_entries_anew(
-    rows: Rows, logs: HeldLogs, intake: Intake, books: Books, progress: Callable[[str], None]
+def replay_entries(
+    rows: LedgerRows, logs: LedgerLogs, intake: LedgerIngest, books: WristbandAccounts, progress: Callable[[str], None]
 ) -> None:
     """Take every entry in again, in the open transaction; `intake.dirty` has the cards that are not booked then.
 
@@ -43,7 +43,7 @@ def read_entries_anew(
             f"this ledger was booked by an earlier version: its {entries:,} entries are booked anew, once. Meanwhile "
             f"the gateways keep what they hold. If this is interrupted it begins again at the next start"
         )
-    set_aside = {log.number: _set_aside(rows, log) for log in logs.by_id.values()}
+    set_aside = {log.number: _quarantined_entries(rows, log) for log in logs.by_id.values()}
     rows.forget_books(BAD_SIGNATURE)
     intake.aborts.clear()
     intake.claims.clear()
@@ -51,7 +51,7 @@ def read_entries_anew(
     for log in logs.by_id.values():
         sums = [head.sum_minor for head in log.heads]
         try:
-            intake.take_again(log)
+            intake.replay(log)
         except (PeerError, LedgerDamaged) as error:
             raise LedgerDamaged(
                 f"the ledger is damaged: a stored entry of {log.certificate.name!r}, log {log.log_id.hex()}, is "
@@ -59,18 +59,18 @@ def read_entries_anew(
                 f"backup in its place ('tapmesh settlement backup --help' says how): gateways then send again what it "
                 f"lacks"
             ) from error
-        if sums != [head.sum_minor for head in log.heads] or set_aside[log.number] != _set_aside(rows, log):
+        if sums != [head.sum_minor for head in log.heads] or set_aside[log.number] != _quarantined_entries(rows, log):
             # Its receipts say something else now.
             for head in log.heads:
                 logs.write_head(log, head)
-            logs.changed(log)
+            logs.mark_changed(log)
         # Log by log, so that the taps of a whole event need not be in memory together.
         books.add_new_taps()
         done += log.entries
-        if done - told >= ENTRIES_PER_LINE:
+        if done - told >= PROGRESS_INTERVAL_ENTRIES:
             told = done
             progress(f"{done:,} of {entries:,} entries are read")
 
 
-def _set_aside(rows: Rows, log: HeldLog) -> set[tuple[int, bytes]]:
+def _quarantined_entries(rows: LedgerRows, log: LedgerLog) -> set[tuple[int, bytes]]:
     return {(one.seq, one.id) for one in rows.set_aside(log.number)}

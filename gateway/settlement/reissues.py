@@ -10,44 +10,48 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 
-from gateway.settlement.logs import HeldLogs
-from gateway.settlement.rows import Rows
+from gateway.settlement.logs import LedgerLogs
+from gateway.settlement.rows import LedgerRows
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, TapFact
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.views.wristbands.account import CardAccount
-from mesh.views.wristbands.reissues import moved_twice, record_after
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
 
 
-class MovedAccounts:
+class ReissueTracker:
     """Which wristbands that were asked about took over which others' accounts."""
 
-    def __init__(self, rows: Rows, logs: HeldLogs, asked_about: Collection[bytes]) -> None:
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, asked_about: Collection[bytes]) -> None:
         self._rows = rows
         self._logs = logs
         self._heirs: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """By older wristband."""
         for card in asked_about:
-            self._origins(card)
+            self._trace_predecessors(card)
 
-    def heirs(self, cards: Iterable[bytes]) -> set[bytes]:
+    def successors(self, cards: Iterable[bytes]) -> set[bytes]:
         """Wristbands that were asked about and whose answer rests on these accounts too."""
         return {heir for card in cards if card in self._heirs for heir in self._heirs[card]}
 
-    def is_held(
-        self, card: bytes, account_of: Callable[[bytes], CardAccount], facts_of: Callable[[bytes], list[TapFact]]
+    def is_reissued_twice(
+        self,
+        card: bytes,
+        account_of: Callable[[bytes], WristbandAccount],
+        facts_of: Callable[[bytes], list[Transaction]],
     ) -> bool:
         """Whether an account that came to this card went elsewhere too."""
-        replaces = self._origins(card)
+        replaces = self._trace_predecessors(card)
         if not replaces[card]:
             return False
         moves = [fact for old in replaces for fact in facts_of(old) if fact.operation == MOVED_AWAY]
         after = {
-            fact.consumed: record_hash(record_after(self._logs.tap(fact).about))[:HASH_PREFIX_BYTES] for fact in moves
+            fact.consumed: record_hash(record_after_reissue(self._logs.tap(fact).about))[:HASH_PREFIX_BYTES]
+            for fact in moves
         }
-        return bool(moved_twice(card, account_of, replaces, after))
+        return bool(find_duplicate_reissues(card, account_of, replaces, after))
 
-    def _origins(self, card: bytes) -> dict[bytes, set[bytes]]:
+    def _trace_predecessors(self, card: bytes) -> dict[bytes, set[bytes]]:
         """The wristbands that each one replaced, from this one back."""
         replaces: dict[bytes, set[bytes]] = {}
         pending = [card]

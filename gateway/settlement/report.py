@@ -6,10 +6,10 @@ from dataclasses import asdict
 from typing import Final
 
 from gateway.settlement.ledger import Account
-from gateway.settlement.results import BookedConflict, NamedDevice, Totals
+from gateway.settlement.results import ImplicatedDevice, LedgerTotals, PostedConflict
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.entries.rules import NEWEST
-from mesh.views.wristbands.number import number_of
+from mesh.entries.rules import RULES_LATEST
+from mesh.views.wristbands.number import wristband_number
 
 LISTED_MAX: Final = 1000
 """Conflicts, contested logs and entries set aside that one report lists."""
@@ -67,7 +67,7 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
             for one in store.sold_by_device()
         ],
         "left": [
-            {"card": card.hex(), "wristband": number_of(card), "left_minor": left}
+            {"card": card.hex(), "wristband": wristband_number(card), "left_minor": left}
             for card, left in store.left_on_wristbands(LISTED_MAX)
         ],
         "cash": [
@@ -113,7 +113,7 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
         "borne": [
             {
                 "card": one.card.hex(),
-                "wristband": number_of(one.card),
+                "wristband": wristband_number(one.card),
                 "amount_minor": one.amount_minor,
                 "device": one.till,
                 "log": one.log_id.hex(),
@@ -129,7 +129,7 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
     }
 
 
-def to_be_looked_at(device: NamedDevice) -> str:
+def suspect_device_warning(device: ImplicatedDevice) -> str:
     """For people: why somebody should go and see that reader, and what to do if it is not where it should be."""
     others = f", or at {' or '.join(device.like)}, in the same double spends" if device.like else ""
     return (
@@ -142,10 +142,10 @@ def to_be_looked_at(device: NamedDevice) -> str:
 
 def status_report(store: VenueLedger, name: str) -> dict[str, object]:
     """Who answers here and how much it holds."""
-    return {"service": name, "epoch": store.epoch.hex(), "rules": NEWEST, **_counts(store.totals())}
+    return {"service": name, "epoch": store.epoch.hex(), "rules": RULES_LATEST, **_counts(store.totals())}
 
 
-def _counts(totals: Totals) -> dict[str, object]:
+def _counts(totals: LedgerTotals) -> dict[str, object]:
     return {
         "logs": totals.logs,
         "entries": totals.entries,
@@ -155,7 +155,7 @@ def _counts(totals: Totals) -> dict[str, object]:
     }
 
 
-def _conflict(conflict: BookedConflict) -> dict[str, object]:
+def _conflict(conflict: PostedConflict) -> dict[str, object]:
     return {
         "card": conflict.card.hex(),
         "consumed": conflict.consumed.hex(),

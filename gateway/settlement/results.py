@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from gateway.settlement.authorisation import Question
+from gateway.settlement.authorisation import CheckRow
 from gateway.settlement.ledger import Account
 from mesh.core.entry import Position
 from mesh.core.kinds import Operation
@@ -25,7 +25,7 @@ class HeadState:
 
 
 @dataclass(frozen=True, slots=True)
-class Changes:
+class HeadChanges:
     """Heads of the logs that changed after some moment, and the moment to ask from next."""
 
     heads: tuple[HeadState, ...]
@@ -34,16 +34,16 @@ class Changes:
 
 
 @dataclass(frozen=True, slots=True)
-class AnsweredQuestions:
+class DecidedChecks:
     """Readers' questions whose answer was given or changed after some moment, and the moment to ask from next."""
 
-    questions: Sequence[Question]
+    questions: Sequence[CheckRow]
     next_since: int
     more: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Unverified:
+class UnverifiedEntries:
     """Consecutive entries of one chain whose signatures are to be checked: `entries[0]` is at `first_seq`."""
 
     log_id: bytes
@@ -54,7 +54,7 @@ class Unverified:
 
 
 @dataclass(frozen=True, slots=True)
-class SetAside:
+class QuarantinedEntry:
     """An entry that is kept and is not in order."""
 
     log_id: bytes
@@ -76,7 +76,7 @@ class ConflictTap:
 
 
 @dataclass(frozen=True, slots=True)
-class BookedConflict:
+class PostedConflict:
     """Taps that consumed one card record. All their bars are paid."""
 
     card: bytes
@@ -86,7 +86,7 @@ class BookedConflict:
 
 
 @dataclass(frozen=True, slots=True)
-class NamedDevice:
+class ImplicatedDevice:
     """A device whose taps are in double spends."""
 
     name: str
@@ -101,7 +101,7 @@ class NamedDevice:
 
 
 @dataclass(frozen=True, slots=True)
-class ContestedLog:
+class UntrustedLog:
     """A log whose entries from a seq on are contested: it forked there, or a signature in it is bad."""
 
     log_id: bytes
@@ -137,7 +137,7 @@ class TillCash:
 
 
 @dataclass(frozen=True, slots=True)
-class Sold:
+class DeviceSales:
     """What one device sold: its trader is paid that, less what it gave back."""
 
     name: str
@@ -151,7 +151,7 @@ class Sold:
 
 
 @dataclass(frozen=True, slots=True)
-class BorneByVenue:
+class PostedReimbursement:
     """Money that the owner of a copied wristband got back, because a copy had spent it."""
 
     card: bytes
@@ -177,7 +177,7 @@ class VoucherSale:
 
 
 @dataclass(frozen=True, slots=True)
-class UsedTwice:
+class ReusedVoucher:
     """A voucher that several bars took before they knew of each other. All of these sales stand."""
 
     number: str
@@ -199,7 +199,7 @@ class MissingTaps:
 
 
 @dataclass(frozen=True, slots=True)
-class Totals:
+class LedgerTotals:
     """The ledger in one look. Amounts are in the currency's minor unit; a debit is positive."""
 
     logs: int

@@ -1,7 +1,9 @@
 """What the ledger's rules ask of the place where its rows are, as a Protocol. Whoever implements it decides nothing.
 
-Of some rows the ledger has all in memory: it reads them once, with :meth:`Rows.held`, and writes each that is new or
-changed with :meth:`Rows.keep`. Entries and taps are many, so it asks for those of one log or of one wristband. Books
+Of some rows the ledger has all in memory: it reads them once, with :meth:`LedgerRows.held`, and writes each that is new
+or
+changed with :meth:`LedgerRows.keep`. Entries and taps are many, so it asks for those of one log or of one wristband.
+Books
 follow from the entries, and are kept so that nobody has to wait for them.
 
 Logs have numbers here. Ids of entries, hashes and postings are the first 16 bytes, but where an entry stands by its id.
@@ -13,13 +15,13 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from gateway.settlement.authorisation import Question
-from gateway.settlement.ledger import Abort, Account, Lines
-from mesh.entries.transaction import TapFact
+from gateway.settlement.authorisation import CheckRow
+from gateway.settlement.ledger import AbortRow, Account, PostingLines
+from mesh.entries.transaction import Transaction
 from mesh.errors import StorageError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import Taken
-from mesh.views.wristbands.account import Branches
+from mesh.views.lists.stock import StockMovement
+from mesh.views.wristbands.account import ConflictBranches
 
 
 class LedgerDamaged(StorageError):
@@ -78,7 +80,7 @@ class RefusedForkRow(NamedTuple):
 
 class ClaimRow(NamedTuple):
     """What a till says that the venue bears: a card, and the fields of
-    :class:`mesh.views.wristbands.reimbursements.Claim`."""
+    :class:`mesh.views.wristbands.reimbursements.ReimbursementClaim`."""
 
     card: bytes
     consumed: bytes
@@ -103,7 +105,7 @@ class OrderRow(NamedTuple):
     """In the order in which the orders came."""
     id: str
     state: int
-    """An :class:`gateway.settlement.stock.OrderState`."""
+    """An :class:`gateway.settlement.stock.ShopOrderState`."""
     bar: str
     product: int
     name: str
@@ -113,7 +115,7 @@ class OrderRow(NamedTuple):
     """What was left behind it."""
 
 
-class SetAsideRow(NamedTuple):
+class QuarantineRow(NamedTuple):
     """An entry that is not in order, and why."""
 
     log: int
@@ -122,44 +124,46 @@ class SetAsideRow(NamedTuple):
     reason: str
 
 
-Held = TypeVar(
-    "Held",
+CachedRow = TypeVar(
+    "CachedRow",
     LogRow,
     LogSizeRow,
     HeadRow,
     RevocationRow,
     ForkedRow,
     RefusedForkRow,
-    Abort,
+    AbortRow,
     ClaimRow,
-    Question,
+    CheckRow,
     RulesRow,
     OrderRow,
 )
-Kept: TypeAlias = (
+WritableRow: TypeAlias = (
     LogRow
     | LogSizeRow
     | HeadRow
     | RevocationRow
     | ForkedRow
     | RefusedForkRow
-    | Abort
+    | AbortRow
     | ClaimRow
-    | Question
+    | CheckRow
     | RulesRow
     | OrderRow
-    | SetAsideRow
+    | QuarantineRow
 )
-SUMMED: Final = (Account.CARD_LIABILITY, Account.VENUE_SALES, Account.TOP_UP_CASH, Account.MOVED)
+SUMMED_ACCOUNTS: Final = (Account.CARD_LIABILITY, Account.VENUE_SALES, Account.TOP_UP_CASH, Account.MOVED)
 """The accounts that taps touch which all count."""
 
 
-Sums: TypeAlias = tuple[bytes, list[int], bytes | None]
-"""The books of a card of which every tap counts: the card, an amount for each account in :data:`SUMMED`, and the marks
-of its taps (:func:`gateway.settlement.ledger.marks_of`). Any other card has lines, amounts of 0, and no marks."""
+WristbandSums: TypeAlias = tuple[bytes, list[int], bytes | None]
+"""The books of a card of which every tap counts: the card, an amount for each account in :data:`SUMMED_ACCOUNTS`, and
+the marks
+of its taps (:func:`gateway.settlement.ledger.tap_fingerprint`). Any other card has lines, amounts of 0, and no
+marks."""
 
 
-class Rows(Protocol):
+class LedgerRows(Protocol):
     """The rows of one ledger. Not for two threads at once; writes belong into a transaction."""
 
     epoch: bytes
@@ -169,11 +173,11 @@ class Rows(Protocol):
         """All that is written inside is durable together at its end, or StorageError is raised and the process ends."""
         ...
 
-    def held(self, kind: type[Held]) -> list[Held]:
+    def held(self, kind: type[CachedRow]) -> list[CachedRow]:
         """All rows of this kind, logs and heads by their numbers."""
         ...
 
-    def keep(self, row: Kept) -> None:
+    def keep(self, row: WritableRow) -> None:
         """Write one row, in the place of an older one about the same thing."""
         ...
 
@@ -187,15 +191,15 @@ class Rows(Protocol):
 
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]: ...
 
-    def set_aside(self, log: int) -> list[SetAsideRow]:
+    def set_aside(self, log: int) -> list[QuarantineRow]:
         """In order of seq, id and reason."""
         ...
 
-    def add_taps(self, taps: Iterable[tuple[bytes, TapFact]]) -> None:
+    def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         """Each with its card."""
         ...
 
-    def taps(self, card: bytes) -> list[TapFact]:
+    def taps(self, card: bytes) -> list[Transaction]:
         """Without what the fact's log and entry say of it: `author` and `voided` are empty."""
         ...
 
@@ -207,13 +211,13 @@ class Rows(Protocol):
 
     # -- Books -----------------------------------------------------------------------------------------------------
 
-    def sums(self, cards: Iterable[bytes]) -> Iterable[Sums]:
+    def sums(self, cards: Iterable[bytes]) -> Iterable[WristbandSums]:
         """Of those cards that have any."""
         ...
 
-    def write_sums(self, sums: Iterable[Sums]) -> None: ...
+    def write_sums(self, sums: Iterable[WristbandSums]) -> None: ...
 
-    def write_books(self, sums: Sums, lines: Lines, conflicts: Sequence[Branches]) -> None:
+    def write_books(self, sums: WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
         """All that is booked of one card, in the place of what was."""
         ...
 
@@ -222,11 +226,11 @@ class Rows(Protocol):
         than this one."""
         ...
 
-    def add_taken(self, taken: Iterable[Taken]) -> None:
+    def add_taken(self, taken: Iterable[StockMovement]) -> None:
         """One row for each bar, product and nonce: of several the least one stays, whichever came first."""
         ...
 
-    def taken(self, bar: str, product: int) -> list[Taken]:
+    def taken(self, bar: str, product: int) -> list[StockMovement]:
         """All that receipts took from one stock, in any order."""
         ...
 

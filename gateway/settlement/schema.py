@@ -6,7 +6,7 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement.database import SCHEMA_VERSION, TAPS, select
+from gateway.settlement.database import SCHEMA_VERSION, TAP_SCHEMA, select
 
 _TABLES: Final = {
     "revocation": "(body BLOB PRIMARY KEY) WITHOUT ROWID",
@@ -29,7 +29,7 @@ _TABLES: Final = {
 }
 
 
-def make_later_tables(db: apsw.Connection, *, read_only: bool) -> None:
+def create_missing_tables(db: apsw.Connection, *, read_only: bool) -> None:
     """Make the tables that this ledger is older than; one that is only looked at is not changed."""
     held = {name for (name,) in select(db, "SELECT name FROM sqlite_schema WHERE type = 'table'")}
     for name, columns in _TABLES.items():
@@ -37,8 +37,8 @@ def make_later_tables(db: apsw.Connection, *, read_only: bool) -> None:
             db.execute(f"CREATE {'TEMP ' if read_only else ''}TABLE {name} {columns}")
 
 
-def empty_the_books(db: apsw.Connection) -> None:
+def clear_derived_tables(db: apsw.Connection) -> None:
     """Take away what follows from the entries, in the open transaction; the tables are those of today then."""
-    db.execute(f"DROP TABLE tap; {TAPS}; PRAGMA user_version={SCHEMA_VERSION}")
+    db.execute(f"DROP TABLE tap; {TAP_SCHEMA}; PRAGMA user_version={SCHEMA_VERSION}")
     for table in ("abort", "claim", "line", "sums", "conflict", "taken"):
         db.execute(f"DELETE FROM {table}")

@@ -12,8 +12,8 @@ from typing import Final
 
 import trio
 
-from gateway.settlement.admission import Admission
-from gateway.settlement.service import SettlementService, refusal, revoked_text
+from gateway.settlement.admission import RequestAdmission
+from gateway.settlement.service import SettlementService, error_response, revoked_message
 from gateway.settlement.status import serve_status
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
@@ -24,9 +24,9 @@ from mesh.limits import (
     UPSTREAM_BATCH_BYTES_MAX,
 )
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.connection import OneConnection
+from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context
-from mesh.web.connection_limit import Crowd
+from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response, serve_connection
 
 SETTLEMENT_HANDSHAKES_MAX: Final = 512
@@ -75,9 +75,9 @@ async def serve(
 ) -> None:
     """Serve until cancelled. `report` is told, in a sentence, about connections that were refused."""
     context = server_context(identity)
-    admission = Admission()
+    admission = RequestAdmission()
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
-    strangers = Crowd(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
+    strangers = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
 
     def let_go(serials: frozenset[int]) -> None:
         for scope in [scope for serial in serials for scope in connected[serial]]:
@@ -86,7 +86,7 @@ async def serve(
     async def greet(stream: trio.SSLStream[trio.SocketStream]) -> DeviceCertificate:
         """Who is there. A crowd costs itself the oldest of its connections, and the service no file descriptors."""
         try:
-            with strangers.joined(HANDSHAKE_S_MAX):
+            with strangers.slot(HANDSHAKE_S_MAX):
                 return await handshake(stream, identity.root)
         except trio.TooSlowError:
             raise HandshakeRefused("no TLS handshake in time") from None
@@ -98,22 +98,22 @@ async def serve(
                 oldest.cancel()
             try:
                 if peer.serial in service.revoked:
-                    report(revoked_text(peer))
+                    report(revoked_message(peer))
                     scope.deadline = trio.current_time() + _CLOSE_S  # long enough to be told why
-                await _answer(service, admission, stream, peer)
+                await _serve_requests(service, admission, stream, peer)
             finally:
                 connected[peer.serial].remove(scope)
 
     async def connection(socket: trio.SocketStream) -> None:
         stream = trio.SSLStream(socket, context, server_side=True, https_compatible=True)
-        with OneConnection(report):
+        with ConnectionGuard(report):
             try:
                 await answer(stream, await greet(stream))
             finally:
                 with trio.move_on_after(_CLOSE_S), suppress(trio.BrokenResourceError):
                     await stream.aclose()
 
-    service.let_go = let_go
+    service.on_revoked = let_go
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.verify_signatures)
         await nursery.start(serve_status, service, identity, lambda: sum(map(bool, connected.values())), report)
@@ -129,15 +129,18 @@ def _raise_descriptor_limit() -> int:
     return soft
 
 
-async def _answer(
-    service: SettlementService, admission: Admission, stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate
+async def _serve_requests(
+    service: SettlementService,
+    admission: RequestAdmission,
+    stream: trio.SSLStream[trio.SocketStream],
+    peer: DeviceCertificate,
 ) -> None:
     async def handle(request: Request) -> Response:
         try:
             async with admission.turn(peer.serial):
                 return await service.handle(request, peer)
         except PeerError as error:
-            return refusal(HTTPStatus.BAD_REQUEST, str(error))
+            return error_response(HTTPStatus.BAD_REQUEST, str(error))
 
     reserve = partial(admission.reserve_body, peer.serial)
-    await serve_connection(stream, handle, refusal, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX, reserve=reserve)
+    await serve_connection(stream, handle, error_response, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX, reserve=reserve)

@@ -25,36 +25,36 @@ from typing import Final, TypeVar
 
 import trio
 
-from gateway.settlement.authorisation import Question
-from gateway.settlement.epochs import DuplicateService, EpochKeeper
-from gateway.settlement.fiscal_marks import FiscalMarks
+from gateway.settlement.authorisation import CheckRow
+from gateway.settlement.epochs import DuplicateService, SuccessionHandler
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.report import ledger_report, status_report
-from gateway.settlement.results import HeadState, Unverified
+from gateway.settlement.results import HeadState, UnverifiedEntries
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock import Wanted
+from gateway.settlement.stock import ShopOrderRequest
 from gateway.settlement_api import (
-    HeadsAnswer,
-    Outcome,
-    OutcomeCode,
-    ReceiptsAnswer,
-    RunsAnswer,
-    decode_runs,
+    BatchResult,
+    BatchStatus,
+    HeadsResponse,
+    StatementPage,
+    UploadResponse,
     decode_succession_request,
-    encode_answer,
+    decode_upload,
     encode_heads,
-    encode_receipts,
+    encode_statement_page,
+    encode_upload_response,
 )
-from mesh.core.acknowledgement import Receipt, sign_receipt
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import verify_signature
 from mesh.core.fiscal_mark import sign_mark
 from mesh.core.kinds import Role
-from mesh.core.online_check import CheckAnswer, sign_check_answer
+from mesh.core.online_check import CheckResponse, sign_check_response
 from mesh.core.signing import SignStatement
 from mesh.core.succession import sign_succession
 from mesh.errors import PeerError, StorageError
-from mesh.limits import RECEIPT_SET_ASIDE_IDS_MAX, RECEIPTS_PER_ANSWER_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.limits import ACK_QUARANTINED_IDS_MAX, ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
 from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
@@ -67,7 +67,7 @@ _Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
-class BatchTaken:
+class UploadSummary:
     """What one batch brought, for whoever watches the service."""
 
     sender: str
@@ -86,33 +86,33 @@ class SettlementService:
         certificate: DeviceCertificate,
         signer: StatementSigner,
         *,
-        marks: FiscalMarks | None = None,
-        taken: Callable[[BatchTaken], None] = lambda batch: None,
+        marks: FiscalAckStore | None = None,
+        taken: Callable[[UploadSummary], None] = lambda batch: None,
     ) -> None:
         """`taken` is told of every batch after its commit; `marks` is where the fiscal agent leaves its own."""
         self._marks = marks
         self._store = store
         self._certificate = certificate
         self._signer = signer
-        self._epochs = EpochKeeper(store, certificate)
+        self._epochs = SuccessionHandler(store, certificate)
         self._one_thread = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
         self._taken = taken
         self.revoked = store.revoked_serials()
         """Serial numbers of devices that the authority has revoked, as far as that was heard here."""
-        self.let_go: Callable[[frozenset[int]], None] = lambda serials: None
+        self.on_revoked: Callable[[frozenset[int]], None] = lambda serials: None
         """Told of the certificates that were revoked just now: whoever carries connections ends theirs."""
 
     async def handle(self, request: Request, peer: DeviceCertificate) -> Response:
         """Answer one request of an authenticated device of this venue."""
         if peer.serial in self.revoked:
-            return refusal(HTTPStatus.FORBIDDEN, revoked_text(peer))
+            return error_response(HTTPStatus.FORBIDDEN, revoked_message(peer))
         match request.method, request.path:
             case "POST", "/v1/runs" | "/v1/succession":
                 return await self._post(request, peer)
             case "GET", "/v1/heads":
                 heads = await self._in_thread(self._store.heads)
-                return Response(HTTPStatus.OK, CBOR, encode_heads(HeadsAnswer(self._store.epoch, tuple(heads))))
+                return Response(HTTPStatus.OK, CBOR, encode_heads(HeadsResponse(self._store.epoch, tuple(heads))))
             case "GET", "/v1/receipts":
                 return await self._get_receipts(request)
             case "GET", "/v1/checks":
@@ -122,11 +122,11 @@ class SettlementService:
             case "GET", "/v1/ledger" | "/v1/status":
                 return await self._report(request.path)
             case _, "/v1/runs" | "/v1/succession":
-                return not_allowed(request, "POST")
+                return method_not_allowed(request, "POST")
             case _, "/v1/heads" | "/v1/receipts" | "/v1/checks" | "/v1/marks" | "/v1/ledger" | "/v1/status":
-                return not_allowed(request, "GET, HEAD")
+                return method_not_allowed(request, "GET, HEAD")
             case _:
-                return refusal(HTTPStatus.NOT_FOUND, f"there is nothing at {request.path}")
+                return error_response(HTTPStatus.NOT_FOUND, f"there is nothing at {request.path}")
 
     async def verify_signatures(self) -> None:
         """Check every stored signature, behind the answers, for as long as the service runs."""
@@ -143,22 +143,22 @@ class SettlementService:
         """Run `query` in the ledger's thread, in turn with the requests of devices."""
         return await self._in_thread(lambda: query(self._store))
 
-    async def order(self, wanted: Wanted) -> OrderRow:
+    async def order(self, wanted: ShopOrderRequest) -> OrderRow:
         """For the online shop: see :meth:`gateway.settlement.venue_ledger.VenueLedger.order`."""
         return await self._in_thread(lambda: self._store.order(wanted))
 
-    async def give_back(self, order: str) -> OrderRow:
+    async def cancel_order(self, order: str) -> OrderRow:
         """What an order of the online shop took."""
         return await self._in_thread(lambda: self._store.give_back(order))
 
-    async def _verify(self, work: Unverified) -> None:
+    async def _verify(self, work: UnverifiedEntries) -> None:
         # Outside the ledger's thread: whoever posts meanwhile does not wait for this.
-        bad = await trio.to_thread.run_sync(bad_signatures, work.first_seq, work.entries, work.log_key)
+        bad = await trio.to_thread.run_sync(find_bad_signatures, work.first_seq, work.entries, work.log_key)
         await self._in_thread(lambda: self._store.mark_verified(work, bad))
 
     async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
         if not peer.roles & FORWARDING_ROLES:
-            return refusal(
+            return error_response(
                 HTTPStatus.FORBIDDEN,
                 f"{peer.name!r} may not post entries here: its certificate says neither gateway nor reader. Nothing "
                 f"was stored; a gateway has to forward what it carries",
@@ -169,71 +169,77 @@ class SettlementService:
 
     async def _post_runs(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
-            runs = decode_runs(request.body)
+            runs = decode_upload(request.body)
         except PeerError as error:
-            return refusal(HTTPStatus.BAD_REQUEST, f"the batch cannot be read, nothing of it was stored: {error}")
+            return error_response(
+                HTTPStatus.BAD_REQUEST, f"the batch cannot be read, nothing of it was stored: {error}"
+            )
         outcomes, revoked = await self._in_thread(lambda: (self._store.accept(runs), self._store.revoked_serials()))
         self._new_entries.set()
         news, self.revoked = revoked - self.revoked, revoked
         if news:
-            self.let_go(news)
-        self._taken(_batch_taken(peer.name, outcomes))
-        accepted = [run.log_id for run, o in zip(runs, outcomes, strict=True) if o.code is OutcomeCode.ACCEPTED]
-        states = await self._in_thread(lambda: self._store.head_states(accepted[:RECEIPTS_PER_ANSWER_MAX]))
-        receipts = self._sign(states[:RECEIPTS_PER_ANSWER_MAX])
-        return Response(HTTPStatus.OK, CBOR, encode_answer(RunsAnswer(self._store.epoch, tuple(outcomes), receipts)))
+            self.on_revoked(news)
+        self._taken(_summarise_upload(peer.name, outcomes))
+        accepted = [run.log_id for run, o in zip(runs, outcomes, strict=True) if o.code is BatchStatus.ACCEPTED]
+        states = await self._in_thread(lambda: self._store.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
+        receipts = self._sign(states[:ACKS_PER_RESPONSE_MAX])
+        return Response(
+            HTTPStatus.OK, CBOR, encode_upload_response(UploadResponse(self._store.epoch, tuple(outcomes), receipts))
+        )
 
     async def _post_succession(self, request: Request) -> Response:
         try:
             asked = decode_succession_request(request.body)
         except PeerError as error:
-            return refusal(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
+            return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
         try:
             epoch, superseded = await self._in_thread(lambda: self._epochs.decide(asked))
         except DuplicateService as error:
-            return refusal(HTTPStatus.CONFLICT, str(error))
+            return error_response(HTTPStatus.CONFLICT, str(error))
         signed = sign_succession(self._signer.sign, epoch, superseded, self._certificate.der)
         return Response(HTTPStatus.OK, "application/octet-stream", signed)
 
     async def _get_receipts(self, request: Request) -> Response:
-        since = _since(request)
+        since = _parse_since(request)
         if since is None:
-            return refusal(HTTPStatus.BAD_REQUEST, BAD_SINCE)
-        changes = await self._in_thread(lambda: self._store.changes(since, RECEIPTS_PER_ANSWER_MAX))
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        changes = await self._in_thread(lambda: self._store.changes(since, ACKS_PER_RESPONSE_MAX))
         receipts = self._sign(changes.heads)
-        answer = ReceiptsAnswer(self._store.epoch, changes.next_since, changes.more, receipts)
-        return Response(HTTPStatus.OK, CBOR, encode_receipts(answer))
+        answer = StatementPage(self._store.epoch, changes.next_since, changes.more, receipts)
+        return Response(HTTPStatus.OK, CBOR, encode_statement_page(answer))
 
     async def _get_checks(self, request: Request) -> Response:
-        since = _since(request)
+        since = _parse_since(request)
         if since is None:
-            return refusal(HTTPStatus.BAD_REQUEST, BAD_SINCE)
-        page = await self._in_thread(lambda: self._store.answered(since, RECEIPTS_PER_ANSWER_MAX))
-        answers = tuple(sign_answer(self._signer.sign, one, self._certificate.der) for one in page.questions)
-        answer = ReceiptsAnswer(self._store.epoch, page.next_since, page.more, answers)
-        return Response(HTTPStatus.OK, CBOR, encode_receipts(answer))
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+        page = await self._in_thread(lambda: self._store.answered(since, ACKS_PER_RESPONSE_MAX))
+        answers = tuple(sign_decision(self._signer.sign, one, self._certificate.der) for one in page.questions)
+        answer = StatementPage(self._store.epoch, page.next_since, page.more, answers)
+        return Response(HTTPStatus.OK, CBOR, encode_statement_page(answer))
 
-    async def _get_marks(self, request: Request, marks: FiscalMarks) -> Response:
-        since = _since(request)
+    async def _get_marks(self, request: Request, marks: FiscalAckStore) -> Response:
+        since = _parse_since(request)
         if since is None:
-            return refusal(HTTPStatus.BAD_REQUEST, BAD_SINCE)
+            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         try:
             # Not in the ledger's thread: the agent may be writing, and no gateway's batch waits for that.
             page = await trio.to_thread.run_sync(marks.page, since)
         except StorageError as error:
-            return refusal(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
+            return error_response(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
         signed = tuple(sign_mark(self._signer.sign, mark, self._certificate.der) for mark in page.marks)
-        answer = ReceiptsAnswer(page.epoch, page.next_since, page.more, signed)
-        return Response(HTTPStatus.OK, CBOR, encode_receipts(answer))
+        answer = StatementPage(page.epoch, page.next_since, page.more, signed)
+        return Response(HTTPStatus.OK, CBOR, encode_statement_page(answer))
 
     async def _report(self, path: str) -> Response:
         if path == "/v1/ledger":
-            return _json(await self._in_thread(lambda: ledger_report(self._store)))
-        return _json(await self._in_thread(lambda: status_report(self._store, self._certificate.name)))
+            return _json_response(await self._in_thread(lambda: ledger_report(self._store)))
+        return _json_response(await self._in_thread(lambda: status_report(self._store, self._certificate.name)))
 
     def _sign(self, states: Sequence[HeadState]) -> tuple[bytes, ...]:
         return tuple(
-            sign_receipt(self._signer.sign, receipt_for(state, self._store.epoch, self._certificate.der))
+            sign_acknowledgement(
+                self._signer.sign, build_acknowledgement(state, self._store.epoch, self._certificate.der)
+            )
             for state in states
         )
 
@@ -241,12 +247,12 @@ class SettlementService:
         return await trio.to_thread.run_sync(work, limiter=self._one_thread)
 
 
-def _since(request: Request) -> int | None:
+def _parse_since(request: Request) -> int | None:
     since = request.query.get("since") or "0"
     return int(since) if since.isascii() and since.isdigit() and len(since) < 16 else None
 
 
-def revoked_text(peer: DeviceCertificate) -> str:
+def revoked_message(peer: DeviceCertificate) -> str:
     """Why a revoked device is not answered."""
     return (
         f"{peer.name!r} was revoked by the venue's authority: nothing is taken from it or told to it. What it carries "
@@ -254,19 +260,19 @@ def revoked_text(peer: DeviceCertificate) -> str:
     )
 
 
-def _batch_taken(sender: str, outcomes: Sequence[Outcome]) -> BatchTaken:
-    return BatchTaken(
+def _summarise_upload(sender: str, outcomes: Sequence[BatchResult]) -> UploadSummary:
+    return UploadSummary(
         sender,
         stored=sum(outcome.stored for outcome in outcomes),
         known=sum(outcome.known for outcome in outcomes),
         set_aside=sum(outcome.set_aside for outcome in outcomes),
-        refused=tuple(outcome.sentence for outcome in outcomes if outcome.code is OutcomeCode.REFUSED),
+        refused=tuple(outcome.sentence for outcome in outcomes if outcome.code is BatchStatus.REFUSED),
     )
 
 
-def receipt_for(state: HeadState, epoch: bytes, certificate: bytes) -> Receipt:
+def build_acknowledgement(state: HeadState, epoch: bytes, certificate: bytes) -> Acknowledgement:
     """What is to be signed about one head."""
-    return Receipt(
+    return Acknowledgement(
         state.log_id,
         state.head.seq,
         state.head.id,
@@ -274,17 +280,17 @@ def receipt_for(state: HeadState, epoch: bytes, certificate: bytes) -> Receipt:
         state.sum_minor,
         state.verified_up_to,
         len(state.set_aside),
-        state.set_aside[:RECEIPT_SET_ASIDE_IDS_MAX],
+        state.set_aside[:ACK_QUARANTINED_IDS_MAX],
         epoch,
         certificate,
     )
 
 
-def sign_answer(sign: SignStatement, question: Question, certificate: bytes) -> bytes:
+def sign_decision(sign: SignStatement, question: CheckRow, certificate: bytes) -> bytes:
     """The signed answer to a question that has one; the same bytes every time."""
     judgement = question.judgement
     assert judgement is not None, "only what the ledger can say is signed"
-    answer = CheckAnswer(
+    answer = CheckResponse(
         question.card,
         question.record_hash,
         judgement.verdict,
@@ -292,10 +298,10 @@ def sign_answer(sign: SignStatement, question: Question, certificate: bytes) -> 
         question.entries,
         certificate,
     )
-    return sign_check_answer(sign, answer)
+    return sign_check_response(sign, answer)
 
 
-def bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes) -> list[int]:
+def find_bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes) -> list[int]:
     """The seqs of the entries whose own signature does not verify."""
     bad: list[int] = []
     for seq, entry in enumerate(entries, first_seq):
@@ -306,16 +312,16 @@ def bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes) -> 
     return bad
 
 
-def refusal(status: int, sentence: str, headers: Mapping[str, str] = MappingProxyType({})) -> Response:
+def error_response(status: int, sentence: str, headers: Mapping[str, str] = MappingProxyType({})) -> Response:
     """An error response: one sentence for a person."""
     return Response(status, JSON, json.dumps({"error": sentence}).encode() + b"\n", headers=headers)
 
 
-def not_allowed(request: Request, allow: str) -> Response:
+def method_not_allowed(request: Request, allow: str) -> Response:
     """There is something at this path, but for other methods."""
     sentence = f"{request.method} is not for {request.path}, but {allow}"
-    return replace(refusal(HTTPStatus.METHOD_NOT_ALLOWED, sentence), allow=allow)
+    return replace(error_response(HTTPStatus.METHOD_NOT_ALLOWED, sentence), allow=allow)
 
 
-def _json(report: dict[str, object]) -> Response:
+def _json_response(report: dict[str, object]) -> Response:
     return Response(HTTPStatus.OK, JSON, json.dumps(report).encode() + b"\n")

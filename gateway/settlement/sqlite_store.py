@@ -11,42 +11,42 @@ from typing import Final
 import apsw
 
 from gateway.settlement import rows
-from gateway.settlement.authorisation import Question
+from gateway.settlement.authorisation import CheckRow
 from gateway.settlement.database import (
     SCHEMA_VERSION,
     begin_epoch,
     close,
     open_database,
     open_read_only,
+    schema_version,
     select,
     transaction,
-    version_of,
 )
-from gateway.settlement.ledger import Abort, Account, Lines
-from gateway.settlement.schema import empty_the_books, make_later_tables
+from gateway.settlement.ledger import AbortRow, Account, PostingLines
+from gateway.settlement.schema import clear_derived_tables, create_missing_tables
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
 from mesh.core.codec import encode
-from mesh.entries.transaction import TapFact
+from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError, StorageError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.views.lists.stock import Taken
-from mesh.views.wristbands.account import Branches
+from mesh.views.lists.stock import StockMovement
+from mesh.views.wristbands.account import ConflictBranches
 
-_HELD: Final[dict[type, str]] = {
+_SELECT_ALL: Final[dict[type, str]] = {
     rows.LogRow: "SELECT number, log_id, genesis, contested_from, entries, changed FROM log ORDER BY number",
     rows.LogSizeRow: "SELECT log, entries, size_bytes FROM log_size",
     rows.HeadRow: "SELECT log, branch, seq, id, sum_minor, verified FROM head ORDER BY log, branch",
     rows.RevocationRow: "SELECT body FROM revocation",
     rows.ForkedRow: "SELECT log_id, from_seq FROM forked",
     rows.RefusedForkRow: "SELECT log, proof FROM refused_fork ORDER BY log",
-    Abort: "SELECT tap_id, log, seq, id FROM abort",
+    AbortRow: "SELECT tap_id, log, seq, id FROM abort",
     rows.ClaimRow: "SELECT card, consumed, tap_id, amount_minor, entry_id, log, seq FROM claim",
-    Question: "SELECT card, record, log, verdict, allowed_minor, entries, changed FROM question",
+    CheckRow: "SELECT card, record, log, verdict, allowed_minor, entries, changed FROM question",
     rows.RulesRow: "SELECT number, changed FROM rules",
     rows.OrderRow: "SELECT place, id, state, bar, product, name, quantity, still FROM shop_order ORDER BY place",
 }
-_KEEP: Final[dict[type, str]] = {
+_UPSERT: Final[dict[type, str]] = {
     rows.LogRow: "INSERT INTO log VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (number) DO UPDATE SET "
     "contested_from = excluded.contested_from, entries = excluded.entries, changed = excluded.changed",
     rows.LogSizeRow: "INSERT OR REPLACE INTO log_size VALUES (?, ?, ?)",
@@ -54,12 +54,12 @@ _KEEP: Final[dict[type, str]] = {
     rows.RevocationRow: "INSERT OR IGNORE INTO revocation VALUES (?)",
     rows.ForkedRow: "INSERT OR REPLACE INTO forked VALUES (?, ?)",
     rows.RefusedForkRow: "INSERT OR REPLACE INTO refused_fork VALUES (?, ?)",
-    Abort: "INSERT INTO abort VALUES (?, ?, ?, ?)",
+    AbortRow: "INSERT INTO abort VALUES (?, ?, ?, ?)",
     rows.ClaimRow: "INSERT INTO claim VALUES (?, ?, ?, ?, ?, ?, ?)",
-    Question: "INSERT OR REPLACE INTO question VALUES (?, ?, ?, ?, ?, ?, ?)",
+    CheckRow: "INSERT OR REPLACE INTO question VALUES (?, ?, ?, ?, ?, ?, ?)",
     rows.RulesRow: "INSERT OR REPLACE INTO rules (rowid, number, changed) VALUES (1, ?, ?)",
     rows.OrderRow: "INSERT OR REPLACE INTO shop_order VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
-    rows.SetAsideRow: "INSERT OR IGNORE INTO set_aside VALUES (?, ?, ?, ?)",
+    rows.QuarantineRow: "INSERT OR IGNORE INTO set_aside VALUES (?, ?, ?, ?)",
 }
 _ADD_TAP: Final = """
 INSERT INTO tap (card, consumed, written, tap_id, entry_id, log, seq, amount_minor, operation)
@@ -96,7 +96,7 @@ SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND operation != ? AN
 
 
 class SqliteRows:
-    """Implements :class:`gateway.settlement.rows.Rows`; see there."""
+    """Implements :class:`gateway.settlement.rows.LedgerRows`; see there."""
 
     def __init__(self, db: apsw.Connection) -> None:
         self._db = db
@@ -106,11 +106,11 @@ class SqliteRows:
     def transaction(self) -> AbstractContextManager[None]:
         return transaction(self._db)
 
-    def held(self, kind: type[rows.Held]) -> list[rows.Held]:
-        return [kind._make(row) for row in select(self._db, _HELD[kind])]
+    def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
+        return [kind._make(row) for row in select(self._db, _SELECT_ALL[kind])]
 
-    def keep(self, row: rows.Kept) -> None:
-        self._db.execute(_KEEP[type(row)], row)
+    def keep(self, row: rows.WritableRow) -> None:
+        self._db.execute(_UPSERT[type(row)], row)
 
     # -- Entries and taps ------------------------------------------------------------------------------------------
 
@@ -130,15 +130,15 @@ class SqliteRows:
         query = "SELECT id FROM entry WHERE log = ? AND seq BETWEEN ? AND ?"
         return self._first(query, (log, first_seq, last_seq))
 
-    def set_aside(self, log: int) -> list[rows.SetAsideRow]:
+    def set_aside(self, log: int) -> list[rows.QuarantineRow]:
         query = "SELECT log, seq, id, reason FROM set_aside WHERE log = ? ORDER BY seq, id, reason"
-        return [rows.SetAsideRow._make(row) for row in select(self._db, query, (log,))]
+        return [rows.QuarantineRow._make(row) for row in select(self._db, query, (log,))]
 
-    def add_taps(self, taps: Iterable[tuple[bytes, TapFact]]) -> None:
+    def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         self._db.executemany(_ADD_TAP, [(card, *fact[:8]) for card, fact in taps])
 
-    def taps(self, card: bytes) -> list[TapFact]:
-        return [TapFact._make((*row, b"", b"")) for row in select(self._db, _TAPS, (card,))]
+    def taps(self, card: bytes) -> list[Transaction]:
+        return [Transaction._make((*row, b"", b"")) for row in select(self._db, _TAPS, (card,))]
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
         return self._first("SELECT card FROM tap WHERE log = ? AND seq >= ?", (log, first_seq))
@@ -151,15 +151,15 @@ class SqliteRows:
 
     # -- Books -----------------------------------------------------------------------------------------------------
 
-    def sums(self, cards: Iterable[bytes]) -> Iterable[rows.Sums]:
+    def sums(self, cards: Iterable[bytes]) -> Iterable[rows.WristbandSums]:
         found = self._db.executemany("SELECT * FROM sums WHERE card = ?", [(card,) for card in cards])
         return [(card, amounts, seen) for card, *amounts, seen in found]
 
-    def write_sums(self, sums: Iterable[rows.Sums]) -> None:
+    def write_sums(self, sums: Iterable[rows.WristbandSums]) -> None:
         flat = [(card, *amounts, seen) for card, amounts, seen in sums]
         self._db.executemany("INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?, ?, ?)", flat)
 
-    def write_books(self, sums: rows.Sums, lines: Lines, conflicts: Sequence[Branches]) -> None:
+    def write_books(self, sums: rows.WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
         card = sums[0]
         self.write_sums([sums])
         self._write_lines(card, lines)
@@ -169,7 +169,7 @@ class SqliteRows:
             row = (card, one.consumed, one.at_risk_minor, taps)
             self._db.execute("INSERT INTO conflict VALUES (?, ?, ?, ?)", row)
 
-    def _write_lines(self, card: bytes, lines: Lines) -> None:
+    def _write_lines(self, card: bytes, lines: PostingLines) -> None:
         """Write what differs: of a card with many taps most lines stay."""
         found = select(self._db, "SELECT posting, account, amount_minor FROM line WHERE card = ?", (card,))
         held = {(posting, account): amount for posting, account, amount in found}
@@ -179,15 +179,15 @@ class SqliteRows:
         self._db.executemany("INSERT OR REPLACE INTO line VALUES (?, ?, ?, ?)", new)
 
     def forget_books(self, kept_reason: str) -> None:
-        empty_the_books(self._db)
+        clear_derived_tables(self._db)
         self._db.execute("DELETE FROM set_aside WHERE reason != ?", (kept_reason,))
 
-    def add_taken(self, taken: Iterable[Taken]) -> None:
+    def add_taken(self, taken: Iterable[StockMovement]) -> None:
         self._db.executemany(_ADD_TAKEN, taken)
 
-    def taken(self, bar: str, product: int) -> list[Taken]:
+    def taken(self, bar: str, product: int) -> list[StockMovement]:
         return [
-            Taken._make(row)
+            StockMovement._make(row)
             for row in select(self._db, "SELECT * FROM taken WHERE bar = ? AND product = ?", (bar, product))
         ]
 
@@ -200,9 +200,9 @@ class SqliteRows:
     def balances(self) -> dict[Account, int]:
         found = select(self._db, "SELECT account, sum(amount_minor) FROM line GROUP BY account")
         balances = {Account(account): amount for account, amount in found}
-        columns = ", ".join(f"coalesce(sum({account.name.lower()}), 0)" for account in rows.SUMMED)
+        columns = ", ".join(f"coalesce(sum({account.name.lower()}), 0)" for account in rows.SUMMED_ACCOUNTS)
         (sums,) = select(self._db, f"SELECT {columns} FROM sums")
-        for account, amount in zip(rows.SUMMED, sums, strict=True):
+        for account, amount in zip(rows.SUMMED_ACCOUNTS, sums, strict=True):
             balances[account] = balances.get(account, 0) + amount
         return balances
 
@@ -249,9 +249,9 @@ class SqliteLedger(VenueLedger):
             self._db = open_database(path, root.venue_id, vfs=vfs, new_epoch=new_epoch, random_bytes=random_bytes)
         self.root, self._random_bytes = root, random_bytes
         try:
-            make_later_tables(self._db, read_only=read_only)
+            create_missing_tables(self._db, read_only=read_only)
             super().__init__(SqliteRows(self._db), root)
-            has_todays_tables = version_of(self._db) == SCHEMA_VERSION
+            has_todays_tables = schema_version(self._db) == SCHEMA_VERSION
         except (apsw.Error, PeerError, StorageError) as error:
             close(self._db)
             raise StorageError(f"{path} cannot be read ({error}); it was left as it is") from error

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import trio
 
-from gateway.settlement.backups import Found, look_at, missing_log
+from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.service import SettlementService
 from gateway.settlement.sqlite_store import SqliteLedger
@@ -18,7 +18,8 @@ from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.identity.keys import Identity
 from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.service.status import status_without_mesh
-from mesh.shell.service.status_socket import NoSocket, answering
+from mesh.shell.service.status_socket import StatusSocketError
+from mesh.shell.service.status_socket import serve_status as answering
 from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
@@ -46,7 +47,7 @@ async def serve_status(
         async with answering(identity.directory, document):
             task_status.started()
             await trio.sleep_forever()
-    except NoSocket as error:
+    except StatusSocketError as error:
         report(str(error))
         task_status.started()
 
@@ -54,13 +55,13 @@ async def serve_status(
 def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     """Return the `settlement` field and the warnings of a stopped service. Changes nothing."""
     path = directory / DATABASE_FILE
-    found = look_at(path)
-    if found is Found.NOTHING:
+    found = inspect_ledger_file(path)
+    if found is LedgerFileState.ABSENT:
         return {"ledger": None, "devices_connected": None}, []
     with closing(SqliteLedger(path, root, read_only=True)) as store:
         ledger, alerts = _summarise(store, certificate)
-    if found is Found.WITHOUT_ITS_LOG:
-        alerts.append(Alert("ledger", missing_log(path)))
+    if found is LedgerFileState.WAL_MISSING:
+        alerts.append(Alert("ledger", missing_wal_warning(path)))
     return {"ledger": ledger, "devices_connected": None}, alerts
 
 

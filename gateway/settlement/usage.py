@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from functools import cached_property
 from typing import Final
 
-from gateway.settlement.logs import HeldLog, HeldLogs
-from gateway.settlement.rows import LogSizeRow, Rows
+from gateway.settlement.logs import LedgerLog, LedgerLogs
+from gateway.settlement.rows import LedgerRows, LogSizeRow
 from gateway.settlement_api import LogHeads
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.quota import Quotas, charged_bytes
-from mesh.limits import LOGS_MAX, RUN_ENTRIES_MAX, UPSTREAM_BATCH_BYTES_MAX
+from mesh.limits import BATCH_ENTRIES_MAX, LOGS_MAX, UPSTREAM_BATCH_BYTES_MAX
 
 # Upper bounds on the CBOR encoding of the heads response.
 _ENVELOPE_BYTES: Final = 32
@@ -23,7 +23,7 @@ _HEAD_BYTES: Final = 40
 class LedgerUsage:
     """Tracks quota usage. Log sizes are cached in rows, so that a start does not read every entry."""
 
-    def __init__(self, rows: Rows, logs: HeldLogs) -> None:
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs) -> None:
         self._rows = rows
         self._logs = logs
         self._sizes = {row.log: row for row in rows.held(LogSizeRow)}
@@ -41,7 +41,7 @@ class LedgerUsage:
             quotas.charge(log.genesis, log.log_id, row.size_bytes)
         return quotas
 
-    def charge(self, log: HeldLog, run: Run) -> None:
+    def charge(self, log: LedgerLog, run: EntryBatch) -> None:
         """Count a run of new entries in the open transaction, before it is stored."""
         size_bytes = charged_bytes(run)
         self.quotas.charge(log.genesis, log.log_id, size_bytes)
@@ -51,22 +51,22 @@ class LedgerUsage:
             self._rows.keep(row)
         self._unsaved.clear()
 
-    def _measure(self, log: HeldLog) -> int:
+    def _measure(self, log: LedgerLog) -> int:
         last_seq = max((head.position.seq for head in log.heads), default=0)
         return sum(
             len(data)
-            for first_seq in range(1, last_seq + 1, RUN_ENTRIES_MAX)
-            for _, data in self._rows.entries(log.number, first_seq, first_seq + RUN_ENTRIES_MAX - 1)
+            for first_seq in range(1, last_seq + 1, BATCH_ENTRIES_MAX)
+            for _, data in self._rows.entries(log.number, first_seq, first_seq + BATCH_ENTRIES_MAX - 1)
         )
 
 
-def heads_that_fit(logs: Iterable[HeldLog]) -> list[LogHeads]:
+def heads_that_fit(logs: Iterable[LedgerLog]) -> list[LogHeads]:
     """Return the heads for one response, by log id. If not all fit, the devices with the most heads lose theirs.
 
     Omitting a log is safe: a gateway sends it again, and the ledger stores each entry once.
     """
     used: Counter[int] = Counter()
-    ranked: list[tuple[int, bytes, int, HeldLog]] = []
+    ranked: list[tuple[int, bytes, int, LedgerLog]] = []
     for log in sorted(logs, key=lambda log: (-log.entries, log.log_id)):
         size_bytes = _LOG_BYTES + _HEAD_BYTES * len(log.listed_heads)
         used[log.certificate.serial] += size_bytes

@@ -6,48 +6,30 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
-from gateway.settlement import closing
-from gateway.settlement.accounts import Books
-from gateway.settlement.ingest import BAD_SIGNATURE, Intake
-from gateway.settlement.logs import Head, HeldLog, HeldLogs
-from gateway.settlement.missing_taps import missing_taps
-from gateway.settlement.online_checks import Questions
-from gateway.settlement.posted_amounts import Card
-from gateway.settlement.rebuild import read_entries_anew, todays_rules
-from gateway.settlement.results import (
-    AnsweredQuestions,
-    BookedConflict,
-    BorneByVenue,
-    Changes,
-    ConflictTap,
-    ContestedLog,
-    HeadState,
-    MissingTaps,
-    NamedDevice,
-    RevokedLog,
-    SetAside,
-    Sold,
-    TillCash,
-    Totals,
-    Unverified,
-    UsedTwice,
-)
-from gateway.settlement.rows import OrderRow, RefusedForkRow, Rows, RulesRow
-from gateway.settlement.stock import Shelf, Stock, Wanted
+from gateway.settlement import closing, results
+from gateway.settlement.accounts import WristbandAccounts
+from gateway.settlement.ingest import BAD_SIGNATURE, LedgerIngest
+from gateway.settlement.logs import BranchHead, LedgerLog, LedgerLogs
+from gateway.settlement.missing_taps import find_missing_taps
+from gateway.settlement.online_checks import OnlineCheckTable
+from gateway.settlement.posted_amounts import WristbandHistory
+from gateway.settlement.rebuild import current_rules_row, replay_entries
+from gateway.settlement.rows import LedgerRows, OrderRow, RefusedForkRow, RulesRow
+from gateway.settlement.stock import LedgerStock, ProductStock, ShopOrderRequest
 from gateway.settlement.usage import heads_that_fit
-from gateway.settlement_api import LogHeads, OfferedRun, Outcome
+from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.entry import Entry, decode_entry, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Quotas
 from mesh.entries.catalogue import Catalogue
-from mesh.entries.transaction import TapFact
+from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 from mesh.views.monitoring.open_bars import OpenBar
-from mesh.views.wristbands.caps import Beyond
-from mesh.views.wristbands.corroboration import Alone, uncorroborated, unexplained
+from mesh.views.wristbands.caps import CapViolation
+from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 
 
 class VenueLedger:
@@ -57,16 +39,16 @@ class VenueLedger:
     :class:`~mesh.errors.StorageError` the process must end.
     """
 
-    def __init__(self, rows: Rows, root: VenueRoot) -> None:
+    def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
         self._rows = rows
         self.epoch = rows.epoch
         """16 bytes that name this life of the ledger."""
-        self._logs = HeldLogs(rows, root)
-        self._questions = Questions(rows, self._logs)
-        self._intake = Intake(rows, root, self._logs, self._questions)
-        self._books = Books(rows, self._logs, self._intake, self._questions)
-        self._stock = Stock(rows, self._logs)
-        self.is_up_to_date = rows.held(RulesRow) == [todays_rules(self._logs)]
+        self._logs = LedgerLogs(rows, root)
+        self._questions = OnlineCheckTable(rows, self._logs)
+        self._intake = LedgerIngest(rows, root, self._logs, self._questions)
+        self._books = WristbandAccounts(rows, self._logs, self._intake, self._questions)
+        self._stock = LedgerStock(rows, self._logs)
+        self.is_up_to_date = rows.held(RulesRow) == [current_rules_row(self._logs)]
         """Whether all books were made by the rules of today; else the next start of the service makes them anew."""
         self._unverified = {
             (log.log_id, head.branch): None
@@ -77,10 +59,10 @@ class VenueLedger:
 
     # -- Writing ---------------------------------------------------------------------------------------------------
 
-    def accept(self, runs: Sequence[OfferedRun]) -> list[Outcome]:
+    def accept(self, runs: Sequence[OfferedBatch]) -> list[BatchResult]:
         """One transaction: every run that keeps the rules is stored, and the cards it concerns are booked."""
         with self._booked():
-            outcomes = [self._intake.take(run) for run in runs]
+            outcomes = [self._intake.ingest(run) for run in runs]
         for log_id in dict.fromkeys(run.log_id for run in runs):
             log = self._logs.by_id.get(log_id)
             for head in log.heads if log is not None else ():
@@ -92,7 +74,7 @@ class VenueLedger:
         """Accept runs of any size from now on: for an audit, which replays what another ledger has admitted."""
         self._intake.enforces_quotas = False
 
-    def mark_verified(self, work: Unverified, bad_seqs: Sequence[int]) -> None:
+    def mark_verified(self, work: results.UnverifiedEntries, bad_seqs: Sequence[int]) -> None:
         """Record that every signature of `work` was checked; those at `bad_seqs` do not verify."""
         log = self._logs.by_id[work.log_id]
         head = self._head(log, work.branch)
@@ -100,10 +82,10 @@ class VenueLedger:
             head.verified_up_to = max(head.verified_up_to, work.first_seq + len(work.entries))
             for seq in bad_seqs:
                 identifier = entry_id(work.entries[seq - work.first_seq])
-                self._intake.set_aside(log, seq, identifier, BAD_SIGNATURE)
-                self._intake.contest(log, seq)
+                self._intake.quarantine(log, seq, identifier, BAD_SIGNATURE)
+                self._intake.distrust(log, seq)
             self._logs.write_head(log, head)
-            self._logs.changed(log)
+            self._logs.mark_changed(log)
         if head.is_verified:
             del self._unverified[work.log_id, work.branch]
 
@@ -112,34 +94,34 @@ class VenueLedger:
         with self._booked():
             for proof in proofs:
                 with suppress(PeerError):
-                    self._intake.heed(proof)
+                    self._intake.import_fork_proof(proof)
 
     def book_anew(self, progress: Callable[[str], None] = lambda sentence: None) -> None:
         """Make all books from the stored entries, by the rules of today; `progress` is told of that, for people."""
         with self._rows.transaction():
-            read_entries_anew(self._rows, self._logs, self._intake, self._books, progress)
+            replay_entries(self._rows, self._logs, self._intake, self._books, progress)
             if cards := len(self._intake.dirty):
                 progress(f"all entries are read; now the books of {cards:,} unusual wristbands are made")
-            self._books.make_anew()
-            self._rows.keep(todays_rules(self._logs))
+            self._books.recompute_dirty()
+            self._rows.keep(current_rules_row(self._logs))
         self.is_up_to_date = True
 
-    def order(self, wanted: Wanted) -> OrderRow:
+    def order(self, wanted: ShopOrderRequest) -> OrderRow:
         """Take something from a bar's stock for the online shop, if there is that much; the same answer every time.
 
-        Raises :class:`~gateway.settlement.stock.CannotOrder` where nobody can say what is meant.
+        Raises :class:`~gateway.settlement.stock.InvalidShopOrder` where nobody can say what is meant.
         """
-        return self._keep_order(self._stock.order(wanted))
+        return self._keep_order(self._stock.plan_order(wanted))
 
     def give_back(self, order: str) -> OrderRow:
         """Put back what an order of the shop took; from then on it takes nothing, also where it had not come yet."""
-        return self._keep_order(self._stock.given_back(order))
+        return self._keep_order(self._stock.plan_cancellation(order))
 
     def _keep_order(self, order: OrderRow) -> OrderRow:
         # One thread has the ledger, so nothing lands between the look at the stock and this.
-        if not self._stock.knows(order):
+        if not self._stock.is_stored(order):
             with self._rows.transaction():
-                self._stock.keep(order)
+                self._stock.store(order)
         return order
 
     @contextmanager
@@ -148,10 +130,10 @@ class VenueLedger:
         before = self._logs.changes
         with self._rows.transaction():
             yield
-            self._books.book()
+            self._books.post_pending()
             if self._logs.changes != before:
                 # Not for what is known already: then nothing is written, and nothing has to wait for the disk.
-                self._rows.keep(todays_rules(self._logs))
+                self._rows.keep(current_rules_row(self._logs))
 
     # -- Reading ---------------------------------------------------------------------------------------------------
 
@@ -164,49 +146,53 @@ class VenueLedger:
         """Each device's quota usage in this ledger."""
         return self._intake.usage.quotas
 
-    def chains(self) -> Iterator[Unverified]:
+    def chains(self) -> Iterator[results.UnverifiedEntries]:
         """Every chain from its genesis to each head of its log, whole."""
         for log in list(self._logs.by_id.values()):
             for head in log.heads:
                 entries = tuple(data for _, data in self._logs.chain(log, head.position, 0))
-                yield Unverified(log.log_id, head.branch, 0, entries, log.certificate.log_key)
+                yield results.UnverifiedEntries(log.log_id, head.branch, 0, entries, log.certificate.log_key)
 
     def refused_forks(self) -> list[bytes]:
         """Proofs of forks whose branches were refused, and which are the lowest of their logs."""
         return [proof for _, proof in self._rows.held(RefusedForkRow)]
 
-    def head_states(self, log_ids: Sequence[bytes]) -> list[HeadState]:
+    def head_states(self, log_ids: Sequence[bytes]) -> list[results.HeadState]:
         """The heads of these logs; logs that are not held are left out."""
         held = (self._logs.by_id.get(log_id) for log_id in dict.fromkeys(log_ids))
         return [state for log in held if log is not None for state in self._head_states(log)]
 
-    def changes(self, since: int, heads_max: int) -> Changes:
+    def changes(self, since: int, heads_max: int) -> results.HeadChanges:
         """Heads of logs that changed after `since` (0: ever), oldest change first."""
-        states: list[HeadState] = []
+        states: list[results.HeadState] = []
         changed = (log for log in self._logs.by_id.values() if log.changed > since)
         for log in sorted(changed, key=lambda log: log.changed):
             if len(states) >= heads_max:
-                return Changes(tuple(states), since, more=True)
+                return results.HeadChanges(tuple(states), since, more=True)
             states += self._head_states(log)
             since = log.changed
-        return Changes(tuple(states), since, more=False)
+        return results.HeadChanges(tuple(states), since, more=False)
 
-    def _head_states(self, log: HeldLog) -> list[HeadState]:
+    def _head_states(self, log: LedgerLog) -> list[results.HeadState]:
         set_aside = list(dict.fromkeys((one.seq, one.id) for one in self._rows.set_aside(log.number)))
         return [self._head_state(log, head, set_aside) for head in log.listed_heads]
 
-    def _head_state(self, log: HeldLog, head: Head, set_aside: Sequence[tuple[int, bytes]]) -> HeadState:
+    def _head_state(
+        self, log: LedgerLog, head: BranchHead, set_aside: Sequence[tuple[int, bytes]]
+    ) -> results.HeadState:
         ids = [identifier for _, identifier in set_aside]
         if ids and log.is_forked:
             on_chain = {identifier for identifier, _ in self._logs.chain(log, head.position, set_aside[0][0])}
             ids = [identifier for identifier in ids if identifier in on_chain]
-        return HeadState(log.log_id, head.position, log.entries, head.sum_minor, head.verified_up_to, tuple(ids))
+        return results.HeadState(
+            log.log_id, head.position, log.entries, head.sum_minor, head.verified_up_to, tuple(ids)
+        )
 
-    def answered(self, since: int, limit: int) -> AnsweredQuestions:
+    def answered(self, since: int, limit: int) -> results.DecidedChecks:
         """Answers to readers' questions that were given or changed after `since` (0: ever), oldest change first."""
-        return self._questions.answered(since, limit)
+        return self._questions.decided_since(since, limit)
 
-    def next_unverified(self, entries_max: int) -> Unverified | None:
+    def next_unverified(self, entries_max: int) -> results.UnverifiedEntries | None:
         """Work for the verifier, or None when every signature has been checked."""
         if not self._unverified:
             return None
@@ -218,39 +204,45 @@ class VenueLedger:
         head = self._head(log, branch)
         chain = self._logs.chain(log, head.position, head.verified_up_to, entries_max=entries_max)
         entries = tuple(data for _, data in chain)
-        return Unverified(log_id, branch, head.verified_up_to, entries, log.certificate.log_key)
+        return results.UnverifiedEntries(log_id, branch, head.verified_up_to, entries, log.certificate.log_key)
 
-    def totals(self) -> Totals:
+    def totals(self) -> results.LedgerTotals:
         entries, taps, cards = self._rows.count()
         logs = self._logs.by_id.values()
         unverified = sum(max(0, h.position.seq + 1 - h.verified_up_to) for log in logs for h in log.heads)
-        return Totals(len(logs), entries, taps, cards, max(0, entries - unverified), self._books.accounts())
+        return results.LedgerTotals(
+            len(logs), entries, taps, cards, max(0, entries - unverified), self._books.accounts()
+        )
 
-    def set_aside(self, limit: int) -> list[SetAside]:
-        found: list[SetAside] = []
+    def set_aside(self, limit: int) -> list[results.QuarantinedEntry]:
+        found: list[results.QuarantinedEntry] = []
         for log in sorted(self._logs.by_id.values(), key=lambda log: log.log_id):
             rows = self._rows.set_aside(log.number)
-            found += [SetAside(log.log_id, log.certificate.name, row.seq, row.id, row.reason) for row in rows]
+            found += [
+                results.QuarantinedEntry(log.log_id, log.certificate.name, row.seq, row.id, row.reason) for row in rows
+            ]
             if len(found) >= limit:
                 break
         return found[:limit]
 
-    def conflicts(self, limit: int) -> list[BookedConflict]:
+    def conflicts(self, limit: int) -> list[results.PostedConflict]:
         """By wristband and record."""
         logs = {log.number: log for log in self._logs.by_id.values()}
 
-        def tap(fact: TapFact) -> ConflictTap:
+        def tap(fact: Transaction) -> results.ConflictTap:
             log = logs[fact.log]
-            return ConflictTap(log.log_id, log.certificate.name, fact.seq, fact.named_operation, fact.amount_minor)
+            return results.ConflictTap(
+                log.log_id, log.certificate.name, fact.seq, fact.named_operation, fact.amount_minor
+            )
 
         found = [
-            BookedConflict(card, one.consumed, one.at_risk_minor, tuple(map(tap, one.facts)))
+            results.PostedConflict(card, one.consumed, one.at_risk_minor, tuple(map(tap, one.facts)))
             for card in self._rows.cards_in_conflict(limit)
             for one in self._books.account(card).conflicts
         ]
         return sorted(found, key=lambda one: (one.card, one.consumed))[:limit]
 
-    def named_devices(self, cards_max: int) -> list[NamedDevice]:
+    def named_devices(self, cards_max: int) -> list[results.ImplicatedDevice]:
         """Who is in the double spends of these many wristbands, those first on whose word alone most of them rest."""
         serials = {log.number: log.certificate.serial for log in self._logs.by_id.values()}
         names = {log.certificate.serial: log.certificate.name for log in self._logs.by_id.values()}
@@ -259,10 +251,10 @@ class VenueLedger:
         for card in self._rows.cards_in_conflict(cards_max):
             account = self._books.account(card)
             cards.update({serials[fact.log] for branches in account.conflicts for fact in branches.facts})
-            alone.append({serials[fact.log] for fact in uncorroborated(account)})
-        found = defaultdict(Alone, unexplained(alone, ACCUSATIONS_PER_READER_MAX))
+            alone.append({serials[fact.log] for fact in uncorroborated_taps(account)})
+        found = defaultdict(SoleWitness, find_sole_witnesses(alone, ACCUSATIONS_PER_READER_MAX))
         named = [
-            NamedDevice(
+            results.ImplicatedDevice(
                 names[serial],
                 serial,
                 count,
@@ -273,23 +265,24 @@ class VenueLedger:
         ]
         return sorted(named, key=lambda device: (-device.alone, -device.cards, device.name, device.serial))
 
-    def contested_logs(self, limit: int) -> list[ContestedLog]:
+    def contested_logs(self, limit: int) -> list[results.UntrustedLog]:
         contested = [
-            ContestedLog(log.log_id, log.certificate.name, from_seq, len(log.heads))
+            results.UntrustedLog(log.log_id, log.certificate.name, from_seq, len(log.heads))
             for log in self._logs.by_id.values()
             if (from_seq := self._logs.trust.contested_from(log.log_id)) is not None
         ]
         return sorted(contested, key=lambda log: log.log_id)[:limit]
 
-    def stock(self) -> list[Shelf]:
+    def stock(self) -> list[ProductStock]:
         """What is left at each bar, by bar and product."""
-        return self._stock.shelves()
+        return self._stock.levels()
 
     def bars_behind(self) -> list[str]:
-        """Bars that may have sold more than the stock knows (:meth:`gateway.settlement.stock.Stock.behind`)."""
-        return self._stock.behind()
+        """Bars that may have sold more than the stock knows
+        (:meth:`gateway.settlement.stock.LedgerStock.incomplete_bars`)."""
+        return self._stock.incomplete_bars()
 
-    def document(self) -> VenueDocument | None:
+    def document(self) -> VenueConfig | None:
         """What managers decided, as far as it is held: currency and caps among it."""
         return self._logs.document.document()
 
@@ -297,13 +290,15 @@ class VenueLedger:
         """The price list that bars sell by."""
         return self._logs.catalogue.current()
 
-    def card(self, card: bytes) -> Card:
+    def card(self, card: bytes) -> WristbandHistory:
         """Everything that is known about one wristband."""
-        facts, books = self._books.whole(card)
+        facts, books = self._books.history(card)
         intake, logs = self._intake, self._logs
-        return Card(card, facts, books, intake.claims.get(card, ()), logs.standings, intake.aborts, logs.money_rules())
+        return WristbandHistory(
+            card, facts, books, intake.claims.get(card, ()), logs.contexts, intake.aborts, logs.rules_version()
+        )
 
-    def cards(self) -> Iterator[Card]:
+    def cards(self) -> Iterator[WristbandHistory]:
         """Every wristband that has taps, by its id."""
         logs = (log.number for log in self._logs.by_id.values() if log.lane is Lane.MONEY)
         for card in sorted({card for log in logs for card in self._rows.cards_of_log(log, 0)}):
@@ -330,10 +325,10 @@ class VenueLedger:
         """Who writes the log with this number."""
         return next(held.certificate for held in self._logs.by_id.values() if held.number == log)
 
-    def cash_by_till(self) -> list[TillCash]:
+    def cash_by_till(self) -> list[results.TillCash]:
         return closing.cash_by_till(self._rows, self._logs)
 
-    def sold_by_device(self) -> list[Sold]:
+    def sold_by_device(self) -> list[results.DeviceSales]:
         """What each device sold, by name."""
         return closing.sold_by_device(self._rows, self._logs)
 
@@ -341,33 +336,33 @@ class VenueLedger:
         """The wristbands with the most left, and how much."""
         return self._rows.creditors(limit)
 
-    def beyond_caps(self) -> list[Beyond]:
+    def beyond_caps(self) -> list[CapViolation]:
         """The devices that signed more top-ups or payouts than the venue document allows."""
-        return closing.beyond_caps(self._rows, self._logs)
+        return closing.exceeded_caps(self._rows, self._logs)
 
     def open_bars(self) -> list[OpenBar]:
         """The selling devices that did not close, the longest silent first."""
         return closing.open_bars(self._rows, self._logs)
 
-    def borne_by_venue(self, limit: int) -> list[BorneByVenue]:
-        return closing.borne_by_venue(self._books, self._logs, limit)
+    def borne_by_venue(self, limit: int) -> list[results.PostedReimbursement]:
+        return closing.list_reimbursements(self._books, self._logs, limit)
 
-    def vouchers_used_twice(self) -> list[UsedTwice]:
+    def vouchers_used_twice(self) -> list[results.ReusedVoucher]:
         """Vouchers that several bars took before they knew of each other."""
         return closing.vouchers_used_twice(self._rows, self._logs)
 
-    def missing_taps(self, cards_max: int) -> list[MissingTaps]:
+    def missing_taps(self, cards_max: int) -> list[results.MissingTaps]:
         """What these many wristbands show of taps whose entries have not come here."""
-        return missing_taps(self._rows, self._logs, self._intake.aborts, cards_max)
+        return find_missing_taps(self._rows, self._logs, self._intake.aborts, cards_max)
 
     def revoked_serials(self) -> frozenset[int]:
         """Certificates that the authority revoked, whether or not a log of theirs is held."""
         return frozenset(self._logs.trust.revocations.serials())
 
-    def revoked_logs(self, limit: int) -> list[RevokedLog]:
+    def revoked_logs(self, limit: int) -> list[results.RevokedLog]:
         trust = self._logs.trust
         revoked = [
-            RevokedLog(
+            results.RevokedLog(
                 log.log_id,
                 log.certificate.name,
                 trust.revocations.number(log.certificate.serial),
@@ -379,5 +374,5 @@ class VenueLedger:
         return sorted(revoked, key=lambda log: log.log_id)[:limit]
 
     @staticmethod
-    def _head(log: HeldLog, branch: int) -> Head:
+    def _head(log: LedgerLog, branch: int) -> BranchHead:
         return next(head for head in log.heads if head.branch == branch)

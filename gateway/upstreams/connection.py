@@ -18,11 +18,11 @@ _CLOSE_S: Final = 1.0
 _UNKNOWN_AUTHORITY: Final = frozenset({2, 18, 19, 20, 21})
 _NOT_YET_VALID: Final = 9
 """Codes of OpenSSL for certificates."""
-BROKEN: Final = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, BadHttp, TooLarge)
-"""What :class:`KeptLine` raises where the network or the other end fails, besides `trio.TooSlowError`."""
+CONNECTION_ERRORS: Final = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, BadHttp, TooLarge)
+"""What :class:`KeepAliveConnection` raises where the network or the other end fails, besides `trio.TooSlowError`."""
 
 
-class KeptLine:
+class KeepAliveConnection:
     """One address. TLS trusts the authorities that this machine trusts, whichever they are."""
 
     def __init__(self, address: WebAddress) -> None:
@@ -81,14 +81,14 @@ class KeptLine:
                 await stream.aclose()
 
 
-def reason(error: BaseException) -> str:
+def describe_connection_error(error: BaseException) -> str:
     """Why a line broke, in words."""
     cause = error.__cause__
     while isinstance(cause, BaseExceptionGroup):  # one for each address of the host
         cause = cause.exceptions[0]
     match error:
         case trio.BrokenResourceError() if isinstance(cause, ssl.SSLCertVerificationError):
-            return _about_certificate(cause)
+            return _describe_certificate_error(cause)
         case trio.BrokenResourceError() if isinstance(cause, ssl.SSLError):
             return f"it does not speak TLS as it should ({cause.reason or cause})"
         case OSError(strerror=str(text)):
@@ -101,7 +101,7 @@ def reason(error: BaseException) -> str:
             return "it broke off"
 
 
-def _about_certificate(error: ssl.SSLCertVerificationError) -> str:
+def _describe_certificate_error(error: ssl.SSLCertVerificationError) -> str:
     what = f"its certificate is not accepted here ({error.verify_message})"
     if error.verify_code == _NOT_YET_VALID:
         return f"{what}; look at this device's clock"

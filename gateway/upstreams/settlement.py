@@ -16,19 +16,7 @@ from urllib.parse import urlsplit
 import h11
 import trio
 
-from gateway.settlement_api import (
-    HeadsAnswer,
-    OfferedRun,
-    ReceiptsAnswer,
-    RunsAnswer,
-    SuccessionRefused,
-    SuccessionRequest,
-    decode_answer,
-    decode_heads,
-    decode_receipts,
-    encode_runs,
-    encode_succession_request,
-)
+from gateway import settlement_api
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
@@ -58,7 +46,7 @@ class NotSettlementService(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class UpstreamAddress:
+class SettlementAddress:
     """Where a settlement service listens."""
 
     host: str
@@ -68,7 +56,7 @@ class UpstreamAddress:
         return f"https://{Endpoint(self.host, self.port)}"
 
 
-def parse_upstream(url: str) -> UpstreamAddress:
+def parse_upstream(url: str) -> SettlementAddress:
     """Read ``https://HOST:PORT``, or raise :class:`BadUpstream`."""
     try:
         parts = urlsplit(url)
@@ -77,14 +65,18 @@ def parse_upstream(url: str) -> UpstreamAddress:
         raise BadUpstream(f"{url!r} is not an address: {error}. Give it like https://127.0.0.1:7443") from error
     if parts.scheme != "https" or not parts.hostname or port is None or parts.path not in {"", "/"}:
         raise BadUpstream(f"{url!r} is not the address of a settlement service. Give it like https://127.0.0.1:7443")
-    return UpstreamAddress(parts.hostname, port)
+    return SettlementAddress(parts.hostname, port)
 
 
 class SettlementClient:
     """Requests to one service, one at a time. Any error closes the connection; the next request opens another."""
 
     def __init__(
-        self, identity: Identity, address: UpstreamAddress, *, is_revoked: Callable[[int], bool] = lambda serial: False
+        self,
+        identity: Identity,
+        address: SettlementAddress,
+        *,
+        is_revoked: Callable[[int], bool] = lambda serial: False,
     ) -> None:
         """`is_revoked` is asked about the serial number of whoever answers, before it is told anything."""
         self.address = address
@@ -96,39 +88,39 @@ class SettlementClient:
         self.peer: DeviceCertificate | None = None
         """Who answers, once a connection was made."""
 
-    async def heads(self) -> HeadsAnswer:
+    async def heads(self) -> settlement_api.HeadsResponse:
         """What the service holds, log by log."""
-        return decode_heads((await self._request("GET", "/v1/heads")).body)
+        return settlement_api.decode_heads((await self._request("GET", "/v1/heads")).body)
 
-    async def post_runs(self, runs: Sequence[OfferedRun]) -> RunsAnswer:
+    async def post_runs(self, runs: Sequence[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         """Offer a batch; returns when the service has committed it."""
-        response = await self._request("POST", "/v1/runs", encode_runs(runs))
-        return replace(decode_answer(response.body, len(runs)), busy_s=response.busy_s)
+        response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs))
+        return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=response.busy_s)
 
-    async def receipts(self, since: int) -> ReceiptsAnswer:
+    async def receipts(self, since: int) -> settlement_api.StatementPage:
         """Receipts of the logs that changed after `since`."""
-        return decode_receipts((await self._request("GET", f"/v1/receipts?since={since}")).body)
+        return settlement_api.decode_statement_page((await self._request("GET", f"/v1/receipts?since={since}")).body)
 
-    async def checks(self, since: int) -> ReceiptsAnswer:
+    async def checks(self, since: int) -> settlement_api.StatementPage:
         """Answers to readers' checks that were given or changed after `since`."""
-        return decode_receipts((await self._request("GET", f"/v1/checks?since={since}")).body)
+        return settlement_api.decode_statement_page((await self._request("GET", f"/v1/checks?since={since}")).body)
 
-    async def marks(self, since: int) -> ReceiptsAnswer:
+    async def marks(self, since: int) -> settlement_api.StatementPage:
         """Fiscal marks that changed after `since`; `UpstreamRefused` by a service of an earlier version."""
-        return decode_receipts((await self._request("GET", f"/v1/marks?since={since}")).body)
+        return settlement_api.decode_statement_page((await self._request("GET", f"/v1/marks?since={since}")).body)
 
-    async def succession(self, request: SuccessionRequest) -> bytes:
+    async def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
         """Return the service's signed epoch succession, or raise `SuccessionRefused`."""
-        response = await self._exchange("POST", "/v1/succession", encode_succession_request(request))
+        response = await self._exchange("POST", "/v1/succession", settlement_api.encode_succession_request(request))
         if response.status == HTTPStatus.NOT_FOUND:
-            raise SuccessionRefused(
+            raise settlement_api.SuccessionRefused(
                 f"the ledger at {self.address} was restored, and its service is too old to announce that. Sales are "
                 f"booked, but offline limits may not renew: upgrade the settlement service"
             )
         try:
             return self._successful(response).body
         except UpstreamRefused as error:
-            raise SuccessionRefused(str(error)) from error
+            raise settlement_api.SuccessionRefused(str(error)) from error
 
     async def report(self, path: str) -> dict[str, object]:
         """One of the JSON reports: ``/v1/ledger`` or ``/v1/status``."""
@@ -164,7 +156,7 @@ class SettlementClient:
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, BadHttp) as error:
             await self.close()
             raise UpstreamUnavailable(
-                f"the settlement service at {self.address} cannot be reached: {_reason(error)}. Every sale stays here "
+                f"the settlement service at {self.address} cannot be reached: {_describe_error(error)}. Every sale stays here "
                 f"and on the readers; sending starts again by itself"
             ) from error
         except BaseException:
@@ -208,7 +200,7 @@ class SettlementClient:
         return self._stream, self._connection
 
 
-def _reason(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     match error:
         case trio.TooSlowError():
             return "no answer in time"

@@ -7,10 +7,10 @@ from typing import Any
 
 import click
 
-from mesh.bench.disk import Disk
+from mesh.bench.disk import BenchDisk
 from mesh.bench.sync import measure_sync
-from mesh.bench.workload import Scale
-from mesh.commands.output import say
+from mesh.bench.workload import WorkloadSize
+from mesh.commands.output import echo
 from reader.chips.timing import Chip
 
 _DISKS = "This one, none that takes time, or a board's flash."
@@ -44,12 +44,12 @@ def sync(
     as_json: bool,
 ) -> None:
     """Replicate a festival's taps between two processes over TLS, and find every cloned wristband."""
-    scale = Scale(entries, logs, entries * 2 // 5 if cards is None else cards, clones, readers)
-    result = measure_sync(scale, rounds, seed, _quiet if as_json else say)
+    scale = WorkloadSize(entries, logs, entries * 2 // 5 if cards is None else cards, clones, readers)
+    result = measure_sync(scale, rounds, seed, _quiet if as_json else echo)
     if as_json:
         click.echo(json.dumps(result))
     else:
-        _show(result)
+        _show_sync(result)
 
 
 @bench.command()
@@ -62,7 +62,7 @@ def sync(
     help="The wristbands' chip. iso-dep exists only in the emulator.",
 )
 @click.option(
-    "--disk", type=click.Choice([disk.value for disk in Disk]), default="here", show_default=True, help=_DISKS
+    "--disk", type=click.Choice([disk.value for disk in BenchDisk]), default="here", show_default=True, help=_DISKS
 )
 @click.option("--held", default=60_000, show_default=True, type=click.IntRange(min=1_000), help="Entries held before.")
 @click.option(
@@ -86,10 +86,10 @@ def tap(
     chip: it is added, not waited for.
     """
     # Here, because only this needs the reader, and so nfcpy.
-    from mesh.bench.tap import Work, measure_tap  # noqa: PLC0415
+    from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
 
-    work = Work(taps, held, arriving, Disk(disk), gives_way, seed, Chip(chip))
-    result = measure_tap(work, _quiet if as_json else say)
+    work = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, Chip(chip))
+    result = measure_tap(work, _quiet if as_json else echo)
     if as_json:
         click.echo(json.dumps(result))
     else:
@@ -108,13 +108,13 @@ def settle(entries: int, *, as_json: bool) -> None:
     # Here, because only this needs the settlement service.
     from mesh.bench.settle import measure_settle  # noqa: PLC0415
 
-    result = measure_settle(entries, _quiet if as_json else say)
+    result = measure_settle(entries, _quiet if as_json else echo)
     if as_json:
         click.echo(json.dumps(result))
     else:
         last, cpu = result["last_batch_entries_per_s"], result["cpu_us_per_entry"]
-        say(f"{result['entries_per_s']:,} entries/s booked, {last:,} in the last batch; {cpu} us of CPU an entry")
-        say(f"{result['verified_entries_per_s']:,} entries/s until all signatures are checked too")
+        echo(f"{result['entries_per_s']:,} entries/s booked, {last:,} in the last batch; {cpu} us of CPU an entry")
+        echo(f"{result['verified_entries_per_s']:,} entries/s until all signatures are checked too")
 
 
 def _quiet(text: str) -> None:
@@ -122,21 +122,23 @@ def _quiet(text: str) -> None:
 
 
 def _show_tap(result: dict[str, Any]) -> None:
-    say(f"{'milliseconds':<20}" + "".join(f"{name.replace('_', '.'):>9}" for name in result["total_ms"]))
+    echo(f"{'milliseconds':<20}" + "".join(f"{name.replace('_', '.'):>9}" for name in result["total_ms"]))
     rows = {"whole tap": result["total_ms"], "own": result["own_ms"], **result["stages"]}
     for name, values in rows.items():
-        say(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
+        echo(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
     share, rate = result["overlap_share"], result["taken_in_entries_per_s"]
-    say(f"{share:.1%} of {result['taps']:,} taps met replication at work, which took in {rate:,} entries/s")
-    say(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
+    echo(f"{share:.1%} of {result['taps']:,} taps met replication at work, which took in {rate:,} entries/s")
+    echo(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
 
 
-def _show(result: dict[str, Any]) -> None:
+def _show_sync(result: dict[str, Any]) -> None:
     memory = result["peak_rss_mb"]
-    say(f"{result['entries_per_s']:,} entries/s of {result['entry_bytes']} bytes, until the last card can be asked for")
+    echo(
+        f"{result['entries_per_s']:,} entries/s of {result['entry_bytes']} bytes, until the last card can be asked for"
+    )
     limit = result["limit_entries_per_s"]
-    say(f"{result['share_of_limit']:.0%} of decode, links and insert alone ({limit:,} entries/s)")
-    say(f"every signature verified after {result['all_signatures_verified_s']} s")
-    say(f"{result['wire_bytes_per_entry']} bytes on the wire and {result['disk_bytes_per_entry']} on disk an entry")
-    say(f"peak memory: sender {memory['sender']} MB, receiver {memory['receiver']} MB")
-    say(f"{result['conflicts_found']} cloned wristbands among {result['cards']:,}, all found")
+    echo(f"{result['share_of_limit']:.0%} of decode, links and insert alone ({limit:,} entries/s)")
+    echo(f"every signature verified after {result['all_signatures_verified_s']} s")
+    echo(f"{result['wire_bytes_per_entry']} bytes on the wire and {result['disk_bytes_per_entry']} on disk an entry")
+    echo(f"peak memory: sender {memory['sender']} MB, receiver {memory['receiver']} MB")
+    echo(f"{result['conflicts_found']} cloned wristbands among {result['cards']:,}, all found")

@@ -17,7 +17,7 @@ _DEVIATIONS: Final = 3.0902
 """How many standard deviations above the mean a normal variable's p99.9 is."""
 
 
-class Disk(Enum):
+class BenchDisk(Enum):
     """What the reader's stores are on."""
 
     HERE = "here"
@@ -28,29 +28,29 @@ class Disk(Enum):
     """In memory, and every sync takes as long as on a board's flash."""
 
 
-class _File(apsw.VFSFile):
+class _FlashFile(apsw.VFSFile):
     def __init__(self, name: Any, flags: list[int], chance: random.Random) -> None:
         super().__init__("", name, flags)
         self._chance = chance
 
     def xSync(self, flags: int) -> None:  # noqa: N802 - SQLite's name
-        time.sleep(sync_s(self._chance))
+        time.sleep(sample_sync_s(self._chance))
 
 
-class _Vfs(apsw.VFS):
+class _FlashVfs(apsw.VFS):
     def __init__(self, seed: int) -> None:
         super().__init__(FLASH_VFS, "")
         self._chance = random.Random(seed)
 
     def xOpen(self, name: Any, flags: list[int]) -> apsw.VFSFile:  # noqa: N802 - SQLite's name
-        return _File(name, flags, self._chance)
+        return _FlashFile(name, flags, self._chance)
 
 
-def sync_s(chance: random.Random) -> float:
+def sample_sync_s(chance: random.Random) -> float:
     """How long one sync takes: log-normal, as the times of shared hardware are, through the two named quantiles."""
     return chance.lognormvariate(math.log(SYNC_MS_P50), math.log(SYNC_MS_P99_9 / SYNC_MS_P50) / _DEVIATIONS) / 1000
 
 
 def flash_vfs(seed: int) -> apsw.VFS:
     """Register the disk under `FLASH_VFS`; it is there as long as what is returned."""
-    return _Vfs(seed)
+    return _FlashVfs(seed)

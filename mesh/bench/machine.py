@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 
-def machine() -> dict[str, Any]:
+def describe_machine() -> dict[str, Any]:
     """This machine, and how busy it is: figures of a busy one are too low."""
     return {
         "python": platform.python_version(),

@@ -18,15 +18,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from mesh.bench.machine import machine
-from mesh.bench.workload import Bench, Scale
+from mesh.bench.machine import describe_machine
+from mesh.bench.workload import BenchVenue, WorkloadSize
 from mesh.errors import LocalError
 
 _PROCESS = [sys.executable, "-m", "mesh.bench.sync_process"]
 
 
 @dataclass(frozen=True, slots=True)
-class Round:
+class SyncRound:
     """One measurement: what sender, receiver and ceiling printed."""
 
     sender: dict[str, Any]
@@ -38,29 +38,29 @@ class Round:
         return float(self.receiver["entries"] / self.receiver["synced_s"])
 
 
-def measure_sync(scale: Scale, rounds: int, seed: int, say: Callable[[str], None]) -> dict[str, Any]:
+def measure_sync(scale: WorkloadSize, rounds: int, seed: int, say: Callable[[str], None]) -> dict[str, Any]:
     """Run the measurement; the result is what `--json` prints. LocalError if what arrived is not what was sent."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-") as scratch:
         say(f"signing {scale.entries} entries of {scale.logs} logs over {scale.cards} cards")
-        track = Track(Path(scratch), scale, seed)
+        track = SyncBenchmark(Path(scratch), scale, seed)
         results = []
         for number in range(rounds):
-            results.append(track.round())
+            results.append(track.run_round())
             say(f"round {number + 1} of {rounds}: {results[-1].entries_per_s:,.0f} entries/s")
         return track.summary(results)
 
 
-class Track:
+class SyncBenchmark:
     """A device that holds `scale`, and one that takes it in anew in each round."""
 
-    def __init__(self, directory: Path, scale: Scale, seed: int) -> None:
-        bench = Bench(directory)
+    def __init__(self, directory: Path, scale: WorkloadSize, seed: int) -> None:
+        bench = BenchVenue(directory)
         self._scale = scale
         self._sender, self._receiver = bench.device("sender"), bench.device("receiver")
         self._fresh = directory / "fresh"
         self._entry_bytes = bench.fill(self._sender, scale, seed).entry_bytes
 
-    def round(self) -> Round:
+    def run_round(self) -> SyncRound:
         """Take everything in once. LocalError if what arrived is not what was sent."""
         shutil.rmtree(self._fresh, ignore_errors=True)
         shutil.copytree(self._receiver, self._fresh)
@@ -70,7 +70,7 @@ class Track:
         assert serving.stdin is not None and serving.stdout is not None
         try:
             ready = json.loads(serving.stdout.readline())
-            received = _run("receive", str(self._fresh), str(ready["port"]), ready["digest"])
+            received = _run_worker("receive", str(self._fresh), str(ready["port"]), ready["digest"])
             serving.stdin.close()
             sent = json.loads(serving.stdout.readline())
         finally:
@@ -80,21 +80,21 @@ class Track:
         found = {key: received[key] for key in expected}
         if found != expected:
             raise LocalError(f"the measurement does not count: {expected} was sent, {found} was found")
-        return Round(sent, received, _run("limit", str(self._sender)))
+        return SyncRound(sent, received, _run_worker("limit", str(self._sender)))
 
-    def summary(self, rounds: list[Round]) -> dict[str, Any]:
+    def summary(self, rounds: list[SyncRound]) -> dict[str, Any]:
         """What `--json` prints."""
-        return _result(self._scale, rounds, self._entry_bytes)
+        return _summarise(self._scale, rounds, self._entry_bytes)
 
 
-def _run(*arguments: str) -> dict[str, Any]:
+def _run_worker(*arguments: str) -> dict[str, Any]:
     done = subprocess.run([*_PROCESS, *arguments], stdout=subprocess.PIPE, text=True, check=True)
     result: dict[str, Any] = json.loads(done.stdout)
     return result
 
 
-def _result(scale: Scale, rounds: list[Round], entry_bytes: int) -> dict[str, Any]:
-    def median(value: Callable[[Round], float]) -> float:
+def _summarise(scale: WorkloadSize, rounds: list[SyncRound], entry_bytes: int) -> dict[str, Any]:
+    def median(value: Callable[[SyncRound], float]) -> float:
         return statistics.median(map(value, rounds))
 
     limit = median(lambda each: each.limit["entries_per_s"])
@@ -117,5 +117,5 @@ def _result(scale: Scale, rounds: list[Round], entry_bytes: int) -> dict[str, An
         "receiver_cpu_s": round(median(lambda each: each.receiver["cpu_s"]), 2),
         "disk_bytes_per_entry": round(median(lambda each: each.receiver["disk_bytes"]) / scale.entries, 1),
         "rounds": [round(each.entries_per_s) for each in rounds],
-        "machine": machine(),
+        "machine": describe_machine(),
     }

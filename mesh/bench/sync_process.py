@@ -19,14 +19,14 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.core.chain import check_run, encode_run, split_run
+from mesh.core.chain import encode_batch, split_batch, validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_taps
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.net.network import Endpoint, Network, Settings
-from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
-from mesh.shell.system.garbage_collector import leave_loaded_alone
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
 LOOPBACK = "127.0.0.1"
 
@@ -38,7 +38,7 @@ def _peak_rss_mb() -> float:
     return int(line.split()[1]) / 1024
 
 
-def _say(**values: object) -> None:
+def _print_json(**values: object) -> None:
     click.echo(json.dumps(values))
 
 
@@ -54,28 +54,28 @@ def _wire_bytes(network: Network) -> int:
 
 async def send(directory: Path) -> None:
     async with open_device(directory) as device, trio.open_nursery() as nursery:
-        leave_loaded_alone()
-        network = Network(device, Settings(Endpoint(LOOPBACK, 0), mdns=False))
+        freeze_loaded_objects()
+        network = Network(device, NetworkSettings(Endpoint(LOOPBACK, 0), mdns=False))
         port = await nursery.start(network.run)
-        _say(port=port, entries=device.entries_held, digest=device.node.frontier.digest().hex())
+        _print_json(port=port, entries=device.entries_held, digest=device.node.frontier.digest().hex())
         await trio.to_thread.run_sync(sys.stdin.read, abandon_on_cancel=True)
-        _say(peak_rss_mb=_peak_rss_mb())
+        _print_json(peak_rss_mb=_peak_rss_mb())
         nursery.cancel_scope.cancel()
 
 
 async def receive(directory: Path, port: int, digest: str) -> None:
     async with open_device(directory) as device, trio.open_nursery() as nursery:
-        leave_loaded_alone()
+        freeze_loaded_objects()
         started = time.perf_counter()
-        network = Network(device, Settings(Endpoint(LOOPBACK, 0), peers=(Endpoint(LOOPBACK, port),), mdns=False))
+        network = Network(device, NetworkSettings(Endpoint(LOOPBACK, 0), peers=(Endpoint(LOOPBACK, port),), mdns=False))
         await nursery.start(network.run)
         await _until_complete(device, digest)
         synced_s = time.perf_counter() - started
         usage = resource.getrusage(resource.RUSAGE_SELF)
         wire_bytes = _wire_bytes(network)
         found = _query_cards(device)
-        await device.verifier.idle()
-        _say(
+        await device.verifier.wait_idle()
+        _print_json(
             synced_s=synced_s,
             verified_s=time.perf_counter() - started,
             cpu_s=usage.ru_utime + usage.ru_stime,
@@ -115,30 +115,30 @@ def _query_cards(device: Device) -> dict[str, int]:
     return {"cards": len(cards), "balance_minor": balance, "conflicts": len(device.cards.all_conflicts())}
 
 
-def limit(directory: Path) -> None:
+def measure_baseline(directory: Path) -> None:
     """What remains if nothing but decoding, link checks and the insert is done, in one thread."""
-    source = RunStore(directory / REPLICA_FILE, Durability.PROCESS, read_only=True)
+    source = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, read_only=True)
     runs = [(log.log_id, entries) for log in source.logs() for entries in source.runs(log.log_id)]
-    encoded = [(log_id, len(entries), encode_run(entries)) for log_id, entries in runs]
+    encoded = [(log_id, len(entries), encode_batch(entries)) for log_id, entries in runs]
     genesis = {log.log_id: log.genesis for log in source.logs()}
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
-        store = RunStore(Path(scratch) / "limit.db", Durability.PROCESS)
-        leave_loaded_alone()
+        store = BatchStore(Path(scratch) / "limit.db", Durability.PROCESS)
+        freeze_loaded_objects()
         started = time.perf_counter()
         count = 0
         for at in range(0, len(encoded), 40):
             with store.transaction():
                 for log_id, entries, blob in encoded[at : at + 40]:
-                    run = check_run(log_id, split_run(entries, blob), blob)
+                    run = validate_batch(log_id, split_batch(entries, blob), blob)
                     decode_taps([fields[6] for fields in run.fields if fields[5] == Kind.TAP])
                     if run.first_seq == 0:
                         store.add_log(log_id, genesis[log_id])
                         store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                    store.append_run(run, 0, verified=False)
+                    store.append_batch(run, 0, verified=False)
                     count += entries
         elapsed_s = time.perf_counter() - started
         store.close()
-    _say(entries_per_s=count / elapsed_s)
+    _print_json(entries_per_s=count / elapsed_s)
 
 
 def main(arguments: list[str]) -> None:
@@ -148,7 +148,7 @@ def main(arguments: list[str]) -> None:
         case ["receive", directory, port, digest]:
             trio.run(receive, Path(directory), int(port), digest)
         case ["limit", directory]:
-            limit(Path(directory))
+            measure_baseline(Path(directory))
         case _:
             sys.exit(__doc__)
 

@@ -19,15 +19,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from mesh.bench.disk import SYNC_MS_P50, SYNC_MS_P99_9, Disk
-from mesh.bench.machine import machine
-from mesh.bench.tap_process import Life
-from mesh.bench.workload import EVENT, Bench, Scale, Wristband
+from mesh.bench.disk import SYNC_MS_P50, SYNC_MS_P99_9, BenchDisk
+from mesh.bench.machine import describe_machine
+from mesh.bench.tap_process import ReaderJob
+from mesh.bench.workload import EVENT, BenchVenue, BenchWristband, WorkloadSize
 from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
-from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, DocumentFields
+from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
 from reader.card import card_id
 from reader.chips.image import blank_image
 from reader.chips.timing import LAYOUTS, Chip
@@ -35,45 +35,45 @@ from reader.chips.timing import LAYOUTS, Chip
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
 MEMORY: Final = Path("/dev/shm")
 CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
-DOCUMENT: Final = DocumentFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
+DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
 """Readers whose logs there are, half of them in the state of the day before."""
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class TapWorkload:
     """How much: taps, and entries that are there before and that arrive in each life of the reader."""
 
     taps: int
-    held: int
+    stored: int
     arriving: int
-    disk: Disk = Disk.HERE
+    disk: BenchDisk = BenchDisk.HERE
     gives_way: bool = True
     """Whether replication gives way to taps, as it does at a bar."""
     seed: int = 1
     chip: Chip = Chip.ISO_DEP
 
 
-def measure_tap(work: Work, say: Callable[[str], None]) -> dict[str, Any]:
+def measure_tap(work: TapWorkload, say: Callable[[str], None]) -> dict[str, Any]:
     """Run the measurement; the result is what `--json` prints."""
-    if work.disk is not Disk.HERE and not MEMORY.is_dir():
+    if work.disk is not BenchDisk.HERE and not MEMORY.is_dir():
         raise LocalError(f"this machine has no {MEMORY}, so its disk cannot be left out: measure with --disk here")
-    place = None if work.disk is Disk.HERE else MEMORY
+    place = None if work.disk is BenchDisk.HERE else MEMORY
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=place) as scratch:
-        say(f"signing {work.held + work.arriving} entries")
-        bench = Bench(Path(scratch), CARD_MAC_KEY if work.chip in LAYOUTS else None)
+        say(f"signing {work.stored + work.arriving} entries")
+        bench = BenchVenue(Path(scratch), CARD_MAC_KEY if work.chip in LAYOUTS else None)
         base, sender = bench.device("before"), bench.device("sender")
         bench.publish(base, DOCUMENT)
-        wristbands = bench.fill(base, _scale(work.held), work.seed, partial(_card_id, work.chip)).wristbands
+        wristbands = bench.fill(base, _scale(work.stored), work.seed, partial(_card_id, work.chip)).wristbands
         if len(wristbands) < work.taps:
             raise LocalError(f"each wristband is used once, and there are {len(wristbands)}: ask for more --held")
         bench.fill(sender, _scale(work.arriving), work.seed + 1)
         with _serving(sender) as port:
-            return _result(work, list(_lives(bench, port, wristbands, work, say)))
+            return _summarise(work, list(_run_readers(bench, port, wristbands, work, say)))
 
 
-def _scale(entries: int) -> Scale:
-    return Scale(entries, LOGS // 2, entries * 2 // 5, clones=0)
+def _scale(entries: int) -> WorkloadSize:
+    return WorkloadSize(entries, LOGS // 2, entries * 2 // 5, clones=0)
 
 
 def _card_id(chip: Chip, serial: bytes) -> bytes:
@@ -94,8 +94,8 @@ def _serving(directory: Path) -> Iterator[int]:
             peer.stdout.read()
 
 
-def _lives(
-    bench: Bench, port: int, wristbands: Sequence[Wristband], work: Work, say: Callable[[str], None]
+def _run_readers(
+    bench: BenchVenue, port: int, wristbands: Sequence[BenchWristband], work: TapWorkload, say: Callable[[str], None]
 ) -> Iterator[dict[str, Any]]:
     """One reader after the other, until there are enough taps."""
     done, lives = 0, 0
@@ -104,16 +104,16 @@ def _lives(
         for name in (REPLICA_FILE, OWN_FILE):
             shutil.copy(bench.directory / "before" / name, bar / name)
         held = [[one.serial.hex(), one.sealed.hex()] for one in wristbands[done : work.taps]]
-        flash, seed = work.disk is Disk.FLASH, work.seed + lives
-        life = Life(str(bar), port, work.arriving, held, seed, flash, work.gives_way, work.chip.value)
-        lived = _live(life, bar / "life.json")
+        flash, seed = work.disk is BenchDisk.FLASH, work.seed + lives
+        life = ReaderJob(str(bar), port, work.arriving, held, seed, flash, work.gives_way, work.chip.value)
+        lived = _run_reader(life, bar / "life.json")
         shutil.rmtree(bar)
         done, lives = done + len(lived["taps"]), lives + 1
         say(f"{done} of {work.taps} taps, while {lived['taken_in']} entries were taken in")
         yield lived
 
 
-def _live(life: Life, file: Path) -> dict[str, Any]:
+def _run_reader(life: ReaderJob, file: Path) -> dict[str, Any]:
     file.write_text(json.dumps(asdict(life)), encoding="ascii")
     command = [sys.executable, "-m", "mesh.bench.tap_process", str(file)]
     ended = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
@@ -123,7 +123,7 @@ def _live(life: Life, file: Path) -> dict[str, Any]:
     return result
 
 
-def _result(work: Work, lives: list[dict[str, Any]]) -> dict[str, Any]:
+def _summarise(work: TapWorkload, lives: list[dict[str, Any]]) -> dict[str, Any]:
     taps = [tap for life in lives for tap in life["taps"]]
     firsts = [life["taps"][0] for life in lives]
     names = [name for name in taps[0] if name not in {"overlaps", "own", "total"}]
@@ -140,11 +140,11 @@ def _result(work: Work, lives: list[dict[str, Any]]) -> dict[str, Any]:
         "chip": work.chip.value,
         "taps": len(taps),
         "lives": len(lives),
-        "entries_before": work.held,
+        "entries_before": work.stored,
         "entries_arriving": work.arriving,
-        "disk": flash if work.disk is Disk.FLASH else work.disk.value,
+        "disk": flash if work.disk is BenchDisk.FLASH else work.disk.value,
         "gives_way": work.gives_way,
-        "machine": machine(),
+        "machine": describe_machine(),
     }
 
 

@@ -2,7 +2,8 @@
 
     tap_process LIFE
 
-LIFE is a file with the fields of :class:`Life`, as JSON. Prints one JSON object when all entries were taken in, or when
+LIFE is a file with the fields of :class:`ReaderJob`, as JSON. Prints one JSON object when all entries were taken in, or
+when
 each wristband was held to the reader once.
 
 Everything is the product but the air, the chip's memory and the person: the chip's own profile talks to the emulated
@@ -36,23 +37,23 @@ from mesh.entries.catalogue import Product
 from mesh.entries.latency_body import STAGES, Measure, TapTimes
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.tap_priority import Precedence
-from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.devices.tap_priority import TapPriority
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.notice_text import author_name
-from mesh.shell.system.garbage_collector import Pauses
-from mesh.shell.system.runtime import REAL, Surroundings
+from mesh.shell.system.garbage_collector import GcPauseTimer
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from reader.chips.image import CardImage
-from reader.chips.profile import ChipProfile, Found
+from reader.chips.profile import ChipProfile, DetectedChip
 from reader.chips.timing import Chip, activation, tap_commands
 from reader.chips.timing import command as cost_of
-from reader.orders.pricing import Priced
+from reader.orders.pricing import PricedOrder
 from reader.program.app import identity_of
 from reader.program.journal import open_journal
-from reader.program.tap_loop import Terminal
+from reader.program.tap_loop import TapLoop
 from reader.program.warm_up import warm
-from reader.tap.commands import Command, Ring
+from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Amber, Green, Red, Screen
-from reader.tap.latency_recorder import Recorder
+from reader.tap.latency_recorder import LatencyRecorder
 from reader.tap.venue_views import VenueViews
 
 _Result = TypeVar("_Result")
@@ -61,7 +62,7 @@ LOOPBACK: Final = "127.0.0.1"
 PRODUCTS: Final = tuple(
     Product(number, f"Drink {number}", "Drinks", 100 + number % 100, rate=2000) for number in range(1, 301)
 )
-ORDERED: Final = 3
+PRODUCTS_PER_ORDER: Final = 3
 """Products in an order."""
 BETWEEN_TAPS_S: Final = 0.004
 """At most: the next wristband comes at any moment of what else the program does."""
@@ -70,7 +71,7 @@ POLL_S: Final = 0.005
 
 
 @dataclass(frozen=True, slots=True)
-class Life:
+class ReaderJob:
     """What this reader is to do."""
 
     directory: str
@@ -89,8 +90,8 @@ class Life:
     """The value of a :class:`Chip`."""
 
 
-class Beside:
-    """What runs in threads beside the event loop. Implements `InThread`."""
+class ThreadTracker:
+    """What runs in threads beside the event loop. Implements `ThreadRunner`."""
 
     def __init__(self) -> None:
         self._running = 0
@@ -104,13 +105,13 @@ class Beside:
     ) -> _Result:
         self._running += 1
         try:
-            return await REAL.in_thread(work, limiter=limiter)
+            return await SYSTEM_RUNTIME.in_thread(work, limiter=limiter)
         finally:
             self._running -= 1
             self._ended.set()
             self._ended = trio.Event()
 
-    async def all_others_end(self, within_s: float) -> None:
+    async def wait_for_others(self, within_s: float) -> None:
         """Wait until all that was begun is done, but for what asks; at most for so long."""
         with trio.move_on_after(within_s):
             while self._running > 1:
@@ -118,10 +119,10 @@ class Beside:
 
 
 @dataclass(slots=True)
-class Counter:
+class BenchHardware:
     """Implements `Antenna` and `Display`: one wristband after the other, and what was shown."""
 
-    beside: Beside
+    threads: ThreadTracker
     image: CardImage | None = None
     air_us: Sums[Measure] = field(default_factory=Sums)
     """What the chip takes in each stage of the tap."""
@@ -136,7 +137,7 @@ class Counter:
     _shown: trio.Event = field(default_factory=trio.Event)
     _held: threading.Event = field(default_factory=threading.Event)
 
-    def hold(self, image: CardImage) -> None:
+    def present_wristband(self, image: CardImage) -> None:
         """Put a wristband onto the reader."""
         self.air_us.clear()
         self.passed_us.clear()
@@ -144,11 +145,11 @@ class Counter:
         self.image = image
         self._held.set()
 
-    def take_away(self) -> None:
+    def remove_wristband(self) -> None:
         self.image = None
         self._held.clear()
 
-    async def shows(self, kind: type[Screen]) -> None:
+    async def wait_for_screen(self, kind: type[Screen]) -> None:
         """Wait for a screen of this kind."""
         while not isinstance(self.seen, kind):
             if isinstance(self.seen, Red):
@@ -165,20 +166,20 @@ class Counter:
         self._shown.set()
         self._shown = trio.Event()
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         raise LocalError(f"the measurement does not count: {reason}")
 
     # -- Antenna ---------------------------------------------------------------------------------------------------
 
-    def poll(self) -> Found | None:
+    def poll(self) -> DetectedChip | None:
         self._held.wait(POLL_S)
         image = self.image
         if image is None:
             return None
         self.cpu_ns = time.process_time_ns()
-        return Found(image.uid, None, time.monotonic_ns() // 1000)
+        return DetectedChip(image.uid, None, time.monotonic_ns() // 1000)
 
-    def activate(self, found: Found) -> ChipProfile:
+    def activate(self, found: DetectedChip) -> ChipProfile:
         assert self.image is not None
         chip = self.image.chip
         self._on_air_us = activation(chip).total_us
@@ -186,7 +187,7 @@ class Counter:
         return driver_for(self.image, partial(self._transceive, ActiveChip(self.image)))
 
     def close(self) -> None:
-        self.take_away()
+        self.remove_wristband()
 
     def _transceive(self, chip: ActiveChip, command: bytes) -> bytes:
         began_ns = time.monotonic_ns()
@@ -198,14 +199,14 @@ class Counter:
         self.passed_us[stage] += round(emulated_us)
         self._on_air_us += air_us - emulated_us
         if stage is not Measure.WRITE and stage not in self._stages:
-            self._passes()
+            self._spend_air_time()
         return response
 
-    def _passes(self) -> None:
+    def _spend_air_time(self) -> None:
         """All that was on air since the event loop was last needed takes its time, and now the loop is needed."""
         on_air_us, self._on_air_us = self._on_air_us, 0.0
         began_ns, cpu_ns = time.monotonic_ns(), time.process_time_ns()
-        trio.from_thread.run(self.beside.all_others_end, on_air_us / 1_000_000)
+        trio.from_thread.run(self.threads.wait_for_others, on_air_us / 1_000_000)
         self.cpu_ns += time.process_time_ns() - cpu_ns
         passed_us = round(min(on_air_us, (time.monotonic_ns() - began_ns) / 1000))
         for stage, air_us in self.air_us.items():
@@ -215,71 +216,71 @@ class Counter:
 
 
 @dataclass(frozen=True, slots=True)
-class CatchingUp:
+class SyncProgress:
     """How much of what others hold was taken in."""
 
     device: Device
-    wanted: int
+    expected: int
 
     @property
-    def taken_in(self) -> int:
+    def received(self) -> int:
         return self.device.verifier.pending + self.device.verifier.verified
 
-    def goes_on(self) -> bool:
+    def is_running(self) -> bool:
         """Whether entries have come, and more are to come."""
-        return 0 < self.taken_in < self.wanted
+        return 0 < self.received < self.expected
 
 
-async def sell(life: Life) -> None:
+async def sell(life: ReaderJob) -> None:
     """Join, and sell until everything was taken in; then say how it went."""
-    beside = Beside()
-    surroundings = Surroundings(vfs=FLASH_VFS if life.flash else None, in_thread=beside)
+    beside = ThreadTracker()
+    surroundings = Runtime(vfs=FLASH_VFS if life.flash else None, in_thread=beside)
     async with open_device(Path(life.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
-        counter, pauses = Counter(beside), Pauses()
-        recorder = Recorder(surroundings.monotonic_us, lambda: pauses.total_us)
+        counter, pauses = BenchHardware(beside), GcPauseTimer()
+        recorder = LatencyRecorder(surroundings.monotonic_us, lambda: pauses.total_us)
         venue, identity = VenueViews(device.views, partial(author_name, device)), identity_of(device)
         journal = await open_journal(device)
         await warm(device, venue, identity, None)
-        precedence = device.precedence if life.gives_way else Precedence()  # which nobody asks
-        terminal = Terminal(
+        precedence = device.precedence if life.gives_way else TapPriority()  # which nobody asks
+        terminal = TapLoop(
             counter, journal, venue, identity, counter, surroundings, recorder=recorder, precedence=precedence
         )
         send, receive = trio.open_memory_channel[Command](1)
         nursery.start_soon(terminal.run, receive)
         peers = (Endpoint(LOOPBACK, life.port),)
-        network = Network(device, Settings(Endpoint(LOOPBACK, 0), peers=peers, mdns=False))
+        network = Network(device, NetworkSettings(Endpoint(LOOPBACK, 0), peers=peers, mdns=False))
         await nursery.start(network.run)
         with pauses:
-            click.echo(json.dumps(await _evening(counter, recorder, send, life, CatchingUp(device, life.arriving))))
+            click.echo(json.dumps(await _run_taps(counter, recorder, send, life, SyncProgress(device, life.arriving))))
         nursery.cancel_scope.cancel()
 
 
-async def _evening(
-    counter: Counter,
-    recorder: Recorder,
+async def _run_taps(
+    counter: BenchHardware,
+    recorder: LatencyRecorder,
     orders: trio.MemorySendChannel[Command],
-    life: Life,
-    others: CatchingUp,
+    life: ReaderJob,
+    others: SyncProgress,
 ) -> dict[str, object]:
-    while not others.taken_in:  # noqa: ASYNC110 - a measurement polls rather than slow the product down for it
+    while not others.received:  # noqa: ASYNC110 - a measurement polls rather than slow the product down for it
         await trio.sleep(0.001)
-    chance, began, before, taps = random.Random(life.seed), time.monotonic(), others.taken_in, []
+    chance, began, before, taps = random.Random(life.seed), time.monotonic(), others.received, []
     for serial, sealed in life.wristbands:
         await trio.sleep(chance.uniform(0, BETWEEN_TAPS_S))
-        order = Priced(bytes(32), tuple((product, 1) for product in chance.sample(PRODUCTS, ORDERED)))
-        await orders.send(Ring(Operation.SALE, order.total_minor, products=order))
-        await counter.shows(Amber)
-        counter.hold(issued_image(bytes.fromhex(serial), Chip(life.chip), bytes.fromhex(sealed)))
-        await counter.shows(Green)
-        counter.take_away()
+        order = PricedOrder(bytes(32), tuple((product, 1) for product in chance.sample(PRODUCTS, PRODUCTS_PER_ORDER)))
+        await orders.send(NewOrder(Operation.SALE, order.total_minor, products=order))
+        await counter.wait_for_screen(Amber)
+        counter.present_wristband(issued_image(bytes.fromhex(serial), Chip(life.chip), bytes.fromhex(sealed)))
+        await counter.wait_for_screen(Green)
+        counter.remove_wristband()
         (times,) = recorder.take()
-        taps.append({"overlaps": others.goes_on(), **_figures(times, counter)})
-        if not others.goes_on():
+        taps.append({"overlaps": others.is_running(), **_tap_timings(times, counter)})
+        if not others.is_running():
             break
-    return {"taps": taps, "seconds": time.monotonic() - began, "taken_in": others.taken_in - before}
+    return {"taps": taps, "seconds": time.monotonic() - began, "taken_in": others.received - before}
 
 
-def _figures(times: TapTimes, counter: Counter) -> dict[str, int]:
+def _tap_timings(times: TapTimes, counter: BenchHardware) -> dict[str, int]:
     """Microseconds of one tap, with the air in the stages in which it passes."""
     measured = times.durations_us
     rest_us = counter.air_us - counter.passed_us
@@ -307,7 +308,7 @@ def _figures(times: TapTimes, counter: Counter) -> dict[str, int]:
 def main(arguments: list[str]) -> None:
     match arguments:
         case [file]:
-            life = Life(**json.loads(Path(file).read_text(encoding="ascii")))
+            life = ReaderJob(**json.loads(Path(file).read_text(encoding="ascii")))
             with ExitStack() as disk:
                 if life.flash:
                     disk.callback(flash_vfs(life.seed).unregister)

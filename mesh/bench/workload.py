@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from nacl.signing import SigningKey
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
-from mesh.core.chain import check_run, encode_genesis
+from mesh.core.chain import encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Kind, Lane, Operation, Role
@@ -25,15 +25,15 @@ from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import (
     NO_PARENT,
     PACKED_VERSION,
+    RECORD_SIGNATURE_DOMAIN,
     RECORD_VERSION,
-    SEAL_DOMAIN,
-    CardRecord,
+    WristbandRecord,
     key_id,
     parent_field,
     reader_field,
     record_hash,
 )
-from mesh.limits import RUN_ENTRIES_MAX
+from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.shell.identity.keys import (
     CERTIFICATE_FILE,
     LINK_KEY_FILE,
@@ -42,8 +42,8 @@ from mesh.shell.identity.keys import (
     create_key_file,
     write_certificate,
 )
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
 NOON_MS: Final = 1_790_000_000_000
 TAPS_PER_S: Final = 89
@@ -52,7 +52,7 @@ START_BALANCE: Final = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Scale:
+class WorkloadSize:
     """How much there is: `entries` in `logs` logs, over `cards` wristbands of which `clones` are spent twice."""
 
     entries: int
@@ -64,7 +64,7 @@ class Scale:
 
 
 @dataclass(frozen=True, slots=True)
-class Wristband:
+class BenchWristband:
     """What a chip holds at the end of the day: its serial number, and the record that its slot shows."""
 
     serial: bytes
@@ -72,11 +72,11 @@ class Wristband:
 
 
 @dataclass(frozen=True, slots=True)
-class Filled:
+class GeneratedWorkload:
     """What was written: the bytes of all entries, and the wristbands that were spent once."""
 
     entry_bytes: int
-    wristbands: list[Wristband]
+    wristbands: list[BenchWristband]
 
 
 @dataclass(slots=True)
@@ -92,15 +92,15 @@ class _Writer:
 
 
 @dataclass(slots=True)
-class _Card:
+class _WristbandState:
     """The sealed record that a wristband carries now."""
 
-    record: CardRecord
+    record: WristbandRecord
     sealed: bytes
     serial: bytes = b""
 
 
-class Bench:
+class BenchVenue:
     """A venue made for one measurement, in a directory of its own."""
 
     def __init__(self, directory: Path, card_mac_key: bytes | None = None) -> None:
@@ -134,29 +134,29 @@ class Bench:
         return directory
 
     def fill(
-        self, directory: Path, scale: Scale, seed: int, card_id: Callable[[bytes], bytes] = lambda serial: serial
-    ) -> Filled:
+        self, directory: Path, scale: WorkloadSize, seed: int, card_id: Callable[[bytes], bytes] = lambda serial: serial
+    ) -> GeneratedWorkload:
         """Write `scale` into a device's replica as other readers' logs; `card_id` is that of a chip by its serial."""
         rng = random.Random(seed)
         readers = [self._reader(f"reader {number}", rng) for number in range(scale.readers or scale.logs)]
-        writers = [_opened(readers[number % len(readers)], rng, self._card_mac_key) for number in range(scale.logs)]
+        writers = [_open_log(readers[number % len(readers)], rng, self._card_mac_key) for number in range(scale.logs)]
         cards, clones = _write_taps(writers, scale, rng, card_id)
-        store = RunStore(directory / REPLICA_FILE, Durability.PROCESS)
-        RunStore(directory / OWN_FILE, Durability.POWER_CUT).close()
+        store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
+        BatchStore(directory / OWN_FILE, Durability.POWER_CUT).close()
         for writer in writers:
             with store.transaction():
                 store.add_log(writer.log_id, writer.entries[0])
                 store.add_branch(writer.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                for at in range(0, len(writer.entries), RUN_ENTRIES_MAX):
-                    run = check_run(writer.log_id, writer.entries[at : at + RUN_ENTRIES_MAX])
-                    store.append_run(run, 0, verified=True)
+                for at in range(0, len(writer.entries), BATCH_ENTRIES_MAX):
+                    run = validate_batch(writer.log_id, writer.entries[at : at + BATCH_ENTRIES_MAX])
+                    store.append_batch(run, 0, verified=True)
         store.close()
-        return Filled(
+        return GeneratedWorkload(
             sum(len(entry) for writer in writers for entry in writer.entries),
-            [Wristband(card.serial, card.sealed) for at, card in enumerate(cards) if at not in clones],
+            [BenchWristband(card.serial, card.sealed) for at, card in enumerate(cards) if at not in clones],
         )
 
-    def publish(self, directory: Path, fields: DocumentFields) -> None:
+    def publish(self, directory: Path, fields: ConfigFields) -> None:
         """Write the venue document into a device's replica, as a manager's log."""
         key = SigningKey.generate()
         link_key = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
@@ -165,13 +165,13 @@ class Bench:
         genesis = _sign(key, b"", 0, NO_PREV, NOON_MS, Kind.GENESIS, body)
         identifier = entry_id(genesis)
         log_id = identifier[:LOG_ID_BYTES]
-        change = first_document(log_id, fields)
+        change = make_initial_change(log_id, fields)
         entries = [genesis, _sign(key, log_id, 1, identifier, NOON_MS, Kind.VENUE_CHANGE, change)]
-        store = RunStore(directory / REPLICA_FILE, Durability.PROCESS)
+        store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
         with store.transaction():
             store.add_log(log_id, genesis)
             store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
-            store.append_run(check_run(log_id, entries), 0, verified=True)
+            store.append_batch(validate_batch(log_id, entries), 0, verified=True)
         store.close()
 
     def _reader(self, name: str, rng: random.Random) -> tuple[SigningKey, DeviceCertificate]:
@@ -180,7 +180,7 @@ class Bench:
         return key, self._certificate(name, link_key, bytes(key.verify_key), Role.READER, Role.TILL)
 
 
-def _opened(reader: tuple[SigningKey, DeviceCertificate], rng: random.Random, card_mac_key: bytes | None) -> _Writer:
+def _open_log(reader: tuple[SigningKey, DeviceCertificate], rng: random.Random, card_mac_key: bytes | None) -> _Writer:
     """A new log of this reader."""
     key, certificate = reader
     body = encode_genesis(certificate.der, rng.randbytes(16), Lane.MONEY, [])
@@ -197,24 +197,24 @@ def _sign(key: SigningKey, log_id: bytes, seq: int, prev: bytes, time_ms: int, k
 
 
 def _write_taps(
-    writers: list[_Writer], scale: Scale, rng: random.Random, card_id: Callable[[bytes], bytes]
-) -> tuple[list[_Card], set[int]]:
+    writers: list[_Writer], scale: WorkloadSize, rng: random.Random, card_id: Callable[[bytes], bytes]
+) -> tuple[list[_WristbandState], set[int]]:
     """Top every card up once, then sell, until there are `scale.entries`; the last sales are those of clones.
 
     Cards were issued before (on Thursday, in other logs), so every tap has a witness. Returns them as they are at the
     end, and which were cloned.
     """
     serials = [rng.randbytes(8) for _ in range(scale.cards)]
-    cards = [_issued(card_id(serial), rng.choice(writers)) for serial in serials]
+    cards = [_issue_wristband(card_id(serial), rng.choice(writers)) for serial in serials]
     remaining = scale.entries - len(writers) - scale.cards - 2 * scale.clones
     if remaining < 0:
         raise ValueError("more cards and clones than entries")
     written = 0
 
-    def tap(card: _Card, writer: _Writer, operation: Operation, amount: int) -> _Card:
+    def tap(card: _WristbandState, writer: _Writer, operation: Operation, amount: int) -> _WristbandState:
         nonlocal written
         written += 1
-        return _tap(card, writer, operation, amount, rng.randbytes(16), NOON_MS + written * 1000 // TAPS_PER_S)
+        return _append_tap(card, writer, operation, amount, rng.randbytes(16), NOON_MS + written * 1000 // TAPS_PER_S)
 
     for number, card in enumerate(cards):
         cards[number] = tap(card, rng.choice(writers), Operation.TOP_UP, START_BALANCE)
@@ -231,21 +231,23 @@ def _write_taps(
     return cards, set(clones)
 
 
-def _issued(card: bytes, writer: _Writer) -> _Card:
+def _issue_wristband(card: bytes, writer: _Writer) -> _WristbandState:
     """An empty card as the till left it."""
     version = RECORD_VERSION if writer.card_mac_key is None else PACKED_VERSION
     reader = reader_field(version, key_id(writer.certificate.log_key))
-    return _sealed(writer, CardRecord(card, EVENT, 1, 0, 0, 0, 0, reader, NO_PARENT, version))
+    return _authenticate_record(writer, WristbandRecord(card, EVENT, 1, 0, 0, 0, 0, reader, NO_PARENT, version))
 
 
-def _sealed(writer: _Writer, record: CardRecord) -> _Card:
+def _authenticate_record(writer: _Writer, record: WristbandRecord) -> _WristbandState:
     encoded = record.encode()
     if writer.card_mac_key is not None:
-        return _Card(record, encoded + mac(writer.card_mac_key, encoded))
-    return _Card(record, encoded + writer.key.sign(SEAL_DOMAIN + encoded).signature)
+        return _WristbandState(record, encoded + mac(writer.card_mac_key, encoded))
+    return _WristbandState(record, encoded + writer.key.sign(RECORD_SIGNATURE_DOMAIN + encoded).signature)
 
 
-def _tap(card: _Card, writer: _Writer, operation: Operation, amount: int, tap_id: bytes, time_ms: int) -> _Card:
+def _append_tap(
+    card: _WristbandState, writer: _Writer, operation: Operation, amount: int, tap_id: bytes, time_ms: int
+) -> _WristbandState:
     record = replace(
         card.record,
         seq=card.record.seq + 1,
@@ -253,7 +255,7 @@ def _tap(card: _Card, writer: _Writer, operation: Operation, amount: int, tap_id
         reader=reader_field(card.record.version, key_id(writer.certificate.log_key)),
         parent=parent_field(card.record.version, record_hash(card.sealed)),
     )
-    after = _sealed(writer, record)
+    after = _authenticate_record(writer, record)
     body = TapBody(tap_id, operation, amount, card.sealed, after.sealed, bytes(32)).encode()
     entry = _sign(writer.key, writer.log_id, len(writer.entries), writer.head, time_ms, Kind.TAP, body)
     writer.entries.append(entry)

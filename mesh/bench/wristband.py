@@ -7,11 +7,11 @@ from typing import Final
 
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from reader.card import record_of
-from reader.chips.emulator import activated
+from reader.chips.emulator import activate_chip
 from reader.chips.image import CardImage, blank_image
 from reader.chips.iso_dep import IsoDepChip
 from reader.chips.ntag21x import Ntag21xChip
-from reader.chips.profile import CardOfEvent, ChipProfile
+from reader.chips.profile import ChipProfile, WristbandContext
 from reader.chips.timing import LAYOUTS, Chip
 
 CARD_MAC_KEY: Final = bytes(CARD_MAC_KEY_BYTES)
@@ -22,7 +22,7 @@ class ActiveChip:
 
     def __init__(self, image: CardImage) -> None:
         self.image = image
-        self._respond = activated(image)
+        self._respond = activate_chip(image)
 
     def transceive(self, command: bytes) -> bytes:
         """Execute one command without delay and return the chip's response."""
@@ -44,7 +44,7 @@ def issued_image(serial: bytes, chip: Chip, sealed: bytes) -> CardImage:
     active, record = ActiveChip(blank_image(serial, chip)), record_of(sealed)
     driver = driver_for(active.image, active.transceive)
     driver.select()
-    driver.enter(CardOfEvent(record.card, record.event, CARD_MAC_KEY))
+    driver.enter(WristbandContext(record.card, record.event, CARD_MAC_KEY))
     driver.read_slots()
     driver.write_slot(0, sealed)
     return active.image

@@ -7,7 +7,7 @@ from typing import Final
 import click
 from click.shell_completion import get_completion_class
 
-from mesh.commands.output import say
+from mesh.commands.output import echo
 
 _VARIABLE: Final = "_TAPMESH_COMPLETE"
 """What click asks for completions through, for a program of this name."""
@@ -28,4 +28,4 @@ def completion(context: click.Context, shell: str) -> None:
     assert found is not None, "click knows the three shells that are offered"
     completed = found(context.find_root().command, {}, "tapmesh", _VARIABLE)
     # Not `source()`: it starts a bash to ask for its version, and complains where there is none.
-    say(completed.source_template % completed.source_vars())
+    echo(completed.source_template % completed.source_vars())

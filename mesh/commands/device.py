@@ -7,20 +7,20 @@ from pathlib import Path
 import click
 
 from mesh.commands.history import history_command
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.commands.quarantine import set_aside
 from mesh.commands.settings import settings_command
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name
-from mesh.core.enrolment import parse_starter
+from mesh.core.enrolment import parse_bootstrap_bundle
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
-from mesh.shell.office.venue import accept_answer
-from mesh.shell.service.bootstrap_import import hand_over
+from mesh.shell.office.venue import accept_response
+from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.storage.bootstrap import import_starter
+from mesh.shell.storage.bootstrap import import_bootstrap
 from mesh.shell.system.files import read_file
 from mesh.shell.system.lock import StoreInUse
 
@@ -56,10 +56,10 @@ def request(directory: Path, name: str, signer: str | None) -> None:
     The private keys stay in the directory; with --signer the one that signs sales is made in the token and cannot be
     read from it. Carry the request to the authority; it is no secret.
     """
-    with errors_shown():
+    with exit_on_error():
         made = make_device(directory, plain_name(name), token=None if signer is None else parse_token_uri(signer))
-    say(f"{made.name!r} has keys of its own: fingerprint {made.fingerprint}")
-    say(f"Carry {directory / REQUEST_FILE} to the authority; both sides compare that fingerprint.")
+    echo(f"{made.name!r} has keys of its own: fingerprint {made.fingerprint}")
+    echo(f"Carry {directory / REQUEST_FILE} to the authority; both sides compare that fingerprint.")
 
 
 @device.command()
@@ -70,11 +70,11 @@ def accept(answer: Path, directory: Path) -> None:
 
     Compare the venue's fingerprint with the one the authority shows: who gives the answer chooses the venue.
     """
-    with errors_shown():
+    with exit_on_error():
         data = read_file(answer, bytes_max=ENROLMENT_BYTES_MAX, meaning="an authority's answer")
-        accepted, entries = accept_answer(directory, data)
-    say(f"Enrolled: {describe(accepted.certificate)}")
-    say(f"Venue fingerprint {accepted.root.fingerprint}; {entries} entries of the venue are here before doors.")
+        accepted, entries = accept_response(directory, data)
+    echo(f"Enrolled: {describe_device(accepted.certificate)}")
+    echo(f"Venue fingerprint {accepted.root.fingerprint}; {entries} entries of the venue are here before doors.")
 
 
 @device.command()
@@ -85,27 +85,27 @@ def load(starter: Path, directory: Path) -> None:
 
     A device that runs goes on selling and takes it at once; its neighbours hear of it.
     """
-    with errors_shown():
+    with exit_on_error():
         data = read_file(starter, bytes_max=ENROLMENT_BYTES_MAX, meaning="a starter")
-        identity, runs = load_identity(directory), parse_starter(data)
+        identity, runs = load_identity(directory), parse_bootstrap_bundle(data)
         try:
-            entries = import_starter(identity, runs)
+            entries = import_bootstrap(identity, runs)
         except StoreInUse:
-            entries = hand_over(directory, data)
-    say(f"{entries} new entries." if entries else "Nothing new: this device has all of it.")
+            entries = submit_bootstrap(directory, data)
+    echo(f"{entries} new entries." if entries else "Nothing new: this device has all of it.")
 
 
 @device.command()
 @click.option("--dir", "directory", type=DIRECTORY, required=True, help="The device's directory.")
 def show(directory: Path) -> None:
     """Show who this device is."""
-    with errors_shown():
+    with exit_on_error():
         identity = load_identity(directory)
-    say(describe(identity.certificate))
-    say(f"Venue fingerprint {identity.root.fingerprint}")
+    echo(describe_device(identity.certificate))
+    echo(f"Venue fingerprint {identity.root.fingerprint}")
 
 
-def describe(certificate: DeviceCertificate) -> str:
+def describe_device(certificate: DeviceCertificate) -> str:
     """One line about a device, for people."""
     roles = ", ".join(sorted(role.value for role in certificate.roles)) or "no role"
     return f"{certificate.name!r} ({roles}), fingerprint {certificate.fingerprint}"

@@ -11,25 +11,25 @@ from typing import Final
 
 import click
 
-from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, say
+from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo
 from mesh.core.kinds import Role
 from mesh.shell.doctor import device, network
-from mesh.shell.doctor.checks import NOT_READY, READY, Check, CheckUp, Outcome, Patient, is_ready
+from mesh.shell.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.system.output import Json
 
 CHECKS_GROUP: Final = "tapmesh.checks"
 _LOAD_ERRORS: Final = (ImportError, AttributeError, SyntaxError)
-_OWN: Final[tuple[CheckUp, ...]] = (
-    device.identity,
-    device.settings,
-    device.stores,
-    device.venue,
-    device.peers_seen,
-    device.clock,
-    device.disk,
-    device.versions,
-    device.running,
+_BUILT_IN_CHECKS: Final[tuple[DoctorCheck, ...]] = (
+    device.check_identity,
+    device.check_settings,
+    device.check_stores,
+    device.check_venue,
+    device.check_peers_seen,
+    device.check_clock,
+    device.check_disk,
+    device.check_versions,
+    device.check_running,
 )
 
 
@@ -55,46 +55,46 @@ def doctor(context: click.Context, directory: Path, device_path: str | None, no_
       tapmesh doctor --dir ./bar-a --device tty:USB0:pn532
       tapmesh doctor --dir ./courier --no-network --json
     """
-    patient = Patient(directory, device_path, time.time())
-    checks: list[Check] = []
-    for check_up in _check_ups(patient, no_network=no_network):
+    patient = ExaminedDevice(directory, device_path, time.time())
+    checks: list[Diagnosis] = []
+    for check_up in _load_checks(patient, no_network=no_network):
         for check in check_up(patient):
             checks.append(check)
             if not in_json:
-                _say_check(check)
+                _print_check(check)
     ready = is_ready(checks)
     if in_json:
-        report: dict[str, Json] = {"ready": ready, "checks": [_fields(check) for check in checks]}
-        say(json.dumps(report, ensure_ascii=False))
+        report: dict[str, Json] = {"ready": ready, "checks": [_check_fields(check) for check in checks]}
+        echo(json.dumps(report, ensure_ascii=False))
     else:
-        bad = sum(check.outcome is Outcome.BAD for check in checks)
-        say(READY if ready else f"{NOT_READY}: {bad} of {len(checks)} things must be put right")
+        bad = sum(check.severity is Severity.BAD for check in checks)
+        echo(READY if ready else f"{NOT_READY}: {bad} of {len(checks)} things must be put right")
     if not ready:
         context.exit(EXIT_STORAGE if any(check.storage for check in checks) else EXIT_LOCAL)
 
 
-def _check_ups(patient: Patient, *, no_network: bool) -> Iterator[CheckUp]:
-    yield from _OWN
+def _load_checks(patient: ExaminedDevice, *, no_network: bool) -> Iterator[DoctorCheck]:
+    yield from _BUILT_IN_CHECKS
     for point in entry_points(group=CHECKS_GROUP):
         try:
             yield point.load()
         except _LOAD_ERRORS as error:
             text, name = f"its check cannot be loaded ({type(error).__name__}: {error})", point.name
-            yield lambda patient: [Check(name, Outcome.BAD, text, "install the program again")]  # noqa: B023
+            yield lambda patient: [Diagnosis(name, Severity.BAD, text, "install the program again")]  # noqa: B023
     if not no_network and not patient.has_role(Role.SETTLEMENT):
-        yield network.network
+        yield network.check_network
 
 
-def _say_check(check: Check) -> None:
-    say(f"{check.outcome.value:<5} {check.name:<12} {check.found}")
+def _print_check(check: Diagnosis) -> None:
+    echo(f"{check.severity.value:<5} {check.name:<12} {check.found}")
     if check.todo is not None:
-        say(f"{'':<18} -> {check.todo}")
+        echo(f"{'':<18} -> {check.todo}")
 
 
-def _fields(check: Check) -> dict[str, Json]:
+def _check_fields(check: Diagnosis) -> dict[str, Json]:
     return {
         "name": check.name,
-        "outcome": check.outcome.name.lower(),
+        "outcome": check.severity.name.lower(),
         "found": check.found,
         "todo": check.todo,
         "facts": check.facts,

@@ -7,7 +7,7 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.entries.wristband_record import PACKED_AMOUNT_MINOR_MAX
-from mesh.views.config.document import VenueDocument, VenueDocumentView
+from mesh.views.config.document import VenueConfig, VenueConfigView
 from mesh.views.config.history import ZONE_PREFIX, differences, field_values, lost_edits
 
 _LABELS: Final = {
@@ -28,7 +28,7 @@ _LABELS: Final = {
 """The option that sets each field. Other fields are shown under their own names."""
 
 
-def merge_lines(view: VenueDocumentView, before: Sequence[bytes]) -> Iterator[str]:
+def merge_lines(view: VenueConfigView, before: Sequence[bytes]) -> Iterator[str]:
     """Describe the edits that lost a conflict, and what else differs from the document that `before` makes."""
     document, changes = view.document(), view.changes()
     if document is None:
@@ -37,17 +37,17 @@ def merge_lines(view: VenueDocumentView, before: Sequence[bytes]) -> Iterator[st
     lost = lost_edits(changes)
     for one in differences(field_values(before), field_values(changes)):
         if one not in lost:
-            old, new = (_value(one.field, value, document.currency) for value in (one.value, one.current))
+            old, new = (_format_value(one.field, value, document.currency) for value in (one.value, one.current))
             yield f"Learned from the mesh: {_LABELS.get(one.field, one.field)} is now {new} (was {old})."
     if lost:
         yield "CONFLICT: two offices, or an office and its restored copy, edited the same setting:"
         for one in lost:
-            old, new = (_value(one.field, value, document.currency) for value in (one.value, one.current))
+            old, new = (_format_value(one.field, value, document.currency) for value in (one.value, one.current))
             yield f"  {_LABELS.get(one.field, one.field)}: {new} applies; the edit to {old} was lost"
         yield "  Set the value that you want with 'tapmesh venue edit' or 'venue limits', then publish again."
 
 
-def _value(field: str, value: object, currency: Currency) -> str:
+def _format_value(field: str, value: object, currency: Currency) -> str:
     match value:
         case None:
             return "'no such zone'" if field.startswith(ZONE_PREFIX) else "the default"
@@ -59,7 +59,7 @@ def _value(field: str, value: object, currency: Currency) -> str:
             return repr(value)
 
 
-def chip_limit_lines(document: VenueDocument) -> Iterator[str]:
+def chip_limit_lines(document: VenueConfig) -> Iterator[str]:
     """Warn if the document's limits allow more than a small chip can store."""
     amounts = {
         "the per-tap cap": document.per_tap_cap_minor,
@@ -70,7 +70,7 @@ def chip_limit_lines(document: VenueDocument) -> Iterator[str]:
     return chip_amount_lines(document, amounts)
 
 
-def chip_amount_lines(document: VenueDocument, amounts: Mapping[str, int]) -> Iterator[str]:
+def chip_amount_lines(document: VenueConfig, amounts: Mapping[str, int]) -> Iterator[str]:
     """Warn about those of the named `amounts`, in minor units, that a small chip cannot store."""
     money = document.currency.format
     excessive = [f"  {name}, {money(minor)}" for name, minor in amounts.items() if minor > PACKED_AMOUNT_MINOR_MAX]

@@ -11,26 +11,26 @@ import click
 import trio
 from rich.console import Console
 
-from mesh.commands.output import errors_shown, say
-from mesh.commands.plan import assigned, with_readers
+from mesh.commands.output import echo, exit_on_error
+from mesh.commands.plan import split_assignment, with_readers
 from mesh.core.currency import Currency
-from mesh.core.offline_limits import BOUNDS, USUAL, StatedLimits
+from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.limits import PLAN_BYTES_MAX
-from mesh.planning.draft import Copies, Written, amount_of, parse_velocity
-from mesh.planning.exposure import Exposure, Threat, expose
+from mesh.planning.draft import CloneAssumptions, PlanDraft, parse_plan_amount, parse_velocity
+from mesh.planning.exposure import CloneExposure, CloneThreat, compute_exposure
 from mesh.planning.exposure_plot import save_plot
 from mesh.planning.exposure_report import as_json, show
-from mesh.planning.plan import BadPlan, Plan, parse_length
+from mesh.planning.plan import BadPlan, VenuePlan, parse_length
 from mesh.planning.plan_file import EXAMPLE, read_plan
 from mesh.planning.plot import require_plot_file
-from mesh.planning.stolen import ChipKind, Stolen
+from mesh.planning.stolen import ChipKind, StolenDeviceExposure
 from mesh.shell.office.venue import edit_document
 from mesh.shell.system.files import read_file
-from mesh.views.config.automerge_document import Edit
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.automerge_document import ConfigEdit
+from mesh.views.config.document import VenueConfig
 
 WRISTBANDS_MAX: Final = 1_000_000
-USUAL_CAP: Final = 50
+EXAMPLE_CAP: Final = 50
 """In whole units of the currency: the example where somebody has set no limit at all."""
 _FILE: Final = click.Path(path_type=Path, dir_okay=False)
 
@@ -72,38 +72,40 @@ def exposure(
     if example:
         click.echo(EXAMPLE, nl=False)
         return
-    with errors_shown():
-        written = _written(plan_file, options)
-        document = None if venue is None else trio.run(edit_document, venue, Edit())
+    with exit_on_error():
+        written = _load_draft(plan_file, options)
+        document = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
         if document is not None:
             written = replace(written, currency=document.currency.code)
         if plot is not None:
             require_plot_file(plot)
         plan = written.plan()
         zones = sum(zone.readers > 0 for zone in plan.zones)
-        threat = _threat(written, plan, options, document)
-        found = expose(threat, zones, plan.readers)
-        stolen = _stolen(threat, written, plan, document, options["tills"])
+        threat = _build_clone_threat(written, plan, options, document)
+        found = compute_exposure(threat, zones, plan.readers)
+        stolen = _build_theft_threat(threat, written, plan, document, options["tills"])
         if plot is not None:
             save_plot(found, plan.currency, plot)
-        _tell(found, stolen, plan.currency, plot, in_json=in_json)
+        _print_result(found, stolen, plan.currency, plot, in_json=in_json)
 
 
-def _tell(found: Exposure, stolen: Stolen, currency: Currency, plot: Path | None, *, in_json: bool) -> None:
+def _print_result(
+    found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, plot: Path | None, *, in_json: bool
+) -> None:
     if in_json:
-        say(json.dumps(as_json(found, stolen, currency), indent=2))
+        echo(json.dumps(as_json(found, stolen, currency), indent=2))
         return
     show(found, stolen, currency, Console(highlight=False))
     if plot is not None:
-        say(f"The plot is in {plot}.")
+        echo(f"The plot is in {plot}.")
 
 
-def _written(path: Path | None, options: dict[str, Any]) -> Written:
-    written = Written()
+def _load_draft(path: Path | None, options: dict[str, Any]) -> PlanDraft:
+    written = PlanDraft()
     if path is not None:
-        written = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan")).written
+        written = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan")).draft
     for text in options["zones"]:
-        written = with_readers(written, *assigned("--zone", text, "main=12"))
+        written = with_readers(written, *split_assignment("--zone", text, "main=12"))
     if not written.zones:
         raise BadPlan(
             "There is no venue yet: give each zone and its readers, as --zone main=12 --zone forest=4, or a file. "
@@ -118,13 +120,15 @@ def _written(path: Path | None, options: dict[str, Any]) -> Written:
     return replace(
         written,
         amounts={**written.amounts, **amounts},
-        copies=Copies(wristbands, noticed_s, revoked_s),
+        copies=CloneAssumptions(wristbands, noticed_s, revoked_s),
         sales_per_reader_minute=options["sales_per_reader_minute"] or written.sales_per_reader_minute,
         thief=replace(written.thief, pace_s=pace_s),
     )
 
 
-def _threat(written: Written, plan: Plan, options: dict[str, Any], document: VenueDocument | None) -> Threat:
+def _build_clone_threat(
+    written: PlanDraft, plan: VenuePlan, options: dict[str, Any], document: VenueConfig | None
+) -> CloneThreat:
     cap, stated, ceiling = plan.money.per_tap_cap_minor, written.limits, written.ceiling
     if document is not None:
         stated, ceiling = document.stated, None
@@ -132,16 +136,16 @@ def _threat(written: Written, plan: Plan, options: dict[str, Any], document: Ven
             cap = document.per_tap_cap_minor
     ceiling = options["ceiling"] or ceiling
     if ceiling is not None:
-        stated = replace(stated, offline_ceiling_minor=amount_of(plan.currency, "ceiling", ceiling))
+        stated = replace(stated, offline_ceiling_minor=parse_plan_amount(plan.currency, "ceiling", ceiling))
     if options["taps"] is not None:
         stated = replace(stated, offline_taps_max=options["taps"])
     if options["velocity"] is not None:
         taps, window_s = parse_velocity(options["velocity"])
         stated = replace(stated, velocity_taps_max=taps, velocity_window_s=window_s)
-    _check(stated, written.copies)
-    usual_cap = USUAL_CAP * 10**plan.currency.exponent
+    _validate_bounds(stated, written.copies)
+    usual_cap = EXAMPLE_CAP * 10**plan.currency.exponent
     most = cap or stated.offline_ceiling_minor
-    threat = Threat(
+    threat = CloneThreat(
         limits=stated.with_cap(usual_cap if most is None else most),
         per_tap_cap_minor=usual_cap if most is None else most,
         balance_minor=None if options["balance"] is None else plan.money.balance_minor,
@@ -152,17 +156,19 @@ def _threat(written: Written, plan: Plan, options: dict[str, Any], document: Ven
     if most is None:
         would_be = plan.currency.format(threat.exposure_minor(plan.readers))
         raise BadPlan(
-            f"No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap {USUAL_CAP} "
+            f"No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap {EXAMPLE_CAP} "
             f"{threat.wristbands} copied wristbands could cost up to {would_be}. --venue takes the limits of an event"
         )
     return threat
 
 
-def _stolen(threat: Threat, written: Written, plan: Plan, document: VenueDocument | None, tills: int) -> Stolen:
+def _build_theft_threat(
+    threat: CloneThreat, written: PlanDraft, plan: VenuePlan, document: VenueConfig | None, tills: int
+) -> StolenDeviceExposure:
     """The same limits and venue; without a venue document nobody knows which chips it takes."""
     revoked_s = threat.noticed_s if written.copies.revoked_s is None else written.copies.revoked_s
     takes_all = document is None or document.takes_small_chips
-    return Stolen(
+    return StolenDeviceExposure(
         limits=threat.limits,
         per_tap_cap_minor=threat.per_tap_cap_minor,
         readers=plan.readers,
@@ -170,11 +176,11 @@ def _stolen(threat: Threat, written: Written, plan: Plan, document: VenueDocumen
         revoked_s=revoked_s,
         chips=tuple(ChipKind) if takes_all else (ChipKind.ISO_DEP,),
         tills=tills,
-        stated=USUAL if document is None else document.stated,
+        stated=DEFAULT_LIMITS if document is None else document.stated,
     )
 
 
-def _check(stated: StatedLimits, copies: Copies) -> None:
+def _validate_bounds(stated: ConfiguredLimits, copies: CloneAssumptions) -> None:
     for key, (least, most) in BOUNDS.items():
         value = getattr(stated, key)
         if value is not None and not least <= value <= most:

@@ -9,11 +9,17 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import errors_shown, say
-from mesh.entries.definition import Shown as Field
+from mesh.commands.output import echo, exit_on_error
+from mesh.entries.definition import DisplayValue as Field
 from mesh.errors import StorageError
-from mesh.shell.devices.lost_disk import History, history_of
-from mesh.views.monitoring.lost_devices import Hearsay, LogLeft, Recovered, Shown, Sum
+from mesh.shell.devices.lost_disk import LostDeviceHistory, recover_history
+from mesh.views.monitoring.lost_devices import (
+    OperationTotal,
+    RecoveredLog,
+    RecoveryReport,
+    UnverifiedRecord,
+    WitnessedGap,
+)
 
 
 class NotWhole(StorageError):
@@ -40,13 +46,13 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
       tapmesh device history --dir /var/lib/tapmesh/bar-b
       tapmesh device history --dir ./event/manager --of "Bar B"
     """
-    with errors_shown():
-        history = history_of(directory, name)
+    with exit_on_error():
+        history = recover_history(directory, name)
         if as_json:
-            say(json.dumps(_fields(history)))
+            echo(json.dumps(_history_fields(history)))
         else:
             for line in history_lines(history):
-                say(line)
+                echo(line)
         if history.problems:
             raise NotWhole(
                 f"{'; '.join(history.problems)}. What was shown is of everything else: there may be more. Keep a copy "
@@ -54,9 +60,9 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
             )
 
 
-def history_lines(history: History) -> list[str]:
+def history_lines(history: LostDeviceHistory) -> list[str]:
     """What people read: each amount in the venue's currency, or in minor units where its document is not here."""
-    left, amount = history.recovered, _amount_writer(history)
+    left, amount = history.recovered, _amount_formatter(history)
     lines = []
     for device in left.devices:
         revoked = ", REVOKED" if device.serial in left.revoked else ""
@@ -65,16 +71,18 @@ def history_lines(history: History) -> list[str]:
     lines.append(f"Held, nothing of it is lost: {_sums_text(left.held, amount)}")
     if left.not_counted:
         lines.append(f"  of that not counted against wristbands: {_sums_text(left.not_counted, amount)}")
-    lines += _shown_lines("Shown by wristbands only", left.shown, history)
-    lines += _shown_lines("Shown by wristbands, several taps together, the last of them its", left.together, history)
-    lines += _shown_lines("Given up by the device itself, to be credited and not missed", left.given_up, history)
-    lines += _shown_lines("By nobody known, perhaps its, before a record of another", left.perhaps, history)
+    lines += _inferred_tap_lines("Shown by wristbands only", left.shown, history)
+    lines += _inferred_tap_lines(
+        "Shown by wristbands, several taps together, the last of them its", left.together, history
+    )
+    lines += _inferred_tap_lines("Given up by the device itself, to be credited and not missed", left.given_up, history)
+    lines += _inferred_tap_lines("By nobody known, perhaps its, before a record of another", left.perhaps, history)
     if left.hearsay:
-        lines.append(f"Said to be its, without a seal that proves it: {_hearsay_text(left.hearsay, amount)}")
+        lines.append(f"Said to be its, without a seal that proves it: {_unproven_text(left.hearsay, amount)}")
     return lines + _unknown_lines(left, amount)
 
 
-def _log_line(log: LogLeft, amount: Callable[[int], str]) -> str:
+def _log_line(log: RecoveredLog, amount: Callable[[int], str]) -> str:
     lane = "of a lane nobody knows" if log.lane is None else log.lane.name.lower()
     text = f"log {log.log_id.hex()} {lane}: {log.entries} of {log.known_entries} known entries"
     if log.first_time_ms is not None and log.last_time_ms is not None:
@@ -85,10 +93,10 @@ def _log_line(log: LogLeft, amount: Callable[[int], str]) -> str:
     return f"{text}; {log.missing} MISSING, {money}"
 
 
-def _shown_lines(title: str, shown: Sequence[Shown], history: History) -> list[str]:
+def _inferred_tap_lines(title: str, shown: Sequence[WitnessedGap], history: LostDeviceHistory) -> list[str]:
     if not shown:
         return []
-    amount = _amount_writer(history)
+    amount = _amount_formatter(history)
     lines = [f"{title}: {_total_text(shown, amount)}"]
     for one in shown:
         seqs = f"{one.gap.first_seq}" if one.gap.writes == 1 else f"{one.gap.first_seq} to {one.gap.last_seq}"
@@ -97,29 +105,29 @@ def _shown_lines(title: str, shown: Sequence[Shown], history: History) -> list[s
     return lines
 
 
-def _gap_text(one: Shown, amount: Callable[[int], str]) -> str:
+def _gap_text(one: WitnessedGap, amount: Callable[[int], str]) -> str:
     if one.gap.spent_minor is None or one.gap.credited_minor is None:
         return "UNKNOWN AMOUNT, its records do not lie on one line"
     parts = [("spent", one.gap.spent_minor), ("credited", one.gap.credited_minor)]
     return ", ".join(f"{what} {amount(minor)}" for what, minor in parts if minor) or amount(0)
 
 
-def _hearsay_text(hearsay: Sequence[Hearsay], amount: Callable[[int], str]) -> str:
+def _unproven_text(hearsay: Sequence[UnverifiedRecord], amount: Callable[[int], str]) -> str:
     said = [one.said for one in hearsay if one.said is not None]
     spent = sum(gap.spent_minor or 0 for gap in said)
     tail = f". {len(said)} of them are of chips that cannot prove anything, and say {amount(spent)} was spent"
     return f"{len(hearsay)} records; they count nothing{tail if said else ''}"
 
 
-def _total_text(shown: Sequence[Shown], amount: Callable[[int], str]) -> str:
-    spent, credited = (sum(values) for values in _clear_amounts(shown))
+def _total_text(shown: Sequence[WitnessedGap], amount: Callable[[int], str]) -> str:
+    spent, credited = (sum(values) for values in _known_amounts(shown))
     unclear = sum(one.gap.spent_minor is None for one in shown)
     tail = f", and {unclear} of unknown amount" if unclear else ""
     writes = sum(one.gap.writes for one in shown)
     return f"{writes} taps, spent {amount(spent)}, credited {amount(credited)}{tail}"
 
 
-def _clear_amounts(shown: Sequence[Shown]) -> tuple[list[int], list[int]]:
+def _known_amounts(shown: Sequence[WitnessedGap]) -> tuple[list[int], list[int]]:
     gaps = [one.gap for one in shown]
     return (
         [gap.spent_minor for gap in gaps if gap.spent_minor is not None],
@@ -127,7 +135,7 @@ def _clear_amounts(shown: Sequence[Shown]) -> tuple[list[int], list[int]]:
     )
 
 
-def _unknown_lines(left: Recovered, amount: Callable[[int], str]) -> list[str]:
+def _unknown_lines(left: RecoveryReport, amount: Callable[[int], str]) -> list[str]:
     missing = sum(log.missing for log in left.logs)
     lines = [
         f"Entries known to be missing: {missing}" + (". What wristbands show may be among them." if missing else "")
@@ -144,12 +152,12 @@ def _unknown_lines(left: Recovered, amount: Callable[[int], str]) -> list[str]:
     return lines
 
 
-def _sums_text(sums: Sequence[Sum], amount: Callable[[int], str]) -> str:
+def _sums_text(sums: Sequence[OperationTotal], amount: Callable[[int], str]) -> str:
     texts = [f"{s.taps} x {s.operation.name.lower().replace('_', '-')} ({amount(s.amount_minor)})" for s in sums]
     return ", ".join(texts) or "no taps"
 
 
-def _amount_writer(history: History) -> Callable[[int], str]:
+def _amount_formatter(history: LostDeviceHistory) -> Callable[[int], str]:
     return (lambda amount: f"{amount} minor units") if history.currency is None else history.currency.format
 
 
@@ -164,7 +172,7 @@ def _time(time_ms: int) -> str:
 # -- For programs ------------------------------------------------------------------------------------------------------
 
 
-def _fields(history: History) -> dict[str, Field]:
+def _history_fields(history: LostDeviceHistory) -> dict[str, Field]:
     left = history.recovered
     return {
         "name": history.name,
@@ -175,10 +183,10 @@ def _fields(history: History) -> dict[str, Field]:
         "logs": [_log_fields(log) for log in left.logs],
         "held": _sum_fields(left.held),
         "not_counted": _sum_fields(left.not_counted),
-        "shown": [_shown_fields(one) for one in left.shown],
-        "together": [_shown_fields(one) for one in left.together],
-        "perhaps": [_shown_fields(one) for one in left.perhaps],
-        "given_up": [_shown_fields(one) for one in left.given_up],
+        "shown": [_inferred_tap_fields(one) for one in left.shown],
+        "together": [_inferred_tap_fields(one) for one in left.together],
+        "perhaps": [_inferred_tap_fields(one) for one in left.perhaps],
+        "given_up": [_inferred_tap_fields(one) for one in left.given_up],
         "hearsay": [
             {
                 "card": one.card.hex(),
@@ -194,7 +202,7 @@ def _fields(history: History) -> dict[str, Field]:
     }
 
 
-def _log_fields(log: LogLeft) -> dict[str, Field]:
+def _log_fields(log: RecoveredLog) -> dict[str, Field]:
     return {
         "log": log.log_id.hex(),
         "lane": None if log.lane is None else log.lane.name,
@@ -206,11 +214,11 @@ def _log_fields(log: LogLeft) -> dict[str, Field]:
     }
 
 
-def _sum_fields(sums: Sequence[Sum]) -> dict[str, Field]:
+def _sum_fields(sums: Sequence[OperationTotal]) -> dict[str, Field]:
     return {one.operation.name: {"taps": one.taps, "amount_minor": one.amount_minor} for one in sums}
 
 
-def _shown_fields(one: Shown) -> dict[str, Field]:
+def _inferred_tap_fields(one: WitnessedGap) -> dict[str, Field]:
     return {
         "card": one.card.hex(),
         "first_write": one.gap.first_seq,

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from mesh.commands.output import say
+from mesh.commands.output import echo
 from mesh.errors import LocalError
 from mesh.shell.system.output import Json
 
@@ -23,7 +23,7 @@ class NoDirectory(LocalError):
     """There is no such directory, or it is not one."""
 
 
-def looks_at_a_device(*, again: str, unit: str = "") -> Callable[[_Command], _Command]:
+def inspection_options(*, again: str, unit: str = "") -> Callable[[_Command], _Command]:
     """The arguments `place`, `directory`, `follow` (which says it `again`) and `as_json` (in this `unit`)."""
 
     def decorate(command: _Command) -> _Command:
@@ -44,7 +44,7 @@ def looks_at_a_device(*, again: str, unit: str = "") -> Callable[[_Command], _Co
     return decorate
 
 
-def device_directory(place: Path | None, directory: Path | None) -> Path:
+def resolve_device_directory(place: Path | None, directory: Path | None) -> Path:
     """The directory that was given, in one way or the other; :class:`NoDirectory` where there is none."""
     where = place or directory
     if where is None:
@@ -61,16 +61,16 @@ def device_directory(place: Path | None, directory: Path | None) -> Path:
     return where
 
 
-def show_json(document: Mapping[str, Json]) -> None:
+def print_json(document: Mapping[str, Json]) -> None:
     """One line, for programs."""
-    say(json.dumps(document, ensure_ascii=False))
+    echo(json.dumps(document, ensure_ascii=False))
 
 
-def show_lines(lines: Iterable[str], *, follow: bool) -> None:
+def print_lines(lines: Iterable[str], *, follow: bool) -> None:
     """For people: on a screen that is followed each time takes the place of the last, elsewhere it comes below."""
     if follow and sys.stdout.isatty():
         click.echo(_HOME_AND_CLEAR, nl=False)
     for line in lines:
-        say(line)
+        echo(line)
     if follow and not sys.stdout.isatty():
-        say("")
+        echo("")

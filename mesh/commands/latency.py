@@ -11,23 +11,23 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import device_directory, looks_at_a_device, show_json, show_lines
-from mesh.commands.output import errors_shown
+from mesh.commands.inspection import inspection_options, print_json, print_lines, resolve_device_directory
+from mesh.commands.output import exit_on_error
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
-from mesh.entries.latency import TAIL, Latency
+from mesh.entries.latency import TAIL_QUANTILE, LatencyStats
 from mesh.entries.latency_body import CAUSES, STAGES, Measure
 from mesh.errors import LocalError, StorageError
-from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.system.output import Json
 from mesh.views.monitoring.latency import LatencyView, ReaderLatency
 
-FOLLOW_S: Final = 2.0
+FOLLOW_INTERVAL_S: Final = 2.0
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
-SUMS: Final = (Measure.TOTAL, Measure.OWN, Measure.REFUSED, Measure.UNFINISHED)
+TOTALS: Final = (Measure.TOTAL, Measure.OWN, Measure.REFUSED, Measure.UNFINISHED)
 FINGERPRINT_DIGITS_SHOWN: Final = 8
 """Of namesakes; so many tell a device apart here too."""
-NAMES: Final = {
+LABELS: Final = {
     Measure.TOTAL: "whole tap",
     Measure.OWN: "our share",
     Measure.REFUSED: "refused taps",
@@ -46,13 +46,13 @@ class NotWhole(StorageError):
     """Something in the store could not be read; the figures are of the rest."""
 
 
-class WhichReader(LocalError):
+class ReaderLookupError(LocalError):
     """No reader with taps is called so, or several are."""
 
 
 @click.command()
 @click.option("--reader", "words", metavar="NAME", help="Only this reader's taps; a fingerprint will do for NAME.")
-@looks_at_a_device(again="whenever there is news", unit="; milliseconds")
+@inspection_options(again="whenever there is news", unit="; milliseconds")
 def latency(words: str | None, place: Path | None, directory: Path | None, follow: bool, as_json: bool) -> None:
     """Say how fast taps are: by stage, by reader, and what held up the slowest.
 
@@ -67,32 +67,32 @@ def latency(words: str | None, place: Path | None, directory: Path | None, follo
       tapmesh latency /var/lib/tapmesh/bar-a --reader "Bar B"
       tapmesh latency ./gateway --follow
     """
-    with errors_shown():
-        where = device_directory(place, directory)
+    with exit_on_error():
+        where = resolve_device_directory(place, directory)
         try:
-            for report in _reports(where, follow=follow):
-                _show(report, words, as_json=as_json, follow=follow)
+            for report in _poll_reports(where, follow=follow):
+                _print_report(report, words, as_json=as_json, follow=follow)
         except KeyboardInterrupt:
             return
 
 
-class Report:
+class LatencyReport:
     """What the logs say at one moment."""
 
-    def __init__(self, venue: Latency, readers: list[ReaderLatency]) -> None:
+    def __init__(self, venue: LatencyStats, readers: list[ReaderLatency]) -> None:
         self.venue, self.readers = venue, readers
 
     def fields(self) -> dict[str, Json]:
         """For programs."""
         return {
-            **_counts(self.venue),
-            "venue": _fields(self.venue),
+            **_count_fields(self.venue),
+            "venue": _quantile_fields(self.venue),
             "readers": [_reader_fields(one) for one in self.readers],
             "tail": _tail_fields(self.venue),
         }
 
-    def reader(self, words: str) -> ReaderLatency:
-        """The one that is called so, or has a fingerprint that begins so; raises `WhichReader`."""
+    def find_reader(self, words: str) -> ReaderLatency:
+        """The one that is called so, or has a fingerprint that begins so; raises `ReaderLookupError`."""
         digits = words.replace(" ", "")
         found = [one for one in self.readers if same_device_name(one.device.name, words)] or [
             one
@@ -104,34 +104,36 @@ class Report:
             case [one]:
                 return one
             case []:
-                others = ", ".join(repr(_device(one, self.readers)) for one in self.readers)
-                raise WhichReader(
+                others = ", ".join(repr(_reader_label(one, self.readers)) for one in self.readers)
+                raise ReaderLookupError(
                     f"no taps of a reader called {words!r} were measured in the logs held here (measured were those of "
                     f"{others or 'nobody'}). A reader tells of its first ten seconds later"
                 )
             case _:
                 fingerprints = ", ".join(one.device.fingerprint for one in found)
-                raise WhichReader(f"several devices were called {words!r}: say the fingerprint of one, {fingerprints}")
+                raise ReaderLookupError(
+                    f"several devices were called {words!r}: say the fingerprint of one, {fingerprints}"
+                )
 
 
-def read_report(directory: Path, view: LatencyView) -> Report:
+def read_report(directory: Path, view: LatencyView) -> LatencyReport:
     """Fold what `directory` holds into `view`, and say what it says now; raises `NotWhole` where that was not all."""
-    look = look_into(directory)
+    look = inspect_directory(directory)
     logs = look.logs()
-    trust = look.trust(logs, look.contested_from(logs))
+    trust = look.trust(logs, look.untrusted_from(logs))
     for log in logs:
         if log.genesis is not None and log.genesis.lane is Lane.TELEMETRY:
-            for run in look.runs(log):
+            for run in look.batches(log):
                 view.fold(run, log.genesis)
     if look.problems:
         raise NotWhole(
             f"{'; '.join(look.problems)}. Figures of taps cannot be told from this store; that says nothing about "
             f"money: 'tapmesh log verify' does"
         )
-    return Report(view.venue(trust.counts), view.readers(trust.counts))
+    return LatencyReport(view.venue(trust.counts), view.readers(trust.counts))
 
 
-def _reports(directory: Path, *, follow: bool) -> Iterator[Report]:
+def _poll_reports(directory: Path, *, follow: bool) -> Iterator[LatencyReport]:
     view = LatencyView()
     told = None
     while True:
@@ -142,13 +144,13 @@ def _reports(directory: Path, *, follow: bool) -> Iterator[Report]:
             yield report
         if not follow:
             return
-        time.sleep(FOLLOW_S)
+        time.sleep(FOLLOW_INTERVAL_S)
 
 
-def _show(report: Report, words: str | None, *, as_json: bool, follow: bool) -> None:
-    one = None if words is None else report.reader(words)
+def _print_report(report: LatencyReport, words: str | None, *, as_json: bool, follow: bool) -> None:
+    one = None if words is None else report.find_reader(words)
     if as_json:
-        show_json(report.fields() if one is None else {**_reader_fields(one), "tail": _tail_fields(one.latency)})
+        print_json(report.fields() if one is None else {**_reader_fields(one), "tail": _tail_fields(one.latency)})
         return
     lines = report_lines(report) if one is None else reader_lines(one)
     latency = report.venue if one is None else one.latency
@@ -158,16 +160,18 @@ def _show(report: Report, words: str | None, *, as_json: bool, follow: bool) -> 
 
         columns = shutil.get_terminal_size().columns
         lines += ["", latency_plot(latency, columns, colours=sys.stdout.isatty())]
-    show_lines(lines, follow=follow)
+    print_lines(lines, follow=follow)
 
 
-def report_lines(report: Report) -> list[str]:
+def report_lines(report: LatencyReport) -> list[str]:
     """The tables that people read: the whole venue by stage, and whole taps by reader."""
     venue = report.venue
     if not venue.distributions:
         return ["No taps were measured in the logs held here: a reader tells of its first ten seconds later."]
     lines = [*_tables(venue), "", "Readers, whole tap (--reader NAME says one by stage)"]
-    lines += [_line(f"  {_device(one, report.readers)}", one.latency, Measure.TOTAL) for one in report.readers]
+    lines += [
+        _format_row(f"  {_reader_label(one, report.readers)}", one.latency, Measure.TOTAL) for one in report.readers
+    ]
     return lines + _tail_lines(venue)
 
 
@@ -176,46 +180,52 @@ def reader_lines(one: ReaderLatency) -> list[str]:
     return [f"{one.device.name}, {one.device.fingerprint}", "", *_tables(one.latency), *_tail_lines(one.latency)]
 
 
-def _tables(latency: Latency) -> list[str]:
+def _tables(latency: LatencyStats) -> list[str]:
     heading = f"{'milliseconds':<34}{'taps':>8}" + "".join(f"{name.replace('_', '.'):>9}" for name in QUANTILES)
     lines = [heading]
-    lines += [_line(name_of(measure), latency, measure) for measure in SUMS if measure in latency.distributions]
+    lines += [
+        _format_row(measure_label(measure), latency, measure) for measure in TOTALS if measure in latency.distributions
+    ]
     lines += ["", "Stages"]
-    lines += [_line(f"  {name_of(stage)}", latency, stage) for stage in STAGES if stage in latency.distributions]
+    lines += [
+        _format_row(f"  {measure_label(stage)}", latency, stage) for stage in STAGES if stage in latency.distributions
+    ]
     lines += ["", "Inside them, waiting for"]
-    lines += [_line(f"  {name_of(cause)}", latency, cause) for cause in CAUSES if cause in latency.distributions]
+    lines += [
+        _format_row(f"  {measure_label(cause)}", latency, cause) for cause in CAUSES if cause in latency.distributions
+    ]
     return lines
 
 
-def name_of(measure: Measure) -> str:
+def measure_label(measure: Measure) -> str:
     """What people call it."""
-    return NAMES.get(measure, measure.name.lower().replace("_", " "))
+    return LABELS.get(measure, measure.name.lower().replace("_", " "))
 
 
-def _tail_lines(venue: Latency) -> list[str]:
+def _tail_lines(venue: LatencyStats) -> list[str]:
     tail = venue.tail()
     if not tail:
         return []
-    slow_ms = venue.quantile_us(Measure.TOTAL, TAIL) / 1000
+    slow_ms = venue.quantile_us(Measure.TOTAL, TAIL_QUANTILE) / 1000
     lines = ["", f"What made the slowest taps slow (the slowest of each 64, where it took {slow_ms:.0f} ms or longer)"]
     for one in tail:
         each_ms = one.excess_us / one.taps / 1000
-        lines.append(f"  {one.taps:>5} x {name_of(one.measure)}, {each_ms:.0f} ms more than usual")
+        lines.append(f"  {one.taps:>5} x {measure_label(one.measure)}, {each_ms:.0f} ms more than usual")
     return lines
 
 
-def _line(name: str, latency: Latency, measure: Measure) -> str:
+def _format_row(name: str, latency: LatencyStats, measure: Measure) -> str:
     values = "".join(f"{latency.quantile_us(measure, quantile) / 1000:>9.1f}" for quantile in QUANTILES.values())
     return f"{name:<34}{latency.count(measure):>8}{values}"
 
 
-def _device(one: ReaderLatency, readers: list[ReaderLatency]) -> str:
+def _reader_label(one: ReaderLatency, readers: list[ReaderLatency]) -> str:
     """A name, with the fingerprint where several devices had it."""
     namesakes = sum(other.device.name == one.device.name for other in readers)
     return one.device.name if namesakes == 1 else f"{one.device.name} {one.device.fingerprint[:9]}"
 
 
-def _counts(latency: Latency) -> dict[str, Json]:
+def _count_fields(latency: LatencyStats) -> dict[str, Json]:
     """How many taps ended green, how many red, and how many neither."""
     return {
         "taps": latency.taps,
@@ -226,21 +236,28 @@ def _counts(latency: Latency) -> dict[str, Json]:
 
 def _reader_fields(one: ReaderLatency) -> dict[str, Json]:
     device = one.device
-    return {"name": device.name, "fingerprint": device.fingerprint, **_counts(one.latency), **_fields(one.latency)}
-
-
-def _tail_fields(latency: Latency) -> list[Json]:
-    return [{"cause": _key(one.measure), "taps": one.taps, "excess_ms": one.excess_us / 1000} for one in latency.tail()]
-
-
-def _fields(latency: Latency) -> dict[str, Json]:
     return {
-        f"{_key(measure)}_ms": {
+        "name": device.name,
+        "fingerprint": device.fingerprint,
+        **_count_fields(one.latency),
+        **_quantile_fields(one.latency),
+    }
+
+
+def _tail_fields(latency: LatencyStats) -> list[Json]:
+    return [
+        {"cause": _json_key(one.measure), "taps": one.taps, "excess_ms": one.excess_us / 1000} for one in latency.tail()
+    ]
+
+
+def _quantile_fields(latency: LatencyStats) -> dict[str, Json]:
+    return {
+        f"{_json_key(measure)}_ms": {
             name: round(distribution.quantile_us(quantile) / 1000, 3) for name, quantile in QUANTILES.items()
         }
         for measure, distribution in sorted(latency.distributions.items())
     }
 
 
-def _key(measure: Measure) -> str:
+def _json_key(measure: Measure) -> str:
     return measure.name.lower()

@@ -12,19 +12,19 @@ import trio
 
 from mesh.commands.device import DIRECTORY
 from mesh.commands.document_warnings import chip_limit_lines
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.core.currency import Currency, currency_of
-from mesh.core.offline_limits import USUAL, StatedLimits
+from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits
 from mesh.errors import LocalError
 from mesh.limits import ALLOWANCE_PERIOD_MAX
 from mesh.planning.draft import parse_velocity
 from mesh.planning.plan import format_length, parse_length
-from mesh.planning.profile import Profile, suggest
+from mesh.planning.profile import SpendingProfile, suggest
 from mesh.shell.office.venue import edit_document
-from mesh.views.config.automerge_document import Edit
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.automerge_document import ConfigEdit
+from mesh.views.config.document import VenueConfig
 
-_AMOUNTS: Final = {
+_AMOUNT_FIELDS: Final = {
     "ceiling": "offline_ceiling_minor",
     "top_up_cap": "top_up_cap_minor",
     "payout_cap": "payout_cap_minor",
@@ -75,22 +75,22 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
       tapmesh venue limits --venue ./event --ceiling 120 --velocity 10/5m
       tapmesh venue limits --venue ./event --payout-cap 200 --till-payouts 5000
     """
-    with errors_shown():
+    with exit_on_error():
         if venue is None and not suggests:
             raise NoVenue("give --venue with the event's directory, or --suggest; nothing was changed")
-        document = None if venue is None else trio.run(edit_document, venue, Edit())
+        document = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
         if suggests:
-            _suggest(document.currency if document else currency_of(currency), venue, options)
+            _print_suggestion(document.currency if document else currency_of(currency), venue, options)
             return
         assert document is not None and venue is not None
-        stated = _stated(document, options, next_period=next_period)
-        if stated != USUAL:
-            document = trio.run(partial(edit_document, venue, Edit(limits=stated)))
+        stated = _parse_changes(document, options, next_period=next_period)
+        if stated != DEFAULT_LIMITS:
+            document = trio.run(partial(edit_document, venue, ConfigEdit(limits=stated)))
         for line in limit_lines(document):
-            say(line)
+            echo(line)
 
 
-def limit_lines(document: VenueDocument) -> list[str]:
+def limit_lines(document: VenueConfig) -> list[str]:
     """What a venue document says of limits and caps, for people; what nobody set is marked."""
     limits, caps, stated = document.limits, document.caps, document.stated
 
@@ -117,10 +117,10 @@ def limit_lines(document: VenueDocument) -> list[str]:
     ]
 
 
-def _stated(document: VenueDocument, options: dict[str, Any], *, next_period: bool) -> StatedLimits:
+def _parse_changes(document: VenueConfig, options: dict[str, Any], *, next_period: bool) -> ConfiguredLimits:
     """What is to be changed."""
-    stated = StatedLimits(offline_taps_max=options["taps"], allowance_periods=options["periods"])
-    for option, field in _AMOUNTS.items():
+    stated = ConfiguredLimits(offline_taps_max=options["taps"], allowance_periods=options["periods"])
+    for option, field in _AMOUNT_FIELDS.items():
         if options[option] is not None:
             stated = replace(stated, **{field: document.currency.parse(options[option])})
     if options["velocity"] is not None:
@@ -134,8 +134,8 @@ def _stated(document: VenueDocument, options: dict[str, Any], *, next_period: bo
     return stated
 
 
-def _suggest(currency: Currency, venue: Path | None, options: dict[str, Any]) -> None:
-    profile = Profile(
+def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str, Any]) -> None:
+    profile = SpendingProfile(
         spend_minor=currency.parse(options["spend"]),
         sale_minor=currency.parse(options["sale"]),
         open_s=parse_length(options["open_hours"]),
@@ -147,9 +147,11 @@ def _suggest(currency: Currency, venue: Path | None, options: dict[str, Any]) ->
         currency.format(amount).removeprefix(f"{currency.code} ")
         for amount in (found.per_tap_cap_minor, limits.ceiling_minor)
     )
-    say(f"For guests who spend {currency.format(profile.spend_minor)} a day, {options['offline']} offline at the most:")
+    echo(
+        f"For guests who spend {currency.format(profile.spend_minor)} a day, {options['offline']} offline at the most:"
+    )
     where = "./event" if venue is None else venue
     velocity = f"{limits.velocity_taps_max}/{format_length(limits.velocity_window_s)}"
-    say(f"  tapmesh venue edit --venue {where} --per-tap-cap {cap}")
-    say(f"  tapmesh venue limits --venue {where} --ceiling {ceiling} --taps {limits.taps_max} --velocity {velocity}")
-    say("What that exposes the venue to: tapmesh exposure --venue ... (docs/PLANNING.md)")
+    echo(f"  tapmesh venue edit --venue {where} --per-tap-cap {cap}")
+    echo(f"  tapmesh venue limits --venue {where} --ceiling {ceiling} --taps {limits.taps_max} --velocity {velocity}")
+    echo("What that exposes the venue to: tapmesh exposure --venue ... (docs/PLANNING.md)")

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import errors_shown, say
-from mesh.commands.verify import finding_fields, finding_line, progress, raise_verdict, verdict_fields
+from mesh.commands.output import echo, exit_on_error
+from mesh.commands.verify import finding_fields, finding_line, progress_bar, raise_for_findings, verdict_fields
 from mesh.core.certificate import parse_venue_root
-from mesh.entries.definition import Shown
+from mesh.entries.definition import DisplayValue
 from mesh.entries.table import entry_fields, kind_name
 from mesh.errors import StorageError
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.storage.read_only import Look, SeenEntry, SeenLog, find_log, look_into
+from mesh.shell.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory
 from mesh.shell.storage.verify import verify_store
 from mesh.views.membership.trust import LogTrust
 
@@ -44,19 +44,19 @@ def log() -> None:
 @_JSON
 def ls(directory: Path, as_json: bool) -> None:
     """List every log that the device in DIR holds, its own first."""
-    with errors_shown():
-        look = look_into(directory)
+    with exit_on_error():
+        look = inspect_directory(directory)
         logs = look.logs()
-        contested = look.contested_from(logs)
+        contested = look.untrusted_from(logs)
         trust = look.trust(logs, contested)
         for seen in logs:
             standing = None if seen.genesis is None else trust.log_trust(seen.log_id)
             fields = _log_fields(seen, contested.get(seen.log_id)) | _trust_fields(standing)
             line = _log_line(seen, contested.get(seen.log_id)) + _trust_text(standing)
-            say(json.dumps(fields) if as_json else line)
+            echo(json.dumps(fields) if as_json else line)
         if not as_json:
-            say(f"{len(logs)} logs, {sum(seen.entries for seen in logs)} entries")
-        _end(look)
+            echo(f"{len(logs)} logs, {sum(seen.entries for seen in logs)} entries")
+        _raise_if_damaged(look)
 
 
 @log.command()
@@ -68,19 +68,19 @@ def ls(directory: Path, as_json: bool) -> None:
 @click.option("--raw", is_flag=True, help="The signed bytes of each entry, in hexadecimal.")
 def show(log_id: str, directory: Path, first_seq: int, last_seq: int | None, as_json: bool, raw: bool) -> None:
     """Show the entries of the log whose id begins with LOG_ID. Amounts are in the currency's minor unit."""
-    with errors_shown():
-        look = look_into(directory)
+    with exit_on_error():
+        look = inspect_directory(directory)
         seen_log = find_log(look.logs(), log_id)
         if not (as_json or raw):
-            say(_log_line(seen_log, None))
+            echo(_log_line(seen_log, None))
         for seen in look.entries(seen_log, first_seq, last_seq):
             if raw:
-                say(seen.data.hex())
+                echo(seen.data.hex())
             elif as_json:
-                say(json.dumps(_entry_fields(look, seen)))
+                echo(json.dumps(_entry_fields(look, seen)))
             else:
-                say(_entry_lines(look, seen))
-        _end(look)
+                echo(_entry_lines(look, seen))
+        _raise_if_damaged(look)
 
 
 @log.command()
@@ -104,21 +104,21 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
       tapmesh log verify ./bar-a --root venue.pem
       tapmesh log verify /media/stick/replica.db --root venue.pem --all
     """
-    with errors_shown():
+    with exit_on_error():
         root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        with progress("verifying", shown=not as_json) as tell:
+        with progress_bar("verifying", shown=not as_json) as tell:
             verdict = verify_store(path, root, tell)
         shown = verdict.findings if show_all or as_json else verdict.findings[:1]
         for finding in shown:
-            say(json.dumps(finding_fields(finding)) if as_json else finding_line(finding))
+            echo(json.dumps(finding_fields(finding)) if as_json else finding_line(finding))
         if as_json:
-            say(json.dumps(verdict_fields(verdict)))
-        raise_verdict(verdict)
+            echo(json.dumps(verdict_fields(verdict)))
+        raise_for_findings(verdict)
     if not as_json:
-        say(f"{verdict.entries} entries of {verdict.logs} logs verified: every signature, role and link holds")
+        echo(f"{verdict.entries} entries of {verdict.logs} logs verified: every signature, role and link holds")
 
 
-def _end(look: Look) -> None:
+def _raise_if_damaged(look: StoreInspector) -> None:
     if look.problems:
         raise NotWhole(
             f"{'; '.join(look.problems)}. Everything else was shown. Nothing was changed: keep a copy of the files; "
@@ -126,10 +126,10 @@ def _end(look: Look) -> None:
         )
 
 
-def _trust_fields(standing: LogTrust | None) -> dict[str, Shown]:
+def _trust_fields(standing: LogTrust | None) -> dict[str, DisplayValue]:
     if standing is None or not standing.revoked:
         return {"revoked": False}
-    cuts: list[Shown] = [None if cut is None else {"seq": cut.seq, "id": cut.id.hex()} for cut in standing.cuts]
+    cuts: list[DisplayValue] = [None if cut is None else {"seq": cut.seq, "id": cut.id.hex()} for cut in standing.cuts]
     return {"revoked": True, "cuts": cuts, "counted_to": standing.counted_to}
 
 
@@ -143,7 +143,7 @@ def _trust_text(standing: LogTrust | None) -> str:
     return ", REVOKED, nothing of it counts until the entry of its cut arrives"
 
 
-def _log_fields(seen: SeenLog, contested_from: int | None) -> dict[str, Shown]:
+def _log_fields(seen: InspectedLog, contested_from: int | None) -> dict[str, DisplayValue]:
     certificate = None if seen.genesis is None else seen.genesis.certificate
     return {
         "log": seen.log_id.hex(),
@@ -155,13 +155,13 @@ def _log_fields(seen: SeenLog, contested_from: int | None) -> dict[str, Shown]:
         "bytes": seen.size_bytes,
         "heads": [{"seq": b.head.seq, "id": b.head.id.hex()} for b in seen.branches if b.attached],
         "forks": len(seen.forks),
-        "islands": seen.islands,
+        "islands": seen.detached_segments,
         "contested_from": contested_from,
         "unverified": seen.unverified,
     }
 
 
-def _log_line(seen: SeenLog, contested_from: int | None) -> str:
+def _log_line(seen: InspectedLog, contested_from: int | None) -> str:
     whose = "unknown device"
     if seen.genesis is not None:
         certificate = seen.genesis.certificate
@@ -170,7 +170,7 @@ def _log_line(seen: SeenLog, contested_from: int | None) -> str:
     heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in seen.branches if b.attached)
     notes = [
         f"{len(seen.forks)} forks" if seen.forks else "",
-        f"{seen.islands} islands" if seen.islands else "",
+        f"{seen.detached_segments} islands" if seen.detached_segments else "",
         f"contested from {contested_from}" if contested_from is not None else "",
         f"{seen.unverified} signatures to verify" if seen.unverified else "verified",
     ]
@@ -178,13 +178,13 @@ def _log_line(seen: SeenLog, contested_from: int | None) -> str:
     return f"{seen.log_id.hex()}  {whose}: {seen.entries} entries, {seen.size_bytes} bytes, head {heads}, {described}"
 
 
-def _entry_fields(look: Look, seen: SeenEntry) -> dict[str, Shown]:
+def _entry_fields(look: StoreInspector, seen: InspectedEntry) -> dict[str, DisplayValue]:
     if seen.entry is None:
         return {"branch": seen.branch, "seq": seen.seq, "problem": seen.problem, "bytes": seen.data.hex()}
     return {"branch": seen.branch, **entry_fields(seen.entry, look.root)}
 
 
-def _entry_lines(look: Look, seen: SeenEntry) -> str:
+def _entry_lines(look: StoreInspector, seen: InspectedEntry) -> str:
     where = f"{seen.seq}" if seen.branch == 0 else f"{seen.seq} (branch {seen.branch})"
     if seen.entry is None:
         return f"{where}  CANNOT BE READ: {seen.problem}\n    {seen.data.hex()}"
@@ -192,11 +192,11 @@ def _entry_lines(look: Look, seen: SeenEntry) -> str:
     body = entry_fields(entry, look.root)["body"]
     assert isinstance(body, dict)
     lines = [f"{where}  {kind_name(entry.kind)}  {_time(entry.time_ms)}  {entry.id.hex()}"]
-    lines += [f"    {name}: {_plain(value)}" for name, value in body.items()]
+    lines += [f"    {name}: {_format_value(value)}" for name, value in body.items()]
     return "\n".join(lines)
 
 
-def _plain(value: Shown) -> str:
+def _format_value(value: DisplayValue) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from mesh.commands.output import errors_shown
+from mesh.commands.output import exit_on_error
 from mesh.shell.service.notice_text import device_name
-from mesh.shell.service.program import Options, Program, device_options, run_program
+from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
 
 
 @click.group()
@@ -16,24 +16,24 @@ def node() -> None:
 
 @node.command()
 @device_options
-def run(options: Options) -> None:
+def run(options: ProgramOptions) -> None:
     """Run the device in DIR until it is stopped. Commands on standard input: status, quit."""
-    with errors_shown():
-        run_program(options, _body)
+    with exit_on_error():
+        run_program(options, _handle_commands)
 
 
-async def _body(program: Program) -> None:
+async def _handle_commands(program: Program) -> None:
     async for line in program.typed:
         match line.split():
             case ["status"]:
-                tell_status(program)
+                emit_status(program)
             case ["quit"]:
                 return
             case _:
                 program.emit("unknown", f"unknown command {line!r}; there are: status, quit", command=line)
 
 
-def tell_status(program: Program) -> None:
+def emit_status(program: Program) -> None:
     """Say who is linked and what is held."""
     device = program.device
     names = sorted(peer.name for peer in device.node.links.values())

@@ -43,34 +43,34 @@ def exit_code(error: TapmeshError) -> int:
 
 
 @contextmanager
-def errors_shown() -> Iterator[None]:
+def exit_on_error() -> Iterator[None]:
     """Turn errors raised inside, also out of trio's nurseries, into a paragraph and an exit code."""
     try:
         yield
     except TapmeshError as error:
-        _end(error)
+        _print_and_exit(error)
     except BaseExceptionGroup as group:
         if group.subgroup(KeyboardInterrupt) is not None:
             raise KeyboardInterrupt from None  # Ctrl-C is no fault, however many tasks it found at work
         ours, others = group.split(TapmeshError)
         if ours is None or others is not None:
             raise
-        _end(worst(ours))
+        _print_and_exit(most_severe_error(ours))
 
 
-def say(text: str) -> None:
+def echo(text: str) -> None:
     """One line of result, for people."""
     click.echo(text)
 
 
-def _end(error: TapmeshError) -> NoReturn:
+def _print_and_exit(error: TapmeshError) -> NoReturn:
     width = LINE_CHARS if sys.stderr.isatty() else sys.maxsize  # One line in logs and pipes, where it is searched.
     paragraph = textwrap.fill(str(error), width, break_long_words=False, break_on_hyphens=False)
     click.echo(f"Error: {paragraph}", err=True)
     raise click.exceptions.Exit(exit_code(error)) from error
 
 
-def worst(group: BaseExceptionGroup[TapmeshError]) -> TapmeshError:
+def most_severe_error(group: BaseExceptionGroup[TapmeshError]) -> TapmeshError:
     """Of several errors at once the one with the highest exit code: a failing disk outranks a lost peer."""
-    found = [worst(error) if isinstance(error, BaseExceptionGroup) else error for error in group.exceptions]
+    found = [most_severe_error(error) if isinstance(error, BaseExceptionGroup) else error for error in group.exceptions]
     return max(found, key=exit_code)

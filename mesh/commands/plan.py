@@ -14,11 +14,11 @@ import click
 from rich.console import Console
 from rich.progress import Progress
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.limits import PLAN_BYTES_MAX, PLAN_SAMPLES_MAX, PLAN_SEED_MAX
-from mesh.planning.draft import NOTHING, Written, names, parse_courier, parse_outage, with_zone
-from mesh.planning.outcome import as_json, find_out
-from mesh.planning.plan import BadPlan, Plan, Zone, parse_length
+from mesh.planning.analysis import analyse_plan, as_json
+from mesh.planning.draft import NOTHING, PlanDraft, parse_courier, parse_outage, split_names, with_zone
+from mesh.planning.plan import BadPlan, PlannedZone, VenuePlan, parse_length
 from mesh.planning.plan_file import EXAMPLE, PlanFile, read_plan
 from mesh.planning.plot import require_plot_file, save_plot
 from mesh.planning.report import show
@@ -76,28 +76,28 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
     if example:
         click.echo(EXAMPLE, nl=False)
         return
-    with errors_shown():
-        written, venue = _venue(plan_file, options)
+    with exit_on_error():
+        written, venue = _load_plan(plan_file, options)
         if plot is not None:
             require_plot_file(plot)
-        with _progress() as progress:
-            outcome = find_out(venue, written.seed, written.samples, progress)
+        with _progress_bar() as progress:
+            outcome = analyse_plan(venue, written.seed, written.samples, progress)
         if plot is not None:
             save_plot(outcome, plot)
         if in_json:
-            say(json.dumps(as_json(outcome), indent=2))
+            echo(json.dumps(as_json(outcome), indent=2))
             return
         show(outcome, Console(highlight=False))
         if plot is not None:
-            say(f"The plot is in {plot}.")
+            echo(f"The plot is in {plot}.")
 
 
-def _venue(path: Path | None, options: dict[str, Any]) -> tuple[Written, Plan]:
+def _load_plan(path: Path | None, options: dict[str, Any]) -> tuple[PlanDraft, VenuePlan]:
     """The file, the options over it, and the plan that they make."""
     found: PlanFile | None = None
     if path is not None:
         found = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan"))
-    written = _overridden(Written() if found is None else found.written, options)
+    written = _apply_options(PlanDraft() if found is None else found.draft, options)
     if not written.zones:
         raise BadPlan(
             "There is no venue to plan yet: give each zone and its readers, as --zone main=12 --zone forest=4, or a "
@@ -106,31 +106,31 @@ def _venue(path: Path | None, options: dict[str, Any]) -> tuple[Written, Plan]:
     try:
         return written, written.plan()
     except BadPlan as error:
-        raise (error if found is None else found.blames(error)) from error
+        raise (error if found is None else found.locate_error(error)) from error
 
 
-def _overridden(written: Written, options: dict[str, Any]) -> Written:
+def _apply_options(written: PlanDraft, options: dict[str, Any]) -> PlanDraft:
     for text in options["zones"]:
-        written = with_readers(written, *assigned("--zone", text, "main=12"))
+        written = with_readers(written, *split_assignment("--zone", text, "main=12"))
     for key, example in (("outage", "main=6m/40m"), ("blackout", "main=2m/4h")):
         for text in options[f"{key}s"]:
-            name, value = assigned(f"--{key}", text, example)
-            times = None if value == NOTHING else _option(f"--{key}", parse_outage, value)
-            written = _option(f"--{key}", with_zone, written, name, {key: times})
+            name, value = split_assignment(f"--{key}", text, example)
+            times = None if value == NOTHING else _parse_option(f"--{key}", parse_outage, value)
+            written = _parse_option(f"--{key}", with_zone, written, name, {key: times})
     if options["gateways"]:
         written = replace(written, zones=tuple(replace(zone, gateway=False) for zone in written.zones))
-        for name in _unless_nothing(options["gateways"]):
-            written = _option("--gateway", with_zone, written, name, {"gateway": True})
+        for name in _without_none(options["gateways"]):
+            written = _parse_option("--gateway", with_zone, written, name, {"gateway": True})
     if options["networks"]:
-        written = replace(written, networks=tuple(names(text) for text in _unless_nothing(options["networks"])))
+        written = replace(written, networks=tuple(split_names(text) for text in _without_none(options["networks"])))
     if options["couriers"]:
-        walks = tuple(_option("--courier", parse_courier, text) for text in _unless_nothing(options["couriers"]))
+        walks = tuple(_parse_option("--courier", parse_courier, text) for text in _without_none(options["couriers"]))
         written = replace(written, couriers=walks)
     amounts = {key: options[key] for key in ("balance", "per_tap_cap", "sale") if options[key] is not None}
     thief = written.thief
     for key in ("pace", "travel"):
         if options[key] is not None:
-            thief = replace(thief, **{f"{key}_s": _option(f"--{key}", parse_length, options[key])})
+            thief = replace(thief, **{f"{key}_s": _parse_option(f"--{key}", parse_length, options[key])})
     others = {
         key: options[key]
         for key in ("currency", "sales_per_reader_minute", "seed", "samples")
@@ -139,17 +139,17 @@ def _overridden(written: Written, options: dict[str, Any]) -> Written:
     return replace(written, amounts={**written.amounts, **amounts}, thief=thief, **others)
 
 
-def with_readers(written: Written, name: str, text: str) -> Written:
+def with_readers(written: PlanDraft, name: str, text: str) -> PlanDraft:
     """The same with so many readers in a zone, which is added where it is new."""
     if not text.isascii() or not text.isdigit():
         raise BadPlan(f"--zone: {text!r} is no number of readers: write --zone {name}=12")
     readers = int(text[:9])
     if all(zone.name != name for zone in written.zones):
-        return replace(written, zones=(*written.zones, Zone(name, readers)))
+        return replace(written, zones=(*written.zones, PlannedZone(name, readers)))
     return with_zone(written, name, {"readers": readers})
 
 
-def assigned(option: str, text: str, example: str) -> tuple[str, str]:
+def split_assignment(option: str, text: str, example: str) -> tuple[str, str]:
     """Both halves of `NAME=VALUE`, or :class:`BadPlan`."""
     name, equals, value = text.partition("=")
     if not name.strip() or not equals or not value.strip():
@@ -157,11 +157,11 @@ def assigned(option: str, text: str, example: str) -> tuple[str, str]:
     return name.strip(), value.strip()
 
 
-def _unless_nothing(texts: Iterable[str]) -> list[str]:
+def _without_none(texts: Iterable[str]) -> list[str]:
     return [text for text in texts if text != NOTHING]
 
 
-def _option(option: str, parse: Callable[..., Any], *values: object) -> Any:
+def _parse_option(option: str, parse: Callable[..., Any], *values: object) -> Any:
     """What `parse` makes of an option's value; its complaint names the option."""
     try:
         return parse(*values)
@@ -170,7 +170,7 @@ def _option(option: str, parse: Callable[..., Any], *values: object) -> Any:
 
 
 @contextmanager
-def _progress() -> Iterator[Callable[[float], None]]:
+def _progress_bar() -> Iterator[Callable[[float], None]]:
     """A bar on standard error where somebody watches; it is gone when the work is done."""
     if not sys.stderr.isatty():
         yield lambda part: None

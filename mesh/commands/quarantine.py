@@ -6,10 +6,10 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate
-from mesh.shell.storage.quarantine import set_replica_aside
+from mesh.shell.storage.quarantine import quarantine_replica
 
 
 @click.command("set-aside")
@@ -26,11 +26,11 @@ def set_aside(directory: Path) -> None:
     Nothing is deleted, and a file that is whole stays where it is. own.db, which holds what this device sold, is never
     set aside.
     """
-    with errors_shown():
+    with exit_on_error():
         root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
-        done = set_replica_aside(directory, root)
-    carried = f"{done.carried.entries:,} entries of {done.carried.logs:,} logs"
-    say(f"Start this device again, and it sells on. {carried} could be read and are in the new")
-    say("replica.db; the other devices send the rest when they are near.")
-    say(f"{done.path.name} is the damaged one. Keep it until the venue is settled: it may hold the only copy of what")
-    say("a lost device sold.")
+        done = quarantine_replica(directory, root)
+    carried = f"{done.salvaged.entries:,} entries of {done.salvaged.logs:,} logs"
+    echo(f"Start this device again, and it sells on. {carried} could be read and are in the new")
+    echo("replica.db; the other devices send the rest when they are near.")
+    echo(f"{done.path.name} is the damaged one. Keep it until the venue is settled: it may hold the only copy of what")
+    echo("a lost device sold.")

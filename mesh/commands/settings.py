@@ -15,21 +15,11 @@ from typing import Any, Final
 
 import click
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.redaction import redact, redact_address
-from mesh.shell.service.settings import (
-    BY_PARAMETER,
-    DIRECTORY_VARIABLE,
-    KNOWN,
-    VENUE_VARIABLE,
-    Known,
-    Setting,
-    Settings,
-    machine_file,
-    read_settings,
-)
+from mesh.shell.service import settings
 
-_PROGRAM: Final = "run"
+_SERVICE_COMMAND: Final = "run"
 """Settings are for programs that run until stopped; every one of them is its group's `run`."""
 
 
@@ -43,15 +33,17 @@ def with_settings(command: click.Command) -> click.Command:
     for option in _options(command):
         match option.name:
             case "directory" if "--dir" in option.opts:
-                option.envvar = DIRECTORY_VARIABLE
+                option.envvar = settings.DIRECTORY_VARIABLE
             case "venue":
-                option.envvar = VENUE_VARIABLE
-            case str(name) if name in BY_PARAMETER and command.name == _PROGRAM and directory is not None:
-                option.envvar = BY_PARAMETER[name].variable
+                option.envvar = settings.VENUE_VARIABLE
+            case str(name) if (
+                name in settings.BY_PARAMETER and command.name == _SERVICE_COMMAND and directory is not None
+            ):
+                option.envvar = settings.BY_PARAMETER[name].variable
                 option.show_envvar = True
-    if directory is not None and command.name == _PROGRAM:
+    if directory is not None and command.name == _SERVICE_COMMAND:
         directory.is_eager = True
-        directory.callback = _reading(directory.callback)
+        directory.callback = _settings_callback(directory.callback)
     return command
 
 
@@ -59,13 +51,15 @@ def _options(command: click.Command) -> list[click.Option]:
     return [parameter for parameter in command.params if isinstance(parameter, click.Option)]
 
 
-def _reading(before: Callable[..., Any] | None) -> Callable[[click.Context, click.Parameter, Path | None], Any]:
+def _settings_callback(
+    before: Callable[..., Any] | None,
+) -> Callable[[click.Context, click.Parameter, Path | None], Any]:
     """A callback for --dir that reads the device's settings, which the other options then fall back to."""
 
     def read(context: click.Context, parameter: click.Parameter, directory: Path | None) -> Any:
         if directory is not None and not context.resilient_parsing:
-            with errors_shown():
-                context.default_map = read_settings(directory).by_parameter()
+            with exit_on_error():
+                context.default_map = settings.read_settings(directory).by_parameter()
         return directory if before is None else before(context, parameter, directory)
 
     return read
@@ -85,19 +79,19 @@ def settings_command(directory: Path, in_json: bool) -> None:
 
     A flag beats the environment, that beats DIR/device.toml, and that beats the machine's file.
     """
-    with errors_shown():
-        found = read_settings(directory)
-    rows = [(known, *_value(known, found)) for known in KNOWN]
+    with exit_on_error():
+        found = settings.read_settings(directory)
+    rows = [(known, *_resolve(known, found)) for known in settings.SETTING_SPECS]
     if in_json:
-        say(json.dumps({known.key: {"value": value, "from": source} for known, value, source in rows}))
+        echo(json.dumps({known.key: {"value": value, "from": source} for known, value, source in rows}))
         return
     for known, value, source in rows:
         shown = "-" if value is None else json.dumps(value)
-        say(f"{known.key:<10} {shown:<28} {source:<32} {known.meaning}")
-    say(f"Files: {directory / 'device.toml'}, {machine_file()}")
+        echo(f"{known.key:<10} {shown:<28} {source:<32} {known.description}")
+    echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
 
 
-def _value(known: Known, found: Settings) -> tuple[Setting | None, str]:
+def _resolve(known: settings.SettingSpec, found: settings.DeviceSettings) -> tuple[settings.SettingValue | None, str]:
     """A setting's value and where it is from. Passwords and tokens are hidden."""
     value, hide = found.value(known.key), redact_address if known.key == "upstream" else redact
     if isinstance(value, str):

@@ -8,8 +8,8 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY
-from mesh.commands.output import errors_shown, say
-from mesh.commands.publish import NobodyMet, network_options, tell_devices
+from mesh.commands.output import echo, exit_on_error
+from mesh.commands.publish import NoDeviceReached, network_options, publish_to_devices
 from mesh.core.kinds import Role
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
@@ -39,19 +39,19 @@ def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
     \b
       tapmesh staff publish staff.csv --venue ./event
     """
-    with errors_shown():
+    with exit_on_error():
         data = read_file(people, bytes_max=STAFF_CSV_BYTES_MAX, meaning="the list of staff")
         listed, pins = trio.run(record_staff, venue, read_staff(data))
         for name, pin in pins.items():
-            say(f"{pin:>8}  {name}")
-        say(f"{len(listed.cashiers)} people can sign in; {len(pins)} PINs are new, and shown this once.")
-        if all(Role.MANAGER in one.roles for one in open_authority(venue / AUTHORITY_DIRECTORY).holders()):
-            say("No device is enrolled yet: each gets the list when it joins.")
+            echo(f"{pin:>8}  {name}")
+        echo(f"{len(listed.cashiers)} people can sign in; {len(pins)} PINs are new, and shown this once.")
+        if all(Role.MANAGER in one.roles for one in open_authority(venue / AUTHORITY_DIRECTORY).active_devices()):
+            echo("No device is enrolled yet: each gets the list when it joins.")
             return
         try:
-            tell_devices(venue, peers, interface, mdns=mdns)
-        except NobodyMet:
-            say(
+            publish_to_devices(venue, peers, interface, mdns=mdns)
+        except NoDeviceReached:
+            echo(
                 f"No bar was reached, so none knows them yet. Near them: tapmesh venue publish --venue {venue}. Or "
                 f"take a file: tapmesh venue starter --venue {venue} --out staff.starter"
             )
@@ -61,10 +61,10 @@ def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
 @_VENUE
 def show(venue: Path) -> None:
     """Show who can sign in; PINs are known to nobody but them."""
-    with errors_shown():
+    with exit_on_error():
         listed = trio.run(known_staff, venue)
         if listed is None:
-            say("There is no list of staff yet, and no register asks who sells. See 'tapmesh staff publish --help'")
+            echo("There is no list of staff yet, and no register asks who sells. See 'tapmesh staff publish --help'")
             return
         for one in listed.cashiers:
-            say(f"{one.number:>4}  {one.name}")
+            echo(f"{one.number:>4}  {one.name}")

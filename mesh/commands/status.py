@@ -9,21 +9,21 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import device_directory, looks_at_a_device, show_json, show_lines
-from mesh.commands.output import errors_shown
-from mesh.shell.doctor.checks import Patient
+from mesh.commands.inspection import inspection_options, print_json, print_lines, resolve_device_directory
+from mesh.commands.output import exit_on_error
+from mesh.shell.doctor.checks import ExaminedDevice
 from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.service.status import status_on_disk
-from mesh.shell.service.status_socket import NoAnswer, NotRunning, asking
-from mesh.shell.service.status_text import Document, lines_of
+from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.shell.service.status_text import StatusDocument, format_status
 
-PATIENCE_S: Final = 10.0
-FOLLOW_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 10.0
+FOLLOW_INTERVAL_S: Final = 1.0
 EXIT_NOT_RUNNING: Final = 5
 
 
 @click.command()
-@looks_at_a_device(again="every second")
+@inspection_options(again="every second")
 @click.pass_context
 def status(context: click.Context, place: Path | None, directory: Path | None, follow: bool, as_json: bool) -> None:
     """Say what a device holds, how far its peers are, and what money is on this device only.
@@ -38,39 +38,39 @@ def status(context: click.Context, place: Path | None, directory: Path | None, f
       tapmesh status --dir ./bar-a --follow
       tapmesh status ./courier --json
     """
-    with errors_shown():
-        where = device_directory(place, directory)
+    with exit_on_error():
+        where = resolve_device_directory(place, directory)
         try:
-            for document in _asked(where, follow=follow):
-                _show(document, as_json=as_json, follow=follow)
+            for document in _poll_status(where, follow=follow):
+                _print_status(document, as_json=as_json, follow=follow)
             return
         except NotRunning:
             _require_unused(where)
-            _show(status_on_disk(where, unix_ms()), as_json=as_json, follow=False)
+            _print_status(status_on_disk(where, unix_ms()), as_json=as_json, follow=False)
         except KeyboardInterrupt:
             return
     context.exit(EXIT_NOT_RUNNING)
 
 
 def _require_unused(directory: Path) -> None:
-    process = Patient(directory, None, time.time()).running
+    process = ExaminedDevice(directory, None, time.time()).running
     if process is not None:
-        raise NoAnswer(
+        raise NoStatusResponse(
             f"process {process} has the device in {directory} open and cannot be asked: it is just starting, or is no "
             f"program that answers. That says nothing about its money. Ask again in a moment"
         )
 
 
-def _asked(directory: Path, *, follow: bool) -> Iterator[Document]:
-    with asking(directory, PATIENCE_S) as program:
-        yield program.ask()
+def _poll_status(directory: Path, *, follow: bool) -> Iterator[StatusDocument]:
+    with connect_status(directory, RESPONSE_TIMEOUT_S) as program:
+        yield program.request()
         while follow:
-            time.sleep(FOLLOW_S)
-            yield program.ask()
+            time.sleep(FOLLOW_INTERVAL_S)
+            yield program.request()
 
 
-def _show(document: Document, *, as_json: bool, follow: bool) -> None:
+def _print_status(document: StatusDocument, *, as_json: bool, follow: bool) -> None:
     if as_json:
-        show_json(document)
+        print_json(document)
     else:
-        show_lines(lines_of(document), follow=follow)
+        print_lines(format_status(document), follow=follow)

@@ -9,8 +9,8 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY
-from mesh.commands.output import errors_shown, say
-from mesh.commands.publish import network_options, tell_if_near
+from mesh.commands.output import echo, exit_on_error
+from mesh.commands.publish import network_options, try_publish
 from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
@@ -43,7 +43,7 @@ def deliver(
       tapmesh stock deliver stock.csv --venue ./event
       tapmesh stock deliver stock.csv --venue ./event --again       the same came once more
     """
-    with errors_shown():
+    with exit_on_error():
         known = trio.run(known_stock, venue)
         if not known.products:
             raise LocalError(
@@ -53,24 +53,24 @@ def deliver(
         data = read_file(delivery, bytes_max=STOCK_CSV_BYTES_MAX, meaning="the list of the delivery")
         numbers = read_stock(data, known.products, [*known.bars, *(bar for bar, _ in known.delivered)])
         if not trio.run(partial(record_delivery, venue, numbers, again=again)):
-            say("This was recorded before, so nothing changed. If the same came once more, add --again.")
+            echo("This was recorded before, so nothing changed. If the same came once more, add --again.")
             return
         bars = sorted({bar for bar, _ in numbers})
         lines = "1 line" if len(numbers) == 1 else f"{len(numbers)} lines"
-        say(f"Recorded {lines}, for {', '.join(bars)}.")
+        echo(f"Recorded {lines}, for {', '.join(bars)}.")
         if unknown := [bar for bar in bars if bar not in known.bars]:
-            say(f"No bar has this name yet, and who joins under it has that stock: {', '.join(unknown)}.")
+            echo(f"No bar has this name yet, and who joins under it has that stock: {', '.join(unknown)}.")
         unheard = "No device was reached, so the settlement service does not count it yet"
-        tell_if_near(venue, peers, interface, mdns=mdns, news="deliveries", unheard=unheard)
+        try_publish(venue, peers, interface, mdns=mdns, news="deliveries", unheard=unheard)
 
 
 @stock.command()
 @_VENUE
 def show(venue: Path) -> None:
     """Show what was delivered, as the office knows it. What is left of it says 'tapmesh settlement stock'."""
-    with errors_shown():
+    with exit_on_error():
         known = trio.run(known_stock, venue)
         if not known.delivered:
-            say("Nothing was delivered yet. See 'tapmesh stock deliver --help'")
+            echo("Nothing was delivered yet. See 'tapmesh stock deliver --help'")
         for (bar, product), number in sorted(known.delivered.items()):
-            say(f"{bar:<24}  {product:<32}  {number:>7}")
+            echo(f"{bar:<24}  {product:<32}  {number:>7}")

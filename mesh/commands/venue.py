@@ -9,37 +9,37 @@ from typing import Any
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY, FILE, describe
+from mesh.commands.device import DIRECTORY, FILE, describe_device
 from mesh.commands.document_warnings import chip_limit_lines
-from mesh.commands.join import codes, enrol_from, root, welcome
+from mesh.commands.join import codes, enrol_from_csv, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
-from mesh.commands.output import errors_shown, say
-from mesh.commands.publish import learn_first, moved, publish, say_unknown
-from mesh.commands.trust import retire_command, revoke_command, rotate_command
+from mesh.commands.output import echo, exit_on_error
+from mesh.commands.publish import moved, publish, sync_registry, warn_if_restored
+from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.vouchers import vouchers
 from mesh.core.currencies import known_currency
 from mesh.core.currency import Currency
 from mesh.core.device_name import plain_name
-from mesh.core.enrolment import make_starter
+from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
-from mesh.entries.rules import NEWEST
+from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.office.venue import (
-    accept_answer,
+    accept_response,
     allow_small_chips,
-    answer_again,
+    build_bootstrap,
     create_venue,
     edit_document,
     enrol,
-    starter,
-    take_newest_rules,
+    repeat_response,
+    upgrade_rules,
 )
 from mesh.shell.service.status_text import TEST_EVENT
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.config.automerge_document import NO_FISCAL, DocumentFields, Edit, Fiscal
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
+from mesh.views.config.document import VenueConfig
 
 _VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 _OUT = click.option("--out", type=FILE, required=True, help="New file to write.")
@@ -53,11 +53,11 @@ _ROLES = click.option(
 )
 
 
-class NoCap(LocalError):
+class ZeroCap(LocalError):
     """A cap under which no tap could take anything."""
 
 
-class UnclearEnrolment(LocalError):
+class BadEnrolmentOptions(LocalError):
     """The options of an enrolment do not fit together."""
 
 
@@ -94,19 +94,19 @@ def init(
     Keep DIRECTORY/authority off the mesh and on two disks: without its key no device can be enrolled or revoked, and
     whoever has it can enrol devices of their own.
     """
-    with errors_shown():
+    with exit_on_error():
         money, zones = known_currency(currency), _zone_names(zones)
-        cap_minor = _cap_minor(money, cap)
-        fields = DocumentFields(name, money.code, money.exponent, zones, cap_minor, b"", b"")
+        cap_minor = _parse_cap(money, cap)
+        fields = ConfigFields(name, money.code, money.exponent, zones, cap_minor, b"", b"")
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
-        document = trio.run(edit_document, directory, Edit())
-    say(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
+        document = trio.run(edit_document, directory, ConfigEdit())
+    echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
-        say(TEST_EVENT)
-    say(f"At most {money.format(cap_minor)} a tap; zones: {', '.join(sorted(set(zones)))}.")
+        echo(TEST_EVENT)
+    echo(f"At most {money.format(cap_minor)} a tap; zones: {', '.join(sorted(set(zones)))}.")
     for line in chip_limit_lines(document):
-        say(line)
-    say(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
+        echo(line)
+    echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
 
 @venue.command("enrol")
@@ -140,11 +140,11 @@ def enrol_command(
     """
     granted = frozenset(map(Role, roles))
     one = (request, out, directory)
-    with errors_shown():
-        learn_first(venue)
+    with exit_on_error():
+        sync_registry(venue)
         match name, listed["source"]:
             case None, Path() as source if not granted and one == (None, None, None):
-                enrol_from(venue, source, listed["page"], listed["hours"], anew=listed["new_codes"])
+                enrol_from_csv(venue, source, listed["page"], listed["hours"], anew=listed["new_codes"])
             case str(), None if granted and (listed["page"], listed["hours"], listed["new_codes"]) == (
                 None,
                 None,
@@ -152,7 +152,7 @@ def enrol_command(
             ):
                 _enrol_one(plain_name(name), granted, venue, one)
             case _:
-                raise UnclearEnrolment(
+                raise BadEnrolmentOptions(
                     "give either NAME and --role, for one device, or --from with a list; nothing was signed"
                 )
 
@@ -162,38 +162,38 @@ def _enrol_one(
 ) -> None:
     match given:
         case None, None, Path() as directory:
-            _enrol_here(name, granted, venue, directory)
+            _enrol_locally(name, granted, venue, directory)
         case Path() as request, Path() as out, None:
             _enrol_by_file(name, granted, venue, request, out)
         case _:
-            raise UnclearEnrolment("give either --request and --out, or --device; nothing was signed")
+            raise BadEnrolmentOptions("give either --request and --out, or --device; nothing was signed")
 
 
 def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request: Path, out: Path) -> None:
     asked = read_request(request)
     if asked.name != name:
-        raise UnclearEnrolment(f"that request is for {asked.name!r}, not for {name!r}; nothing was signed")
+        raise BadEnrolmentOptions(f"that request is for {asked.name!r}, not for {name!r}; nothing was signed")
     require_absent(out)
     certificate, answer = trio.run(enrol, venue, asked, roles)
     write_new_file(out, answer, private=True)
-    say(f"Signed: {describe(certificate)}")
-    say(f"Compare that fingerprint with the device's screen, then there: tapmesh device accept {out.name} --dir ...")
+    echo(f"Signed: {describe_device(certificate)}")
+    echo(f"Compare that fingerprint with the device's screen, then there: tapmesh device accept {out.name} --dir ...")
 
 
-def _enrol_here(name: str, roles: frozenset[Role], venue: Path, directory: Path) -> None:
+def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Path) -> None:
     open_authority(venue / AUTHORITY_DIRECTORY)  # before keys are made for an event that is not there
     require_no_certificate(directory)
     # A request without a certificate is what an enrolment that was refused or interrupted leaves: go on from there.
     waiting = directory / REQUEST_FILE
     asked = read_request(waiting) if waiting.exists() else make_device(directory, name)
     if asked.name != name:
-        raise UnclearEnrolment(
+        raise BadEnrolmentOptions(
             f"{directory} waits to be enrolled as {asked.name!r}, not as {name!r}; nothing was signed"
         )
     certificate, answer = trio.run(enrol, venue, asked, roles)
-    _accepted, entries = accept_answer(directory, answer)
-    say(f"Enrolled: {describe(certificate)}")
-    say(f"In {directory}; {entries} entries of the venue are there before doors.")
+    _accepted, entries = accept_response(directory, answer)
+    echo(f"Enrolled: {describe_device(certificate)}")
+    echo(f"In {directory}; {entries} entries of the venue are there before doors.")
 
 
 @venue.command()
@@ -202,12 +202,12 @@ def _enrol_here(name: str, roles: frozenset[Role], venue: Path, directory: Path)
 @_OUT
 def answer(name: str, venue: Path, out: Path) -> None:
     """Write the answer for an enrolled device NAME once more: its file was lost on the way."""
-    with errors_shown():
+    with exit_on_error():
         require_absent(out)
-        learn_first(venue)
-        certificate, data = trio.run(answer_again, venue, plain_name(name))
+        sync_registry(venue)
+        certificate, data = trio.run(repeat_response, venue, plain_name(name))
         write_new_file(out, data, private=True)
-    say(f"Written for {describe(certificate)}: only that device can use it.")
+    echo(f"Written for {describe_device(certificate)}: only that device can use it.")
 
 
 @venue.command("starter")
@@ -215,11 +215,11 @@ def answer(name: str, venue: Path, out: Path) -> None:
 @_OUT
 def starter_command(venue: Path, out: Path) -> None:
     """Write what devices enrolled earlier have not got yet; they take it with 'tapmesh device load'."""
-    with errors_shown():
+    with exit_on_error():
         require_absent(out)
-        runs = trio.run(starter, venue)
-        write_new_file(out, make_starter(runs), private=True)
-    say(f"Written to {out}. It is for devices of this venue only: it holds the key under which card ids are hashed.")
+        runs = trio.run(build_bootstrap, venue)
+        write_new_file(out, encode_bootstrap_bundle(runs), private=True)
+    echo(f"Written to {out}. It is for devices of this venue only: it holds the key under which card ids are hashed.")
 
 
 @venue.command()
@@ -238,7 +238,7 @@ def starter_command(venue: Path, out: Path) -> None:
 )
 @click.option(
     "--fiscal",
-    type=click.Choice([*(country.value for country in Fiscal), NO_FISCAL]),
+    type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
     help="The country whose fiscal API hears of each sale. Registers then warn, and stop, where sales are not sent for "
     "a day.",
 )
@@ -253,55 +253,55 @@ def edit(
     newest_rules: bool,
 ) -> None:
     """Change the venue document. Devices hear of it from 'tapmesh venue publish', or take a starter by file."""
-    with errors_shown():
+    with exit_on_error():
         if allow_ntag:
             trio.run(allow_small_chips, venue)
         if newest_rules:
-            trio.run(take_newest_rules, venue)
+            trio.run(upgrade_rules, venue)
         cap_minor = None
         # Adding a zone must work without a valid document: two offices may have removed all zones between them.
         if cap is not None or fiscal is not None:
-            document = trio.run(edit_document, venue, Edit())
-            cap_minor = None if cap is None else _cap_minor(document.currency, cap)
+            document = trio.run(edit_document, venue, ConfigEdit())
+            cap_minor = None if cap is None else _parse_cap(document.currency, cap)
             if fiscal == (NO_FISCAL if document.fiscal is None else document.fiscal.value):
                 fiscal = None  # It says so already, and a venue elsewhere has no such field at all.
-        change = Edit(
+        change = ConfigEdit(
             per_tap_cap_minor=cap_minor,
             zones_added=_zone_names(added),
             zones_removed=_zone_names(removed),
             fiscal=fiscal,
         )
         document = trio.run(partial(edit_document, venue, change))
-    _say_document(document)
-    if allow_ntag or newest_rules or change != Edit():
-        say(f"The devices do not know of it yet. Tell them: tapmesh venue publish --venue {venue}")
+    _print_configuration(document)
+    if allow_ntag or newest_rules or change != ConfigEdit():
+        echo(f"The devices do not know of it yet. Tell them: tapmesh venue publish --venue {venue}")
 
 
 @venue.command()
 @_VENUE
 def show(venue: Path) -> None:
     """Show the venue document and every device that was enrolled."""
-    with errors_shown():
-        learn_first(venue)
+    with exit_on_error():
+        sync_registry(venue)
         authority = open_authority(venue / AUTHORITY_DIRECTORY)
-        document = trio.run(edit_document, venue, Edit())
-    say_unknown(venue)
+        document = trio.run(edit_document, venue, ConfigEdit())
+    warn_if_restored(venue)
     if authority.root.is_test:
-        say(TEST_EVENT)
-    say(f"Venue fingerprint {authority.root.fingerprint}")
-    _say_document(document)
-    revoked = {statement.serial: statement.number for statement in authority.statements()}
-    holding = {certificate.serial for certificate in authority.holders()}
+        echo(TEST_EVENT)
+    echo(f"Venue fingerprint {authority.root.fingerprint}")
+    _print_configuration(document)
+    revoked = {statement.serial: statement.number for statement in authority.revocations()}
+    holding = {certificate.serial for certificate in authority.active_devices()}
     for certificate in sorted(authority.issued(), key=lambda issued: issued.name):
         number = revoked.get(certificate.serial)
         retired = "" if certificate.serial in holding else ", retired"
-        say(f"  {describe(certificate)}{retired if number is None else f', REVOKED by statement {number}'}")
+        echo(f"  {describe_device(certificate)}{retired if number is None else f', REVOKED by statement {number}'}")
 
 
-def _cap_minor(currency: Currency, text: str) -> int:
+def _parse_cap(currency: Currency, text: str) -> int:
     cap_minor = currency.parse(text)
     if cap_minor == 0:
-        raise NoCap(
+        raise ZeroCap(
             f"--per-tap-cap {text} would let no tap take anything; nothing was changed. Give the most one may take"
         )
     return cap_minor
@@ -311,12 +311,12 @@ def _zone_names(typed: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(map(plain_name, typed))
 
 
-def _say_document(document: VenueDocument) -> None:
-    say(f"{document.name}: at most {document.currency.format(document.per_tap_cap_minor)} a tap")
-    say(f"Zones: {', '.join(document.zones)}")
+def _print_configuration(document: VenueConfig) -> None:
+    echo(f"{document.name}: at most {document.currency.format(document.per_tap_cap_minor)} a tap")
+    echo(f"Zones: {', '.join(document.zones)}")
     if document.fiscal is not None:
-        say(f"Each sale goes to the fiscal API of {document.fiscal.name}, within a day")
-    if document.rules < NEWEST:
-        say(f"Money is counted by rules {document.rules}, as earlier versions do: 'tapmesh venue edit --newest-rules'")
+        echo(f"Each sale goes to the fiscal API of {document.fiscal.name}, within a day")
+    if document.rules < RULES_LATEST:
+        echo(f"Money is counted by rules {document.rules}, as earlier versions do: 'tapmesh venue edit --newest-rules'")
     for line in limit_lines(document):
-        say(line)
+        echo(line)

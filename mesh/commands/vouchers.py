@@ -8,11 +8,11 @@ import click
 import trio
 
 from mesh.commands.device import DIRECTORY, FILE
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.limits import VOUCHERS_MAX
 from mesh.shell.office.vouchers import make_vouchers
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.register.voucher_number import grouped
+from mesh.views.register.voucher_number import group_digits
 
 
 @click.command()
@@ -28,12 +28,12 @@ def vouchers(count: int, worth: str, venue: Path, out: Path) -> None:
     \b
       tapmesh venue vouchers 200 10.00 --venue ./event --out vouchers.csv
     """
-    with errors_shown():
+    with exit_on_error():
         require_absent(out)
         made = trio.run(make_vouchers, venue, count, worth)
         each = made.currency.format(made.worth_minor)
         amount = each.removeprefix(f"{made.currency.code} ")
-        rows = ["number,worth", *(f"{grouped(number)},{amount}" for number in made.numbers)]
+        rows = ["number,worth", *(f"{group_digits(number)},{amount}" for number in made.numbers)]
         write_new_file(out, "\r\n".join([*rows, ""]).encode(), private=True)
-    say(f"{count} vouchers of {each} are in {out}, {made.currency.format(count * made.worth_minor)} together.")
-    say("Keep that file like cash: whoever has a number can buy with it.")
+    echo(f"{count} vouchers of {each} are in {out}, {made.currency.format(count * made.worth_minor)} together.")
+    echo("Keep that file like cash: whoever has a number can buy with it.")

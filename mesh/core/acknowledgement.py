@@ -19,12 +19,12 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
-from mesh.core.settlement_signature import fields_of_word, sign_word, signer_of_word
+from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.limits import ENTRY_SEQ_MAX, RECEIPT_BYTES_MAX, RECEIPT_SET_ASIDE_IDS_MAX
+from mesh.limits import ACK_BYTES_MAX, ACK_QUARANTINED_IDS_MAX, ENTRY_SEQ_MAX
 
-RECEIPT_VERSION: Final = 1
+ACKNOWLEDGEMENT_VERSION: Final = 1
 STORE_EPOCH_BYTES: Final = 16
 COUNT_MAX: Final = 2**53
 """Largest count or sum; the largest integer every JSON reader keeps exact."""
@@ -35,7 +35,7 @@ class BadReceipt(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class Receipt:
+class Acknowledgement:
     """What the service says about the chain of `log_id` that ends in `head_id`, genesis included."""
 
     log_id: bytes
@@ -50,7 +50,7 @@ class Receipt:
     set_aside_count: int
     set_aside: tuple[bytes, ...]
     """Ids of stored entries of the chain that are not in order (malformed body, missing role, bad signature), by seq;
-    the first `RECEIPT_SET_ASIDE_IDS_MAX` of `set_aside_count`."""
+    the first `ACK_QUARANTINED_IDS_MAX` of `set_aside_count`."""
     store_epoch: bytes
     """Names one life of the service's database: after a backup was restored, earlier receipts may promise too much."""
     certificate: bytes
@@ -61,19 +61,19 @@ class Receipt:
 
 
 @dataclass(frozen=True, slots=True)
-class VerifiedReceipt:
+class VerifiedAcknowledgement:
     """A receipt whose certificate and signature were checked, and who signed it."""
 
-    receipt: Receipt
+    receipt: Acknowledgement
     signer: DeviceCertificate
     data: bytes
 
 
-def sign_receipt(sign: SignStatement, receipt: Receipt) -> bytes:
+def sign_acknowledgement(sign: SignStatement, receipt: Acknowledgement) -> bytes:
     """The bytes of a receipt. `sign` is the settlement device's log key, the one `receipt.certificate` binds."""
-    _check(receipt)
+    _validate(receipt)
     fields = (
-        RECEIPT_VERSION,
+        ACKNOWLEDGEMENT_VERSION,
         receipt.log_id,
         receipt.head_seq,
         receipt.head_id,
@@ -85,12 +85,12 @@ def sign_receipt(sign: SignStatement, receipt: Receipt) -> bytes:
         receipt.store_epoch,
         receipt.certificate,
     )
-    return sign_word(sign, Domain.RECEIPT, fields)
+    return sign_service_statement(sign, Domain.RECEIPT, fields)
 
 
-def decode_receipt(data: bytes) -> Receipt:
+def decode_acknowledgement(data: bytes) -> Acknowledgement:
     """Parse a receipt strictly, or raise a `PeerError`. Signature and certificate are not checked."""
-    match fields_of_word(data, bytes_max=RECEIPT_BYTES_MAX):
+    match decode_service_statement(data, bytes_max=ACK_BYTES_MAX):
         case [
             int(version),
             bytes(log_id),
@@ -110,26 +110,26 @@ def decode_receipt(data: bytes) -> Receipt:
     integers = (version, head_seq, count, sum_minor, verified_up_to, set_aside_count)
     if any(isinstance(value, bool) for value in integers):
         raise BadReceipt("a receipt's numbers are integers")
-    if version != RECEIPT_VERSION:
+    if version != ACKNOWLEDGEMENT_VERSION:
         raise BadReceipt(f"receipt version {version} is not known here")
     ids = tuple(identifier for identifier in set_aside if isinstance(identifier, bytes))
     if len(ids) != len(set_aside):
         raise BadReceipt("entries set aside are named by their ids")
-    receipt = Receipt(
+    receipt = Acknowledgement(
         log_id, head_seq, head_id, count, sum_minor, verified_up_to, set_aside_count, ids, epoch, certificate
     )
-    _check(receipt)
+    _validate(receipt)
     return receipt
 
 
-def verify_receipt(data: bytes, root: VenueRoot) -> VerifiedReceipt:
+def verify_acknowledgement(data: bytes, root: VenueRoot) -> VerifiedAcknowledgement:
     """Check everything about a receipt from the venue root alone, or raise a `PeerError`."""
-    receipt = decode_receipt(data)
-    signer = signer_of_word(data, receipt.certificate, Domain.RECEIPT, root)
-    return VerifiedReceipt(receipt, signer, data)
+    receipt = decode_acknowledgement(data)
+    signer = verify_service_statement(data, receipt.certificate, Domain.RECEIPT, root)
+    return VerifiedAcknowledgement(receipt, signer, data)
 
 
-def _check(receipt: Receipt) -> None:
+def _validate(receipt: Acknowledgement) -> None:
     lengths = (len(receipt.log_id), len(receipt.head_id), len(receipt.store_epoch))
     if lengths != (LOG_ID_BYTES, ID_BYTES, STORE_EPOCH_BYTES):
         raise BadReceipt("log id, head id or store epoch has the wrong length")
@@ -142,7 +142,7 @@ def _check(receipt: Receipt) -> None:
     ids = receipt.set_aside
     if any(len(identifier) != ID_BYTES for identifier in ids) or len(set(ids)) != len(ids):
         raise BadReceipt("entries set aside are named by different ids of 32 bytes")
-    if not len(ids) == min(receipt.set_aside_count, RECEIPT_SET_ASIDE_IDS_MAX):
-        raise BadReceipt(f"the first {RECEIPT_SET_ASIDE_IDS_MAX} entries set aside are named, no more and no fewer")
+    if not len(ids) == min(receipt.set_aside_count, ACK_QUARANTINED_IDS_MAX):
+        raise BadReceipt(f"the first {ACK_QUARANTINED_IDS_MAX} entries set aside are named, no more and no fewer")
     if receipt.set_aside_count > receipt.head_seq + 1:
         raise BadReceipt("more entries are set aside than the chain has")

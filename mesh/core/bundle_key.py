@@ -44,7 +44,7 @@ class BadBundleKey(PeerError):
     """The body of a BUNDLE_KEY entry breaks a rule; the entry counts for nothing."""
 
 
-class NoBoxForIt(PeerError):
+class UnusableLinkKey(PeerError):
     """A device's certificate has a link key for which nothing can be sealed."""
 
 
@@ -87,7 +87,7 @@ def seal_for(key: bytes, link_key: bytes, seed: bytes) -> bytes:
     try:
         public_key = nacl.bindings.crypto_sign_ed25519_pk_to_curve25519(link_key)
     except nacl.exceptions.RuntimeError as error:
-        raise NoBoxForIt(
+        raise UnusableLinkKey(
             "nothing can be sealed for a link key that is no point of the curve's main subgroup"
         ) from error
     one_time_public, one_time_secret = nacl.bindings.crypto_box_seed_keypair(seed)

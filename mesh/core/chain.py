@@ -2,7 +2,8 @@
 
 Rules, in the order in which they are checked:
 
-1. A run has 1 to `RUN_ENTRIES_MAX` entries and at most `RUN_BYTES_MAX` bytes (or is one entry), canonically encoded.
+1. A run has 1 to `BATCH_ENTRIES_MAX` entries and at most `BATCH_BYTES_MAX` bytes (or is one entry), canonically
+encoded.
 2. Each entry is the deterministic encoding of seven fields in range (:mod:`mesh.core.entry`).
 3. Entry 0 is a genesis: kind GENESIS, prev zero, a body that names a certificate of this venue; it names its log.
 4. Every entry names this log (:class:`WrongLog`).
@@ -24,18 +25,8 @@ from typing import Final, TypeAlias, cast
 
 import cbor2
 
+from mesh.core import codec
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
-from mesh.core.codec import (
-    NotCanonical,
-    TooLarge,
-    Value,
-    are_canonical,
-    array_header,
-    decode_all_unchecked,
-    decode_array,
-    decode_unchecked,
-    encode,
-)
 from mesh.core.entry import (
     ID_BYTES,
     LOG_ID_BYTES,
@@ -49,12 +40,12 @@ from mesh.core.entry import (
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import (
+    BATCH_BYTES_MAX,
+    BATCH_ENTRIES_MAX,
     ENTRY_BODY_BYTES_MAX,
     ENTRY_BYTES_MAX,
     ENTRY_SEQ_MAX,
     KNOWN_HEADS_MAX,
-    RUN_BYTES_MAX,
-    RUN_ENTRIES_MAX,
 )
 
 Fields: TypeAlias = tuple[int, bytes, int, bytes, int, int, bytes]
@@ -89,7 +80,7 @@ class KnownHead:
     seq: int
     id: bytes
 
-    def as_value(self) -> Value:
+    def as_value(self) -> codec.Value:
         """``[log_id(16), seq, id(32)]``; :func:`parse_known_head` reads it."""
         return [self.log_id, self.seq, self.id]
 
@@ -107,7 +98,7 @@ class Genesis:
 
 
 @dataclass(frozen=True, slots=True)
-class PackedRun:
+class PackedBatch:
     """What is kept of a run while it waits for the disk: its place and its bytes, nothing decoded."""
 
     log_id: bytes
@@ -119,7 +110,7 @@ class PackedRun:
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class EntryBatch:
     """A contiguous piece of one log whose links are checked. `entries`, `fields` and `ids` have equal length."""
 
     log_id: bytes
@@ -131,12 +122,12 @@ class Run:
 
     @property
     def blob(self) -> bytes:
-        """The run as it travels and is stored; see :func:`encode_run`."""
-        return encode_run(self.entries) if self.received is None else self.received
+        """The run as it travels and is stored; see :func:`encode_batch`."""
+        return encode_batch(self.entries) if self.received is None else self.received
 
-    def packed(self) -> PackedRun:
+    def packed(self) -> PackedBatch:
         """The run without what was decoded of it."""
-        return PackedRun(self.log_id, self.first_seq, self.last_seq, self.prev, self.tip_id, self.blob)
+        return PackedBatch(self.log_id, self.first_seq, self.last_seq, self.prev, self.tip_id, self.blob)
 
     @property
     def first_seq(self) -> int:
@@ -154,19 +145,19 @@ class Run:
     def tip_id(self) -> bytes:
         return self.ids[-1]
 
-    def tail(self, count: int) -> Run:
+    def tail(self, count: int) -> EntryBatch:
         """The same run without its first `count` entries."""
-        return Run(self.log_id, self.entries[count:], self.fields[count:], self.ids[count:])
+        return EntryBatch(self.log_id, self.entries[count:], self.fields[count:], self.ids[count:])
 
-    def front(self, count: int) -> Run:
+    def front(self, count: int) -> EntryBatch:
         """The first `count` entries."""
-        return Run(self.log_id, self.entries[:count], self.fields[:count], self.ids[:count])
+        return EntryBatch(self.log_id, self.entries[:count], self.fields[:count], self.ids[:count])
 
 
 def encode_genesis(certificate_der: bytes, nonce: bytes, lane: Lane, known_heads: Sequence[KnownHead]) -> bytes:
     """The body of entry 0: [certificate, nonce(16), lane, [[log_id, seq, id], ...]]."""
-    heads: Value = [head.as_value() for head in known_heads[-KNOWN_HEADS_MAX:]]
-    return encode([certificate_der, nonce, int(lane), heads])
+    heads: codec.Value = [head.as_value() for head in known_heads[-KNOWN_HEADS_MAX:]]
+    return codec.encode([certificate_der, nonce, int(lane), heads])
 
 
 def parse_genesis(entry: bytes, root: VenueRoot) -> Genesis:
@@ -174,7 +165,7 @@ def parse_genesis(entry: bytes, root: VenueRoot) -> Genesis:
     decoded = decode_entry(entry)
     if decoded.seq != 0 or decoded.kind != Kind.GENESIS or decoded.prev != NO_PREV:
         raise BadGenesis("a log begins with a genesis at seq 0 that follows nothing")
-    match decode_array(decoded.body, bytes_max=ENTRY_BODY_BYTES_MAX):
+    match codec.decode_array(decoded.body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(der), bytes(nonce), int(lane), list(heads)] if len(nonce) == NONCE_BYTES:
             pass
         case _:
@@ -197,36 +188,36 @@ def parse_known_head(value: object) -> KnownHead:
             raise BadGenesis("an earlier head is [log_id(16), seq, id(32)]")
 
 
-def encode_run(entries: Sequence[bytes]) -> bytes:
+def encode_batch(entries: Sequence[bytes]) -> bytes:
     """A CBOR sequence (RFC 8742) of byte strings: two runs that follow each other join by joining their bytes."""
-    return cbor2.dumps(list(entries))[len(array_header(len(entries))) :]
+    return cbor2.dumps(list(entries))[len(codec.array_header(len(entries))) :]
 
 
-def split_run(count: int, blob: bytes) -> list[bytes]:
+def split_batch(count: int, blob: bytes) -> list[bytes]:
     """Rule 1: the entries of an encoded run, or a `PeerError`."""
-    if not 1 <= count <= RUN_ENTRIES_MAX:
-        raise BadField(f"a run has 1 to {RUN_ENTRIES_MAX} entries, not {count}")
-    if len(blob) > (RUN_BYTES_MAX if count > 1 else ENTRY_BYTES_MAX + 8):
-        raise TooLarge(f"a run of {len(blob)} bytes where at most {RUN_BYTES_MAX} are allowed")
-    data = array_header(count) + blob
-    entries = decode_unchecked(data)
+    if not 1 <= count <= BATCH_ENTRIES_MAX:
+        raise BadField(f"a run has 1 to {BATCH_ENTRIES_MAX} entries, not {count}")
+    if len(blob) > (BATCH_BYTES_MAX if count > 1 else ENTRY_BYTES_MAX + 8):
+        raise codec.TooLarge(f"a run of {len(blob)} bytes where at most {BATCH_BYTES_MAX} are allowed")
+    data = codec.array_header(count) + blob
+    entries = codec.decode_unchecked(data)
     if type(entries) is not list or set(map(type, entries)) != {bytes} or cbor2.dumps(entries) != data:
-        raise NotCanonical("a run is a sequence of canonical byte strings")
+        raise codec.NotCanonical("a run is a sequence of canonical byte strings")
     return entries
 
 
-def check_run(log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> Run:
+def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> EntryBatch:
     """Rules 2, 4, 5 and 6 over one run, or a `PeerError`. Signatures and what it follows are the caller's to check.
 
-    `received` is what :func:`split_run` made the entries of, if it did.
+    `received` is what :func:`split_batch` made the entries of, if it did.
     """
     payloads = [entry[:-SIGNATURE_BYTES] for entry in entries]
-    decoded = decode_all_unchecked(payloads)
+    decoded = codec.decode_all_unchecked(payloads)
     for entry_fields in decoded:
         check_fields(entry_fields)
     fields = cast("list[Fields]", decoded)
-    if not are_canonical(fields, payloads, _PAYLOAD_HEADER):
-        raise NotCanonical("an entry is not the deterministic CBOR encoding of its fields (RFC 8949, 4.2.1)")
+    if not codec.are_canonical(fields, payloads, _PAYLOAD_HEADER):
+        raise codec.NotCanonical("an entry is not the deterministic CBOR encoding of its fields (RFC 8949, 4.2.1)")
     sha256 = hashlib.sha256
     ids = [sha256(entry).digest() for entry in entries]
     seq, prev = fields[0][2], fields[0][3]
@@ -239,15 +230,15 @@ def check_run(log_id: bytes, entries: Sequence[bytes], received: bytes | None = 
             raise BrokenLink(f"the entry at seq {seq} does not follow the one before it")
         seq += 1
         prev = identifier
-    return Run(log_id, entries, fields, ids, received)
+    return EntryBatch(log_id, entries, fields, ids, received)
 
 
-def verify_tip(run: Run, log_key: bytes) -> None:
+def verify_tip(run: EntryBatch, log_key: bytes) -> None:
     """Rule 7: the signature of the last entry; it vouches for every entry that its links reach."""
     verify_signature(run.entries[-1], log_key)
 
 
-def first_bad_signature(run: Run, log_key: bytes) -> int | None:
+def first_bad_signature(run: EntryBatch, log_key: bytes) -> int | None:
     """Verify every signature of a run; the seq of the first that fails, or None. For the background and for islands."""
     for seq, entry in enumerate(run.entries, run.first_seq):
         try:

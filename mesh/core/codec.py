@@ -43,7 +43,7 @@ def decode(data: bytes, *, bytes_max: int) -> Value:
     """Decode `data`, or raise :class:`TooLarge` or :class:`NotCanonical`; arrays come back as lists."""
     if len(data) > bytes_max:
         raise TooLarge(f"{len(data)} bytes where at most {bytes_max} are allowed")
-    value = _plain(decode_unchecked(data), CBOR_DEPTH_MAX)
+    value = _validate_types(decode_unchecked(data), CBOR_DEPTH_MAX)
     if cbor2.dumps(value) != data:
         raise NotCanonical("not the deterministic CBOR encoding of its value (RFC 8949, 4.2.1)")
     return value
@@ -112,7 +112,7 @@ def array_header(count: int) -> bytes:
     return b"\x99" + count.to_bytes(2, "big")
 
 
-def _plain(value: object, depth: int) -> Value:
+def _validate_types(value: object, depth: int) -> Value:
     if type(value) in _SCALARS:
         return cast(Value, value)
     if type(value) is not list:
@@ -121,5 +121,5 @@ def _plain(value: object, depth: int) -> Value:
         raise NotCanonical(f"nested deeper than {CBOR_DEPTH_MAX}")
     for item in value:
         if type(item) not in _SCALARS:
-            _plain(item, depth - 1)
+            _validate_types(item, depth - 1)
     return cast(Value, value)

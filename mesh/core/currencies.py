@@ -30,7 +30,7 @@ without metals, funds and codes for tests; XCG and ZWG are newer, and HRK, SLL, 
 CODES: Final = frozenset(NUMBERS)
 
 
-_NEAR: Final = 4
+_SUGGESTION_SCORE_MIN: Final = 4
 """Two letters of three in their place."""
 
 
@@ -43,14 +43,14 @@ def known_currency(text: str) -> Currency:
     code = text.strip().upper()
     if code in CODES:
         return currency_of(code)
-    nearest = max(sorted(CODES), key=lambda known: _likeness(code, known))
-    hint = f" Did you mean {nearest}?" if _likeness(code, nearest) >= _NEAR else ""
+    nearest = max(sorted(CODES), key=lambda known: _similarity(code, known))
+    hint = f" Did you mean {nearest}?" if _similarity(code, nearest) >= _SUGGESTION_SCORE_MIN else ""
     raise BadAmount(
         f"ISO 4217 has no currency {text!r}; nothing was done.{hint} Give its three letters, for example EUR"
     )
 
 
-def _likeness(code: str, known: str) -> int:
+def _similarity(code: str, known: str) -> int:
     """Counts letters that stand in their place, the first one more, and takes swapped letters for the same word."""
     if len(code) != len(known):
         return 0

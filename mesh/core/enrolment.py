@@ -32,7 +32,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX, REQUEST_BYTES_MAX
 
 REQUEST_VERSION: Final = 1
-ANSWER_VERSION: Final = 1
+RESPONSE_VERSION: Final = 1
 REQUEST_DOMAIN: Final = Domain.REQUEST.value
 
 
@@ -44,16 +44,16 @@ class NoPossession(PeerError):
     """Whoever made the request does not hold a key it names; nothing was signed."""
 
 
-class BadAnswer(PeerError):
+class BadEnrolmentResponse(PeerError):
     """The file is not an authority's answer of a shape that is known here; the device stays as it was."""
 
 
-class AnswerForAnotherDevice(PeerError):
+class ResponseForAnotherDevice(PeerError):
     """The answer's certificate binds other keys than this device's; the device stays as it was."""
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class EnrolmentRequest:
     """A checked request: both keys signed it."""
 
     name: str
@@ -66,7 +66,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class EnrolmentResponse:
     """A checked answer. `starter` holds runs as opaque bytes; the store checks them like any other run."""
 
     root: VenueRoot
@@ -83,12 +83,12 @@ def make_request(
     sign_log: SignStatement,
 ) -> bytes:
     """The bytes of a request, signed by both keys. `name` has passed :func:`check_device_name`."""
-    asked = _asked(name, link_key, log_key)
+    asked = _request_payload(name, link_key, log_key)
     proofs = [sign_link(Domain.REQUEST, asked), sign_log(Domain.REQUEST, asked)]
     return encode([REQUEST_VERSION, name, link_key, log_key, *proofs])
 
 
-def parse_request(data: bytes) -> Request:
+def parse_request(data: bytes) -> EnrolmentRequest:
     """Check shape, name and both proofs of possession, or raise a :class:`PeerError`."""
     match decode_array(data, bytes_max=REQUEST_BYTES_MAX):
         case [int(version), str(name), bytes(link_key), bytes(log_key), bytes(link_proof), bytes(log_proof)]:
@@ -104,17 +104,17 @@ def parse_request(data: bytes) -> Request:
         raise BadRequest("keys have 32 bytes and proofs 64")
     if link_key == log_key:
         raise BadRequest("link key and log key are the same key; a device has two")
-    message = REQUEST_DOMAIN + _asked(name, link_key, log_key)
+    message = REQUEST_DOMAIN + _request_payload(name, link_key, log_key)
     _require_proof(link_proof, message, link_key, "link")
     _require_proof(log_proof, message, log_key, "log")
-    return Request(name, link_key, log_key)
+    return EnrolmentRequest(name, link_key, log_key)
 
 
-def make_answer(root: VenueRoot, certificate: DeviceCertificate, starter: tuple[bytes, ...]) -> bytes:
-    return encode([ANSWER_VERSION, root.der, certificate.der, list(starter)])
+def make_response(root: VenueRoot, certificate: DeviceCertificate, starter: tuple[bytes, ...]) -> bytes:
+    return encode([RESPONSE_VERSION, root.der, certificate.der, list(starter)])
 
 
-def parse_answer(data: bytes, link_key: bytes, log_key: bytes) -> Answer:
+def parse_response(data: bytes, link_key: bytes, log_key: bytes) -> EnrolmentResponse:
     """Check an answer for the device that holds these two keys, or raise a :class:`PeerError`.
 
     That the root is the right venue's cannot be checked here: a person compares its fingerprint.
@@ -123,39 +123,39 @@ def parse_answer(data: bytes, link_key: bytes, log_key: bytes) -> Answer:
         case [int(version), bytes(root_der), bytes(device_der), list(starter)]:
             pass
         case _:
-            raise BadAnswer("an answer is [1, root certificate, device certificate, [starter runs]]")
-    if version is True or version != ANSWER_VERSION:
-        raise BadAnswer(f"an answer of version {version} is not known here: update this program")
+            raise BadEnrolmentResponse("an answer is [1, root certificate, device certificate, [starter runs]]")
+    if version is True or version != RESPONSE_VERSION:
+        raise BadEnrolmentResponse(f"an answer of version {version} is not known here: update this program")
     runs = tuple(run for run in starter if isinstance(run, bytes))
     if len(runs) != len(starter):
-        raise BadAnswer("starter runs are byte strings")
+        raise BadEnrolmentResponse("starter runs are byte strings")
     root = parse_venue_root(root_der)
     certificate = parse_device_certificate(device_der, root)
     if (certificate.link_key, certificate.log_key) != (link_key, log_key):
-        raise AnswerForAnotherDevice(
+        raise ResponseForAnotherDevice(
             f"this answer is for {certificate.name!r} ({certificate.fingerprint}), "
             f"a device with other keys than this one"
         )
-    return Answer(root, certificate, runs)
+    return EnrolmentResponse(root, certificate, runs)
 
 
-def make_starter(runs: tuple[bytes, ...]) -> bytes:
+def encode_bootstrap_bundle(runs: tuple[bytes, ...]) -> bytes:
     """Newer starter runs for devices that were enrolled earlier: CBOR `[1, [runs]]`."""
-    return encode([ANSWER_VERSION, list(runs)])
+    return encode([RESPONSE_VERSION, list(runs)])
 
 
-def parse_starter(data: bytes) -> tuple[bytes, ...]:
+def parse_bootstrap_bundle(data: bytes) -> tuple[bytes, ...]:
     match decode_array(data, bytes_max=ENROLMENT_BYTES_MAX):
-        case [int(version), list(starter)] if version is not True and version == ANSWER_VERSION:
+        case [int(version), list(starter)] if version is not True and version == RESPONSE_VERSION:
             runs = tuple(run for run in starter if isinstance(run, bytes))
         case _:
-            raise BadAnswer("a starter file is [1, [runs]]")
+            raise BadEnrolmentResponse("a starter file is [1, [runs]]")
     if len(runs) != len(starter):
-        raise BadAnswer("starter runs are byte strings")
+        raise BadEnrolmentResponse("starter runs are byte strings")
     return runs
 
 
-def _asked(name: str, link_key: bytes, log_key: bytes) -> bytes:
+def _request_payload(name: str, link_key: bytes, log_key: bytes) -> bytes:
     return encode([REQUEST_VERSION, name, link_key, log_key])
 
 

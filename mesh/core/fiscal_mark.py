@@ -21,7 +21,7 @@ from mesh.core.certificate import SERIAL_BITS_MAX, DeviceCertificate, VenueRoot
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.revocation import encode_serial
-from mesh.core.settlement_signature import fields_of_word, sign_word, signer_of_word
+from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
 from mesh.limits import (
@@ -145,12 +145,12 @@ def sign_mark(sign: SignStatement, mark: FiscalMark, certificate: bytes) -> byte
     """The bytes of a mark. `sign` is the settlement device's log key, the one that `certificate` (DER) binds."""
     fields = mark.as_value()
     read_mark(fields)
-    return sign_word(sign, Domain.FISCAL_MARK, [*fields, certificate])
+    return sign_service_statement(sign, Domain.FISCAL_MARK, [*fields, certificate])
 
 
 def decode_mark(data: bytes) -> tuple[FiscalMark, bytes]:
     """Parse a signed mark strictly, or raise a `PeerError`; with the certificate that it shows. Neither is checked."""
-    match fields_of_word(data, bytes_max=FISCAL_MARK_BYTES_MAX):
+    match decode_service_statement(data, bytes_max=FISCAL_MARK_BYTES_MAX):
         case [*fields, bytes(certificate)]:
             return read_mark(fields), certificate
         case _:
@@ -160,10 +160,10 @@ def decode_mark(data: bytes) -> tuple[FiscalMark, bytes]:
 def verify_mark(data: bytes, root: VenueRoot) -> VerifiedMark:
     """Check everything about a mark from the venue root alone, or raise a `PeerError`."""
     mark, certificate = decode_mark(data)
-    return VerifiedMark(mark, signer_of_word(data, certificate, Domain.FISCAL_MARK, root), data)
+    return VerifiedMark(mark, verify_service_statement(data, certificate, Domain.FISCAL_MARK, root), data)
 
 
-def read_kept_mark(data: bytes) -> FiscalMark:
+def decode_stored_mark(data: bytes) -> FiscalMark:
     """What :meth:`FiscalMark.encode` gave, or a `PeerError`."""
     return read_mark(decode_array(data, bytes_max=FISCAL_MARK_BYTES_MAX))
 

@@ -51,7 +51,7 @@ class BadCode(LocalError):
     """What was typed is not a join code; nothing was sent."""
 
 
-class NotWelcome(PeerError):
+class BadWelcomeCertificate(PeerError):
     """The certificate of whoever answered is not one that an office shows."""
 
 
@@ -118,16 +118,17 @@ def issue_welcome(key: Ed25519PrivateKey, venue_id: bytes, *, serial: int) -> by
 
 
 def welcome_venue(der: bytes) -> bytes:
-    """The venue id that a welcome certificate names, or :class:`NotWelcome`. Its pin is the caller's to check."""
+    """The venue id that a welcome certificate names, or :class:`BadWelcomeCertificate`. Its pin is the caller's to
+    check."""
     if len(der) > CERTIFICATE_BYTES_MAX:
-        raise NotWelcome(f"a certificate of {len(der)} bytes; at most {CERTIFICATE_BYTES_MAX} are allowed")
+        raise BadWelcomeCertificate(f"a certificate of {len(der)} bytes; at most {CERTIFICATE_BYTES_MAX} are allowed")
     try:
         names = x509.load_der_x509_certificate(der).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         venue_id = bytes.fromhex(str(names[0].value)) if len(names) == 1 else b""
     except _LIBRARY_ERRORS as error:
-        raise NotWelcome("the certificate is not one that an office shows to devices that join") from error
+        raise BadWelcomeCertificate("the certificate is not one that an office shows to devices that join") from error
     if len(venue_id) != hashlib.sha256().digest_size:
-        raise NotWelcome("the certificate names no venue")
+        raise BadWelcomeCertificate("the certificate names no venue")
     return venue_id
 
 
@@ -135,12 +136,12 @@ def _check_symbol(symbols: list[int]) -> int:
     """The sum of symbol i times x^(i+1): all factors differ, and none is 0 or 1."""
     total, factor = 0, 1
     for symbol in symbols:
-        factor = _times(factor, 2)
-        total ^= _times(symbol, factor)
+        factor = _gf32_multiply(factor, 2)
+        total ^= _gf32_multiply(symbol, factor)
     return total
 
 
-def _times(left: int, right: int) -> int:
+def _gf32_multiply(left: int, right: int) -> int:
     """Multiply in GF(32)."""
     product = 0
     while right:

@@ -20,7 +20,7 @@ from mesh.limits import (
 )
 
 
-class Verdict(Enum):
+class GuardAction(Enum):
     """What a wrong code led to."""
 
     GO_ON = "go on"
@@ -29,7 +29,7 @@ class Verdict(Enum):
 
 
 @dataclass(slots=True)
-class Guard:
+class JoinGuard:
     """One run of the office. `address` is the host part of a peer's address."""
 
     wrong: int = 0
@@ -54,13 +54,15 @@ class Guard:
         if not self._connected[address]:
             del self._connected[address]
 
-    def wrong_code(self, address: str) -> Verdict:
+    def wrong_code(self, address: str) -> GuardAction:
         """Somebody there gave a code that is on no sheet."""
         self.wrong += 1
         self._wrong_by[address] += 1
         if self.wrong >= JOIN_WRONG_CODES_MAX:
-            return Verdict.CLOSE
-        return Verdict.SHUT_OUT if self._wrong_by[address] == JOIN_WRONG_CODES_PER_ADDRESS_MAX else Verdict.GO_ON
+            return GuardAction.CLOSE
+        return (
+            GuardAction.SHUT_OUT if self._wrong_by[address] == JOIN_WRONG_CODES_PER_ADDRESS_MAX else GuardAction.GO_ON
+        )
 
     def may_answer(self, log_key: bytes) -> bool:
         """Whether this device is answered (once more)."""

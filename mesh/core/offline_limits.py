@@ -4,7 +4,7 @@ A wristband's *allowance* begins anew whenever a device writes it that knows the
 covers it), or that holds the service's answer about that very record. Until then each tap uses some of it up. What is
 used up is on the wristband, under the seal of whoever wrote it: counters are signed, never trusted.
 
-The venue document states the limits; what it leaves out has the value that :meth:`StatedLimits.with_cap` says. It
+The venue document states the limits; what it leaves out has the value that :meth:`ConfiguredLimits.with_cap` says. It
 states :class:`Caps` beside them, in the same way: they hold with a network too.
 """
 
@@ -16,20 +16,20 @@ from typing import Final
 
 from mesh.limits import ALLOWANCE_PERIOD_MAX, ALLOWANCE_TAPS_MAX, AMOUNT_MINOR_MAX, VELOCITY_WINDOW_S_MAX
 
-USUAL_CEILING_TAPS: Final = 3
+DEFAULT_CEILING_TAPS: Final = 3
 """A wristband spends three times the per-tap cap offline: the proportion (EUR 50 and 150) that European law has for
 contactless cards before they must prove who holds them (Delegated Regulation (EU) 2018/389, article 11)."""
-USUAL_TAPS: Final = 30
-USUAL_VELOCITY_TAPS: Final = 12
-USUAL_VELOCITY_WINDOW_S: Final = 600
-USUAL_PERIODS: Final = 1
-USUAL_TOP_UP_TAPS: Final = 10
+DEFAULT_TAPS: Final = 30
+DEFAULT_VELOCITY_TAPS: Final = 12
+DEFAULT_VELOCITY_WINDOW_S: Final = 600
+DEFAULT_PERIODS: Final = 1
+DEFAULT_TOP_UP_TAPS: Final = 10
 """A till tops up, and pays out, ten times the per-tap cap in one tap: the money of a guest who pays for his friends."""
-USUAL_TILL_TOP_UPS: Final = 2000
+DEFAULT_TILL_TOP_UPS: Final = 2000
 """Top-ups of the per-tap cap that a till takes in one period: one every 20 seconds for eleven hours."""
-USUAL_TILL_PAYOUTS: Final = 500
+DEFAULT_TILL_PAYOUTS: Final = 500
 """Payouts of the per-tap cap. They come in the last hours, and most are of small change."""
-USUAL_COPY_TAPS: Final = 3
+DEFAULT_REIMBURSEMENT_TAPS: Final = 3
 """The venue bears three times the per-tap cap of a copy's purchases: what a copy spends offline before it must ask."""
 
 
@@ -77,7 +77,7 @@ class Caps:
 
 
 @dataclass(frozen=True, slots=True)
-class StatedLimits:
+class ConfiguredLimits:
     """What a venue document says about limits and caps, by the names of its fields; None is left out."""
 
     offline_ceiling_minor: int | None = None
@@ -94,13 +94,13 @@ class StatedLimits:
 
     def with_cap(self, per_tap_cap_minor: int) -> OfflineLimits:
         """The limits that hold, with the usual value for what is left out."""
-        usual_ceiling = min(USUAL_CEILING_TAPS * per_tap_cap_minor, AMOUNT_MINOR_MAX)
+        usual_ceiling = min(DEFAULT_CEILING_TAPS * per_tap_cap_minor, AMOUNT_MINOR_MAX)
         return OfflineLimits(
             ceiling_minor=_or(self.offline_ceiling_minor, usual_ceiling),
-            taps_max=_or(self.offline_taps_max, USUAL_TAPS),
-            velocity_taps_max=_or(self.velocity_taps_max, USUAL_VELOCITY_TAPS),
-            velocity_window_s=_or(self.velocity_window_s, USUAL_VELOCITY_WINDOW_S),
-            periods=_or(self.allowance_periods, USUAL_PERIODS),
+            taps_max=_or(self.offline_taps_max, DEFAULT_TAPS),
+            velocity_taps_max=_or(self.velocity_taps_max, DEFAULT_VELOCITY_TAPS),
+            velocity_window_s=_or(self.velocity_window_s, DEFAULT_VELOCITY_WINDOW_S),
+            periods=_or(self.allowance_periods, DEFAULT_PERIODS),
             period=_or(self.period, 0),
         )
 
@@ -111,15 +111,15 @@ class StatedLimits:
             return _or(stated, min(usual_taps * per_tap_cap_minor, AMOUNT_MINOR_MAX))
 
         return Caps(
-            top_up_minor=cap(self.top_up_cap_minor, USUAL_TOP_UP_TAPS),
-            payout_minor=cap(self.payout_cap_minor, USUAL_TOP_UP_TAPS),
-            till_top_ups_minor=cap(self.till_top_ups_cap_minor, USUAL_TILL_TOP_UPS),
-            till_payouts_minor=cap(self.till_payouts_cap_minor, USUAL_TILL_PAYOUTS),
-            copy_minor=cap(self.copy_cap_minor, USUAL_COPY_TAPS),
+            top_up_minor=cap(self.top_up_cap_minor, DEFAULT_TOP_UP_TAPS),
+            payout_minor=cap(self.payout_cap_minor, DEFAULT_TOP_UP_TAPS),
+            till_top_ups_minor=cap(self.till_top_ups_cap_minor, DEFAULT_TILL_TOP_UPS),
+            till_payouts_minor=cap(self.till_payouts_cap_minor, DEFAULT_TILL_PAYOUTS),
+            copy_minor=cap(self.copy_cap_minor, DEFAULT_REIMBURSEMENT_TAPS),
         )
 
 
-USUAL: Final = StatedLimits()
+DEFAULT_LIMITS: Final = ConfiguredLimits()
 """What a document says that says nothing of limits."""
 BOUNDS: Final[dict[str, tuple[int, int]]] = {
     "offline_ceiling_minor": (0, AMOUNT_MINOR_MAX),
@@ -134,7 +134,7 @@ BOUNDS: Final[dict[str, tuple[int, int]]] = {
     "till_payouts_cap_minor": (0, AMOUNT_MINOR_MAX),
     "copy_cap_minor": (0, AMOUNT_MINOR_MAX),
 }
-"""Least and most of each field of :class:`StatedLimits`. A ceiling of nothing sends every sale to the service."""
+"""Least and most of each field of :class:`ConfiguredLimits`. A ceiling of nothing sends every sale to the service."""
 
 
 def _or(stated: int | None, usual: int) -> int:

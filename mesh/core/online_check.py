@@ -20,7 +20,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import decode_array, encode
 from mesh.core.offline_limits import Limit
-from mesh.core.settlement_signature import fields_of_word, sign_word, signer_of_word
+from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, CHECK_ANSWER_BYTES_MAX, CHECK_REQUEST_BYTES_MAX
@@ -35,7 +35,7 @@ class BadCheck(PeerError):
     """The bytes are no question or answer of this version; nothing is allowed by them."""
 
 
-class Verdict(IntEnum):
+class CheckVerdict(IntEnum):
     """What the venue's ledger says about a record. The numbers are in entries."""
 
     ALLOWED = 0
@@ -64,12 +64,12 @@ class CheckRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class CheckAnswer:
+class CheckResponse:
     """What the service says about one record of one card."""
 
     card: bytes
     record_hash: bytes
-    verdict: Verdict
+    verdict: CheckVerdict
     allowed_minor: int
     """The venue's recorded balance of the card; 0 unless it is allowed."""
     entries: int
@@ -78,10 +78,10 @@ class CheckAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class VerifiedAnswer:
+class VerifiedCheckResponse:
     """An answer whose certificate and signature were checked, and who signed it."""
 
-    answer: CheckAnswer
+    answer: CheckResponse
     signer: DeviceCertificate
     data: bytes
 
@@ -93,23 +93,23 @@ def decode_check_request(body: bytes) -> CheckRequest:
             pass
         case _:
             raise BadCheck("a question is [card(8), record_hash(32), limit]")
-    _check_subject(card, record_hash)
+    _validate_subject(card, record_hash)
     if limit not in Limit.__members__.values():
         raise BadCheck(f"limit {limit} is not known here")
     return CheckRequest(card, record_hash, Limit(limit))
 
 
-def sign_check_answer(sign: SignStatement, answer: CheckAnswer) -> bytes:
+def sign_check_response(sign: SignStatement, answer: CheckResponse) -> bytes:
     """The bytes of an answer. `sign` is the settlement device's log key, the one `answer.certificate` binds."""
-    _check(answer)
+    _validate(answer)
     verdict, allowed, entries = int(answer.verdict), answer.allowed_minor, answer.entries
     fields = (CHECK_VERSION, answer.card, answer.record_hash, verdict, allowed, entries, answer.certificate)
-    return sign_word(sign, Domain.CHECK, fields)
+    return sign_service_statement(sign, Domain.CHECK, fields)
 
 
-def decode_check_answer(data: bytes) -> CheckAnswer:
+def decode_check_response(data: bytes) -> CheckResponse:
     """Parse an answer strictly, or raise a `PeerError`. Signature and certificate are not checked."""
-    match fields_of_word(data, bytes_max=CHECK_ANSWER_BYTES_MAX):
+    match decode_service_statement(data, bytes_max=CHECK_ANSWER_BYTES_MAX):
         case [
             int(version),
             bytes(card),
@@ -126,28 +126,28 @@ def decode_check_answer(data: bytes) -> CheckAnswer:
         raise BadCheck("an answer's numbers are integers")
     if version != CHECK_VERSION:
         raise BadCheck(f"version {version} of an answer is not known here")
-    if verdict not in Verdict.__members__.values():
+    if verdict not in CheckVerdict.__members__.values():
         raise BadCheck(f"verdict {verdict} is not known here")
-    answer = CheckAnswer(card, record_hash, Verdict(verdict), allowed, entries, certificate)
-    _check(answer)
+    answer = CheckResponse(card, record_hash, CheckVerdict(verdict), allowed, entries, certificate)
+    _validate(answer)
     return answer
 
 
-def verify_check_answer(data: bytes, root: VenueRoot) -> VerifiedAnswer:
+def verify_check_response(data: bytes, root: VenueRoot) -> VerifiedCheckResponse:
     """Check everything about an answer from the venue root alone, or raise a `PeerError`."""
-    answer = decode_check_answer(data)
-    signer = signer_of_word(data, answer.certificate, Domain.CHECK, root)
-    return VerifiedAnswer(answer, signer, data)
+    answer = decode_check_response(data)
+    signer = verify_service_statement(data, answer.certificate, Domain.CHECK, root)
+    return VerifiedCheckResponse(answer, signer, data)
 
 
-def _check(answer: CheckAnswer) -> None:
-    _check_subject(answer.card, answer.record_hash)
-    if not 0 <= answer.allowed_minor <= (AMOUNT_MINOR_MAX if answer.verdict is Verdict.ALLOWED else 0):
+def _validate(answer: CheckResponse) -> None:
+    _validate_subject(answer.card, answer.record_hash)
+    if not 0 <= answer.allowed_minor <= (AMOUNT_MINOR_MAX if answer.verdict is CheckVerdict.ALLOWED else 0):
         raise BadCheck("the amount allowed is out of range, or there is one where nothing is allowed")
     if not 0 <= answer.entries <= ENTRIES_MAX:
         raise BadCheck("the number of entries is out of range")
 
 
-def _check_subject(card: bytes, record_hash: bytes) -> None:
+def _validate_subject(card: bytes, record_hash: bytes) -> None:
     if (len(card), len(record_hash)) != (CARD_BYTES, RECORD_HASH_BYTES):
         raise BadCheck("a check names a card by 8 bytes and a record by 32")

@@ -20,7 +20,7 @@ from typing import Final
 
 from mesh import limits
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.core.revocation import Revocations
@@ -134,7 +134,7 @@ class Quotas:
             usage.size_bytes += size_bytes
         return usage
 
-    def admit(self, genesis: Genesis, run: Run) -> bool:
+    def admit(self, genesis: Genesis, run: EntryBatch) -> bool:
         """Decide whether a verified run may be stored. A refused genesis is remembered for :meth:`deferred`."""
         if self.usage(genesis.certificate, genesis.lane).has_room(run.log_id, run.last_seq):
             return True
@@ -165,12 +165,12 @@ class Quotas:
         return [usage for usage in self.all() if usage.is_limited]
 
 
-def charged_bytes(run: Run) -> int:
+def charged_bytes(run: EntryBatch) -> int:
     """Return the size of a run's entries, without a genesis."""
     return sum(map(len, run.entries)) - (0 if run.first_seq else len(run.entries[0]))
 
 
-def branches_allowed(run: Run, branches: int, missing_cutoffs: Iterable[Position]) -> int:
+def branches_allowed(run: EntryBatch, branches: int, missing_cutoffs: Iterable[Position]) -> int:
     """Return how many branches a log may have once `run` adds one to its `branches`.
 
     A stolen key must not crowd out the branch that a revocation names. A run that contains the cutoff always gets a

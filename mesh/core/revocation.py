@@ -48,7 +48,7 @@ class NotTheAuthority(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class Statement:
+class RevocationStatement:
     """One checked statement. `cut` is by log id; `body` is the exact bytes, as they travel and are stored."""
 
     serial: int
@@ -57,13 +57,15 @@ class Statement:
     body: bytes
 
 
-def sign_statement(sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position]) -> bytes:
+def sign_revocation(
+    sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position]
+) -> bytes:
     """The bytes of a new statement; `sign` is Ed25519 by the venue's root key. Its limits are the caller's to keep."""
     fields = _fields(serial, number, cut)
     return encode([*fields, sign(STATEMENT_DOMAIN + encode(fields))])
 
 
-def parse_statement(body: bytes, root: VenueRoot) -> Statement:
+def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
     """Check shape, ranges and the root's signature, or raise a `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [int(version), bytes(serial), int(number), list(places), bytes(signature)] if version is not True:
@@ -72,8 +74,8 @@ def parse_statement(body: bytes, root: VenueRoot) -> Statement:
             raise BadStatement("a revocation is [1, serial, number, cut, signature]")
     if version != STATEMENT_VERSION:
         raise BadStatement(f"a revocation of version {version} is not known here: update this program")
-    cut = _cut(places)
-    statement = Statement(_serial(serial), _number(number), cut, body)
+    cut = _parse_cutoff(places)
+    statement = RevocationStatement(_serial(serial), _number(number), cut, body)
     message = STATEMENT_DOMAIN + encode(_fields(statement.serial, statement.number, cut))
     if len(signature) != SIGNATURE_BYTES:
         raise BadStatement(f"a signature has {SIGNATURE_BYTES} bytes")
@@ -107,7 +109,7 @@ def _number(number: int) -> int:
     return number
 
 
-def _cut(places: list[Value]) -> dict[bytes, Position]:
+def _parse_cutoff(places: list[Value]) -> dict[bytes, Position]:
     if len(places) > REVOCATION_CUT_LOGS_MAX:
         raise BadStatement(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs")
     cut: dict[bytes, Position] = {}
@@ -129,14 +131,14 @@ def _cut(places: list[Value]) -> dict[bytes, Position]:
 class Revocations:
     """The fold: every serial that was ever revoked, and the statements that hold now. Order makes no difference."""
 
-    def __init__(self, statements: Iterable[Statement] = ()) -> None:
-        self._holding: dict[int, dict[bytes, Statement]] = {}
+    def __init__(self, statements: Iterable[RevocationStatement] = ()) -> None:
+        self._in_force: dict[int, dict[bytes, RevocationStatement]] = {}
         for statement in statements:
             self.add(statement)
 
-    def add(self, statement: Statement) -> bool:
+    def add(self, statement: RevocationStatement) -> bool:
         """Take in a checked statement; True if it changes what holds."""
-        holding = self._holding.get(statement.serial)
+        holding = self._in_force.get(statement.serial)
         if holding is not None:
             number = next(iter(holding.values())).number
             if statement.number < number or statement.body in holding:
@@ -144,27 +146,27 @@ class Revocations:
             if statement.number == number:
                 holding[statement.body] = statement
                 return True
-        self._holding[statement.serial] = {statement.body: statement}
+        self._in_force[statement.serial] = {statement.body: statement}
         return True
 
     def __bool__(self) -> bool:
         """Whether anybody is revoked."""
-        return bool(self._holding)
+        return bool(self._in_force)
 
     def __contains__(self, serial: object) -> bool:
         """Whether the authority ever revoked the certificate with this serial number."""
-        return serial in self._holding
+        return serial in self._in_force
 
     def serials(self) -> list[int]:
-        return sorted(self._holding)
+        return sorted(self._in_force)
 
-    def holding(self, serial: int) -> tuple[Statement, ...]:
+    def holding(self, serial: int) -> tuple[RevocationStatement, ...]:
         """The statements with the highest number about a serial, by their bytes: none, one, or a contradiction."""
-        return tuple(statement for _, statement in sorted(self._holding.get(serial, {}).items()))
+        return tuple(statement for _, statement in sorted(self._in_force.get(serial, {}).items()))
 
     def number(self, serial: int) -> int:
         """The highest number heard about a serial; 0 where it was not revoked."""
-        return max((statement.number for statement in self._holding.get(serial, {}).values()), default=0)
+        return max((statement.number for statement in self._in_force.get(serial, {}).values()), default=0)
 
     def cuts(self, serial: int, log_id: bytes) -> tuple[Position | None, ...]:
         """Where the holding statements cut a log of this device; None in it is a statement that excludes the log."""

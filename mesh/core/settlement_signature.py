@@ -33,13 +33,13 @@ class BadSettlementSignature(PeerError):
     """The signature does not verify under the key that the certificate inside binds; no money is safer by it."""
 
 
-def sign_word(sign: SignStatement, domain: Domain, fields: Sequence[Value]) -> bytes:
+def sign_service_statement(sign: SignStatement, domain: Domain, fields: Sequence[Value]) -> bytes:
     """`sign` is the log key of the device whose certificate is the last of `fields`."""
     payload = encode(list(fields))
     return payload + sign(domain, payload)
 
 
-def fields_of_word(data: bytes, *, bytes_max: int) -> list[Value]:
+def decode_service_statement(data: bytes, *, bytes_max: int) -> list[Value]:
     """The payload's fields, or a `PeerError`. Signature and certificate are not checked."""
     if len(data) > bytes_max:
         raise TooLarge(f"{len(data)} bytes from the settlement service where at most {bytes_max} are allowed")
@@ -48,7 +48,7 @@ def fields_of_word(data: bytes, *, bytes_max: int) -> list[Value]:
     return decode_array(data[:-SIGNATURE_BYTES], bytes_max=bytes_max)
 
 
-def signer_of_word(data: bytes, certificate: bytes, domain: Domain, root: VenueRoot) -> DeviceCertificate:
+def verify_service_statement(data: bytes, certificate: bytes, domain: Domain, root: VenueRoot) -> DeviceCertificate:
     """Who signed `data`, whose payload ends with `certificate`; a `PeerError` where that is not the service."""
     signer = parse_device_certificate(certificate, root)
     if Role.SETTLEMENT not in signer.roles:

@@ -4,7 +4,7 @@ One key signs entries, seals cards and vouches for receipts and requests, so eve
 domain, and no domain is the beginning of another. Entries are a distinct, structured operation, because only they can
 convict: two signatures by one key at one seq of one log are a *fork proof*, whoever's mistake it was.
 
-The rules of :class:`EntryMemory`, in the order in which they are applied:
+The rules of :class:`EquivocationGuard`, in the order in which they are applied:
 
 * seq 0 opens a log: it is a genesis (kind, no log id, no prev), and its log is this signer's from then on,
 * any other entry continues a log that this signer opened itself, and no other,
@@ -27,7 +27,7 @@ from mesh.core.kinds import Kind
 from mesh.errors import LocalError
 from mesh.limits import LOGS_PER_SIGNER_MAX
 
-_UNTOUCHED: Final = (
+_ADVICE: Final = (
     "Nothing was signed, and what was signed before stays good. Start the program again: it opens new logs, and a tap "
     "that was under way is finished from its stored intent. It is a fault of the program, so please report it"
 )
@@ -74,7 +74,7 @@ class NoGenesis(RefusedToSign):
     """An entry 0 that is no genesis, or a genesis that is not entry 0."""
 
 
-class TooManyLogs(RefusedToSign):
+class TooManyOpenLogs(RefusedToSign):
     """One process opened more logs than any program has a use for."""
 
 
@@ -87,12 +87,12 @@ def encode_statement(domain: object, message: bytes) -> bytes:
     if type(domain) is not Domain:
         raise NotAStatement(
             f"asked to sign something as {domain!r}, which is neither a card, a receipt nor a request; entries are "
-            f"signed by sign_entry alone, which knows what was signed before. {_UNTOUCHED}"
+            f"signed by sign_entry alone, which knows what was signed before. {_ADVICE}"
         )
     return domain.value + message
 
 
-class EntryMemory:
+class EquivocationGuard:
     """The logs that one signer opened, and the last entry it signed in each. Use under a lock: one entry at a time."""
 
     __slots__ = ("_heads", "_opened")
@@ -122,7 +122,7 @@ class EntryMemory:
         if seq == 0:
             self._require_genesis(prev, kind)
         else:
-            self._take(log_id, seq, prev, kind)
+            self._claim_seq(log_id, seq, prev, kind)
         entry = payload + sign(SIGNATURE_DOMAIN + payload)
         identifier = entry_id(entry)
         if seq == 0:
@@ -142,36 +142,36 @@ class EntryMemory:
 
     def _require_genesis(self, prev: bytes, kind: int) -> None:
         if kind != Kind.GENESIS or prev != NO_PREV:
-            raise NoGenesis(f"asked to sign an entry 0 that does not open a log. {_UNTOUCHED}")
+            raise NoGenesis(f"asked to sign an entry 0 that does not open a log. {_ADVICE}")
         if len(self._opened) >= LOGS_PER_SIGNER_MAX:
-            raise TooManyLogs(
-                f"this program opened {LOGS_PER_SIGNER_MAX} logs since its start, where three are usual. {_UNTOUCHED}"
+            raise TooManyOpenLogs(
+                f"this program opened {LOGS_PER_SIGNER_MAX} logs since its start, where three are usual. {_ADVICE}"
             )
 
-    def _take(self, log_id: bytes, seq: int, prev: bytes, kind: int) -> None:
+    def _claim_seq(self, log_id: bytes, seq: int, prev: bytes, kind: int) -> None:
         head = self._heads.get(log_id)
         if head is None:
             raise NotOurLog(
                 f"asked to continue log {log_id.hex()}, which this process did not open. Another process, an earlier "
                 f"start or a copy of this device may have gone on in it, and a second entry at one seq would be proof "
-                f"against this device: its sales from there on would be contested. {_UNTOUCHED}"
+                f"against this device: its sales from there on would be contested. {_ADVICE}"
             )
         if seq <= head.seq:
             raise SeqAlreadySigned(
                 f"asked to sign seq {seq} of log {log_id.hex()} again, after seq {head.seq}. Two entries at one seq "
-                f"are proof against this device: its sales from there on would be contested. {_UNTOUCHED}"
+                f"are proof against this device: its sales from there on would be contested. {_ADVICE}"
             )
         if seq > head.seq + 1:
             raise SeqSkipped(
                 f"asked to sign seq {seq} of log {log_id.hex()} right after seq {head.seq}: the entries between could "
-                f"never follow, and nobody would take in the rest. {_UNTOUCHED}"
+                f"never follow, and nobody would take in the rest. {_ADVICE}"
             )
         if prev != head.id:
             raise NotTheLastEntry(
                 f"asked to sign seq {seq} of log {log_id.hex()} after another entry than the one signed before it: "
-                f"the chain would break and nothing from there on would count. {_UNTOUCHED}"
+                f"the chain would break and nothing from there on would count. {_ADVICE}"
             )
         if kind == Kind.GENESIS:
-            raise NoGenesis(f"asked to sign a genesis at seq {seq} of log {log_id.hex()}. {_UNTOUCHED}")
+            raise NoGenesis(f"asked to sign a genesis at seq {seq} of log {log_id.hex()}. {_ADVICE}")
         # Until the signature is there, the log is nobody's: if the key fails now, no second try may sign this seq.
         del self._heads[log_id]

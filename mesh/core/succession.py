@@ -18,10 +18,10 @@ from typing import Final
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import Value
-from mesh.core.settlement_signature import fields_of_word, sign_word, signer_of_word
+from mesh.core.settlement_signature import decode_service_statement, sign_service_statement, verify_service_statement
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
-from mesh.limits import RECEIPT_BYTES_MAX, STORE_EPOCHS_MAX
+from mesh.limits import ACK_BYTES_MAX, STORE_EPOCHS_MAX
 
 SUCCESSION_VERSION: Final = 1
 
@@ -44,17 +44,19 @@ def sign_succession(sign: SignStatement, epoch: bytes, superseded: Collection[by
     """Return the signed statement. `sign` is the log key that the DER `certificate` binds."""
     ordered = list[Value](sorted(superseded))
     _validate(epoch, ordered)
-    return sign_word(sign, Domain.SUCCESSION, (SUCCESSION_VERSION, epoch, ordered, certificate))
+    return sign_service_statement(sign, Domain.SUCCESSION, (SUCCESSION_VERSION, epoch, ordered, certificate))
 
 
 def verify_succession(data: bytes, root: VenueRoot) -> Succession:
     """Parse a statement and verify it against the venue's root, or raise a `PeerError`."""
-    match fields_of_word(data, bytes_max=RECEIPT_BYTES_MAX):
+    match decode_service_statement(data, bytes_max=ACK_BYTES_MAX):
         case [int(version), bytes(epoch), list(listed), bytes(certificate)] if version is not True:
             if version != SUCCESSION_VERSION:
                 raise BadSuccession(f"unknown succession version {version}")
             superseded = _validate(epoch, listed)
-            return Succession(epoch, superseded, signer_of_word(data, certificate, Domain.SUCCESSION, root), data)
+            return Succession(
+                epoch, superseded, verify_service_statement(data, certificate, Domain.SUCCESSION, root), data
+            )
         case _:
             raise BadSuccession("a succession is [version, epoch, superseded epochs, certificate]")
 

@@ -30,7 +30,7 @@ _FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
 """What a spreadsheet takes for the beginning of a formula."""
 
 
-def cell(text: str) -> str:
+def escape_formula(text: str) -> str:
     """A text of people's own for a list that we write: no spreadsheet takes it for a formula.
 
     >>> cell("=1+1"), cell("Beer")

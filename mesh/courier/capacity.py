@@ -11,11 +11,11 @@ from enum import IntEnum
 from typing import Final
 
 from mesh.core.kinds import Lane
-from mesh.courier.parcels import Name
+from mesh.courier.parcels import ChunkName
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.replication.node import Node
 
-URGENT_PIECES_PER_AUTHOR_MAX: Final = 512
+URGENT_CHUNKS_PER_AUTHOR_MAX: Final = 512
 """Further key pieces count against the manager's ordinary share."""
 
 
@@ -26,14 +26,16 @@ class _Tier(IntEnum):
     SUSPECT = 3
 
 
-def select_pieces(names: set[Name], urgent: Collection[Name], node: Node, is_safe: Callable[[Name], bool]) -> set[Name]:
+def select_chunks(
+    names: set[ChunkName], urgent: Collection[ChunkName], node: Node, is_safe: Callable[[ChunkName], bool]
+) -> set[ChunkName]:
     """Return the pieces that fit on a phone: tier by tier, and within a tier one of each author in turn."""
     if len(names) <= PARCELS_PER_PHONE_MAX:
         return names
     logs = node.frontier.logs
     suspects = {*node.revocations.serials(), *(usage.device.serial for usage in node.quotas.all() if usage.is_exceeded)}
 
-    def preference(name: Name) -> tuple[int, int, int, Name]:
+    def preference(name: ChunkName) -> tuple[int, int, int, ChunkName]:
         lane = logs[name.log_id].genesis.lane if name.log_id in logs else Lane.MONEY
         if name.last_seq == 0:  # An empty log.
             return 3, 0, 0, name
@@ -48,7 +50,7 @@ def select_pieces(names: set[Name], urgent: Collection[Name], node: Node, is_saf
         author = None if log is None else log.genesis.certificate.serial
         if author in suspects:
             tier = _Tier.SUSPECT
-        elif name in urgent and turns[_Tier.URGENT, author] < URGENT_PIECES_PER_AUTHOR_MAX:
+        elif name in urgent and turns[_Tier.URGENT, author] < URGENT_CHUNKS_PER_AUTHOR_MAX:
             tier = _Tier.URGENT
         else:
             tier = _Tier.TELEMETRY if log is not None and log.genesis.lane is Lane.TELEMETRY else _Tier.ORDINARY

@@ -9,60 +9,60 @@ import trio
 from mesh.core.chain import Genesis
 from mesh.core.entry import entry_id, verify_signature
 from mesh.core.kinds import Lane
-from mesh.courier.chunk_index import Chain, Shelf
-from mesh.courier.exchange import spans
-from mesh.courier.parcels import TIP_BYTES, Name
+from mesh.courier.chunk_index import ChunkedChain, ChunkIndex
+from mesh.courier.exchange import has_seq_range
+from mesh.courier.parcels import TIP_BYTES, ChunkName
 from mesh.errors import PeerError
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.store import RunStore
+from mesh.shell.storage.store import BatchStore
 
 
-class Library:
+class ChunkSource:
     """The logs of one open device, cut into pieces."""
 
     def __init__(self, device: Device) -> None:
         self._device = device
-        self.shelf = Shelf()
-        self._catching_up = trio.Lock()
+        self.index = ChunkIndex()
+        self._index_lock = trio.Lock()
 
-    async def catch_up(self) -> None:
+    async def update_index(self) -> None:
         """Cut what has come since the last time. At first that is everything, between taps."""
-        async with self._catching_up:
+        async with self._index_lock:
             for log in list(self._device.node.frontier.logs.values()):
-                for chain, path in self.shelf.uncut(log):
-                    await self._device.precedence.give_way()
-                    await self._device.read_store(log.log_id, partial(_extend, chain, path))
+                for chain, path in self.index.unindexed_segments(log):
+                    await self._device.precedence.yield_to_tap()
+                    await self._device.read_store(log.log_id, partial(_extend_from_store, chain, path))
                 with self._device.views.changing:
                     self._device.views.receipts.verify(log.log_id)
 
-    def lane(self, name: Name) -> Lane | None:
+    def lane(self, name: ChunkName) -> Lane | None:
         """None where nothing is held of the log."""
         log = self._device.node.frontier.logs.get(name.log_id)
         return None if log is None else log.genesis.lane
 
-    def author(self, log_id: bytes) -> str:
+    def author_name(self, log_id: bytes) -> str:
         """Whose log it is."""
         return self._device.node.frontier.logs[log_id].genesis.certificate.name
 
-    def is_safe(self, name: Name) -> bool:
+    def is_settled(self, name: ChunkName) -> bool:
         """Whether the settlement service is known to have all of it."""
         return self._device.views.receipts.covers(name.log_id, name.last_seq)
 
-    async def holds(self, name: Name) -> bool:
+    async def is_stored(self, name: ChunkName) -> bool:
         """Whether a piece is here already, judged by its last entry."""
-        if not self.shelf.knows(name) and spans(self._device.node.frontier, name):
+        if not self.index.is_known(name) and has_seq_range(self._device.node.frontier, name):
             entries = await self._device.read_entry(name.log_id, name.last_seq)
             if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in entries):
-                self.shelf.took(name)
-        return self.shelf.knows(name)
+                self.index.mark_received(name)
+        return self.index.is_known(name)
 
-    async def read(self, name: Name) -> tuple[Genesis, list[bytes]] | None:
+    async def read(self, name: ChunkName) -> tuple[Genesis, list[bytes]] | None:
         """The genesis of a piece's log, and the piece's entries; None where there is no such piece."""
         log = self._device.node.frontier.logs.get(name.log_id)
         if log is None:
             return None
-        for path in self.shelf.paths(log, name):
+        for path in self.index.paths(log, name):
             entries = await self._device.read_entries(name.log_id, path)
             if entry_id(entries[-1])[:TIP_BYTES] != name.tip:
                 continue
@@ -76,5 +76,5 @@ class Library:
         return None
 
 
-def _extend(chain: Chain, path: list[Segment], store: RunStore) -> None:
+def _extend_from_store(chain: ChunkedChain, path: list[Segment], store: BatchStore) -> None:
     chain.extend([entry for segment in path for entry in store.read_entries(chain.log_id, segment)])

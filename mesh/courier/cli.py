@@ -10,12 +10,12 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.core.kinds import Role
 from mesh.core.text import decode_text
 from mesh.errors import LocalError
 from mesh.limits import SETTINGS_BYTES_MAX
-from mesh.shell.service.program import Options, Program, check_zone, device_options, run_program
+from mesh.shell.service.program import Program, ProgramOptions, check_zone, device_options, run_program
 from mesh.shell.system.files import read_file, write_new_file
 
 
@@ -26,10 +26,10 @@ def courier() -> None:
 
 @courier.command()
 @device_options
-def run(options: Options) -> None:
+def run(options: ProgramOptions) -> None:
     """Run the courier in DIR until it is stopped. Commands on standard input: walk ZONE, status, quit."""
-    with errors_shown():
-        run_program(options, _body, role=Role.COURIER, zone_bound=True)
+    with exit_on_error():
+        run_program(options, _command_loop, role=Role.COURIER, zone_bound=True)
 
 
 @courier.command("poster")
@@ -40,22 +40,22 @@ def poster_command(settings: Path, out: Path) -> None:
 
     SETTINGS is the hostapd.conf of the bars' access points: name and password are read from it.
     """
-    from mesh.courier.poster import poster  # noqa: PLC0415
+    from mesh.courier.poster import render_poster  # noqa: PLC0415
 
-    with errors_shown():
+    with exit_on_error():
         text = decode_text(read_file(settings, bytes_max=SETTINGS_BYTES_MAX, meaning="the access point's settings"))
-        write_new_file(out, poster(text).encode("utf-8"))
-    say(f"{out}: print it, and hang it up at every bar")
+        write_new_file(out, render_poster(text).encode("utf-8"))
+    echo(f"{out}: print it, and hang it up at every bar")
 
 
-async def _body(program: Program) -> None:
-    await tell_carried(program, "carrying")
+async def _command_loop(program: Program) -> None:
+    await emit_status(program, "carrying")
     async for line in program.typed:
         match line.split(maxsplit=1):
             case ["walk", zone]:
                 await walk(program, zone)
             case ["status"]:
-                await tell_carried(program, "status")
+                await emit_status(program, "status")
             case ["quit"]:
                 return
             case _:
@@ -70,10 +70,10 @@ async def walk(program: Program, zone: str) -> None:
         program.emit("refused", str(error), reason=str(error))
         return
     await program.network.move(zone)
-    await tell_carried(program, "walked")
+    await emit_status(program, "walked")
 
 
-async def tell_carried(program: Program, event: str) -> None:
+async def emit_status(program: Program, event: str) -> None:
     """Say where this courier is and how much it carries; what it says is on its disk."""
     device, zone = program.device, program.device.node.zone
     entries, size = await device.replica.read(lambda store: store.size())

@@ -14,12 +14,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesh.core.bundle_key import BOX_BYTES, KEY_BYTES, KEY_ID_BYTES, SEED_BYTES, KeyName, NoBoxForIt, open_box, seal_for
+from mesh.core.bundle_key import (
+    BOX_BYTES,
+    KEY_BYTES,
+    KEY_ID_BYTES,
+    SEED_BYTES,
+    KeyName,
+    UnusableLinkKey,
+    open_box,
+    seal_for,
+)
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.revocation import encode_serial
 from mesh.courier.parcels import NONCE_BYTES, PARCEL_VERSION, BadParcel, UnknownKey, split_parcel
-from mesh.limits import PHONES_ASK_BYTES_MAX
+from mesh.limits import PHONES_INVENTORY_BYTES_MAX
 
 ENVELOPE_RECIPIENTS_MAX: Final = 1536
 """With this many boxes, the largest parcel still fits into one request of a phone."""
@@ -44,7 +53,7 @@ def make_envelope_key(recipients: Iterable[DeviceCertificate], random_bytes: Cal
     key = random_bytes(KEY_BYTES)
     boxes: list[Value] = []
     for recipient in recipients:
-        with suppress(NoBoxForIt):
+        with suppress(UnusableLinkKey):
             boxes.append([encode_serial(recipient.serial), seal_for(key, recipient.link_key, random_bytes(SEED_BYTES))])
     return EnvelopeKey(key, boxes)
 
@@ -56,8 +65,8 @@ def is_envelope(data: bytes) -> bool:
 
 def unwrap(envelope: bytes, serial: int, link_seed: bytes) -> tuple[bytes, dict[bytes, bytes]]:
     """Return the parcel in an envelope, and its key by id. Raise `UnknownKey` if this device is not a recipient."""
-    _, _, content = split_parcel(envelope, PHONES_ASK_BYTES_MAX)
-    match decode_array(content, bytes_max=PHONES_ASK_BYTES_MAX):
+    _, _, content = split_parcel(envelope, PHONES_INVENTORY_BYTES_MAX)
+    match decode_array(content, bytes_max=PHONES_INVENTORY_BYTES_MAX):
         case [list(boxes), bytes(parcel)] if len(boxes) <= ENVELOPE_RECIPIENTS_MAX:
             identifier, _, _ = split_parcel(parcel)
         case _:

@@ -23,15 +23,15 @@ from typing import Final
 
 from mesh.core.bundle_key import KeyName, SealedKeys, decode_sealed_keys, key_id, open_boxes
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Genesis, encode_run
+from mesh.core.chain import Genesis, encode_batch
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind
-from mesh.courier.chunk_index import KEY_PIECE_KINDS, is_manager_log
+from mesh.courier.chunk_index import KEY_CHUNK_KINDS, is_manager_log
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, is_envelope, make_envelope_key, unwrap
-from mesh.courier.parcels import NONCE_BYTES, Name, seal, unseal
+from mesh.courier.parcels import NONCE_BYTES, ChunkName, decrypt_chunk, encrypt_chunk
 from mesh.errors import PeerError
-from mesh.replication.events import Brought
-from mesh.views.device_views import Views
+from mesh.replication.events import BatchImported
+from mesh.views.device_views import DeviceViews
 
 _BOOTSTRAP_DOMAIN: Final = b"tapmesh/bootstrap-key/1"
 
@@ -44,12 +44,13 @@ def bootstrap_key(card_id_key: bytes, venue_id: bytes) -> bytes:
 class Keyring:
     """One device's keys for parcels.
 
-    :meth:`sealer` and :meth:`opener` read the views and return the expensive work as a function, to run in a thread.
+    :meth:`encryptor` and :meth:`decryptor` read the views and return the expensive work as a function, to run in a
+    thread.
     """
 
     def __init__(
         self,
-        views: Views,
+        views: DeviceViews,
         root: VenueRoot,
         certificate: DeviceCertificate,
         link_seed: bytes,
@@ -65,7 +66,7 @@ class Keyring:
         self._envelope_key = cache(partial(make_envelope_key, self._recipients, random_bytes))
 
     @property
-    def can_seal(self) -> bool:
+    def can_encrypt(self) -> bool:
         """False on a courier or revoked device, and before the venue's first bundle key."""
         view = self._views.bundle_keys
         return view.generation() > 0 and bool(view.entitled([self._certificate]))
@@ -81,18 +82,18 @@ class Keyring:
         view = self._views.bundle_keys
         current = view.current()
         if current is None or current not in self._keys():
-            return self.can_seal
+            return self.can_encrypt
         return current == self._envelope_seen_under and bool(view.without_box(current, self._views.devices.all()))
 
-    def sealer(
-        self, name: Name, genesis: Genesis, entries: Sequence[bytes], *, is_key_piece: bool
+    def encryptor(
+        self, name: ChunkName, genesis: Genesis, entries: Sequence[bytes], *, is_key_piece: bool
     ) -> Callable[[], bytes] | None:
         """Return a function that makes the parcel of a piece, or None if this device cannot seal it."""
-        if not self.can_seal:
+        if not self.can_encrypt:
             return None
         nonce, venue_id = self._random_bytes(NONCE_BYTES), self._root.venue_id
         seal_under = partial(
-            seal, name, genesis.entry, len(entries), encode_run(entries), nonce=nonce, venue_id=venue_id
+            encrypt_chunk, name, genesis.entry, len(entries), encode_batch(entries), nonce=nonce, venue_id=venue_id
         )
         if key := self._catch_up_key(genesis, entries, is_key_piece=is_key_piece) or self._current_key():
             return partial(seal_under, key=key)
@@ -110,14 +111,14 @@ class Keyring:
 
         return seal_in_envelope
 
-    def opener(self, name: Name, parcel: bytes) -> Callable[[], Brought]:
+    def decryptor(self, name: ChunkName, parcel: bytes) -> Callable[[], BatchImported]:
         """Return a function that opens and verifies a parcel or envelope, or raises a `PeerError`."""
         if is_envelope(parcel):
             return partial(self._open_envelope, name, parcel, self._views.bundle_keys.current())
         keys = {key_id(key): key for key in (*self._keys().values(), self._bootstrap_key()) if key}
-        return partial(unseal, name, parcel, keys, self._root)
+        return partial(decrypt_chunk, name, parcel, keys, self._root)
 
-    def learn_keys(self, brought: Brought) -> None:
+    def learn_keys(self, brought: BatchImported) -> None:
         """Keep the keys of a piece that the node could not store: they may open the parcel that fills the gap."""
         serial, author = self._certificate.serial, brought.genesis.certificate.serial
         if is_manager_log(brought.genesis) and author not in self._views.trust.revocations:
@@ -125,8 +126,8 @@ class Keyring:
             boxes = [(sealed.name, sealed.boxes[serial]) for sealed in found if serial in sealed.boxes]
             self._opened.update(open_boxes(boxes, self._link_seed))
 
-    def _open_envelope(self, name: Name, envelope: bytes, current: KeyName | None) -> Brought:
-        brought = unseal(name, *unwrap(envelope, self._certificate.serial, self._link_seed), self._root)
+    def _open_envelope(self, name: ChunkName, envelope: bytes, current: KeyName | None) -> BatchImported:
+        brought = decrypt_chunk(name, *unwrap(envelope, self._certificate.serial, self._link_seed), self._root)
         self._envelope_seen_under = current
         return brought
 
@@ -149,7 +150,7 @@ class Keyring:
         if not is_manager_log(genesis):
             return None
         decoded = [entry for entry in map(decode_entry, entries) if entry.seq > 0]
-        if any(entry.kind not in KEY_PIECE_KINDS for entry in decoded):
+        if any(entry.kind not in KEY_CHUNK_KINDS for entry in decoded):
             return None
         if is_key_piece:
             return self._bootstrap_key()

@@ -21,12 +21,12 @@ import nacl.exceptions
 
 from mesh.core.bundle_key import KEY_ID_BYTES, key_id
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import Run, check_run, first_bad_signature, parse_genesis, split_run
+from mesh.core.chain import EntryBatch, first_bad_signature, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BYTES_MAX, ENTRY_SEQ_MAX, PARCEL_BYTES_MAX
-from mesh.replication.events import Brought
+from mesh.replication.events import BatchImported
 
 PARCEL_VERSION: Final = 1
 NONCE_BYTES: Final = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
@@ -44,7 +44,7 @@ class UnknownKey(PeerError):
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Name:
+class ChunkName:
     """Which entries are in a parcel; `tip` is what the id of the last one begins with."""
 
     log_id: bytes
@@ -53,7 +53,7 @@ class Name:
     tip: bytes
 
     @property
-    def beginning(self) -> tuple[bytes, int]:
+    def start(self) -> tuple[bytes, int]:
         """Where it begins: pieces of one chain that begin alike are one piece at different times."""
         return self.log_id, self.first_seq
 
@@ -61,18 +61,22 @@ class Name:
         return f"{self.log_id.hex()}.{self.first_seq}.{self.last_seq}.{self.tip.hex()}"
 
 
-def parse_name(text: str) -> Name:
+def parse_chunk_name(text: str) -> ChunkName:
     """Read a name, or raise :class:`BadParcel`."""
     found = _NAME.fullmatch(text)
     if found is None or not int(found[2]) <= int(found[3]) <= ENTRY_SEQ_MAX:
         raise BadParcel(f"{text[:80]!r} is not the name of a parcel")
-    return Name(bytes.fromhex(found[1]), int(found[2]), int(found[3]), bytes.fromhex(found[4]))
+    return ChunkName(bytes.fromhex(found[1]), int(found[2]), int(found[3]), bytes.fromhex(found[4]))
 
 
-def seal(name: Name, genesis: bytes, count: int, entries: bytes, *, key: bytes, nonce: bytes, venue_id: bytes) -> bytes:
+def encrypt_chunk(
+    name: ChunkName, genesis: bytes, count: int, entries: bytes, *, key: bytes, nonce: bytes, venue_id: bytes
+) -> bytes:
     """One parcel. `entries` are `count` of them, encoded as a run; `nonce` are 24 fresh random bytes."""
     plain = encode([genesis, count, entries])
-    sealed = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(plain, _about(name, venue_id), nonce, key)
+    sealed = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(
+        plain, _associated_data(name, venue_id), nonce, key
+    )
     return encode([PARCEL_VERSION, key_id(key), nonce, sealed])
 
 
@@ -85,25 +89,25 @@ def split_parcel(parcel: bytes, bytes_max: int = PARCEL_BYTES_MAX) -> tuple[byte
             raise BadParcel("a parcel is [1, key id, nonce, sealed]")
 
 
-def unseal(name: Name, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot) -> Brought:
+def decrypt_chunk(name: ChunkName, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot) -> BatchImported:
     """What is in a parcel, with every signature in it checked; or a `PeerError`. `keys` are by their ids."""
     key, nonce, sealed = split_parcel(parcel)
     if key not in keys:
         raise UnknownKey("it is sealed under a key that this device has not received")
     try:
         plain = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
-            sealed, _about(name, root.venue_id), nonce, keys[key]
+            sealed, _associated_data(name, root.venue_id), nonce, keys[key]
         )
     except nacl.exceptions.CryptoError as error:
         raise BadParcel("it was changed on the way, or is not what its name says") from error
     match decode_array(plain, bytes_max=PARCEL_BYTES_MAX):
         case [bytes(beginning), int(count), bytes(entries)] if len(beginning) <= ENTRY_BYTES_MAX:
-            return _checked(name, beginning, check_run(name.log_id, split_run(count, entries)), root)
+            return _verify_chunk(name, beginning, validate_batch(name.log_id, split_batch(count, entries)), root)
         case _:
             raise BadParcel("what is sealed in a parcel is [genesis, count, entries]")
 
 
-def _checked(name: Name, beginning: bytes, run: Run, root: VenueRoot) -> Brought:
+def _verify_chunk(name: ChunkName, beginning: bytes, run: EntryBatch, root: VenueRoot) -> BatchImported:
     genesis = parse_genesis(beginning, root)
     if entry_id(beginning)[:LOG_ID_BYTES] != name.log_id:
         raise BadParcel("the beginning in it is another log's")
@@ -111,8 +115,8 @@ def _checked(name: Name, beginning: bytes, run: Run, root: VenueRoot) -> Brought
         raise BadParcel("it holds other entries than its name says")
     if first_bad_signature(run, genesis.certificate.log_key) is not None:
         raise BadSignature(f"an entry of {genesis.certificate.name!r} in it has a bad signature")
-    return Brought(genesis, run)
+    return BatchImported(genesis, run)
 
 
-def _about(name: Name, venue_id: bytes) -> bytes:
+def _associated_data(name: ChunkName, venue_id: bytes) -> bytes:
     return _DOMAIN + venue_id + str(name).encode("ascii")

@@ -17,17 +17,17 @@ from mesh.web.qr import qr_svg
 _ESCAPED: Final = str.maketrans({character: f"\\{character}" for character in '\\;,":'})
 
 
-class NoAccessPoint(LocalError):
+class BadAccessPointConfig(LocalError):
     """A file does not say how the bars' Wi-Fi is called, or what its password is."""
 
 
-def poster(settings: str) -> str:
-    """The page for the printer, from the text of a hostapd.conf; or :class:`NoAccessPoint`."""
+def render_poster(settings: str) -> str:
+    """The page for the printer, from the text of a hostapd.conf; or :class:`BadAccessPointConfig`."""
     lines = [line.strip() for line in settings.splitlines()]
     values = dict(line.split("=", 1) for line in lines if "=" in line and not line.startswith("#"))
     name, password = values.get("ssid", ""), values.get("wpa_passphrase", "")
     if not name or not password:
-        raise NoAccessPoint("this is no hostapd.conf with an ssid and a wpa_passphrase; no poster was made")
+        raise BadAccessPointConfig("this is no hostapd.conf with an ssid and a wpa_passphrase; no poster was made")
     address = f"http://{ACCESS_POINT[0]}"
     join = f"WIFI:T:WPA;S:{name.translate(_ESCAPED)};P:{password.translate(_ESCAPED)};;"
     page = Template(files(__package__).joinpath("poster.html").read_text("utf-8"))

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import click
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.demo.event import LOOPBACK
 from mesh.demo.fiscal_play import PANELS as FISCAL_PANELS
 from mesh.demo.fiscal_play import play_day
 from mesh.demo.phone import local_address
-from mesh.demo.play import PANELS, last_line, play_demo, require
+from mesh.demo.play import PANELS, last_line, play_demo, raise_for_failures
 from mesh.demo.processes import DemoFailed
-from mesh.demo.stage import Lines, Panels, Silent, Stage
+from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage
 
 
 @click.command()
@@ -48,44 +48,46 @@ def demo(seed: int, out: Path, *, no_courier: bool, phone: bool, fiscal: bool, v
     which anybody can check it.
     """
     panels = FISCAL_PANELS if fiscal else PANELS
-    stage: Stage = Silent() if as_json else Panels(panels) if verbose and sys.stdout.isatty() else Lines(verbose)
+    stage: Stage = (
+        SilentStage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
+    )
     if fiscal and (phone or no_courier):
         raise click.UsageError("--fiscal is a story of its own: --phone and --no-courier belong to the other one")
     if phone and no_courier:
         raise click.UsageError("--phone and --no-courier: either somebody carries the logs, or nobody does")
     if fiscal:
-        _fiscal(seed, stage, as_json=as_json)
+        _run_fiscal_demo(seed, stage, as_json=as_json)
         return
     watched = sys.stdout.isatty() and not as_json
     phone_at = (local_address() if watched else LOOPBACK) if phone else None
-    with errors_shown():
+    with exit_on_error():
         work = partial(play_demo, seed, stage, with_courier=not no_courier, phone_at=phone_at)
         outcome = run_interruptible(work)
-        if outcome.case is not None:
-            (out / "case.cbor").write_bytes(outcome.case)
+        if outcome.proof is not None:
+            (out / "case.cbor").write_bytes(outcome.proof)
             (out / "venue.pem").write_bytes(outcome.root_pem)
         if as_json:
             click.echo(json.dumps(outcome.figures))
         else:
-            say("")
+            echo("")
             if no_courier:
-                say("Without a courier, the clone was detected only when the gateway connected.")
-            if outcome.case is not None:
-                say(f"Proof of the double spend: {out / 'case.cbor'}, verifiable with {out / 'venue.pem'} alone.")
-            say(last_line(outcome.figures))
-        require(outcome)
+                echo("Without a courier, the clone was detected only when the gateway connected.")
+            if outcome.proof is not None:
+                echo(f"Proof of the double spend: {out / 'case.cbor'}, verifiable with {out / 'venue.pem'} alone.")
+            echo(last_line(outcome.figures))
+        raise_for_failures(outcome)
 
 
-def _fiscal(seed: int, stage: Stage, *, as_json: bool) -> None:
-    with errors_shown():
+def _run_fiscal_demo(seed: int, stage: Stage, *, as_json: bool) -> None:
+    with exit_on_error():
         outcome = run_interruptible(partial(play_day, seed, stage))
         if as_json:
             click.echo(json.dumps(outcome.figures))
         else:
-            say("")
+            echo("")
             for name, holds in outcome.checks.items():
-                say(f"{'  held' if holds else 'FAILED'}  {name}")
-            say(outcome.last_line)
+                echo(f"{'  held' if holds else 'FAILED'}  {name}")
+            echo(outcome.last_line)
         failed = [name for name, holds in outcome.checks.items() if not holds]
         if failed:
             raise DemoFailed("these did not hold: " + "; ".join(failed))

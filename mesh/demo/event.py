@@ -15,8 +15,8 @@ from mesh.core.kinds import Role
 from mesh.demo.processes import run
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.venue import accept_answer, enrol, starter
-from mesh.shell.storage.bootstrap import import_starter
+from mesh.shell.office.venue import accept_response, build_bootstrap, enrol
+from mesh.shell.storage.bootstrap import import_bootstrap
 
 NORTH: Final = "north"
 SOUTH: Final = "south"
@@ -30,7 +30,7 @@ CLONE_PRICE_MINOR: Final = (650, 500, 700, 800)
 
 
 @dataclass(frozen=True, slots=True)
-class Post:
+class DemoReader:
     """A reader's place: its name, its zone, and the UDP port that stands for its antenna."""
 
     name: str
@@ -44,7 +44,7 @@ class Post:
 
 
 @dataclass(frozen=True, slots=True)
-class Band:
+class DemoWristband:
     """A wristband: its image file, and how much is put on it."""
 
     name: str
@@ -54,12 +54,12 @@ class Band:
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class DemoEvent:
     """Everything there is before doors."""
 
     directory: Path
-    posts: dict[str, Post]
-    bands: list[Band]
+    readers: dict[str, DemoReader]
+    wristbands: list[DemoWristband]
     courier: Path
     gateway: Path
     settlement: Path
@@ -68,25 +68,25 @@ class Event:
     prices_minor: list[int]
 
 
-def plan_event(directory: Path, seed: int) -> Event:
+def plan_event(directory: Path, seed: int) -> DemoEvent:
     """Choose cards, amounts and ports; the same seed gives the same cards and amounts."""
     rng = random.Random(seed)  # a story that can be told again, no secret
     names = {"Till": NORTH, "Bar A": NORTH, "Bar B": NORTH, "Bar C": SOUTH, "Bar D": SOUTH}
     ports = free_udp_ports(len(names))
     posts = {
-        name: Post(name, zone, port, directory / name.lower().replace(" ", "-"))
+        name: DemoReader(name, zone, port, directory / name.lower().replace(" ", "-"))
         for (name, zone), port in zip(names.items(), ports, strict=True)
     }
     bands = [
-        Band(
+        DemoWristband(
             f"wristband {number}", directory / f"band-{number}.json", rng.randbytes(8).hex(), rng.choice(TOP_UPS_MINOR)
         )
         for number in range(1, 5)
     ]
-    return Event(
+    return DemoEvent(
         directory=directory,
-        posts=posts,
-        bands=bands,
+        readers=posts,
+        wristbands=bands,
         courier=directory / "courier",
         gateway=directory / "gateway",
         settlement=directory / "settlement",
@@ -96,7 +96,7 @@ def plan_event(directory: Path, seed: int) -> Event:
     )
 
 
-async def set_up(event: Event) -> None:
+async def set_up(event: DemoEvent) -> None:
     """Make the venue, enrol every device, and give each the others' certificates before doors."""
     venue = str(event.directory / "venue")
     zones = ("--zone", NORTH, "--zone", SOUTH)
@@ -104,25 +104,25 @@ async def set_up(event: Event) -> None:
         "venue", "init", venue, "--name", "Riverside", "--currency", CURRENCY, *zones, "--per-tap-cap", PER_TAP_CAP
     )
     async with trio.open_nursery() as nursery:
-        for band in event.bands:
+        for band in event.wristbands:
             nursery.start_soon(run, "wristband", "new", str(band.image), "--serial", band.serial)
         await _enrol_devices(event, Path(venue))
 
 
-async def _enrol_devices(event: Event, venue: Path) -> None:
+async def _enrol_devices(event: DemoEvent, venue: Path) -> None:
     """Do the work of `venue enrol` and `device load` in this process, which saves two process starts per device."""
-    devices = {post.name: (post.directory, {Role.READER}) for post in event.posts.values()} | {
-        "Till": (event.posts["Till"].directory, {Role.READER, Role.TILL}),
+    devices = {post.name: (post.directory, {Role.READER}) for post in event.readers.values()} | {
+        "Till": (event.readers["Till"].directory, {Role.READER, Role.TILL}),
         "Courier": (event.courier, {Role.COURIER}),
         "Gateway": (event.gateway, {Role.GATEWAY}),
         "Settlement": (event.settlement, {Role.SETTLEMENT}),
     }
     for name, (directory, roles) in devices.items():
         _, answer = await enrol(venue, make_device(directory, name), frozenset(roles))
-        accept_answer(directory, answer)
-    runs = await starter(venue)
+        accept_response(directory, answer)
+    runs = await build_bootstrap(venue)
     for directory, _ in devices.values():
-        import_starter(load_identity(directory), runs)
+        import_bootstrap(load_identity(directory), runs)
 
 
 def free_udp_ports(count: int) -> list[int]:
@@ -134,6 +134,6 @@ def free_udp_ports(count: int) -> list[int]:
         return [int(one.getsockname()[1]) for one in sockets]
 
 
-def money(minor: int) -> str:
+def format_money(minor: int) -> str:
     """An amount of the demo's currency, for people."""
     return f"{CURRENCY} {minor // 100}.{minor % 100:02}"

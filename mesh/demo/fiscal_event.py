@@ -9,12 +9,12 @@ from typing import Final
 
 from mesh.demo.event import PER_TAP_CAP
 from mesh.demo.processes import run
-from mesh.demo.shifted_clock import move_on
+from mesh.demo.shifted_clock import set_clock_offset
 
 FIELD: Final = "field"
 VILLAGE: Final = "village"
 REGISTERS: Final = ("Bar A", "Bar B", "Bar C")
-_OTHERS: Final = {"Courier": "courier", "Gateway": "gateway", "Village": "gateway", "Settlement": "settlement"}
+_OTHER_ROLES: Final = {"Courier": "courier", "Gateway": "gateway", "Village": "gateway", "Settlement": "settlement"}
 """Name and role of the other devices. Village is a second gateway, beyond the hill."""
 _PRODUCTS: Final = ("Beer", "Cider", "Lemonade", "Crepe")
 _PRICES: Final = "product,price,vat\nBeer,6.50,20\nCider,5,20\nLemonade,3.50,10\nCrepe,4.50,10\nBar,0,20\n"
@@ -37,21 +37,21 @@ class FiscalEvent:
     """Where everything is, and what guests order."""
 
     directory: Path
-    chance: random.Random
+    rng: random.Random
 
-    def of(self, name: str) -> Path:
+    def device_directory(self, name: str) -> Path:
         """A device's directory."""
         return self.directory / name.lower().replace(" ", "-")
 
     @property
-    def hours(self) -> Path:
+    def clock_file(self) -> Path:
         """How much later it is; see :mod:`mesh.demo.shifted_clock`."""
         return self.directory / "hours"
 
-    def order(self) -> str:
+    def random_order(self) -> str:
         """What the next guest wants, as staff types it."""
-        wanted = self.chance.sample(_PRODUCTS, self.chance.randint(1, 2))
-        return "order " + ", ".join(f"{self.chance.randint(1, 3)} {product}" for product in wanted)
+        wanted = self.rng.sample(_PRODUCTS, self.rng.randint(1, 2))
+        return "order " + ", ".join(f"{self.rng.randint(1, 3)} {product}" for product in wanted)
 
 
 async def set_up(event: FiscalEvent) -> None:
@@ -59,13 +59,15 @@ async def set_up(event: FiscalEvent) -> None:
     venue = str(event.directory / "venue")
     prices = event.directory / "prices.csv"
     prices.write_text(_PRICES, encoding="utf-8")
-    move_on(event.hours, 0)
+    set_clock_offset(event.clock_file, 0)
     zones = ("--zone", FIELD, "--zone", VILLAGE)
     await run("venue", "init", venue, "--name", "Riverside", *zones, "--per-tap-cap", PER_TAP_CAP)
     await run("venue", "edit", "--venue", venue, "--fiscal", "fr")
     await run("catalogue", "publish", str(prices), "--venue", venue, "--no-mdns")
-    for name, role in {**dict.fromkeys(REGISTERS, "reader"), **_OTHERS}.items():
-        await run("venue", "enrol", name, "--role", role, "--venue", venue, "--device", str(event.of(name)))
+    for name, role in {**dict.fromkeys(REGISTERS, "reader"), **_OTHER_ROLES}.items():
+        await run(
+            "venue", "enrol", name, "--role", role, "--venue", venue, "--device", str(event.device_directory(name))
+        )
 
 
 async def set_up_company(event: FiscalEvent, api: str, key: str, secret: str) -> None:
@@ -74,5 +76,5 @@ async def set_up_company(event: FiscalEvent, api: str, key: str, secret: str) ->
     company.write_text(_COMPANY, encoding="utf-8")
     account.touch(mode=0o600)
     account.write_text(f"{key}\n{secret}\n", encoding="ascii")
-    where = ("--dir", str(event.of("Settlement")), "--api", api, "--key", str(account))
+    where = ("--dir", str(event.device_directory("Settlement")), "--api", api, "--key", str(account))
     await run("fiscal", "setup", str(company), *where)

@@ -12,20 +12,20 @@ from typing import Any, Final
 
 import trio
 
-from mesh.demo.event import money
-from mesh.demo.fiscal_acts import API, BURNS, Day
+from mesh.demo.event import format_money
+from mesh.demo.fiscal_acts import API, BURNT_BAR, FiscalDemo
 from mesh.demo.fiscal_event import REGISTERS, FiscalEvent
-from mesh.demo.processes import Child, Children, Said
-from mesh.demo.stage import Stage, shown
+from mesh.demo.processes import ChildProcess, OutputLine, ProcessGroup
+from mesh.demo.stage import Stage, open_stage
 
 PANELS: Final = (*REGISTERS, "Courier", "Agent", API)
 _COLOURS: Final = {"paid": "green", "fiscal": "yellow", "trouble": "red"}
-Sales = Mapping[str, list[tuple[int, int]]]
+SalesByRegister = Mapping[str, list[tuple[int, int]]]
 """Of each register its receipts with their amounts, in order."""
 
 
 @dataclass(frozen=True, slots=True)
-class DayOutcome:
+class FiscalDemoResult:
     """`figures` is what `--json` prints; `checks` says of each promise whether it held."""
 
     figures: dict[str, Any]
@@ -37,18 +37,18 @@ class DayOutcome:
         sold, declared = self.figures["sold"], self.figures["declared"]
         equal = "=" if sold == declared else "IS NOT"
         return (
-            f"sold {sold['sales']} for {money(sold['amount_minor'])} {equal} "
-            f"journal {declared['sales']} for {money(declared['amount_minor'])}"
+            f"sold {sold['sales']} for {format_money(sold['amount_minor'])} {equal} "
+            f"journal {declared['sales']} for {format_money(declared['amount_minor'])}"
         )
 
 
-async def play_day(seed: int, stage: Stage) -> DayOutcome:
+async def play_day(seed: int, stage: Stage) -> FiscalDemoResult:
     """Play the day once; raises :class:`DemoFailed` where an act cannot go on."""
-    with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, shown(stage):
+    with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = FiscalEvent(Path(scratch), random.Random(seed))  # a story that can be told again, no secret
         async with trio.open_nursery() as nursery:
-            children = Children(nursery, lambda child, said: _show(stage, child, said))
-            day = Day(event, stage, children)
+            children = ProcessGroup(nursery, lambda child, said: _show(stage, child, said))
+            day = FiscalDemo(event, stage, children)
             try:
                 for act in (
                     day.before_doors,
@@ -68,11 +68,11 @@ async def play_day(seed: int, stage: Stage) -> DayOutcome:
         return outcome
 
 
-def compare(day: Day, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> DayOutcome:
+def compare(day: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> FiscalDemoResult:
     """What stands in the API's journal, beside what was on the registers' screens."""
     sold = {name: day.sold(name) for name in REGISTERS}
     declared = {systems[one["system"]]: _receipts(one["records"]) for one in journal}
-    left = {name for name in REGISTERS if name != BURNS}
+    left = {name for name in REGISTERS if name != BURNT_BAR}
     checks = {
         "every sale is in the server's journal, and none is there twice": _sorted(declared) == _sorted(sold),
         "the sales of each register are there in the order in which it made them": declared == sold,
@@ -80,9 +80,9 @@ def compare(day: Day, journal: list[dict[str, Any]], systems: Mapping[str, str])
         "nothing is left open or still to be replayed": not any(
             one["open_intentions"] or one["still_to_replay"] for one in journal
         ),
-        f"the sales of {BURNS} are there, although its board burnt": declared.get(BURNS) == sold[BURNS]
-        and day.copied == len(sold[BURNS]),
-        "the agent was killed while sales were still to be replayed": day.waited > 0,
+        f"the sales of {BURNT_BAR} are there, although its board burnt": declared.get(BURNT_BAR) == sold[BURNT_BAR]
+        and day.replicated == len(sold[BURNT_BAR]),
+        "the agent was killed while sales were still to be replayed": day.pending_at_kill > 0,
         "the other registers asked for a courier in time, and never stopped selling": day.warned
         == day.reopened
         == left,
@@ -95,11 +95,11 @@ def compare(day: Day, journal: list[dict[str, Any]], systems: Mapping[str, str])
             one["is_replayed"] and one["operation"] == "RECEIPT" for system in journal for one in system["records"]
         ),
         "saved_from_burnt_board": day.undeclared,
-        "to_come_when_agent_was_killed": day.waited,
+        "to_come_when_agent_was_killed": day.pending_at_kill,
         "checks": checks,
         "ok": all(checks.values()),
     }
-    return DayOutcome(figures, checks)
+    return FiscalDemoResult(figures, checks)
 
 
 def _receipts(records: list[dict[str, Any]]) -> list[tuple[int, int]]:
@@ -111,28 +111,28 @@ def _receipts(records: list[dict[str, Any]]) -> list[tuple[int, int]]:
     ]
 
 
-def _sorted(sales: Sales) -> dict[str, list[tuple[int, int]]]:
+def _sorted(sales: SalesByRegister) -> dict[str, list[tuple[int, int]]]:
     return {name: sorted(one) for name, one in sales.items()}
 
 
-def _sum(sales: Sales) -> dict[str, int]:
+def _sum(sales: SalesByRegister) -> dict[str, int]:
     amounts = [minor for one in sales.values() for _, minor in one]
     return {"sales": len(amounts), "amount_minor": sum(amounts)}
 
 
-def _show(stage: Stage, child: Child, said: Said) -> None:
+def _show(stage: Stage, child: ChildProcess, said: OutputLine) -> None:
     """Put what a program says into its panel."""
-    text = _line(said) if child.name in PANELS else None
-    is_reminder = said.event == "fiscal" and any(one.fields == said.fields for one in child.heard[:-1])
+    text = _panel_line(said) if child.name in PANELS else None
+    is_reminder = said.event == "fiscal" and any(one.fields == said.fields for one in child.output[:-1])
     if text is not None and not is_reminder:
         stage.screen(child.name, text, _COLOURS.get(said.event, "cyan"))
 
 
-def _line(said: Said) -> str | None:
+def _panel_line(said: OutputLine) -> str | None:
     fields = said.fields
     match said.event:
         case "paid":
-            return f"receipt {fields['receipt']}: {money(fields['amount_minor'])} in cash"
+            return f"receipt {fields['receipt']}: {format_money(fields['amount_minor'])} in cash"
         case "fiscal":
             return str(fields["text"]).partition(". ")[0]
         case "trouble":

@@ -25,7 +25,7 @@ from mesh.demo.processes import DemoFailed
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "microsoft-edge")
 PHONE_S_MAX: Final = 60.0
 """How long a person has to scan the code before the browser of this machine is taken instead."""
-_SOMEWHERE: Final = ("192.0.2.1", 9)
+_ROUTE_PROBE: Final = ("192.0.2.1", 9)
 """Nothing is sent there: the system only says which of its addresses it would use."""
 _COPY_BYTES: Final = 64 * 1024
 
@@ -34,49 +34,49 @@ def local_address() -> str:
     """The address at which phones on the same network find this machine; loopback where it has none."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            probe.connect(_SOMEWHERE)
+            probe.connect(_ROUTE_PROBE)
         except OSError:
             return LOOPBACK
         address: str = probe.getsockname()[0]
         return address
 
 
-def code_of(address: str) -> str:
+def render_qr_code(address: str) -> str:
     """A QR code for a terminal, two rows of it in each line."""
     drawn = io.StringIO()
     segno.make(address, error="m", micro=False).terminal(drawn, compact=True)
     return drawn.getvalue()
 
 
-class Doorway:
+class ZoneProxy:
     """Listens in one place and passes each connection on to the zone that stands behind it now."""
 
     def __init__(self, listeners: list[trio.SocketListener]) -> None:
         self._listeners = listeners
         self._port: int | None = None
-        self._open: set[trio.CancelScope] = set()
+        self._connections: set[trio.CancelScope] = set()
         host, port = listeners[0].socket.getsockname()[:2]
         self.address = f"http://{host}:{port}/"
 
-    def lead_to(self, port: int | None) -> None:
+    def switch_to(self, port: int | None) -> None:
         """From now on this port of the loopback is behind the door; whoever was inside is outside."""
         self._port = port
-        for scope in tuple(self._open):
+        for scope in tuple(self._connections):
             scope.cancel()
 
     async def run(self) -> None:
         """Pass connections on until cancelled."""
-        await trio.serve_listeners(self._pass_on, self._listeners)
+        await trio.serve_listeners(self._forward, self._listeners)
 
-    async def _pass_on(self, outside: trio.SocketStream) -> None:
+    async def _forward(self, outside: trio.SocketStream) -> None:
         with trio.CancelScope() as scope, suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
-            self._open.add(scope)
+            self._connections.add(scope)
             try:
                 async with outside:
                     if self._port is not None:
                         await self._connect(outside, self._port, scope)
             finally:
-                self._open.remove(scope)
+                self._connections.remove(scope)
 
     async def _connect(self, outside: trio.SocketStream, port: int, scope: trio.CancelScope) -> None:
         async with await trio.open_tcp_stream(LOOPBACK, port) as inside, trio.open_nursery() as nursery:
@@ -92,9 +92,9 @@ async def _copy(source: trio.SocketStream, sink: trio.SocketStream, scope: trio.
 
 
 @asynccontextmanager
-async def doorway(host: str) -> AsyncIterator[Doorway]:
+async def open_proxy(host: str) -> AsyncIterator[ZoneProxy]:
     """A door at any free port of this address, for as long as the block lasts."""
-    made = Doorway(await trio.open_tcp_listeners(0, host=host))
+    made = ZoneProxy(await trio.open_tcp_listeners(0, host=host))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.run)
         yield made

@@ -26,7 +26,7 @@ class DemoFailed(TapmeshError):
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class OutputLine:
     """One JSON line of a program, and when it was heard (seconds, monotonic)."""
 
     at: float
@@ -37,52 +37,52 @@ class Said:
         return str(self.fields.get("event", ""))
 
 
-Wanted = Callable[[Said], bool]
+LineMatcher = Callable[[OutputLine], bool]
 
 
-def event(name: str, **fields: object) -> Wanted:
+def event(name: str, **fields: object) -> LineMatcher:
     """What to wait for: an event of this name with these fields."""
     return lambda said: said.event == name and all(said.fields.get(key) == value for key, value in fields.items())
 
 
 @dataclass(slots=True)
-class Child:
+class ChildProcess:
     """A running command of ours. `heard` keeps everything it said, in order."""
 
     name: str
     process: trio.Process
-    listener: Callable[[Child, Said], None]
-    heard: list[Said] = field(default_factory=list)
+    listener: Callable[[ChildProcess, OutputLine], None]
+    output: list[OutputLine] = field(default_factory=list)
     errors: bytearray = field(default_factory=bytearray)
     _changed: trio.Event = field(default_factory=trio.Event)
     _ended: bool = False
 
-    async def listen(self) -> None:
+    async def read_output(self) -> None:
         """Take in what the program says until it ends."""
         assert self.process.stdout is not None and self.process.stderr is not None
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep_errors, self.process.stderr)
+            nursery.start_soon(self._collect_stderr, self.process.stderr)
             rest = b""
             async for data in self.process.stdout:
                 *lines, rest = (rest + data).split(b"\n")
                 for line in lines:
-                    self._take(line)
+                    self._record_line(line)
                 if len(rest) > _LINE_BYTES_MAX:
                     raise DemoFailed(f"{self.name} says a line without end")
         self._ended = True
         self._wake()
 
-    async def _keep_errors(self, stream: trio.abc.ReceiveStream) -> None:
+    async def _collect_stderr(self, stream: trio.abc.ReceiveStream) -> None:
         async for data in stream:
             self.errors += data
 
-    def _take(self, line: bytes) -> None:
+    def _record_line(self, line: bytes) -> None:
         try:
             fields = json.loads(line)
         except ValueError:
             fields = {"event": "text", "text": line.decode("utf-8", "replace")}
-        said = Said(trio.current_time(), fields)
-        self.heard.append(said)
+        said = OutputLine(trio.current_time(), fields)
+        self.output.append(said)
         self.listener(self, said)
         self._wake()
 
@@ -90,28 +90,28 @@ class Child:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def hears(self, wanted: Wanted, what: str, *, since: int = 0) -> Said:
+    async def expect(self, wanted: LineMatcher, what: str, *, since: int = 0) -> OutputLine:
         """The first wanted thing said from number `since` on, now or later; :class:`DemoFailed` if it never comes."""
-        found = await self.hears_within(WAIT_S_MAX, wanted, since=since)
+        found = await self.wait_for(WAIT_S_MAX, wanted, since=since)
         if found is not None:
             return found
         complaint = self.errors.decode("utf-8", "replace").strip()
         raise DemoFailed(f"{self.name} never said that {what}" + (f"; it complained: {complaint}" if complaint else ""))
 
-    async def hears_within(self, seconds: float, wanted: Wanted, *, since: int = 0) -> Said | None:
+    async def wait_for(self, seconds: float, wanted: LineMatcher, *, since: int = 0) -> OutputLine | None:
         """The same, or None if it does not come in time."""
         with trio.move_on_after(seconds):
             while True:
-                found = next((said for said in self.heard[since:] if wanted(said)), None)
+                found = next((said for said in self.output[since:] if wanted(said)), None)
                 if found is not None or self._ended:
                     return found
                 await self._changed.wait()
         return None
 
-    async def says(self, line: str) -> int:
+    async def send_line(self, line: str) -> int:
         """Type a line at the program; returns how much it had said by then."""
         assert self.process.stdin is not None
-        mark = len(self.heard)
+        mark = len(self.output)
         await self.process.stdin.send_all(line.encode() + b"\n")
         return mark
 
@@ -132,20 +132,20 @@ class Child:
 
 
 @dataclass(slots=True)
-class Children:
+class ProcessGroup:
     """Every process of one demo; `stop_all` leaves none behind."""
 
     nursery: trio.Nursery
-    listener: Callable[[Child, Said], None]
-    running: list[Child] = field(default_factory=list)
-    history: list[Said] = field(default_factory=list)
+    listener: Callable[[ChildProcess, OutputLine], None]
+    running: list[ChildProcess] = field(default_factory=list)
+    history: list[OutputLine] = field(default_factory=list)
     """Everything that any of them said."""
 
-    def _hear(self, child: Child, said: Said) -> None:
+    def _on_line(self, child: ChildProcess, said: OutputLine) -> None:
         self.history.append(said)
         self.listener(child, said)
 
-    async def start(self, name: str, *arguments: str, module: str = "mesh") -> Child:
+    async def start(self, name: str, *arguments: str, module: str = "mesh") -> ChildProcess:
         """Start one of our commands, or another program of ours; `name` is what the demo calls it."""
         process = await trio.lowlevel.open_process(
             command_line(*arguments, module=module),
@@ -153,9 +153,9 @@ class Children:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
         )
-        child = Child(name, process, self._hear)
+        child = ChildProcess(name, process, self._on_line)
         self.running.append(child)
-        self.nursery.start_soon(child.listen)
+        self.nursery.start_soon(child.read_output)
         return child
 
     async def stop_all(self) -> None:

@@ -4,7 +4,8 @@
 
     python -m mesh.demo.shifted_clock HOURS reader run --dir ./bar-a
 
-HOURS is a file that says how many hours later it is; :func:`move_on` writes it, also while programs run. The programs
+HOURS is a file that says how many hours later it is; :func:`set_clock_offset` writes it, also while programs run. The
+programs
 themselves know nothing of it: their surroundings show another time.
 """
 
@@ -15,12 +16,12 @@ from pathlib import Path
 from typing import Final
 
 from mesh.cli import main as tapmesh
-from mesh.shell.system.runtime import REAL
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 _HOUR_MS: Final = 3_600_000
 
 
-def move_on(hours: Path, now: int) -> None:
+def set_clock_offset(hours: Path, now: int) -> None:
     """It is so many hours after the beginning, for every program that goes by this file."""
     beside = hours.with_name(f".{hours.name}.partial")
     beside.write_text(str(now), encoding="ascii")
@@ -30,7 +31,7 @@ def move_on(hours: Path, now: int) -> None:
 def main() -> None:
     """Like `mesh.cli:main`; the first argument is the file."""
     hours = Path(sys.argv.pop(1))
-    since_start, unix_ms = REAL.since_start, REAL.unix_ms
+    since_start, unix_ms = SYSTEM_RUNTIME.since_start, SYSTEM_RUNTIME.unix_ms
 
     def moved_ms() -> int:
         return int(hours.read_text(encoding="ascii")) * _HOUR_MS
@@ -39,8 +40,8 @@ def main() -> None:
         start, on_ms = since_start()
         return start, on_ms + moved_ms()
 
-    object.__setattr__(REAL, "since_start", moved_start)
-    object.__setattr__(REAL, "unix_ms", lambda: unix_ms() + moved_ms())
+    object.__setattr__(SYSTEM_RUNTIME, "since_start", moved_start)
+    object.__setattr__(SYSTEM_RUNTIME, "unix_ms", lambda: unix_ms() + moved_ms())
     tapmesh()
 
 

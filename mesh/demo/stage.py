@@ -40,7 +40,7 @@ class Stage(Protocol):
     def showing(self) -> Iterator[None]: ...
 
 
-class Silent:
+class SilentStage:
     """For programs: only the result is printed."""
 
     pause_s = 0.0
@@ -62,7 +62,7 @@ class Silent:
 
 
 @dataclass(slots=True)
-class Lines:
+class LineStage:
     """The story as plain lines, interleaved with each process's log if `verbose`."""
 
     verbose: bool = False
@@ -86,7 +86,7 @@ class Lines:
 
 
 @dataclass(slots=True)
-class Panels:
+class PanelStage:
     """For a terminal: a panel a device, and the story underneath."""
 
     devices: Sequence[str]
@@ -114,16 +114,16 @@ class Panels:
         self._refresh()
 
     def showing(self) -> Iterator[None]:
-        with Live(self._picture(), console=Console(), refresh_per_second=10) as live:
+        with Live(self._render(), console=Console(), refresh_per_second=10) as live:
             self._live = live
             yield
         self._live = None
 
     def _refresh(self) -> None:
         if self._live is not None:
-            self._live.update(self._picture())
+            self._live.update(self._render())
 
-    def _picture(self) -> Group:
+    def _render(self) -> Group:
         if self._code:
             return Group(Text.from_ansi(self._code), *list(self._story)[-2:])
         panels = [self._panel(device) for device in self.devices]
@@ -141,6 +141,6 @@ class Panels:
 
 
 @contextmanager
-def shown(stage: Stage) -> Iterator[None]:
+def open_stage(stage: Stage) -> Iterator[None]:
     """Show the stage for as long as the block lasts."""
     yield from stage.showing()

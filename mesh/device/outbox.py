@@ -13,22 +13,22 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from mesh.device.chunks import split_piece, take_piece
+from mesh.device.chunks import read_chunk, split_chunk
 from mesh.limits import FRAME_BYTES_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
-from mesh.ports import Piece, StoredRuns
+from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import Located, Serve
 from mesh.replication.frontier import Segment
-from mesh.replication.messages import Plan, RunMessage, encode_message
+from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
 
-TOGETHER_BYTES: Final = 64 * 1024
+COALESCE_BYTES: Final = 64 * 1024
 """Pieces join what leaves already until it is this large."""
 
-Part: TypeAlias = tuple[bytes, Piece]
+LogChunk: TypeAlias = tuple[bytes, Chunk]
 """A log id, and a piece of that log."""
 
 
 @dataclass(slots=True, eq=False)
-class Job:
+class LogTransfer:
     """A log, or part of one, that is being sent."""
 
     effect: Serve
@@ -36,36 +36,36 @@ class Job:
     """What is still to be read of it; shrinks from the front."""
     is_located: bool
     """Whether it is known where it starts: what is pushed starts at its beginning."""
-    pieces: deque[Piece] = field(default_factory=deque)
+    chunks: deque[Chunk] = field(default_factory=deque)
     """What leaves next, in order."""
-    plan: Plan | None = None
+    plan: TransferPlan | None = None
     """What the peer is told before the first piece of an answer."""
     covered_seq: int = -1
     """Entries up to this seq are left out, because an earlier response on the link carries them."""
 
-    def read(self, store: StoredRuns, log_key: bytes, pieces_max: int) -> Located | None:
+    def read(self, store: BatchSource, log_key: bytes, pieces_max: int) -> Located | None:
         """Fetch the next pieces from the store. Returns what the node is to hear where an answer to a want begins.
 
         `log_key` is the public key of the log's author.
         """
         located = None if self.is_located else self._locate(store)
-        while self.segments and len(self.pieces) < pieces_max:
-            piece = take_piece(store, self.effect.log_id, self.segments, log_key)
+        while self.segments and len(self.chunks) < pieces_max:
+            piece = read_chunk(store, self.effect.log_id, self.segments, log_key)
             if piece is None:
                 self.segments = []
             else:
-                self.pieces.append(piece)
+                self.chunks.append(piece)
                 self.segments = segments_after(self.segments, piece.next_seq - 1)
         return located
 
-    def _locate(self, store: StoredRuns) -> Located:
+    def _locate(self, store: BatchSource) -> Located:
         effect = self.effect
         after = store.locate(effect.log_id, effect.segments, effect.locator)
         if after is not None:
             self.segments = segments_after(self.segments, after.seq)
         self.segments = segments_after(self.segments, self.covered_seq)
         entries = sum(segment.last_seq - segment.first_seq + 1 for segment in self.segments)
-        self.plan = Plan(effect.log_id, entries, store.measure(effect.log_id, self.segments))
+        self.plan = TransferPlan(effect.log_id, entries, store.measure(effect.log_id, self.segments))
         self.is_located = True
         return Located(effect.link, effect.log_id, effect.locator, after)
 
@@ -76,17 +76,17 @@ class Outbox:
     def __init__(self) -> None:
         self.frames: list[bytes] = []
         self.frames_bytes = 0
-        self.jobs: list[Job] = []
-        self._pushes: dict[bytes, Job] = {}
+        self.transfers: list[LogTransfer] = []
+        self._pushes: dict[bytes, LogTransfer] = {}
         """By log: what is pushed and has not begun yet, so that what follows joins it."""
-        self._responses: dict[bytes, Job] = {}
+        self._responses: dict[bytes, LogTransfer] = {}
         """By log: the newest unfinished response to a want."""
         self._is_closed = False
 
     @property
     def is_full(self) -> bool:
         """The peer has taken too little for too long: the link is to end."""
-        return self.frames_bytes > OUTBOX_BYTES_MAX or len(self.jobs) > 2 * WANTS_IN_FLIGHT_PER_LINK_MAX
+        return self.frames_bytes > OUTBOX_BYTES_MAX or len(self.transfers) > 2 * WANTS_IN_FLIGHT_PER_LINK_MAX
 
     def send(self, data: bytes) -> None:
         """Queue whole frames."""
@@ -99,11 +99,11 @@ class Outbox:
         if self._is_closed:
             return
         if waiting is not None:
-            waiting.segments = joined(waiting.segments or waiting.effect.segments, effect.segments)
-            waiting.pieces.clear()
+            waiting.segments = merge_segments(waiting.segments or waiting.effect.segments, effect.segments)
+            waiting.chunks.clear()
             return
-        job = Job(effect, list(effect.segments), effect.pushed)
-        self.jobs.append(job)
+        job = LogTransfer(effect, list(effect.segments), effect.pushed)
+        self.transfers.append(job)
         if effect.pushed:
             self._pushes[effect.log_id] = job
         else:
@@ -113,19 +113,19 @@ class Outbox:
             self._responses[effect.log_id] = job
         if effect.blob:
             first_seq, next_seq = effect.segments[0].first_seq, effect.segments[-1].last_seq + 1
-            job.pieces.append(Piece(next_seq - first_seq, effect.blob, next_seq, cut=False))
+            job.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq, cut=False))
             job.segments = []
 
     def close(self) -> None:
         """Only frames leave from now on: the link is about to end."""
         self._is_closed = True
-        self.jobs.clear()
+        self.transfers.clear()
         self._pushes.clear()
         self._responses.clear()
 
     def take(
         self, bytes_max: int = FRAME_BYTES_MAX, log_key: Callable[[bytes], bytes] | None = None
-    ) -> tuple[bytes, list[Part]]:
+    ) -> tuple[bytes, list[LogChunk]]:
         """Return the bytes to send now and the pieces of logs in them; nothing if a log has to be read first.
 
         Pieces are added until `bytes_max` is reached. Given `log_key`, which returns the public key of a log's author,
@@ -133,41 +133,41 @@ class Outbox:
         """
         frames, size = self.frames, self.frames_bytes
         self.frames, self.frames_bytes = [], 0
-        parts: list[Part] = []
-        while size < min(TOGETHER_BYTES, bytes_max) and (job := self._next()) is not None and job.pieces:
+        parts: list[LogChunk] = []
+        while size < min(COALESCE_BYTES, bytes_max) and (job := self._next()) is not None and job.chunks:
             self._begin(job)
-            piece, log_id = job.pieces.popleft(), job.effect.log_id
+            piece, log_id = job.chunks.popleft(), job.effect.log_id
             if log_key is not None and len(piece.blob) > bytes_max:
-                piece, *rest = split_piece(piece, bytes_max, log_key(log_id))
-                job.pieces.extendleft(rest)
+                piece, *rest = split_chunk(piece, bytes_max, log_key(log_id))
+                job.chunks.extendleft(rest)
             if job.plan is not None:
                 frames.append(encode_message(job.plan))
                 job.plan = None
-            frames.append(encode_message(RunMessage(log_id, piece.count, piece.blob, job.effect.hops)))
+            frames.append(encode_message(BatchMessage(log_id, piece.count, piece.blob, job.effect.hops)))
             size += len(frames[-1])
             parts.append((log_id, piece))
         return b"".join(frames), parts
 
-    def to_read(self) -> Job | None:
-        """Whose :meth:`Job.read` is due, once :meth:`take` has nothing."""
+    def to_read(self) -> LogTransfer | None:
+        """Whose :meth:`LogTransfer.read` is due, once :meth:`take` has nothing."""
         job = self._next()
-        if job is None or job.pieces:
+        if job is None or job.chunks:
             return None
         self._begin(job)
         return job
 
-    def _next(self) -> Job | None:
+    def _next(self) -> LogTransfer | None:
         """The first of the most urgent lane; jobs that are through are dropped on the way."""
-        while self.jobs:
-            job = min(self.jobs, key=_lane)
-            if job.pieces or job.segments or not job.is_located:
+        while self.transfers:
+            job = min(self.transfers, key=_lane)
+            if job.chunks or job.segments or not job.is_located:
                 return job
-            self.jobs.remove(job)
+            self.transfers.remove(job)
             if self._responses.get(job.effect.log_id) is job:
                 del self._responses[job.effect.log_id]
         return None
 
-    def _begin(self, job: Job) -> None:
+    def _begin(self, job: LogTransfer) -> None:
         if self._pushes.get(job.effect.log_id) is job:
             del self._pushes[job.effect.log_id]
 
@@ -181,7 +181,7 @@ def _covered_seq(earlier: Serve, later: Serve) -> int:
             return -1
 
 
-def _lane(job: Job) -> int:
+def _lane(job: LogTransfer) -> int:
     return job.effect.lane
 
 
@@ -191,7 +191,7 @@ def segments_after(segments: Sequence[Segment], seq: int) -> list[Segment]:
     return [segment for segment in cut if segment.first_seq <= segment.last_seq]
 
 
-def joined(waiting: Sequence[Segment], following: Sequence[Segment]) -> list[Segment]:
+def merge_segments(waiting: Sequence[Segment], following: Sequence[Segment]) -> list[Segment]:
     """Segments of one chain and what follows them; two neighbouring ones of one branch become one."""
     segments = list(waiting)
     for segment in following:

@@ -13,14 +13,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from mesh.core.chain import NONCE_BYTES, KnownHead, Run, check_run, encode_genesis
+from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.ports import EntrySigner
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class EntryDraft:
     """An entry that is to be signed. One of kind GENESIS opens the log of its lane where there is none, and no more."""
 
     lane: Lane
@@ -52,7 +52,9 @@ class OpenLogs:
             body = encode_genesis(self._certificate, random_bytes(NONCE_BYTES), lane, known)
             self._prepared[lane] = names, self._sign(b"", 0, NO_PREV, max(0, time_ms), Kind.GENESIS, body)
 
-    def sign(self, drafts: Sequence[Draft], time_ms: int, random_bytes: Callable[[int], bytes]) -> dict[Lane, Run]:
+    def sign(
+        self, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]
+    ) -> dict[Lane, EntryBatch]:
         """The entries that are to be committed next, all in one transaction; a new log begins with its genesis.
 
         `time_ms` is the time of day since 1970; `random_bytes` is asked for the nonce of each genesis.
@@ -62,7 +64,7 @@ class OpenLogs:
         heads: dict[Lane, KnownHead] = {}
         for draft in drafts:
             signed = entries.setdefault(draft.lane, [])
-            head = heads.get(draft.lane) or self._continued(draft.lane)
+            head = heads.get(draft.lane) or self._usable_head(draft.lane)
             if head is None:
                 self.prepare(draft.lane, time_ms, random_bytes)
                 signed.append(self._prepared.pop(draft.lane)[1])
@@ -72,9 +74,9 @@ class OpenLogs:
                 signed.append(self._sign(head.log_id, head.seq + 1, head.id, time_ms, draft.kind, draft.body))
                 head = KnownHead(head.log_id, head.seq + 1, entry_id(signed[-1]))
             heads[draft.lane] = head
-        return {lane: check_run(heads[lane].log_id, signed) for lane, signed in entries.items() if signed}
+        return {lane: validate_batch(heads[lane].log_id, signed) for lane, signed in entries.items() if signed}
 
-    def _continued(self, lane: Lane) -> KnownHead | None:
+    def _usable_head(self, lane: Lane) -> KnownHead | None:
         """What the next entry of a lane follows; `None` where it opens a log."""
         head = self.heads.get(lane)
         if head is None or self._signer.next_seq(head.log_id) == head.seq + 1:
@@ -86,7 +88,7 @@ class OpenLogs:
     def _sign(self, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
         return self._signer.sign_entry(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=int(kind), body=body)
 
-    def committed(self, runs: Mapping[Lane, Run]) -> None:
+    def committed(self, runs: Mapping[Lane, EntryBatch]) -> None:
         """What :meth:`sign` returned is on the disk: the next entries follow it."""
         for lane, run in runs.items():
             self.heads[lane] = KnownHead(run.log_id, run.last_seq, run.tip_id)

@@ -11,16 +11,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias
 
 from mesh.core.certificate import VenueRoot
-from mesh.limits import CASE_TAPS_MAX
+from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.replication.events import SignatureFailed
-from mesh.views.wristbands.evidence import Case, is_tap, prove_case
+from mesh.views.wristbands.evidence import DoubleSpendProof, is_tap, prove_double_spend
 from mesh.views.wristbands.view import Conflict, TapRef
 
 SignedTap: TypeAlias = tuple[bytes, bytes]
 """The genesis of a log, and the entry of a tap in it."""
 
 
-class Proofs:
+class DoubleSpendProofs:
     """The cases that one device keeps."""
 
     def __init__(self, root: VenueRoot) -> None:
@@ -29,13 +29,13 @@ class Proofs:
         self._root = root
         self._digests: set[bytes] = set()
 
-    def keep(self, case: Case) -> None:
+    def remember(self, case: DoubleSpendProof) -> None:
         """Remember a case that own.db holds."""
         self._digests.add(hashlib.sha256(case.data).digest())
         for tap in case.taps:
             self.taps[tap.entry.log_id, tap.tap.fact.tap_id] = (tap.genesis, tap.entry.data)
 
-    def new(self, cases: Iterable[Case]) -> dict[bytes, Case]:
+    def unstored(self, cases: Iterable[DoubleSpendProof]) -> dict[bytes, DoubleSpendProof]:
         """Those that own.db does not hold yet, by the digest under which it is to keep them."""
         found = {hashlib.sha256(case.data).digest(): case for case in cases}
         return {digest: case for digest, case in found.items() if digest not in self._digests}
@@ -45,7 +45,9 @@ class Proofs:
         taps = [tap for conflict in conflicts for tap in _witnesses(conflict)]
         return [tap for tap in taps if (tap.log_id, tap.tap_id) not in self.taps]
 
-    def prove(self, conflict: Conflict, read: Mapping[TapRef, SignedTap]) -> tuple[Case | None, list[SignatureFailed]]:
+    def prove(
+        self, conflict: Conflict, read: Mapping[TapRef, SignedTap]
+    ) -> tuple[DoubleSpendProof | None, list[SignatureFailed]]:
         """The proof of a conflict, and what the node is to hear of taps that were never signed.
 
         Without a proof less counts once the node has heard that. What is left may be a conflict that the view has
@@ -53,15 +55,15 @@ class Proofs:
         """
         taps = _witnesses(conflict)
         signed = [self.taps.get((tap.log_id, tap.tap_id)) or read[tap] for tap in taps]
-        case, forged = prove_case(self._root, signed)
+        case, forged = prove_double_spend(self._root, signed)
         return case, [SignatureFailed(taps[at].log_id, taps[at].seq) for at in forged]
 
 
 def _witnesses(conflict: Conflict) -> Sequence[TapRef]:
     """A case has room for so many taps; whoever signs more on one record is proven by these."""
-    return conflict.taps[:CASE_TAPS_MAX]
+    return conflict.taps[:DOUBLE_SPEND_TAPS_MAX]
 
 
-def pick(tap: TapRef, genesis: bytes, held: Iterable[bytes]) -> SignedTap:
+def find_signed_tap(tap: TapRef, genesis: bytes, held: Iterable[bytes]) -> SignedTap:
     """A tap among the entries that are held at its seq: several where its log forked."""
     return genesis, next(entry for entry in held if is_tap(entry, tap.tap_id))

@@ -73,8 +73,8 @@ def parse_change(raw: bytes) -> Change:
     digest = hashlib.sha256(raw[_CHUNK_TYPE_AT:]).digest()
     if raw[4:8] != digest[:4]:
         raise BadChange("the change's checksum does not match its content")
-    reader = _Reader(raw, _CHUNK_TYPE_AT + 1)
-    if reader.unsigned() != reader.left:
+    reader = _Cursor(raw, _CHUNK_TYPE_AT + 1)
+    if reader.unsigned() != reader.remaining:
         raise BadChange("not exactly one change")
     count = reader.count(DOCUMENT_CHANGE_DEPENDENCIES_MAX, "dependencies")
     dependencies = tuple(reader.take(HASH_BYTES) for _ in range(count))
@@ -88,7 +88,7 @@ def parse_change(raw: bytes) -> Change:
     return Change(digest, actor, seq, start_op, operations, dependencies, raw)
 
 
-def _count_operations(reader: _Reader) -> int:
+def _count_operations(reader: _Cursor) -> int:
     """Walk every column, bound its rows, and return the rows of the action column: one an operation."""
     count = reader.count(_COLUMNS_MAX, "columns")
     columns = [(reader.unsigned(), reader.unsigned()) for _ in range(count)]
@@ -96,28 +96,28 @@ def _count_operations(reader: _Reader) -> int:
     for specification, length in columns:
         if specification & _COMPRESSED_BIT:
             raise BadChange("a compressed column")
-        rows = _rows(_Reader(reader.take(length), 0), specification & 7)
+        rows = _count_rows(_Cursor(reader.take(length), 0), specification & 7)
         if specification == _ACTION_COLUMN:
             operations = rows
-    if reader.left:
+    if reader.remaining:
         raise BadChange("bytes after the last column")
     return operations
 
 
-def _rows(column: _Reader, kind: int) -> int:
+def _count_rows(column: _Cursor, kind: int) -> int:
     """How many rows a column claims, never walking more than its bytes."""
     rows = 0
-    while column.left and kind != _RAW:
+    while column.remaining and kind != _RAW:
         if kind == _BOOLEAN:
             rows += column.unsigned()
         else:
-            rows += _run(column, kind)
+            rows += _read_run_length(column, kind)
         if rows > DOCUMENT_CHANGE_OPERATIONS_MAX:
             raise ChangeTooBig(f"a change has at most {DOCUMENT_CHANGE_OPERATIONS_MAX} operations")
     return rows
 
 
-def _run(column: _Reader, kind: int) -> int:
+def _read_run_length(column: _Cursor, kind: int) -> int:
     """One run: a positive count repeats one value, a negative one is that many values, zero is a run of nulls."""
     length = column.signed()
     if length == 0:
@@ -130,7 +130,7 @@ def _run(column: _Reader, kind: int) -> int:
     return abs(length)
 
 
-class _Reader:
+class _Cursor:
     """A cursor over bytes; running out of them is a :class:`BadChange`."""
 
     __slots__ = ("_at", "_data")
@@ -140,11 +140,11 @@ class _Reader:
         self._at = at
 
     @property
-    def left(self) -> int:
+    def remaining(self) -> int:
         return len(self._data) - self._at
 
     def take(self, length: int) -> bytes:
-        if length > self.left:
+        if length > self.remaining:
             raise BadChange("the change ends too early")
         self._at += length
         return self._data[self._at - length : self._at]

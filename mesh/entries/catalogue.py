@@ -8,7 +8,7 @@ from typing import Final, TypeGuard
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.definition import DIGEST_BYTES, RIVALS_MAX, Meaning, Shown
+from mesh.entries.definition import DIGEST_BYTES, REPLACED_LISTS_MAX, DisplayValue, EntryDefinition
 from mesh.errors import PeerError
 from mesh.limits import (
     AMOUNT_MINOR_MAX,
@@ -19,12 +19,12 @@ from mesh.limits import (
     PRODUCTS_MAX,
 )
 
-WHOLE: Final = 10_000
+VAT_RATE_SCALE: Final = 10_000
 """A rate is in hundredths of a percent: 2000 is 20 %."""
 
 
 DAY_MINUTES = 24 * 60
-_SIMPLE = 5
+_V1_FIELDS = 5
 """Fields of a product in the first version of the format."""
 
 
@@ -81,7 +81,9 @@ class Catalogue:
     def encode(self) -> bytes:
         """The body of its entry."""
         version = 1 if all(product.is_simple for product in self.products) else 2
-        products: list[Value] = [_value(product)[: _SIMPLE if version == 1 else None] for product in self.products]
+        products: list[Value] = [
+            _product_value(product)[: _V1_FIELDS if version == 1 else None] for product in self.products
+        ]
         return encode([version, sorted(self.replaces), products])
 
     @property
@@ -105,11 +107,11 @@ def decode_catalogue(body: bytes) -> Catalogue:
     """Parse a CATALOGUE body strictly, or raise :class:`BadCatalogue` or a codec error (all `PeerError`)."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [1 | 2 as version, list(replaces), list(products)] if (
-            len(replaces) <= RIVALS_MAX
+            len(replaces) <= REPLACED_LISTS_MAX
             and all(isinstance(one, bytes) and len(one) == DIGEST_BYTES for one in replaces)
             and 1 <= len(products) <= PRODUCTS_MAX
         ):
-            found = tuple(map(_product if version == 1 else _full_product, products))
+            found = tuple(map(_parse_product_v1 if version == 1 else _parse_product_v2, products))
         case _:
             raise BadCatalogue("a price list is [1, the lists that it replaces, products]")
     if len({product.number for product in found}) < len(found):
@@ -119,13 +121,13 @@ def decode_catalogue(body: bytes) -> Catalogue:
     return Catalogue(found, tuple(one for one in replaces if isinstance(one, bytes)), hashlib.sha256(body).digest())
 
 
-def _product(value: Value) -> Product:
+def _parse_product_v1(value: Value) -> Product:
     match value:
         case [number, str(name), str(category), price, rate] if (
             type(number) is type(price) is int
             and 1 <= number < 2**32
             and 0 <= price <= AMOUNT_MINOR_MAX
-            and (rate is None or (type(rate) is int and 0 <= rate <= WHOLE))
+            and (rate is None or (type(rate) is int and 0 <= rate <= VAT_RATE_SCALE))
             and 1 <= len(name) <= PRODUCT_NAME_CHARS_MAX
             and len(category) <= PRODUCT_NAME_CHARS_MAX
             and name.isprintable()
@@ -136,24 +138,24 @@ def _product(value: Value) -> Product:
             raise BadCatalogue("a product is [number, name, category, price, rate]")
 
 
-def _full_product(value: Value) -> Product:
+def _parse_product_v2(value: Value) -> Product:
     match value:
         case [*simple, away, deposit, staff, list(hours), list(bars)] if (
-            (away is None or _is_within(away, WHOLE))
+            (away is None or _is_within(away, VAT_RATE_SCALE))
             and _is_within(deposit, 2**32 - 1)
             and (staff is None or _is_within(staff, AMOUNT_MINOR_MAX))
             and len(hours) <= PRICE_HOURS_MAX
             and all(isinstance(bar, str) and 1 <= len(bar) <= NAME_CHARS_MAX for bar in bars)
         ):
-            product = _product(simple)
+            product = _parse_product_v1(simple)
             named = tuple(str(bar) for bar in bars)
-            spans = tuple(map(_hour, hours))
+            spans = tuple(map(_parse_timed_price, hours))
             return replace(product, away_rate=away, deposit=deposit, staff_minor=staff, hours=spans, bars=named)
         case _:
             raise BadCatalogue("a product is [number, name, category, price, rate, away, deposit, staff, hours, bars]")
 
 
-def _hour(value: Value) -> tuple[int, int, int]:
+def _parse_timed_price(value: Value) -> tuple[int, int, int]:
     match value:
         case [start, end, price] if (
             _is_within(start, DAY_MINUTES - 1) and _is_within(end, DAY_MINUTES) and _is_within(price, AMOUNT_MINOR_MAX)
@@ -167,16 +169,16 @@ def _is_within(value: Value, most: int) -> TypeGuard[int]:
     return type(value) is int and 0 <= value <= most
 
 
-def _value(product: Product) -> list[Value]:
+def _product_value(product: Product) -> list[Value]:
     hours: list[Value] = [list(hour) for hour in product.hours]
     return [*astuple(product)[:-2], hours, list(product.bars)]
 
 
-def _show(catalogue: Catalogue) -> dict[str, Shown]:
-    products: list[Shown] = [asdict(product) for product in catalogue.products]
+def _show(catalogue: Catalogue) -> dict[str, DisplayValue]:
+    products: list[DisplayValue] = [asdict(product) for product in catalogue.products]
     return {"replaces": [digest.hex() for digest in catalogue.replaces], "products": products}
 
 
-CATALOGUE: Final = Meaning(
+CATALOGUE: Final = EntryDefinition(
     Kind.CATALOGUE, Lane.CONTROL, lambda body, root: decode_catalogue(body), _show, frozenset({Role.MANAGER})
 )

@@ -143,14 +143,14 @@ class LatencyBody:
 
     def encode(self) -> bytes:
         """Deterministic CBOR; see the module's docstring."""
-        measures: Value = [[int(measure), _flat(bins)] for measure, bins in sorted(self.bins.items())]
+        measures: Value = [[int(measure), _flatten_bins(bins)] for measure, bins in sorted(self.bins.items())]
         slowest: Value = None
         if self.slowest is not None:
             slowest = [self.slowest.tap_id, [[int(at), us] for at, us in sorted(self.slowest.durations_us.items())]]
         return encode([LATENCY_VERSION, measures, slowest])
 
 
-def summed_up(taps: Iterable[TapTimes]) -> LatencyBody:
+def summarise_taps(taps: Iterable[TapTimes]) -> LatencyBody:
     """The body that tells of these taps, `LATENCY_TAPS_MAX` at most."""
     distributions: dict[int, Distribution] = {}
     slowest: TapTimes | None = None
@@ -169,11 +169,11 @@ def decode_latency(body: bytes) -> LatencyBody:
             pass
         case _:
             raise BadLatency("a latency entry is [1, histograms, slowest tap]")
-    pairs = _pairs(measures)
-    return LatencyBody({measure: _bins(flat) for measure, flat in pairs}, _slowest(slowest))
+    pairs = _parse_measures(measures)
+    return LatencyBody({measure: _parse_bins(flat) for measure, flat in pairs}, _parse_slowest(slowest))
 
 
-def _pairs(items: Sequence[Value]) -> list[tuple[int, Value]]:
+def _parse_measures(items: Sequence[Value]) -> list[tuple[int, Value]]:
     """Pairs whose first parts are measures, in rising order."""
     if len(items) > LATENCY_MEASURES_MAX:
         raise BadLatency(f"a latency entry has at most {LATENCY_MEASURES_MAX} measures")
@@ -189,7 +189,7 @@ def _pairs(items: Sequence[Value]) -> list[tuple[int, Value]]:
     return found
 
 
-def _flat(bins: Mapping[int, int]) -> list[int]:
+def _flatten_bins(bins: Mapping[int, int]) -> list[int]:
     flat, before = [], 0
     for at, count in sorted(bins.items()):
         flat += [at - before, count]
@@ -197,7 +197,7 @@ def _flat(bins: Mapping[int, int]) -> list[int]:
     return flat
 
 
-def _bins(flat: Value) -> dict[int, int]:
+def _parse_bins(flat: Value) -> dict[int, int]:
     if type(flat) is not list or not flat or len(flat) % 2 or {type(number) for number in flat} != {int}:
         raise BadLatency("a histogram is a list of steps and counts")
     numbers = [number for number in flat if type(number) is int]
@@ -213,7 +213,7 @@ def _bins(flat: Value) -> dict[int, int]:
     return bins
 
 
-def _slowest(value: Value) -> TapTimes | None:
+def _parse_slowest(value: Value) -> TapTimes | None:
     match value:
         case None:
             return None
@@ -222,7 +222,7 @@ def _slowest(value: Value) -> TapTimes | None:
         case _:
             raise BadLatency("the slowest tap is [tap id, durations]")
     durations = {}
-    for measure, microseconds in _pairs(items):
+    for measure, microseconds in _parse_measures(items):
         if type(microseconds) is not int or not 0 <= microseconds <= LATENCY_US_MAX:
             raise BadLatency(f"a duration is 0 to {LATENCY_US_MAX} microseconds")
         durations[measure] = microseconds

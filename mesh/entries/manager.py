@@ -8,25 +8,27 @@ from mesh.core.bundle_key import SealedKeys, decode_sealed_keys
 from mesh.core.certificate import parse_device_certificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.automerge_change import Change, parse_change
-from mesh.entries.definition import Meaning, Shown, device_shown
+from mesh.entries.definition import DisplayValue, EntryDefinition, show_device
 
 _MANAGER: Final = frozenset({Role.MANAGER})
 
 
-def _change(change: Change) -> dict[str, Shown]:
+def _show_change(change: Change) -> dict[str, DisplayValue]:
     return {"change": change.hash.hex(), "change_seq": change.seq, "operations": change.operations}
 
 
-def _sealed_keys(sealed: SealedKeys) -> dict[str, Shown]:
-    holders: list[Shown] = [str(serial) for serial in sealed.boxes]
+def _show_sealed_keys(sealed: SealedKeys) -> dict[str, DisplayValue]:
+    holders: list[DisplayValue] = [str(serial) for serial in sealed.boxes]
     return {"generation": sealed.name.generation, "key_id": sealed.name.key_id.hex(), "sealed_for": holders}
 
 
-VENUE_CHANGE: Final = Meaning(Kind.VENUE_CHANGE, Lane.CONTROL, lambda body, root: parse_change(body), _change, _MANAGER)
-DEVICE: Final = Meaning(Kind.DEVICE, Lane.CONTROL, parse_device_certificate, device_shown, _MANAGER)
-BUNDLE_KEY: Final = Meaning(
-    Kind.BUNDLE_KEY, Lane.CONTROL, lambda body, root: decode_sealed_keys(body), _sealed_keys, _MANAGER
+VENUE_CHANGE: Final = EntryDefinition(
+    Kind.VENUE_CHANGE, Lane.CONTROL, lambda body, root: parse_change(body), _show_change, _MANAGER
 )
-CARD_KEY: Final = Meaning(
-    Kind.CARD_KEY, Lane.CONTROL, lambda body, root: decode_sealed_keys(body), _sealed_keys, _MANAGER
+DEVICE: Final = EntryDefinition(Kind.DEVICE, Lane.CONTROL, parse_device_certificate, show_device, _MANAGER)
+BUNDLE_KEY: Final = EntryDefinition(
+    Kind.BUNDLE_KEY, Lane.CONTROL, lambda body, root: decode_sealed_keys(body), _show_sealed_keys, _MANAGER
+)
+CARD_KEY: Final = EntryDefinition(
+    Kind.CARD_KEY, Lane.CONTROL, lambda body, root: decode_sealed_keys(body), _show_sealed_keys, _MANAGER
 )

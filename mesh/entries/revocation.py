@@ -6,13 +6,15 @@ from typing import Final
 
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane
-from mesh.core.revocation import Statement, parse_statement
-from mesh.entries.definition import Meaning, Shown, head_shown
+from mesh.core.revocation import RevocationStatement, parse_revocation
+from mesh.entries.definition import DisplayValue, EntryDefinition, show_head
 
 
-def _show(statement: Statement) -> dict[str, Shown]:
-    cut: list[Shown] = [head_shown(KnownHead(log_id, place.seq, place.id)) for log_id, place in statement.cut.items()]
+def _show(statement: RevocationStatement) -> dict[str, DisplayValue]:
+    cut: list[DisplayValue] = [
+        show_head(KnownHead(log_id, place.seq, place.id)) for log_id, place in statement.cut.items()
+    ]
     return {"serial": str(statement.serial), "number": statement.number, "cut": cut}
 
 
-REVOCATION: Final = Meaning(Kind.REVOCATION, Lane.CONTROL, parse_statement, _show)
+REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, parse_revocation, _show)

@@ -8,7 +8,8 @@
     tender = [kind, amount_minor, reference]
 
 What was charged is written down, never worked out again: it must not depend on a later version's arithmetic. A tap id
-is a hash of the order, so the signed TAP commits to its lines (:func:`tap_id_of`). Money is counted from TAP entries
+is a hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`). Money is counted from TAP
+entries
 alone; this one moves none.
 """
 
@@ -23,7 +24,7 @@ from typing import Final, TypeGuard
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.definition import Meaning, Shown
+from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
@@ -49,7 +50,7 @@ class LineKind(IntEnum):
     TIP = 3
 
 
-class Reason(IntEnum):
+class DiscountReason(IntEnum):
     """Why somebody pays less than the price; the numbers are on disk."""
 
     NONE = 0
@@ -60,12 +61,12 @@ class Reason(IntEnum):
     """Poured, and nobody drinks it."""
 
 
-HERE: Final = 0
-AWAY: Final = 1
+ON_SITE: Final = 0
+TAKEAWAY: Final = 1
 """Places of an order: what is taken away may have another VAT."""
 
 
-class TenderKind(IntEnum):
+class PaymentMethod(IntEnum):
     """What an order was paid with."""
 
     WRISTBAND = 0
@@ -75,11 +76,11 @@ class TenderKind(IntEnum):
     GIVEN = 4
 
 
-_TENDER_KIND_MAX: Final = int(max(TenderKind))
+_TENDER_KIND_MAX: Final = int(max(PaymentMethod))
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class OrderLine:
     """One line. `net_minor` and `rate`, hundredths of a percent of VAT, are None where the venue stated none."""
 
     kind: LineKind
@@ -89,7 +90,7 @@ class Line:
     unit_minor: int
     discount_minor: int
     reason: int
-    """Of a discount: a :class:`Reason`."""
+    """Of a discount: a :class:`DiscountReason`."""
     rate: int | None
     gross_minor: int
     net_minor: int | None
@@ -104,9 +105,9 @@ class Order:
     cashier: int
     """Their number in the venue's list of staff; 0: nobody signed in."""
     place: int
-    """:data:`HERE` or :data:`AWAY`."""
+    """:data:`ON_SITE` or :data:`TAKEAWAY`."""
     begun_ms: int
-    lines: tuple[Line, ...]
+    lines: tuple[OrderLine, ...]
 
     def as_value(self) -> Value:
         lines: list[Value] = [list(astuple(line)) for line in self.lines]
@@ -117,7 +118,7 @@ class Order:
 class Tender:
     """One way in which a part was paid. `reference` is the tap id, or what a card terminal answered."""
 
-    kind: TenderKind
+    kind: PaymentMethod
     amount_minor: int
     reference: bytes
 
@@ -141,12 +142,12 @@ class SaleBody:
         return encode([SALE_VERSION, self.number, self.nonce, order, tenders, self.about, self.reason])
 
 
-def open_line(amount_minor: int) -> Line:
+def open_amount_line(amount_minor: int) -> OrderLine:
     """An amount that was typed, at a venue without a price list."""
-    return Line(LineKind.GOODS, 0, 1, amount_minor, 0, 0, None, amount_minor, None)
+    return OrderLine(LineKind.GOODS, 0, 1, amount_minor, 0, 0, None, amount_minor, None)
 
 
-def tap_id_of(nonce: bytes, order: Order, tender: int) -> bytes:
+def derive_tap_id(nonce: bytes, order: Order, tender: int) -> bytes:
     """The id of the tap that pays this order as its tender of that number, counted from 0."""
     return hashlib.sha256(TAP_ID_DOMAIN + encode([nonce, order.as_value(), tender])).digest()[:TAP_ID_BYTES]
 
@@ -163,12 +164,12 @@ def decode_sale(body: bytes) -> SaleBody:
             and len(about) in {0, NONCE_BYTES}
             and _is_within(reason, 0, NUMBER_MAX)
         ):
-            return SaleBody(number, nonce, read_order(order), tuple(map(_tender, tenders)), about, reason)
+            return SaleBody(number, nonce, parse_order(order), tuple(map(_parse_tender, tenders)), about, reason)
         case _:
             raise BadSale("a sale is [1, number, nonce(16), order, tenders, about, reason]")
 
 
-def read_order(value: Value) -> Order:
+def parse_order(value: Value) -> Order:
     """What :meth:`Order.as_value` gave, or :class:`BadSale`."""
     match value:
         case [bytes(catalogue), cashier, place, begun_ms, list(lines)] if (
@@ -178,22 +179,22 @@ def read_order(value: Value) -> Order:
             and _is_within(begun_ms, 0, TIME_MS_MAX)
             and 0 < len(lines) <= SALE_LINES_MAX
         ):
-            return Order(catalogue, cashier, place, begun_ms, tuple(map(_line, lines)))
+            return Order(catalogue, cashier, place, begun_ms, tuple(map(_parse_line, lines)))
         case _:
             raise BadSale("an order is [catalogue, cashier, place, begun_ms, lines]")
 
 
-def _line(value: Value) -> Line:
+def _parse_line(value: Value) -> OrderLine:
     if type(value) is not list:
         raise BadSale(_BAD_LINE)
     try:
-        return _line_of(*value)
+        return _parse_line_fields(*value)
     except TypeError as error:  # A field that is an array cannot be looked up.
         raise BadSale(_BAD_LINE) from error
 
 
 @lru_cache(maxsize=4096, typed=True)
-def _line_of(*fields: Value) -> Line:
+def _parse_line_fields(*fields: Value) -> OrderLine:
     """A bar sells the same few things all night: the ledger, which reads every sale, checks such a line once."""
     match fields:
         case [kind, product, quantity, unit, discount, reason, rate, gross, net] if (
@@ -207,15 +208,15 @@ def _line_of(*fields: Value) -> Line:
             and _is_amount(gross)
             and (net is None or _is_amount(net))
         ):
-            return Line(LineKind(kind), product, quantity, unit, discount, reason, rate, gross, net)
+            return OrderLine(LineKind(kind), product, quantity, unit, discount, reason, rate, gross, net)
         case _:
             raise BadSale(_BAD_LINE)
 
 
-def _tender(value: Value) -> Tender:
+def _parse_tender(value: Value) -> Tender:
     match value:
         case [kind, amount, bytes(reference)] if _is_within(kind, 0, _TENDER_KIND_MAX) and _is_amount(amount):
-            return Tender(TenderKind(kind), amount, reference)
+            return Tender(PaymentMethod(kind), amount, reference)
         case _:
             raise BadSale("a tender is [kind, amount_minor, reference]")
 
@@ -229,9 +230,9 @@ def _is_within(value: Value, least: int, most: int) -> TypeGuard[int]:
     return type(value) is int and least <= value <= most
 
 
-def _show(sale: SaleBody) -> dict[str, Shown]:
-    lines: list[Shown] = [{**asdict(line), "kind": line.kind.name} for line in sale.order.lines]
-    tenders: list[Shown] = [
+def _show(sale: SaleBody) -> dict[str, DisplayValue]:
+    lines: list[DisplayValue] = [{**asdict(line), "kind": line.kind.name} for line in sale.order.lines]
+    tenders: list[DisplayValue] = [
         {"kind": tender.kind.name, "amount_minor": tender.amount_minor, "reference": tender.reference.hex()}
         for tender in sale.tenders
     ]
@@ -248,11 +249,11 @@ def _show(sale: SaleBody) -> dict[str, Shown]:
     }
 
 
-def _judge(body: bytes, author: DeviceCertificate) -> str | None:
+def _validate(body: bytes, author: DeviceCertificate) -> str | None:
     sale = decode_sale(body)
     owed = sum(line.gross_minor for line in sale.order.lines)
     paid = sum(tender.amount_minor for tender in sale.tenders)
     return None if owed == paid else f"its lines come to {owed} and its tenders to {paid}"
 
 
-SALE: Final = Meaning(Kind.SALE, Lane.MONEY, lambda body, root: decode_sale(body), _show, SELLING, _judge)
+SALE: Final = EntryDefinition(Kind.SALE, Lane.MONEY, lambda body, root: decode_sale(body), _show, SELLING, _validate)

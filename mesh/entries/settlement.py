@@ -8,15 +8,15 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Final
 
-from mesh.core.acknowledgement import VerifiedReceipt, verify_receipt
+from mesh.core.acknowledgement import VerifiedAcknowledgement, verify_acknowledgement
 from mesh.core.fiscal_mark import VerifiedMark, verify_mark
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.core.online_check import CheckRequest, VerifiedAnswer, decode_check_request, verify_check_answer
+from mesh.core.online_check import CheckRequest, VerifiedCheckResponse, decode_check_request, verify_check_response
 from mesh.core.succession import Succession, verify_succession
-from mesh.entries.definition import Meaning, Shown
+from mesh.entries.definition import DisplayValue, EntryDefinition
 
 
-def _receipt(verified: VerifiedReceipt) -> dict[str, Shown]:
+def _show_acknowledgement(verified: VerifiedAcknowledgement) -> dict[str, DisplayValue]:
     receipt = verified.receipt
     return {
         "log": receipt.log_id.hex(),
@@ -28,7 +28,7 @@ def _receipt(verified: VerifiedReceipt) -> dict[str, Shown]:
     }
 
 
-def _succession(succession: Succession) -> dict[str, Shown]:
+def _show_succession(succession: Succession) -> dict[str, DisplayValue]:
     return {
         "service": succession.signer.name,
         "epoch": succession.epoch.hex(),
@@ -36,11 +36,11 @@ def _succession(succession: Succession) -> dict[str, Shown]:
     }
 
 
-def _request(request: CheckRequest) -> dict[str, Shown]:
+def _show_check_request(request: CheckRequest) -> dict[str, DisplayValue]:
     return {"card": request.card.hex(), "record": request.record_hash.hex(), "limit": request.limit.name}
 
 
-def _answer(verified: VerifiedAnswer) -> dict[str, Shown]:
+def _show_check_response(verified: VerifiedCheckResponse) -> dict[str, DisplayValue]:
     answer = verified.answer
     return {
         "card": answer.card.hex(),
@@ -51,7 +51,7 @@ def _answer(verified: VerifiedAnswer) -> dict[str, Shown]:
     }
 
 
-def _mark(verified: VerifiedMark) -> dict[str, Shown]:
+def _show_fiscal_acknowledgement(verified: VerifiedMark) -> dict[str, DisplayValue]:
     mark = verified.mark
     return {
         "register": str(mark.register),
@@ -70,10 +70,10 @@ def _mark(verified: VerifiedMark) -> dict[str, Shown]:
     }
 
 
-RECEIPT: Final = Meaning(Kind.RECEIPT, Lane.CONTROL, verify_receipt, _receipt)
-SUCCESSION: Final = Meaning(Kind.SUCCESSION, Lane.CONTROL, verify_succession, _succession)
-CHECK_REQUEST: Final = Meaning(
-    Kind.CHECK_REQUEST, Lane.CONTROL, lambda body, root: decode_check_request(body), _request, SELLING
+RECEIPT: Final = EntryDefinition(Kind.RECEIPT, Lane.CONTROL, verify_acknowledgement, _show_acknowledgement)
+SUCCESSION: Final = EntryDefinition(Kind.SUCCESSION, Lane.CONTROL, verify_succession, _show_succession)
+CHECK_REQUEST: Final = EntryDefinition(
+    Kind.CHECK_REQUEST, Lane.CONTROL, lambda body, root: decode_check_request(body), _show_check_request, SELLING
 )
-CHECK_ANSWER: Final = Meaning(Kind.CHECK_ANSWER, Lane.CONTROL, verify_check_answer, _answer)
-FISCAL_MARK: Final = Meaning(Kind.FISCAL_MARK, Lane.CONTROL, verify_mark, _mark)
+CHECK_ANSWER: Final = EntryDefinition(Kind.CHECK_ANSWER, Lane.CONTROL, verify_check_response, _show_check_response)
+FISCAL_MARK: Final = EntryDefinition(Kind.FISCAL_MARK, Lane.CONTROL, verify_mark, _show_fiscal_acknowledgement)

@@ -10,11 +10,11 @@ from nacl import pwhash
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.definition import DIGEST_BYTES, RIVALS_MAX, Meaning, Shown
+from mesh.entries.definition import DIGEST_BYTES, REPLACED_LISTS_MAX, DisplayValue, EntryDefinition
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NAME_CHARS_MAX, STAFF_MAX
 
-NOBODY: Final = 0
+NO_CASHIER: Final = 0
 """The number of whoever sells where nobody signed in."""
 
 
@@ -39,7 +39,7 @@ class Cashier:
 
 
 @dataclass(frozen=True, slots=True)
-class Staff:
+class StaffList:
     """One list of people. `digest` names it; it is empty until the list is published."""
 
     salt: bytes
@@ -54,7 +54,7 @@ class Staff:
 
     def with_pin(self, pin: str) -> Cashier | None:
         """Who has this PIN; it takes some 20 ms."""
-        hashed = hash_of(pin, self.salt)
+        hashed = hash_pin(pin, self.salt)
         return next((one for one in self.cashiers if one.hash == hashed), None)
 
     def name_of(self, number: int) -> str:
@@ -62,30 +62,30 @@ class Staff:
         return next((one.name for one in self.cashiers if one.number == number), "")
 
 
-def hash_of(pin: str, salt: bytes) -> bytes:
+def hash_pin(pin: str, salt: bytes) -> bytes:
     """What a PIN is known by in a list with this salt."""
     return pwhash.argon2id.kdf(HASH_BYTES, pin.encode(), salt, opslimit=_OPERATIONS, memlimit=_MEMORY_BYTES)
 
 
-def decode_staff(body: bytes) -> Staff:
+def decode_staff(body: bytes) -> StaffList:
     """Parse a STAFF body strictly, or raise :class:`BadStaff` or a codec error (all `PeerError`)."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [1, list(replaces), bytes(salt), list(people)] if (
-            len(replaces) <= RIVALS_MAX
+            len(replaces) <= REPLACED_LISTS_MAX
             and all(isinstance(one, bytes) and len(one) == DIGEST_BYTES for one in replaces)
             and len(salt) == SALT_BYTES
             and len(people) <= STAFF_MAX
         ):
-            cashiers = tuple(map(_cashier, people))
+            cashiers = tuple(map(_parse_cashier, people))
         case _:
             raise BadStaff("a list of staff is [1, the lists that it replaces, salt, people]")
     if len({one.number for one in cashiers}) < len(cashiers):
         raise BadStaff("two people of a list have one number")
     named = tuple(one for one in replaces if isinstance(one, bytes))
-    return Staff(salt, cashiers, named, hashlib.sha256(body).digest())
+    return StaffList(salt, cashiers, named, hashlib.sha256(body).digest())
 
 
-def _cashier(value: Value) -> Cashier:
+def _parse_cashier(value: Value) -> Cashier:
     match value:
         case [number, str(name), bytes(hashed)] if (
             type(number) is int
@@ -99,11 +99,11 @@ def _cashier(value: Value) -> Cashier:
             raise BadStaff("somebody in a list of staff is [number, name, hash]")
 
 
-def _show(staff: Staff) -> dict[str, Shown]:
-    people: list[Shown] = [{"number": one.number, "name": one.name} for one in staff.cashiers]
+def _show(staff: StaffList) -> dict[str, DisplayValue]:
+    people: list[DisplayValue] = [{"number": one.number, "name": one.name} for one in staff.cashiers]
     return {"replaces": [digest.hex() for digest in staff.replaces], "cashiers": people}
 
 
-STAFF: Final = Meaning(
+STAFF: Final = EntryDefinition(
     Kind.STAFF, Lane.CONTROL, lambda body, root: decode_staff(body), _show, frozenset({Role.MANAGER})
 )

@@ -10,13 +10,13 @@ from typing import Final, TypeAlias, TypeGuard
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.device_name import check_device_name, folded_name
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.definition import Meaning, Shown
+from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.sale import NUMBER_MAX
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, STOCK_NUMBER_MAX, STOCK_ROWS_MAX
 
 STOCK_VERSION = 1
-Place: TypeAlias = tuple[str, int]
+StockKey: TypeAlias = tuple[str, int]
 """What has a stock: a bar, by :func:`~mesh.core.device_name.folded_name`, and the number of a product."""
 
 
@@ -34,9 +34,9 @@ class Delivery:
     """How many deliveries just like this one were recorded before it."""
 
     @property
-    def places(self) -> dict[Place, int]:
+    def places(self) -> dict[StockKey, int]:
         """The same, whatever way the names were written."""
-        found = Counter[Place]()
+        found = Counter[StockKey]()
         for (bar, product), number in self.numbers.items():
             found[folded_name(bar), product] += number
         return dict(found)
@@ -55,7 +55,7 @@ def decode_delivery(body: bytes) -> Delivery:
             and _is_within(again, 0, NUMBER_MAX)
             and 1 <= len(rows) <= STOCK_ROWS_MAX
         ):
-            found = [_row(row) for row in rows]
+            found = [_parse_row(row) for row in rows]
         case _:
             raise BadDelivery("a delivery is [1, again, rows]")
     places = [place for place, _ in found]
@@ -64,7 +64,7 @@ def decode_delivery(body: bytes) -> Delivery:
     return Delivery(dict(found), again)
 
 
-def _row(value: Value) -> tuple[tuple[str, int], int]:
+def _parse_row(value: Value) -> tuple[tuple[str, int], int]:
     match value:
         case [str(bar), product, number] if (
             check_device_name(bar) is None
@@ -81,13 +81,13 @@ def _is_within(value: Value, least: int, most: int) -> TypeGuard[int]:
     return type(value) is int and least <= value <= most
 
 
-def _show(delivery: Delivery) -> dict[str, Shown]:
-    rows: list[Shown] = [
+def _show(delivery: Delivery) -> dict[str, DisplayValue]:
+    rows: list[DisplayValue] = [
         {"bar": bar, "product": product, "number": number} for (bar, product), number in delivery.numbers.items()
     ]
     return {"again": delivery.again, "rows": rows}
 
 
-STOCK: Final = Meaning(
+STOCK: Final = EntryDefinition(
     Kind.STOCK, Lane.CONTROL, lambda body, root: decode_delivery(body), _show, frozenset({Role.MANAGER})
 )

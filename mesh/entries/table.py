@@ -15,7 +15,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.catalogue import CATALOGUE
 from mesh.entries.courier_pickup import CARRIED
-from mesh.entries.definition import CountsForNothing, Meaning, Shown, device_shown, head_shown
+from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.entries.end import END
 from mesh.entries.fork_proof import FORK_PROOF
 from mesh.entries.latency import LATENCY
@@ -31,13 +31,13 @@ from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
 from mesh.errors import PeerError
 
-_ROWS: Final[tuple[Meaning[Any], ...]] = (
+_ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
     *(END, RULES, CARRIED, CATALOGUE, STAFF, STOCK, FISCAL_MARK, SUCCESSION),
     *(TAP, ABORT, BORNE, SALE, TILL),
     LATENCY,
 )
-MEANINGS: Final[Mapping[int, Meaning[Any]]] = {row.kind: row for row in _ROWS}
+DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}
 
 
 def kind_name(kind: int) -> str:
@@ -45,23 +45,23 @@ def kind_name(kind: int) -> str:
     return Kind(kind).name if kind in Kind.__members__.values() else f"kind {kind}"
 
 
-def out_of_place(kind: int, lane: Lane) -> str | None:
+def lane_error(kind: int, lane: Lane) -> str | None:
     """Why an entry of this kind counts for nothing in a log of this lane; None where it is in its place."""
-    meaning = MEANINGS.get(kind)
-    return None if meaning is None else meaning.out_of_place(lane)
+    meaning = DEFINITIONS.get(kind)
+    return None if meaning is None else meaning.lane_error(lane)
 
 
-def broken_rule(entry: Entry, genesis: Genesis, root: VenueRoot) -> str | None:
+def validation_error(entry: Entry, genesis: Genesis, root: VenueRoot) -> str | None:
     """What is wrong with an entry, beside its place in the chain; None where every rule is kept."""
-    if (meaning := MEANINGS.get(entry.kind)) is not None:
+    if (meaning := DEFINITIONS.get(entry.kind)) is not None:
         try:
-            meaning.counted(entry.body, genesis, root)
-        except CountsForNothing as error:
+            meaning.read_valid(entry.body, genesis, root)
+        except InvalidEntry as error:
             return str(error)
     return None
 
 
-def entry_fields(entry: Entry, root: VenueRoot) -> dict[str, Shown]:
+def entry_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
     """Everything about one entry: position, time, kind, and its body as far as it can be read."""
     return {
         "seq": entry.seq,
@@ -73,17 +73,17 @@ def entry_fields(entry: Entry, root: VenueRoot) -> dict[str, Shown]:
     }
 
 
-def body_fields(entry: Entry, root: VenueRoot) -> dict[str, Shown]:
+def body_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
     """The body's fields; for an unknown kind its bytes; for a body that breaks its rules its bytes and which rule."""
     try:
         if entry.kind == Kind.GENESIS:
             return _genesis_fields(parse_genesis(entry.data, root))
-        meaning = MEANINGS.get(entry.kind)
+        meaning = DEFINITIONS.get(entry.kind)
         return {"bytes": entry.body.hex()} if meaning is None else meaning.show(meaning.read(entry.body, root))
     except PeerError as error:
         return {"malformed": str(error), "bytes": entry.body.hex()}
 
 
-def _genesis_fields(genesis: Genesis) -> dict[str, Shown]:
-    heads: list[Shown] = [head_shown(head) for head in genesis.known_heads]
-    return {**device_shown(genesis.certificate), "lane": genesis.lane.name, "known_heads": heads}
+def _genesis_fields(genesis: Genesis) -> dict[str, DisplayValue]:
+    heads: list[DisplayValue] = [show_head(head) for head in genesis.known_heads]
+    return {**show_device(genesis.certificate), "lane": genesis.lane.name, "known_heads": heads}

@@ -6,24 +6,24 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.definition import Meaning, Shown
+from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.entries.tap_body import AbortBody, TapBody, decode_abort, decode_tap
-from mesh.entries.tap_validation import Refusal, author_of, read_tap
+from mesh.entries.tap_validation import TapRejection, author_of, read_tap
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 
 
-def _show(tap: TapBody) -> dict[str, Shown]:
+def _show(tap: TapBody) -> dict[str, DisplayValue]:
     return {
         "tap": tap.tap_id.hex(),
         "operation": tap.operation.name,
         "amount_minor": tap.amount_minor,
-        "read": _record(tap.witness) if tap.witness else None,
-        "written": _record(tap.written),
+        "read": _show_record(tap.witness) if tap.witness else None,
+        "written": _show_record(tap.written),
         "document": tap.document.hex(),
     }
 
 
-def _record(sealed: bytes) -> dict[str, Shown]:
+def _show_record(sealed: bytes) -> dict[str, DisplayValue]:
     record = decode_record(sealed[:RECORD_BYTES])
     return {
         "card": record.card.hex(),
@@ -35,16 +35,16 @@ def _record(sealed: bytes) -> dict[str, Shown]:
     }
 
 
-def _judge(body: bytes, author: DeviceCertificate) -> str | None:
+def _validate(body: bytes, author: DeviceCertificate) -> str | None:
     judged = read_tap(body, author_of(author), entry_id=bytes(32), log=0, seq=0)
-    return f"the tap counts for nothing: {judged.value}" if isinstance(judged, Refusal) else None
+    return f"the tap counts for nothing: {judged.value}" if isinstance(judged, TapRejection) else None
 
 
-TAP: Final = Meaning(Kind.TAP, Lane.MONEY, lambda body, root: decode_tap(body), _show, judge=_judge)
+TAP: Final = EntryDefinition(Kind.TAP, Lane.MONEY, lambda body, root: decode_tap(body), _show, validate=_validate)
 
 
-def _show_abort(abort: AbortBody) -> dict[str, Shown]:
+def _show_abort(abort: AbortBody) -> dict[str, DisplayValue]:
     return {"tap": abort.tap_id.hex(), "written_hash": abort.written_hash.hex()}
 
 
-ABORT: Final = Meaning(Kind.ABORT, Lane.MONEY, lambda body, root: decode_abort(body), _show_abort)
+ABORT: Final = EntryDefinition(Kind.ABORT, Lane.MONEY, lambda body, root: decode_abort(body), _show_abort)

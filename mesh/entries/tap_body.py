@@ -30,7 +30,7 @@ TAP_ID_BYTES: Final = 16
 TapValues: TypeAlias = tuple[bytes, int, int, bytes, bytes, bytes]
 """tap_id, operation, amount_minor, witness, written, document; a list at run time, as it was decoded.
 
-The operations in `ABOUT_BYTES` have a seventh, see :func:`about_of`.
+The operations in `ABOUT_BYTES` have a seventh, see :func:`about_field`.
 """
 
 ABOUT_BYTES: Final[dict[int, int]] = {Operation.VOID: TAP_ID_BYTES, Operation.REISSUE: RECORD_BYTES}
@@ -79,10 +79,10 @@ def decode_tap(body: bytes) -> TapBody:
     """Parse a TAP body strictly, or raise :class:`BadTapBody` or a codec error (all `PeerError`)."""
     values = _strict_values(body)
     tap_id, operation, amount, witness, written, document = values[:6]
-    return TapBody(tap_id, Operation(operation), amount, witness, written, document, about_of(values))
+    return TapBody(tap_id, Operation(operation), amount, witness, written, document, about_field(values))
 
 
-def about_of(values: TapValues) -> bytes:
+def about_field(values: TapValues) -> bytes:
     """The seventh value of a void or a reissue; empty for others."""
     return b"".join(cast("tuple[bytes, ...]", values)[6:])
 

@@ -17,7 +17,7 @@ from typing import Final, TypeGuard
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.entries.definition import Meaning, Shown
+from mesh.entries.definition import DisplayValue, EntryDefinition
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX
 
@@ -30,7 +30,7 @@ class BadTill(PeerError):
     """The body of a TILL entry does not have its shape; the entry counts for nothing."""
 
 
-class What(IntEnum):
+class TillAction(IntEnum):
     """What happened; the numbers are on disk."""
 
     SIGN_IN = 0
@@ -44,7 +44,7 @@ class What(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Closing:
+class ClosingTotals:
     """What a Z report signs; receipts are 0 where there was none."""
 
     z: int
@@ -59,11 +59,11 @@ class Closing:
 class TillBody:
     """The body of a TILL entry."""
 
-    what: What
+    what: TillAction
     cashier: int
     amount_minor: int = 0
     note: str = ""
-    closing: Closing | None = None
+    closing: ClosingTotals | None = None
 
     def encode(self) -> bytes:
         closing: list[Value] = [] if self.closing is None else list(astuple(self.closing))
@@ -74,18 +74,18 @@ def decode_till(body: bytes) -> TillBody:
     """Parse a TILL body strictly, or raise :class:`BadTill` or a codec error (all `PeerError`)."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [1, what, cashier, amount, str(note), list(closing)] if (
-            _is_within(what, 0, max(What))
+            _is_within(what, 0, max(TillAction))
             and _is_within(cashier, 0, _NUMBER_MAX)
             and _is_within(amount, 0, AMOUNT_MINOR_MAX)
             and len(note) <= TILL_NOTE_CHARS_MAX
-            and bool(closing) is (what == What.CLOSE)
+            and bool(closing) is (what == TillAction.CLOSE)
         ):
-            return TillBody(What(what), cashier, amount, note, _closing(closing) if closing else None)
+            return TillBody(TillAction(what), cashier, amount, note, _parse_closing(closing) if closing else None)
         case _:
             raise BadTill("what happened at a register is [1, what, cashier, amount_minor, note, closing]")
 
 
-def _closing(value: list[Value]) -> Closing:
+def _parse_closing(value: list[Value]) -> ClosingTotals:
     match value:
         case [z, first, last, expected, total, absolute] if (
             _is_within(z, 1, _NUMBER_MAX)
@@ -95,7 +95,7 @@ def _closing(value: list[Value]) -> Closing:
             and _is_within(total, -_TOTAL_MAX, _TOTAL_MAX)
             and _is_within(absolute, 0, _TOTAL_MAX)
         ):
-            return Closing(z, first, last, expected, total, absolute)
+            return ClosingTotals(z, first, last, expected, total, absolute)
         case _:
             raise BadTill("a close has six totals, each within its range")
 
@@ -104,9 +104,9 @@ def _is_within(value: Value, least: int, most: int) -> TypeGuard[int]:
     return type(value) is int and least <= value <= most
 
 
-def _show(till: TillBody) -> dict[str, Shown]:
+def _show(till: TillBody) -> dict[str, DisplayValue]:
     closing = till.closing
-    totals: dict[str, Shown] = (
+    totals: dict[str, DisplayValue] = (
         {}
         if closing is None
         else {
@@ -118,8 +118,8 @@ def _show(till: TillBody) -> dict[str, Shown]:
             "absolute_minor": closing.absolute_minor,
         }
     )
-    said: dict[str, Shown] = {"what": till.what.name, "cashier": till.cashier, "amount_minor": till.amount_minor}
+    said: dict[str, DisplayValue] = {"what": till.what.name, "cashier": till.cashier, "amount_minor": till.amount_minor}
     return {**said, "note": till.note, **totals}
 
 
-TILL: Final = Meaning(Kind.TILL, Lane.MONEY, lambda body, root: decode_till(body), _show, SELLING)
+TILL: Final = EntryDefinition(Kind.TILL, Lane.MONEY, lambda body, root: decode_till(body), _show, SELLING)

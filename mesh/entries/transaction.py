@@ -18,10 +18,10 @@ MOVED_AWAY: Final = 0x80 | Operation.REISSUE
 """A reissue, as the wristband sees it that was replaced."""
 CORRECTED: Final = 0x40 | Operation.REISSUE
 """A reissue onto the wristband whose account it is."""
-_OPERATION: Final = 0x3F
+_OPERATION_MASK: Final = 0x3F
 
 
-class TapFact(NamedTuple):
+class Transaction(NamedTuple):
     """One well-formed, authorised tap, as far as accounts care. Hashes are the first 16 bytes of SHA-256."""
 
     consumed: bytes
@@ -47,4 +47,4 @@ class TapFact(NamedTuple):
     @property
     def named_operation(self) -> Operation:
         """The operation that was signed, whichever side of it this is."""
-        return Operation(self.operation & _OPERATION)
+        return Operation(self.operation & _OPERATION_MASK)

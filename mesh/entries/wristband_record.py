@@ -35,11 +35,11 @@ from mesh.limits import AMOUNT_MINOR_MAX
 
 RECORD_VERSION: Final = 1
 PACKED_VERSION: Final = 2
-CARD_BYTES: Final = 8
+WRISTBAND_ID_BYTES: Final = 8
 RECORD_BYTES: Final = 42
-SEAL_BYTES: Final = 64
-SEALED_BYTES: Final = RECORD_BYTES + SEAL_BYTES
-SEAL_DOMAIN: Final = Domain.CARD.value
+RECORD_SIGNATURE_BYTES: Final = 64
+SIGNED_RECORD_BYTES: Final = RECORD_BYTES + RECORD_SIGNATURE_BYTES
+RECORD_SIGNATURE_DOMAIN: Final = Domain.CARD.value
 NO_PARENT: Final = bytes(8)
 
 _LAYOUT: Final = struct.Struct(">B8s4sIIIIB4s8s")
@@ -60,12 +60,12 @@ PACKED_TAPS_MAX: Final = 2**8 - 1
 PACKED_PERIOD_MAX: Final = 2**6 - 1
 
 
-class BadCardRecord(PeerError):
+class BadWristbandRecord(PeerError):
     """The bytes are not a card record of this version."""
 
 
 @dataclass(frozen=True, slots=True)
-class CardRecord:
+class WristbandRecord:
     """One state of one card; see the module's docstring for units."""
 
     card: bytes
@@ -94,18 +94,18 @@ class CardRecord:
         )
 
 
-def decode_record(data: bytes) -> CardRecord:
-    """Parse exactly 42 bytes, or raise :class:`BadCardRecord`."""
+def decode_record(data: bytes) -> WristbandRecord:
+    """Parse exactly 42 bytes, or raise :class:`BadWristbandRecord`."""
     if len(data) != RECORD_BYTES:
-        raise BadCardRecord(f"a card record has {RECORD_BYTES} bytes, not {len(data)}")
+        raise BadWristbandRecord(f"a card record has {RECORD_BYTES} bytes, not {len(data)}")
     version, *fields = _LAYOUT.unpack(data)
     if version not in {RECORD_VERSION, PACKED_VERSION}:
-        raise BadCardRecord(f"card record version {version} is not known here")
-    record = CardRecord(*(*fields, version))
+        raise BadWristbandRecord(f"card record version {version} is not known here")
+    record = WristbandRecord(*(*fields, version))
     if max(record.balance, record.offline_spent) > AMOUNT_MINOR_MAX:
-        raise BadCardRecord("the card record's amounts are out of range")
+        raise BadWristbandRecord("the card record's amounts are out of range")
     if version == PACKED_VERSION and not fits_packed(data):
-        raise BadCardRecord("no small chip can hold this card record, though it says so")
+        raise BadWristbandRecord("no small chip can hold this card record, though it says so")
     return record
 
 
@@ -164,10 +164,10 @@ def key_id(log_key: bytes) -> bytes:
     return hashlib.sha256(log_key).digest()[:KEY_ID_BYTES]
 
 
-def is_sealed_by(sealed: bytes, log_key: bytes) -> bool:
+def is_signed_by(sealed: bytes, log_key: bytes) -> bool:
     """Whether the Ed25519 seal of these 106 bytes was made with the key whose public half is `log_key`."""
     try:
-        nacl.bindings.crypto_sign_open(sealed[RECORD_BYTES:] + SEAL_DOMAIN + sealed[:RECORD_BYTES], log_key)
+        nacl.bindings.crypto_sign_open(sealed[RECORD_BYTES:] + RECORD_SIGNATURE_DOMAIN + sealed[:RECORD_BYTES], log_key)
     except nacl.exceptions.BadSignatureError:
         return False
     return True

@@ -15,15 +15,15 @@ from dataclasses import dataclass
 from math import ceil, inf
 from typing import Final
 
-from mesh.planning.contacts import World, stream_of
-from mesh.planning.plan import Plan
+from mesh.planning.contacts import ContactGraph, named_rng
+from mesh.planning.plan import VenuePlan
 
-SEEDS_APART: Final = 2**32
+SEED_STRIDE: Final = 2**32
 """Between the first clones of two neighbouring seeds of a run; far more than a run has samples."""
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class CloneSample:
     """What became of one clone, and of the first tap's money. Times in seconds, `inf` for never.
 
     The three times of notice are counted from when the copy is first shown.
@@ -45,35 +45,35 @@ class Sample:
     spent_minor: int
     settled_s: float
     """From the first tap until a gateway has it."""
-    alone_s: float
+    unreplicated_s: float
     """From the first tap until a second device, of whatever kind, has it."""
 
 
 def sample_seed(seed: int, number: int) -> int:
     """The seed of a run's sample `number`, counted from 0."""
-    return seed * SEEDS_APART + number
+    return seed * SEED_STRIDE + number
 
 
-def clone_noticed(plan: Plan, seed: int) -> Sample:
+def simulate_clone(plan: VenuePlan, seed: int) -> CloneSample:
     """What becomes of the clone of this seed. The same plan and seed give the same sample, in any process."""
-    world = World(plan, seed)
-    first, second = _two_readers(plan, seed)
+    world = ContactGraph(plan, seed)
+    first, second = _draw_reader_zones(plan, seed)
     shown_s = plan.thief.pace_s if first == second else plan.thief.travel_s
-    original = world.spread(first, 0.0)
-    copy = _Copy(plan, world, original)
+    original = world.earliest_arrivals(first, 0.0)
+    copy = _CloneAttack(plan, world, original)
     refused = copy.refuses_first(second, shown_s)
     if refused:
         bars = (0.0, 0.0)
         waits = copy.waits_for_original()
     else:
-        conflicting = world.spread(second, shown_s)
+        conflicting = world.earliest_arrivals(second, shown_s)
         at_first, at_second = conflicting[world.zones.index(first)], original[world.zones.index(second)]
         bars = (min(at_first, at_second) - shown_s, max(at_first, at_second) - shown_s)
         waits = copy.waits_for_both(conflicting)
     last_zone = max(waits, key=lambda zone: waits[zone])
     taps = copy.taps(second, shown_s)
     most = plan.money.most_per_tap_minor
-    return Sample(
+    return CloneSample(
         first_zone=first,
         second_zone=second,
         refused_at_once=refused,
@@ -84,13 +84,13 @@ def clone_noticed(plan: Plan, seed: int) -> Sample:
         taps=taps,
         spent_minor=min(taps * most, plan.money.balance_minor),
         settled_s=min((original[at] for at, zone in enumerate(plan.zones) if zone.gateway), default=inf),
-        alone_s=_alone(plan, first, original),
+        unreplicated_s=_first_replica_s(plan, first, original),
     )
 
 
-def _two_readers(plan: Plan, seed: int) -> tuple[str, str]:
+def _draw_reader_zones(plan: VenuePlan, seed: int) -> tuple[str, str]:
     """The zones of two different readers."""
-    stream = stream_of(seed, "thief")
+    stream = named_rng(seed, "thief")
     first, second = stream.random(), stream.random()
     at_first = min(int(first * plan.readers), plan.readers - 1)
     at_second = min(int(second * (plan.readers - 1)), plan.readers - 2)
@@ -98,7 +98,7 @@ def _two_readers(plan: Plan, seed: int) -> tuple[str, str]:
     return _zone_of(plan, at_first), _zone_of(plan, at_second)
 
 
-def _zone_of(plan: Plan, reader: int) -> str:
+def _zone_of(plan: VenuePlan, reader: int) -> str:
     for zone in plan.zones:
         if reader < zone.readers:
             return zone.name
@@ -106,7 +106,7 @@ def _zone_of(plan: Plan, reader: int) -> str:
     raise AssertionError("readers are numbered from 0 to one less than there are")
 
 
-def _alone(plan: Plan, zone: str, known: list[float]) -> float:
+def _first_replica_s(plan: VenuePlan, zone: str, known: list[float]) -> float:
     """When the first device besides the reader that sold has the tap."""
     own = next(at for at, place in enumerate(plan.zones) if place.name == zone)
     elsewhere = [reached for at, reached in enumerate(known) if at != own and _has_devices(plan, at)]
@@ -115,14 +115,14 @@ def _alone(plan: Plan, zone: str, known: list[float]) -> float:
     return min(elsewhere, default=inf)
 
 
-def _has_devices(plan: Plan, node: int) -> bool:
+def _has_devices(plan: VenuePlan, node: int) -> bool:
     return node >= len(plan.zones) or plan.zones[node].readers > 0 or plan.zones[node].gateway
 
 
-class _Copy:
+class _CloneAttack:
     """The copy on its way through the venue, while news of the original's tap spreads as `original` says."""
 
-    def __init__(self, plan: Plan, world: World, original: list[float]) -> None:
+    def __init__(self, plan: VenuePlan, world: ContactGraph, original: list[float]) -> None:
         self._plan = plan
         self._world = world
         self._sellers = {zone.name: zone.readers for zone in plan.zones if zone.readers}
@@ -150,29 +150,29 @@ class _Copy:
         enough = ceil(balance / most)
         zone, at_s = second, shown_s
         if self.refuses_first(zone, at_s):
-            found = self._next(zone, at_s, self._original)
+            found = self._next_approved_tap(zone, at_s, self._original)
             if found is None:
                 return 0
             zone, at_s = found
-        both = self.waits_for_both(self._world.spread(zone, at_s))
+        both = self.waits_for_both(self._world.earliest_arrivals(zone, at_s))
         taps = 1
         while taps < enough:
             # The copy's second tap shows a record whose parent the first tap consumed.
-            found = self._next(zone, at_s, self._original if taps == 1 else both)
+            found = self._next_approved_tap(zone, at_s, self._original if taps == 1 else both)
             if found is None:
                 return taps
             zone, at_s = found
-            more = min(self._in_a_row(at_s, both[zone]), enough - taps - 1)
+            more = min(self._consecutive_taps(at_s, both[zone]), enough - taps - 1)
             taps, at_s = taps + 1 + more, at_s + more * self._plan.thief.pace_s
         return taps
 
-    def _in_a_row(self, at_s: float, refused_s: float) -> int:
+    def _consecutive_taps(self, at_s: float, refused_s: float) -> int:
         """Further taps in one zone after the one at `at_s`, each before `refused_s`."""
         if refused_s == inf:
             return self._plan.money.balance_minor
         return max(0, ceil((refused_s - at_s) / self._plan.thief.pace_s) - 1)
 
-    def _next(self, zone: str, at_s: float, refused: dict[str, float]) -> tuple[str, float] | None:
+    def _next_approved_tap(self, zone: str, at_s: float, refused: dict[str, float]) -> tuple[str, float] | None:
         """Where and when the next tap goes green: here if it can, else in the zone that refuses last; or nowhere."""
         here = at_s + self._plan.thief.pace_s
         if here < refused[zone]:

@@ -1,6 +1,7 @@
 """Who can hear whom when, and how news travels over it: a time-varying contact graph and its earliest arrivals. PURE.
 
-A venue of one seed is a :class:`World`. Its nodes are zones (what is heard on a zone's network) and couriers. Two nodes
+A venue of one seed is a :class:`ContactGraph`. Its nodes are zones (what is heard on a zone's network) and couriers.
+Two nodes
 exchange what they have while they are in contact:
 
 * a courier and a zone, while the courier stays there and the zone's access point works;
@@ -21,7 +22,7 @@ from random import Random
 from typing import Final, Protocol
 
 from mesh.limits import PLAN_HORIZON_S
-from mesh.planning.plan import GOSSIP_S, MEETING_S, Courier, Outage, Plan
+from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePattern, VenuePlan
 
 
 class UpTimes(Protocol):
@@ -32,7 +33,7 @@ class UpTimes(Protocol):
         ...
 
 
-class Never:
+class AlwaysDown:
     """Always down."""
 
     def interval(self, at_s: float) -> tuple[float, float]:
@@ -47,7 +48,7 @@ class BetweenOutages:
     the longer one is down whenever the shorter one is.
     """
 
-    def __init__(self, outage: Outage, stream: Random) -> None:
+    def __init__(self, outage: OutagePattern, stream: Random) -> None:
         self._part = outage.down_s / outage.every_s
         self._every_s = outage.every_s
         self._stream = stream
@@ -66,7 +67,7 @@ class BetweenOutages:
         return -log(1.0 - self._stream.random()) * self._every_s
 
 
-class Stays:
+class PeriodicVisits:
     """When a courier is at one stop: from `first_s` on, and a round earlier and later, for `stay_s`."""
 
     def __init__(self, first_s: float, round_s: float, stay_s: float) -> None:
@@ -82,10 +83,10 @@ class Stays:
         return start, start + self._stay_s
 
 
-class Wandering:
+class RandomWalk:
     """Where somebody is who wanders: every `step_s` in another zone, each of the others as likely."""
 
-    def __init__(self, zones: int, courier: Courier, stream: Random) -> None:
+    def __init__(self, zones: int, courier: CourierRoute, stream: Random) -> None:
         self._step_s, self._stay_s = courier.round_s, courier.stay_s
         self._stream = stream
         self._next_s = -stream.random() * courier.round_s
@@ -99,11 +100,11 @@ class Wandering:
         while not ends or ends[-1] <= at_s:
             if self._next_s > PLAN_HORIZON_S:
                 return inf, inf
-            self._walk_on()
+            self._advance()
         found = bisect_right(ends, at_s)
         return self._starts[zone][found], ends[found]
 
-    def _walk_on(self) -> None:
+    def _advance(self) -> None:
         self._starts[self._zone].append(self._next_s)
         self._ends[self._zone].append(self._next_s + self._stay_s)
         self._next_s += self._step_s
@@ -112,24 +113,25 @@ class Wandering:
 
 
 @dataclass(frozen=True, slots=True)
-class StaysAtRandom:
+class RandomVisits:
     """When somebody who wanders is in one zone."""
 
-    walk: Wandering
+    walk: RandomWalk
     zone: int
 
     def interval(self, at_s: float) -> tuple[float, float]:
         return self.walk.interval(self.zone, at_s)
 
 
-def exchange_at(needed: tuple[UpTimes, ...], at_s: float) -> float:
-    """When, from `at_s` on, something can be handed over: all of `needed` are up, and have been for `MEETING_S`."""
+def next_exchange_s(needed: tuple[UpTimes, ...], at_s: float) -> float:
+    """When, from `at_s` on, something can be handed over: all of `needed` are up, and have been for
+    `CONTACT_SETUP_S`."""
     while at_s < PLAN_HORIZON_S:
         start, end = -inf, inf
         for times in needed:
             its_start, its_end = times.interval(at_s)
             start, end = max(start, its_start), min(end, its_end)
-        ready = max(at_s, start + MEETING_S)
+        ready = max(at_s, start + CONTACT_SETUP_S)
         if ready < end:
             return ready
         at_s = max(start, end)
@@ -137,28 +139,28 @@ def exchange_at(needed: tuple[UpTimes, ...], at_s: float) -> float:
 
 
 _Edge = tuple[int, tuple[UpTimes, ...]]
-_NEVER: Final = Never()
+_NEVER: Final = AlwaysDown()
 
 
-class World:
+class ContactGraph:
     """One drawing of everything that happens to a plan's networks and couriers."""
 
-    def __init__(self, plan: Plan, seed: int) -> None:
+    def __init__(self, plan: VenuePlan, seed: int) -> None:
         self.zones = [zone.name for zone in plan.zones]
-        self._local = [_times(zone.blackout, seed, f"blackout {zone.name}") for zone in plan.zones]
-        self._outward = [_times(zone.outage, seed, f"outage {zone.name}") for zone in plan.zones]
+        self._local = [_up_times(zone.blackout, seed, f"blackout {zone.name}") for zone in plan.zones]
+        self._outward = [_up_times(zone.outage, seed, f"outage {zone.name}") for zone in plan.zones]
         self._edges: list[list[_Edge]] = [[] for _ in range(len(plan.zones) + len(plan.couriers))]
         for network in plan.networks:
             for gateway in (zone.name for zone in plan.zones if zone.gateway and zone.name in network):
                 self._join_network(gateway, network)
         for number, courier in enumerate(plan.couriers):
-            stream = stream_of(seed, f"courier {number}")
+            stream = named_rng(seed, f"courier {number}")
             if courier.wanders:
-                self._join_wanderer(len(plan.zones) + number, Wandering(len(plan.zones), courier, stream))
+                self._join_wanderer(len(plan.zones) + number, RandomWalk(len(plan.zones), courier, stream))
             else:
                 self._join_courier(len(plan.zones) + number, courier, stream.random())
 
-    def spread(self, zone: str, at_s: float) -> list[float]:
+    def earliest_arrivals(self, zone: str, at_s: float) -> list[float]:
         """When each node knows what one reader of `zone` knows at `at_s`: zones in the plan's order, then couriers.
 
         A zone knows when its readers have it, also the first one; `inf` where news does not get to before the horizon.
@@ -166,7 +168,7 @@ class World:
         origin = self.zones.index(zone)
         known = [inf] * len(self._edges)
         ahead: list[tuple[float, int]] = []
-        heappush(ahead, (exchange_at(self._local[origin], at_s) + GOSSIP_S, origin))
+        heappush(ahead, (next_exchange_s(self._local[origin], at_s) + GOSSIP_S, origin))
         while ahead:
             reached, node = heappop(ahead)
             if reached >= known[node]:
@@ -174,7 +176,7 @@ class World:
             known[node] = reached
             for other, needed in self._edges[node]:
                 if known[other] == inf:
-                    there = exchange_at(needed, reached) + GOSSIP_S
+                    there = next_exchange_s(needed, reached) + GOSSIP_S
                     if there < inf:
                         heappush(ahead, (there, other))
         return known
@@ -188,16 +190,16 @@ class World:
                 self._edges[zone].append((hub, needed))
                 self._edges[hub].append((zone, needed))
 
-    def _join_courier(self, node: int, courier: Courier, phase: float) -> None:
+    def _join_courier(self, node: int, courier: CourierRoute, phase: float) -> None:
         step_s = courier.round_s / len(courier.stops)
         for number, name in enumerate(courier.stops):
             zone = self.zones.index(name)
-            stays = Stays(step_s * number - phase * courier.round_s, courier.round_s, courier.stay_s)
+            stays = PeriodicVisits(step_s * number - phase * courier.round_s, courier.round_s, courier.stay_s)
             self._meet(node, zone, stays)
 
-    def _join_wanderer(self, node: int, walk: Wandering) -> None:
+    def _join_wanderer(self, node: int, walk: RandomWalk) -> None:
         for zone in range(len(self.zones)):
-            self._meet(node, zone, StaysAtRandom(walk, zone))
+            self._meet(node, zone, RandomVisits(walk, zone))
 
     def _meet(self, node: int, zone: int, stays: UpTimes) -> None:
         needed = (stays, *self._local[zone])
@@ -205,14 +207,14 @@ class World:
         self._edges[node].append((zone, needed))
 
 
-def stream_of(seed: int, name: str) -> Random:
+def named_rng(seed: int, name: str) -> Random:
     """Randomness for one thing of one seed; a text seeds alike in every process and every Python since 3.2."""
     return Random(f"{seed} {name}")
 
 
-def _times(outage: Outage | None, seed: int, name: str) -> tuple[UpTimes, ...]:
+def _up_times(outage: OutagePattern | None, seed: int, name: str) -> tuple[UpTimes, ...]:
     if outage is None:
         return ()
     if outage.down_s >= outage.every_s:
         return (_NEVER,)
-    return (BetweenOutages(outage, stream_of(seed, name)),)
+    return (BetweenOutages(outage, named_rng(seed, name)),)

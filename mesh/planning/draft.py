@@ -8,8 +8,18 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from mesh.core.currency import BadAmount, Currency, currency_of
-from mesh.core.offline_limits import StatedLimits
-from mesh.planning.plan import ANYWHERE, BadPlan, Courier, Money, Outage, Plan, Thief, Zone, parse_length
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.planning.plan import (
+    ANYWHERE,
+    BadPlan,
+    CourierRoute,
+    OutagePattern,
+    PlannedZone,
+    SpendingModel,
+    ThiefModel,
+    VenuePlan,
+    parse_length,
+)
 
 STAY_S: Final = 60.0
 NOTHING: Final = "none"
@@ -21,7 +31,7 @@ _OUTAGE: Final = re.compile(r"([^/]+)/([^/]+)")
 
 
 @dataclass(frozen=True, slots=True)
-class Copies:
+class CloneAssumptions:
     """What `tapmesh exposure` reckons with: copied wristbands in a venue without any network, and a stolen device."""
 
     wristbands: int = 10
@@ -31,47 +41,47 @@ class Copies:
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class PlanDraft:
     """A venue as somebody wrote it, not yet checked as a whole."""
 
-    zones: tuple[Zone, ...] = ()
+    zones: tuple[PlannedZone, ...] = ()
     networks: tuple[tuple[str, ...], ...] = ()
-    couriers: tuple[Courier, ...] = ()
+    couriers: tuple[CourierRoute, ...] = ()
     amounts: Mapping[str, str] = field(default_factory=dict)
     sales_per_reader_minute: float = 1.5
-    thief: Thief = field(default_factory=lambda: Thief(60.0, 300.0))
+    thief: ThiefModel = field(default_factory=lambda: ThiefModel(60.0, 300.0))
     currency: str = "EUR"
     seed: int = SEED
     samples: int = SAMPLES
     ceiling: str | None = None
     """The amount of the offline limits; the others are in `limits`."""
-    limits: StatedLimits = field(default_factory=StatedLimits)
-    copies: Copies = field(default_factory=Copies)
+    limits: ConfiguredLimits = field(default_factory=ConfiguredLimits)
+    copies: CloneAssumptions = field(default_factory=CloneAssumptions)
 
-    def plan(self) -> Plan:
+    def plan(self) -> VenuePlan:
         """The plan, or :class:`BadPlan`."""
         try:
             currency = currency_of(self.currency)
         except BadAmount as error:
             raise BadPlan(str(error), key="currency") from error
-        amounts = {key: amount_of(currency, key, text) for key, text in self.amounts.items()}
-        money = Money(
+        amounts = {key: parse_plan_amount(currency, key, text) for key, text in self.amounts.items()}
+        money = SpendingModel(
             balance_minor=amounts.get("balance", 50 * 10**currency.exponent),
             sale_minor=amounts.get("sale", 8 * 10**currency.exponent),
             sales_per_reader_minute=self.sales_per_reader_minute,
             per_tap_cap_minor=amounts.get("per_tap_cap"),
         )
-        return Plan(self.zones, self.networks, self.couriers, money, self.thief, currency)
+        return VenuePlan(self.zones, self.networks, self.couriers, money, self.thief, currency)
 
 
-def parse_outage(text: str) -> Outage:
+def parse_outage(text: str) -> OutagePattern:
     """An outage from `6m/40m`."""
     match = _OUTAGE.fullmatch(text)
     if match is None:
         raise BadPlan(
             f"{text!r} does not say how long and how often: write 6m/40m for 6 minutes of each 40, on average"
         )
-    return Outage(parse_length(match[1]), parse_length(match[2]))
+    return OutagePattern(parse_length(match[1]), parse_length(match[2]))
 
 
 def parse_velocity(text: str) -> tuple[int, int]:
@@ -82,7 +92,7 @@ def parse_velocity(text: str) -> tuple[int, int]:
     return int(taps.strip()[:9]), round(parse_length(window))
 
 
-def parse_courier(text: str) -> Courier:
+def parse_courier(text: str) -> CourierRoute:
     """A courier from `main,forest,gate:20m` or, with the stay at each stop, `main,forest,gate:20m/90s`.
 
     `any:5m/1m` is somebody who wanders: every 5 minutes in another zone, 1 of them there.
@@ -91,16 +101,16 @@ def parse_courier(text: str) -> Courier:
     every, slash, stay = times.partition("/")
     if not stops or not every:
         raise BadPlan(f"{text!r} is no round: write the stops and how long one round takes, as main,forest,gate:20m")
-    walked = () if stops.strip() == ANYWHERE else names(stops)
-    return Courier(walked, parse_length(every), parse_length(stay) if slash else STAY_S)
+    walked = () if stops.strip() == ANYWHERE else split_names(stops)
+    return CourierRoute(walked, parse_length(every), parse_length(stay) if slash else STAY_S)
 
 
-def names(text: str) -> tuple[str, ...]:
+def split_names(text: str) -> tuple[str, ...]:
     """Names from a list with commas."""
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
-def with_zone(written: Written, name: str, changes: Mapping[str, Any]) -> Written:
+def with_zone(written: PlanDraft, name: str, changes: Mapping[str, Any]) -> PlanDraft:
     """The same with fields of one zone changed; :class:`BadPlan` where there is none of that name."""
     if all(zone.name != name for zone in written.zones):
         known = ", ".join(zone.name for zone in written.zones) or "none yet: add it with --zone"
@@ -110,7 +120,7 @@ def with_zone(written: Written, name: str, changes: Mapping[str, Any]) -> Writte
     )
 
 
-def amount_of(currency: Currency, key: str, text: str) -> int:
+def parse_plan_amount(currency: Currency, key: str, text: str) -> int:
     """An amount that somebody wrote, or :class:`BadPlan`."""
     try:
         return currency.parse(text)

@@ -22,7 +22,7 @@ from enum import Enum
 from mesh.core.offline_limits import OfflineLimits
 
 
-class Lever(Enum):
+class ExposureFactor(Enum):
     """What an operator can turn, by the words that name it."""
 
     BALANCE = "what is on a wristband"
@@ -35,7 +35,7 @@ class Lever(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Threat:
+class CloneThreat:
     """A venue without any network, and somebody with copies. Amounts in the currency's minor unit."""
 
     limits: OfflineLimits
@@ -71,33 +71,33 @@ class Threat:
         """What is spent in all parts together beyond what was really there."""
         return self.wristbands * max(0, parts - 1) * self.spent_minor
 
-    def halved(self, lever: Lever) -> Threat:
+    def halved(self, lever: ExposureFactor) -> CloneThreat:
         """The same with half of one thing; counts are rounded down, to one at the least."""
         limits = self.limits
         match lever:
-            case Lever.BALANCE:
+            case ExposureFactor.BALANCE:
                 return self if self.balance_minor is None else replace(self, balance_minor=self.balance_minor // 2)
-            case Lever.CEILING:
+            case ExposureFactor.CEILING:
                 return replace(self, limits=replace(limits, ceiling_minor=limits.ceiling_minor // 2))
-            case Lever.CAP:
+            case ExposureFactor.CAP:
                 return replace(self, per_tap_cap_minor=self.per_tap_cap_minor // 2)
-            case Lever.TAPS:
+            case ExposureFactor.TAPS:
                 return replace(self, limits=replace(limits, taps_max=limits.taps_max // 2))
-            case Lever.VELOCITY:
+            case ExposureFactor.VELOCITY:
                 fewer = max(1, limits.velocity_taps_max // 2)
                 return replace(self, limits=replace(limits, velocity_taps_max=fewer))
-            case Lever.NOTICED:
+            case ExposureFactor.NOTICED:
                 return replace(self, noticed_s=self.noticed_s / 2)
-            case Lever.WRISTBANDS:
+            case ExposureFactor.WRISTBANDS:
                 return replace(self, wristbands=self.wristbands // 2)
 
 
-LIMITS = (Lever.CEILING, Lever.CAP, Lever.TAPS, Lever.VELOCITY)
+LIMITS = (ExposureFactor.CEILING, ExposureFactor.CAP, ExposureFactor.TAPS, ExposureFactor.VELOCITY)
 """What the venue document sets."""
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
+class PartitionScenario:
     """How far the venue has fallen apart."""
 
     name: str
@@ -106,38 +106,40 @@ class Situation:
 
 
 @dataclass(frozen=True, slots=True)
-class Halving:
+class HalvingResult:
     """What half of one thing leaves of the exposure in the worst situation."""
 
-    lever: Lever
+    factor: ExposureFactor
     exposure_minor: int
 
 
 @dataclass(frozen=True, slots=True)
-class Exposure:
+class CloneExposure:
     """The answer: situations from bad to worst, and every lever, the most useful first."""
 
-    threat: Threat
-    situations: tuple[Situation, ...]
-    halvings: tuple[Halving, ...]
+    threat: CloneThreat
+    situations: tuple[PartitionScenario, ...]
+    halvings: tuple[HalvingResult, ...]
 
     @property
-    def worst(self) -> Situation:
+    def worst(self) -> PartitionScenario:
         return self.situations[-1]
 
     @property
-    def dominant(self) -> Halving | None:
+    def dominant(self) -> HalvingResult | None:
         """The limit of the venue document that bounds the exposure; None where only a supposed balance does."""
-        best = next(halving for halving in self.halvings if halving.lever in LIMITS)
+        best = next(halving for halving in self.halvings if halving.factor in LIMITS)
         return best if best.exposure_minor < self.worst.exposure_minor else None
 
 
-def expose(threat: Threat, zones: int, readers: int) -> Exposure:
+def compute_exposure(threat: CloneThreat, zones: int, readers: int) -> CloneExposure:
     """Work it out for a venue with so many zones that have readers, and so many readers in all."""
     situations = (
-        Situation("zones cut off from each other", zones, threat.exposure_minor(zones)),
-        Situation("every reader alone", readers, threat.exposure_minor(readers)),
+        PartitionScenario("zones cut off from each other", zones, threat.exposure_minor(zones)),
+        PartitionScenario("every reader alone", readers, threat.exposure_minor(readers)),
     )
-    levers = [lever for lever in Lever if lever is not Lever.BALANCE or threat.balance_minor is not None]
-    halvings = [Halving(lever, threat.halved(lever).exposure_minor(readers)) for lever in levers]
-    return Exposure(threat, situations, tuple(sorted(halvings, key=lambda halving: halving.exposure_minor)))
+    levers = [
+        lever for lever in ExposureFactor if lever is not ExposureFactor.BALANCE or threat.balance_minor is not None
+    ]
+    halvings = [HalvingResult(lever, threat.halved(lever).exposure_minor(readers)) for lever in levers]
+    return CloneExposure(threat, situations, tuple(sorted(halvings, key=lambda halving: halving.exposure_minor)))

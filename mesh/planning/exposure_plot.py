@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.planning.exposure import Exposure
+from mesh.planning.exposure import CloneExposure
 from mesh.planning.plot import AXIS_COLUMNS, COLUMNS_MAX, ROWS, TICK_COLUMNS, write_svg
 
 _STEPS: Final = 240
-_LINES: Final = (("z", "cyan", "#0277bd"), ("r", "magenta", "#ad1457"))
+_STYLES: Final = (("z", "cyan", "#0277bd"), ("r", "magenta", "#ad1457"))
 """A letter and two colours for each situation."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Line:
+class _ExposureCurve:
     name: str
     letter: str
     colour: str
@@ -28,11 +28,11 @@ class _Line:
     """In the currency's major unit, one for each ceiling."""
 
 
-def terminal_plot(found: Exposure, currency: Currency, columns: int, *, colours: bool) -> str:
+def terminal_plot(found: CloneExposure, currency: Currency, columns: int, *, colours: bool) -> str:
     """The curves in at most `columns` columns of braille dots, each with its letter."""
     import plotille  # noqa: PLC0415 - only this plot needs it
 
-    ceilings, lines = _ceilings(found, currency), _lines(found, currency)
+    ceilings, lines = _ceilings(found, currency), _curves(found, currency)
     most = max(1.0, *(max(line.amounts) for line in lines))
     room = min(columns, COLUMNS_MAX) - AXIS_COLUMNS - len("-> (ceiling)")
     figure = plotille.Figure()
@@ -52,7 +52,7 @@ def terminal_plot(found: Exposure, currency: Currency, columns: int, *, colours:
     return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{text}" for text in legend)])
 
 
-def save_plot(found: Exposure, currency: Currency, path: Path) -> None:
+def save_plot(found: CloneExposure, currency: Currency, path: Path) -> None:
     """Write the curves as an SVG that loads nothing from anywhere; an earlier one is replaced."""
     import leather  # noqa: PLC0415 - only this plot needs it
 
@@ -60,26 +60,26 @@ def save_plot(found: Exposure, currency: Currency, path: Path) -> None:
     chart = leather.Chart("The most that copied wristbands can cost")
     chart.add_x_axis(name=f"offline ceiling, {currency.code}")
     chart.add_y_axis(name=currency.code)
-    for line in _lines(found, currency):
+    for line in _curves(found, currency):
         points = list(zip(ceilings, line.amounts, strict=True))
         chart.add_line(points, name=line.name, stroke_color=line.stroke, width=3)
     write_svg(chart, path)
 
 
-def _ceilings(found: Exposure, currency: Currency) -> list[float]:
+def _ceilings(found: CloneExposure, currency: Currency) -> list[float]:
     """In the major unit: from nothing to half as much again as the ceiling, or as what a copy could spend without."""
     threat = found.threat
     most = 1.5 * max(1, threat.limits.ceiling_minor, threat.unlimited_minor) / 10**currency.exponent
     return [most * step / _STEPS for step in range(_STEPS + 1)]
 
 
-def _lines(found: Exposure, currency: Currency) -> list[_Line]:
+def _curves(found: CloneExposure, currency: Currency) -> list[_ExposureCurve]:
     major = 10**currency.exponent
     threats = [
         replace(found.threat, limits=replace(found.threat.limits, ceiling_minor=round(ceiling * major)))
         for ceiling in _ceilings(found, currency)
     ]
     return [
-        _Line(one.name, *look, tuple(threat.exposure_minor(one.parts) / major for threat in threats))
-        for one, look in zip(found.situations, _LINES, strict=True)
+        _ExposureCurve(one.name, *look, tuple(threat.exposure_minor(one.parts) / major for threat in threats))
+        for one, look in zip(found.situations, _STYLES, strict=True)
     ]

@@ -11,32 +11,32 @@ from rich.table import Table
 from rich.text import Text
 
 from mesh.core.currency import Currency
-from mesh.planning.exposure import LIMITS, Exposure, Halving, Lever
+from mesh.planning.exposure import LIMITS, CloneExposure, ExposureFactor, HalvingResult
 from mesh.planning.exposure_plot import terminal_plot
 from mesh.planning.plan import format_length
-from mesh.planning.stolen import Source, Stolen
+from mesh.planning.stolen import CashSource, StolenDeviceExposure
 
 FORMAT: Final = "tapmesh-exposure/1"
 BOUND: Final = "These are bounds, with a thief at every reader at once. 'tapmesh plan' says what is likely."
 
 
-def show(found: Exposure, stolen: Stolen, currency: Currency, console: Console) -> None:
+def show(found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, console: Console) -> None:
     """Print everything, as wide as the console is."""
-    console.print(_situations(found, currency))
-    console.print(_levers(found, currency))
-    console.print(_thefts(stolen, currency))
-    console.print(_cash(stolen, currency))
+    console.print(_scenario_table(found, currency))
+    console.print(_factor_table(found, currency))
+    console.print(_theft_table(stolen, currency))
+    console.print(_cash_table(stolen, currency))
     if console.options.ascii_only:
         console.print("This terminal shows no plot (its encoding has ASCII only): --plot FILE.svg writes one.")
     else:
         drawn = terminal_plot(found, currency, console.width, colours=console.color_system is not None)
         console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
-    for sentence in [*in_words(found, currency), *theft_in_words(found, stolen, currency), BOUND]:
+    for sentence in [*explain(found, currency), *explain_theft(found, stolen, currency), BOUND]:
         console.print()
         console.print(sentence, highlight=False, markup=False)
 
 
-def in_words(found: Exposure, currency: Currency) -> list[str]:
+def explain(found: CloneExposure, currency: Currency) -> list[str]:
     """What it means, a paragraph each."""
     threat, worst = found.threat, found.worst
     spent, total = currency.format(threat.spent_minor), currency.format(worst.exposure_minor)
@@ -49,7 +49,7 @@ def in_words(found: Exposure, currency: Currency) -> list[str]:
     ]
     if found.dominant is not None:
         words.append(
-            f"The limit that decides is {found.dominant.lever.value}: half of it leaves "
+            f"The limit that decides is {found.dominant.factor.value}: half of it leaves "
             f"{currency.format(found.dominant.exposure_minor)}."
         )
     elif worst.exposure_minor:
@@ -60,15 +60,15 @@ def in_words(found: Exposure, currency: Currency) -> list[str]:
             f"{currency.format(lower.exposure_minor(worst.parts))}, whatever is on the wristbands."
         )
     best = found.halvings[0]
-    if best.lever not in LIMITS and best.exposure_minor < worst.exposure_minor:
-        words.append(f"Half of {best.lever.value} leaves {currency.format(best.exposure_minor)}.")
+    if best.factor not in LIMITS and best.exposure_minor < worst.exposure_minor:
+        words.append(f"Half of {best.factor.value} leaves {currency.format(best.exposure_minor)}.")
     return words
 
 
-def theft_in_words(found: Exposure, stolen: Stolen, currency: Currency) -> list[str]:
+def explain_theft(found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> list[str]:
     """The same for a stolen device: how it compares, and which limit decides there."""
     total, tap = currency.format(stolen.total_minor), currency.format(stolen.tap_minor)
-    sales, cash = currency.format(stolen.exposure_minor), currency.format(max(map(stolen.cash_minor, Source)))
+    sales, cash = currency.format(stolen.exposure_minor), currency.format(max(map(stolen.cash_minor, CashSource)))
     compared = "more than copies" if stolen.total_minor > found.worst.exposure_minor else "no more than copies"
     thieves = " or ".join(f"{chip.written_by} ({chip.value})" for chip in stolen.chips)
     half = stolen.dominant
@@ -80,19 +80,19 @@ def theft_in_words(found: Exposure, stolen: Stolen, currency: Currency) -> list[
         (
             f"With the key of {thieves} any balance can be written, on one wristband after the other, so that only "
             f"what bars can sell bounds the sales: {stolen.taps} taps of at most {tap}. The limit that decides there "
-            f"is {half.lever.value}: half of it leaves {currency.format(half.exposure_minor)}."
+            f"is {half.factor.value}: half of it leaves {currency.format(half.exposure_minor)}."
         ),
         (
             f"What a stolen till topped up is paid out at any time, at most "
-            f"{currency.format(stolen.payout_minor(Source.TILL))} in one tap. Other made-up money is paid out only at "
-            f"tills without a network, at most {currency.format(stolen.payout_minor(Source.OTHER))}. No till pays out "
+            f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. Other made-up money is paid out only at "
+            f"tills without a network, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No till pays out "
             f"more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that puts more than "
             f"{currency.format(stolen.caps.till_top_ups_minor)} on wristbands in a period is named."
         ),
     ]
 
 
-def as_json(found: Exposure, stolen: Stolen, currency: Currency) -> dict[str, Any]:
+def as_json(found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> dict[str, Any]:
     """For programs; amounts in the currency's minor unit."""
     threat, limits = found.threat, found.threat.limits
     return {
@@ -117,13 +117,13 @@ def as_json(found: Exposure, stolen: Stolen, currency: Currency) -> dict[str, An
             {"what": one.name, "parts": one.parts, "exposure_minor": one.exposure_minor} for one in found.situations
         ],
         "exposure_minor": found.worst.exposure_minor,
-        "dominant": None if found.dominant is None else found.dominant.lever.name.lower(),
-        "halved": {one.lever.name.lower(): one.exposure_minor for one in found.halvings},
+        "dominant": None if found.dominant is None else found.dominant.factor.name.lower(),
+        "halved": {one.factor.name.lower(): one.exposure_minor for one in found.halvings},
         "stolen": {
             "tap_minor": stolen.tap_minor,
             "taps": stolen.taps,
             "exposure_minor": stolen.exposure_minor,
-            "dominant": stolen.dominant.lever.name.lower(),
+            "dominant": stolen.dominant.factor.name.lower(),
             "halved_minor": stolen.dominant.exposure_minor,
             "chips": {chip.value: chip.written_by for chip in stolen.chips},
             "tills": stolen.tills,
@@ -132,7 +132,7 @@ def as_json(found: Exposure, stolen: Stolen, currency: Currency) -> dict[str, An
                     "payout_minor": stolen.payout_minor(source),
                     "exposure_minor": stolen.cash_minor(source),
                 }
-                for source in Source
+                for source in CashSource
             },
             "till_top_ups_cap_minor": stolen.caps.till_top_ups_minor,
             "till_payouts_cap_minor": stolen.caps.till_payouts_minor,
@@ -143,7 +143,7 @@ def as_json(found: Exposure, stolen: Stolen, currency: Currency) -> dict[str, An
     }
 
 
-def _situations(found: Exposure, currency: Currency) -> Table:
+def _scenario_table(found: CloneExposure, currency: Currency) -> Table:
     table = _table(f"The worst that copies can cost; amounts in {currency.code}", "parts", "a wristband", "in all")
     for one in found.situations:
         each = one.exposure_minor // found.threat.wristbands
@@ -151,15 +151,15 @@ def _situations(found: Exposure, currency: Currency) -> Table:
     return table
 
 
-def _levers(found: Exposure, currency: Currency) -> Table:
+def _factor_table(found: CloneExposure, currency: Currency) -> Table:
     table = _table("With every reader alone, and half of one thing", "now", "leaves")
     for halving in found.halvings:
-        now = _now(halving, found, currency)
-        table.add_row(halving.lever.value, now, _amount(currency, halving.exposure_minor))
+        now = _current_value(halving, found, currency)
+        table.add_row(halving.factor.value, now, _amount(currency, halving.exposure_minor))
     return table
 
 
-def _thefts(stolen: Stolen, currency: Currency) -> Table:
+def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
     table = _table("The most that one stolen device can buy", "taps", "a tap", "in all")
     for chip in stolen.chips:
         amounts = _amount(currency, stolen.tap_minor), _amount(currency, stolen.exposure_minor)
@@ -167,31 +167,31 @@ def _thefts(stolen: Stolen, currency: Currency) -> Table:
     return table
 
 
-def _cash(stolen: Stolen, currency: Currency) -> Table:
+def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
     table = _table("The most that it can turn into cash", "tills", "a payout", "in all")
-    for source in Source:
+    for source in CashSource:
         amounts = _amount(currency, stolen.payout_minor(source)), _amount(currency, stolen.cash_minor(source))
         table.add_row(source.value, str(stolen.tills), *amounts)
     return table
 
 
-def _now(halving: Halving, found: Exposure, currency: Currency) -> str:
+def _current_value(halving: HalvingResult, found: CloneExposure, currency: Currency) -> str:
     threat, limits = found.threat, found.threat.limits
-    match halving.lever:
-        case Lever.BALANCE:
+    match halving.factor:
+        case ExposureFactor.BALANCE:
             assert threat.balance_minor is not None, "nobody halves what nobody supposed"
             return _amount(currency, threat.balance_minor)
-        case Lever.CEILING:
+        case ExposureFactor.CEILING:
             return _amount(currency, limits.ceiling_minor)
-        case Lever.CAP:
+        case ExposureFactor.CAP:
             return _amount(currency, threat.per_tap_cap_minor)
-        case Lever.TAPS:
+        case ExposureFactor.TAPS:
             return str(limits.taps_max)
-        case Lever.VELOCITY:
+        case ExposureFactor.VELOCITY:
             return f"{limits.velocity_taps_max}/{format_length(limits.velocity_window_s)}"
-        case Lever.NOTICED:
+        case ExposureFactor.NOTICED:
             return format_length(threat.noticed_s)
-        case Lever.WRISTBANDS:
+        case ExposureFactor.WRISTBANDS:
             return str(threat.wristbands)
 
 

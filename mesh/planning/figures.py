@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from math import ceil, inf
 from typing import Final
 
-from mesh.planning.clone import Sample, clone_noticed, sample_seed
-from mesh.planning.plan import Plan
+from mesh.planning.clone import CloneSample, sample_seed, simulate_clone
+from mesh.planning.plan import VenuePlan
 
-SLOWEST: Final = 0.05
+SLOWEST_FRACTION: Final = 0.05
 """The part of the clones, noticed last, that is asked which zone was the last to know."""
 
 
@@ -26,7 +26,7 @@ class Quantiles:
     @classmethod
     def of(cls, values: Iterable[float]) -> Quantiles:
         ranked = sorted(values)
-        return cls(_at(ranked, 0.50), _at(ranked, 0.99), ranked[-1])
+        return cls(_quantile(ranked, 0.50), _quantile(ranked, 0.99), ranked[-1])
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,8 +45,8 @@ class CloneFigures:
     spent_minor: Quantiles
 
     @classmethod
-    def of(cls, samples: Sequence[Sample]) -> CloneFigures:
-        def quantiles(value: Callable[[Sample], float]) -> Quantiles:
+    def of(cls, samples: Sequence[CloneSample]) -> CloneFigures:
+        def quantiles(value: Callable[[CloneSample], float]) -> Quantiles:
             return Quantiles.of(map(value, samples))
 
         return cls(
@@ -62,7 +62,7 @@ class CloneFigures:
 
 
 @dataclass(frozen=True, slots=True)
-class Classes:
+class CloneGroups:
     """All clones, and those whose two readers are in the same zone or in two; `None` where there are none of those."""
 
     overall: CloneFigures
@@ -75,31 +75,31 @@ class LastZone:
     """How often a zone is the last to know, among the slowest clones."""
 
     zone: str
-    part: float
+    fraction: float
 
 
-def draw(plan: Plan, seed: int, samples: int) -> Iterator[Sample]:
+def draw_samples(plan: VenuePlan, seed: int, samples: int) -> Iterator[CloneSample]:
     """The samples of a run, one after the other, so that whoever asks can show how far it is."""
-    return (clone_noticed(plan, sample_seed(seed, number)) for number in range(samples))
+    return (simulate_clone(plan, sample_seed(seed, number)) for number in range(samples))
 
 
-def clone_classes(samples: Sequence[Sample]) -> Classes:
+def group_clones(samples: Sequence[CloneSample]) -> CloneGroups:
     same = [sample for sample in samples if sample.first_zone == sample.second_zone]
     across = [sample for sample in samples if sample.first_zone != sample.second_zone]
-    return Classes(
+    return CloneGroups(
         overall=CloneFigures.of(samples),
         same_zone=CloneFigures.of(same) if same else None,
         across_zones=CloneFigures.of(across) if across else None,
     )
 
 
-def last_zones(samples: Sequence[Sample]) -> tuple[LastZone, ...]:
+def last_zones(samples: Sequence[CloneSample]) -> tuple[LastZone, ...]:
     """Which zones are the last to know, among the slowest twentieth of the clones, most often first."""
-    slowest = sorted(samples, key=lambda sample: -sample.every_reader_s)[: ceil(len(samples) * SLOWEST)]
+    slowest = sorted(samples, key=lambda sample: -sample.every_reader_s)[: ceil(len(samples) * SLOWEST_FRACTION)]
     counted = Counter(sample.last_zone for sample in slowest)
     ranked = sorted(counted.items(), key=lambda item: (-item[1], item[0]))
     return tuple(LastZone(zone, count / len(slowest)) for zone, count in ranked)
 
 
-def _at(ranked: Sequence[float], part: float) -> float:
+def _quantile(ranked: Sequence[float], part: float) -> float:
     return ranked[max(0, ceil(part * len(ranked)) - 1)]

@@ -1,6 +1,7 @@
 """What a venue is to news that travels through it: zones, networks, outages, couriers, money and a thief. PURE.
 
-Times are seconds (float), amounts are integers of the currency's minor unit. A :class:`Plan` that exists is consistent:
+Times are seconds (float), amounts are integers of the currency's minor unit. A :class:`VenuePlan` that exists is
+consistent:
 whoever makes one gets :class:`BadPlan` instead of figures about a venue that cannot be.
 """
 
@@ -26,7 +27,7 @@ GOSSIP_S: Final = 0.25
 """From one device to the others it has links to. The node's own clock ticks four times a second
 (`mesh.replication.node`,
 `Node.deadline`) and announces news within hundredths of one: this is what a busy zone takes, not its best."""
-MEETING_S: Final = 2.0
+CONTACT_SETUP_S: Final = 2.0
 """From being in reach of each other to having compared and caught up: mDNS shows a joiner within 1.1 to 1.3 s, the TLS
 handshake takes 5 ms, and a link takes in 100,000 entries a second (experiment 001), an hour's taps of a large venue."""
 CYCLE_S_MIN: Final = 60.0
@@ -51,7 +52,7 @@ class BadPlan(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
+class OutagePattern:
     """Out for `down_s` on average of each `every_s` on average; both exponential (docs/PLANNING.md)."""
 
     down_s: float
@@ -59,21 +60,21 @@ class Outage:
 
 
 @dataclass(frozen=True, slots=True)
-class Zone:
+class PlannedZone:
     """A bar area behind its own access point."""
 
     name: str
     readers: int
-    outage: Outage | None = None
+    outage: OutagePattern | None = None
     """The zone is cut off from the others; its readers go on hearing each other."""
-    blackout: Outage | None = None
+    blackout: OutagePattern | None = None
     """The access point itself is out: its readers hear nobody, nor does a courier or a gateway that stands there."""
     gateway: bool = False
     """A gateway stands in this zone."""
 
 
 @dataclass(frozen=True, slots=True)
-class Courier:
+class CourierRoute:
     """A person who walks one round again and again: arrives at each stop in even steps, and stays `stay_s` there."""
 
     stops: tuple[str, ...]
@@ -87,7 +88,7 @@ class Courier:
 
 
 @dataclass(frozen=True, slots=True)
-class Money:
+class SpendingModel:
     """What is on a wristband, what a sale is, and how fast bars sell at the peak."""
 
     balance_minor: int
@@ -101,7 +102,7 @@ class Money:
 
 
 @dataclass(frozen=True, slots=True)
-class Thief:
+class ThiefModel:
     """How fast a copy is used again."""
 
     pace_s: float
@@ -112,22 +113,22 @@ class Thief:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class VenuePlan:
     """A venue. Raises :class:`BadPlan` where it cannot be one."""
 
-    zones: tuple[Zone, ...]
+    zones: tuple[PlannedZone, ...]
     networks: tuple[tuple[str, ...], ...]
     """Zones that one network joins. News crosses it from and to the gateways on it (`mesh.core.zone`)."""
-    couriers: tuple[Courier, ...]
-    money: Money
-    thief: Thief
+    couriers: tuple[CourierRoute, ...]
+    money: SpendingModel
+    thief: ThiefModel
     currency: Currency = field(default_factory=lambda: Currency("EUR", 2))
 
     def __post_init__(self) -> None:
         _check_zones(self.zones)
         known = [zone.name for zone in self.zones]
         for index, network in enumerate(self.networks):
-            _check_places(network, known, "network", index, "zones")
+            _check_zone_names(network, known, "network", index, "zones")
         if len(self.couriers) > PLAN_COURIERS_MAX:
             raise BadPlan(f"there are {len(self.couriers)} couriers: at most {PLAN_COURIERS_MAX} can be planned")
         for index, courier in enumerate(self.couriers):
@@ -139,10 +140,10 @@ class Plan:
     def readers(self) -> int:
         return sum(zone.readers for zone in self.zones)
 
-    def zone(self, name: str) -> Zone:
+    def zone(self, name: str) -> PlannedZone:
         return next(zone for zone in self.zones if zone.name == name)
 
-    def stops(self, courier: Courier) -> tuple[str, ...]:
+    def stops(self, courier: CourierRoute) -> tuple[str, ...]:
         """The zones that a courier comes to."""
         return tuple(zone.name for zone in self.zones) if courier.wanders else courier.stops
 
@@ -191,7 +192,7 @@ def format_length(seconds: float) -> str:
     return f"{minutes // 60}h" + (f"{minutes % 60:02d}m" if minutes % 60 else "")
 
 
-def _check_zones(zones: tuple[Zone, ...]) -> None:
+def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
     if not 1 <= len(zones) <= ZONES_MAX:
         raise BadPlan(f"a plan has 1 to {ZONES_MAX} zones, and this one has {len(zones)}: add one with --zone main:12")
     for index, zone in enumerate(zones):
@@ -215,7 +216,7 @@ def _check_name(name: str, index: int) -> None:
         raise BadPlan(sentence, table="zone", index=index, key="name")
 
 
-def _check_outage(name: str, outage: Outage, index: int, key: str) -> None:
+def _check_outage(name: str, outage: OutagePattern, index: int, key: str) -> None:
     written = f"{format_length(outage.down_s)}/{format_length(outage.every_s)}"
     if outage.every_s < CYCLE_S_MIN:
         sentence = f"zone {name!r} has an {key} every {format_length(outage.every_s)}: write at least "
@@ -223,15 +224,15 @@ def _check_outage(name: str, outage: Outage, index: int, key: str) -> None:
     if not 0 < outage.down_s <= outage.every_s:
         sentence = f"zone {name!r} cannot be down {written}: the first time is the part of the second, as in 6m/40m"
         raise BadPlan(sentence, table="zone", index=index, key=key)
-    if 0 < outage.every_s - outage.down_s < MEETING_S * 5:
+    if 0 < outage.every_s - outage.down_s < CONTACT_SETUP_S * 5:
         sentence = (
-            f"zone {name!r} is down {written}: that leaves less than {format_length(MEETING_S * 5)} to exchange "
+            f"zone {name!r} is down {written}: that leaves less than {format_length(CONTACT_SETUP_S * 5)} to exchange "
             f"anything. Write {format_length(outage.every_s)}/{format_length(outage.every_s)} for always"
         )
         raise BadPlan(sentence, table="zone", index=index, key=key)
 
 
-def _check_places(names: tuple[str, ...], known: list[str], table: str, index: int, key: str) -> None:
+def _check_zone_names(names: tuple[str, ...], known: list[str], table: str, index: int, key: str) -> None:
     for name in names:
         if name not in known:
             sentence = f"there is no zone {name!r} for this {table}: the zones are {', '.join(known)}"
@@ -241,15 +242,15 @@ def _check_places(names: tuple[str, ...], known: list[str], table: str, index: i
         raise BadPlan(f"a {table} {joins} two zones or more: name them with commas", table=table, index=index, key=key)
 
 
-def _check_courier(courier: Courier, known: list[str], index: int) -> None:
-    _check_places(courier.stops or tuple(known), known, "courier", index, "round")
+def _check_courier(courier: CourierRoute, known: list[str], index: int) -> None:
+    _check_zone_names(courier.stops or tuple(known), known, "courier", index, "round")
     if len(courier.stops) > PLAN_STOPS_MAX:
         sentence = f"a round of {len(courier.stops)} stops is too long: at most {PLAN_STOPS_MAX}"
         raise BadPlan(sentence, table="courier", index=index, key="round")
     if courier.round_s < CYCLE_S_MIN:
         sentence = f"a round of {format_length(courier.round_s)} is no walk: write {format_length(CYCLE_S_MIN)} or more"
         raise BadPlan(sentence, table="courier", index=index, key="every")
-    if courier.stay_s < MEETING_S * 2:
+    if courier.stay_s < CONTACT_SETUP_S * 2:
         sentence = f"a courier who stays {format_length(courier.stay_s)} takes nothing along: write 5s or more"
         raise BadPlan(sentence, table="courier", index=index, key="stay")
     if courier.wanders and courier.stay_s > courier.round_s:
@@ -266,7 +267,7 @@ def _check_courier(courier: Courier, known: list[str], index: int) -> None:
         raise BadPlan(sentence, table="courier", index=index, key="every")
 
 
-def _check_money(money: Money, currency: Currency) -> None:
+def _check_money(money: SpendingModel, currency: Currency) -> None:
     amounts = {"balance": money.balance_minor, "sale": money.sale_minor}
     if money.per_tap_cap_minor is not None:
         amounts["per_tap_cap"] = money.per_tap_cap_minor
@@ -278,7 +279,7 @@ def _check_money(money: Money, currency: Currency) -> None:
         raise BadPlan(sentence, table="money", key="sales_per_reader_minute")
 
 
-def _check_thief(thief: Thief) -> None:
+def _check_thief(thief: ThiefModel) -> None:
     if thief.pace_s < 1:
         raise BadPlan("a tap takes a second at the least: write a pace of 1s or more", table="thief", key="pace")
     if thief.travel_s < 0:

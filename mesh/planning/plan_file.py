@@ -13,11 +13,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from mesh.core.offline_limits import StatedLimits
+from mesh.core.offline_limits import ConfiguredLimits
 from mesh.core.text import decode_text
 from mesh.limits import PLAN_SAMPLES_MAX, PLAN_SEED_MAX
-from mesh.planning.draft import SAMPLES, SEED, Copies, Written, parse_outage, parse_velocity
-from mesh.planning.plan import ANYWHERE, BadPlan, Courier, Outage, Thief, Zone, parse_length
+from mesh.planning.draft import SAMPLES, SEED, CloneAssumptions, PlanDraft, parse_outage, parse_velocity
+from mesh.planning.plan import ANYWHERE, BadPlan, CourierRoute, OutagePattern, PlannedZone, ThiefModel, parse_length
 
 EXAMPLE: Final = """\
 # A venue for `tapmesh plan`. Save it, change it to yours, and run: tapmesh plan venue-plan.toml
@@ -82,15 +82,15 @@ class PlanFile:
 
     name: str
     text: str
-    written: Written
+    draft: PlanDraft
 
-    def blames(self, error: BadPlan) -> BadPlan:
+    def locate_error(self, error: BadPlan) -> BadPlan:
         """The error with its line, where the file alone has it too; as it is, where options brought it in."""
         try:
-            self.written.plan()
+            self.draft.plan()
         except BadPlan as own:
             if str(own) == str(error):
-                return BadPlan(_located(self.name, self.text, own))
+                return BadPlan(_message_with_line(self.name, self.text, own))
         return error
 
 
@@ -107,9 +107,9 @@ def read_plan(name: str, data: bytes) -> PlanFile:
             f"'tapmesh plan --example' prints a plan that works"
         ) from error
     try:
-        return PlanFile(name, text, _written(values))
+        return PlanFile(name, text, _parse_draft(values))
     except BadPlan as error:
-        raise BadPlan(_located(name, text, error)) from error
+        raise BadPlan(_message_with_line(name, text, error)) from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,21 +127,21 @@ class _Table:
                 close = difflib.get_close_matches(key, self.keys, n=1)
                 meant = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(self.keys)}"
                 where = f" of a {self.name}" if self.name else ""
-                raise self.bad(key, f"{key!r} is no key{where} ({meant})")
+                raise self.error(key, f"{key!r} is no key{where} ({meant})")
 
-    def bad(self, key: str, sentence: str) -> BadPlan:
+    def error(self, key: str, sentence: str) -> BadPlan:
         return BadPlan(sentence, table=self.name, index=self.index, key=key)
 
     def text(self, key: str, default: str | None = None) -> str:
         value = self._value(key, default)
         if not isinstance(value, str):
-            raise self.bad(key, f"{key} must be a text in quotes, and it is {value!r}")
+            raise self.error(key, f"{key} must be a text in quotes, and it is {value!r}")
         return value
 
     def number(self, key: str, default: int | None = None) -> int:
         value = self._value(key, default)
         if type(value) is not int:
-            raise self.bad(key, f"{key} must be a whole number, and it is {value!r}: write it like {key} = 12")
+            raise self.error(key, f"{key} must be a whole number, and it is {value!r}: write it like {key} = 12")
         return value
 
     def rate(self, key: str, default: float) -> float:
@@ -149,45 +149,45 @@ class _Table:
         try:
             return float(value) if isinstance(value, str | int | float) and type(value) is not bool else float("nan")
         except ValueError as error:
-            raise self.bad(key, f"{key} must be a number, and it is {value!r}: write it like {key} = 1.5") from error
+            raise self.error(key, f"{key} must be a number, and it is {value!r}: write it like {key} = 1.5") from error
 
     def amount(self, key: str) -> str:
         value = self._value(key, None)
         if type(value) is int or isinstance(value, str):
             return str(value)
-        raise self.bad(key, f"{key} must be an amount, and it is {value!r}: write it like {key} = 12.50")
+        raise self.error(key, f"{key} must be an amount, and it is {value!r}: write it like {key} = 12.50")
 
-    def yes_no(self, key: str) -> bool:
+    def boolean(self, key: str) -> bool:
         value = self._value(key, False)
         if not isinstance(value, bool):
-            raise self.bad(key, f"{key} must be true or false, and it is {value!r}")
+            raise self.error(key, f"{key} must be true or false, and it is {value!r}")
         return value
 
     def zones(self, key: str) -> tuple[str, ...]:
         value = self._value(key, None)
         if not isinstance(value, list) or not all(isinstance(name, str) for name in value):
-            raise self.bad(key, f'{key} must be a list of zones, and it is {value!r}: write {key} = ["main", "gate"]')
+            raise self.error(key, f'{key} must be a list of zones, and it is {value!r}: write {key} = ["main", "gate"]')
         return tuple(value)
 
-    def length(self, key: str, default: str | None = None) -> float:
+    def duration(self, key: str, default: str | None = None) -> float:
         text = self.text(key, default)
         try:
             return parse_length(text)
         except BadPlan as error:
-            raise self.bad(key, f"{key}: {error}") from error
+            raise self.error(key, f"{key}: {error}") from error
 
-    def outage(self, key: str) -> Outage | None:
+    def outage(self, key: str) -> OutagePattern | None:
         if key not in self.values:
             return None
         try:
             return parse_outage(self.text(key))
         except BadPlan as error:
-            raise self.bad(key, f"{key}: {error}") from error
+            raise self.error(key, f"{key}: {error}") from error
 
     def _value(self, key: str, default: object) -> object:
         value = self.values.get(key, default)
         if value is None:
-            raise self.bad("", f"this {self.name} has no {key}: add it ('tapmesh plan --example' shows one)")
+            raise self.error("", f"this {self.name} has no {key}: add it ('tapmesh plan --example' shows one)")
         return value
 
 
@@ -206,55 +206,55 @@ _TOP: Final = (
 _MONEY: Final = ("balance", "per_tap_cap", "sale", "sales_per_reader_minute")
 
 
-def _written(values: Mapping[str, Any]) -> Written:
+def _parse_draft(values: Mapping[str, Any]) -> PlanDraft:
     top = _Table(values, _TOP)
-    money = _Table(_one(values, "money"), _MONEY, "money")
-    thief = _Table(_one(values, "thief"), ("pace", "travel"), "thief")
-    offline = _Table(_one(values, "offline"), ("ceiling", "taps", "velocity"), "offline")
-    copies = _Table(_one(values, "copies"), ("wristbands", "noticed", "revoked"), "copies")
-    return Written(
+    money = _Table(_single_table(values, "money"), _MONEY, "money")
+    thief = _Table(_single_table(values, "thief"), ("pace", "travel"), "thief")
+    offline = _Table(_single_table(values, "offline"), ("ceiling", "taps", "velocity"), "offline")
+    copies = _Table(_single_table(values, "copies"), ("wristbands", "noticed", "revoked"), "copies")
+    return PlanDraft(
         ceiling=offline.amount("ceiling") if "ceiling" in offline.values else None,
         limits=_limits(offline),
-        copies=Copies(
-            copies.number("wristbands", Copies().wristbands),
-            copies.length("noticed", "1h"),
-            copies.length("revoked") if "revoked" in copies.values else None,
+        copies=CloneAssumptions(
+            copies.number("wristbands", CloneAssumptions().wristbands),
+            copies.duration("noticed", "1h"),
+            copies.duration("revoked") if "revoked" in copies.values else None,
         ),
         zones=tuple(
-            _zone(table) for table in _many(values, "zone", ("name", "readers", "gateway", "outage", "blackout"))
+            _zone(table) for table in _table_array(values, "zone", ("name", "readers", "gateway", "outage", "blackout"))
         ),
-        networks=tuple(table.zones("zones") for table in _many(values, "network", ("zones",))),
+        networks=tuple(table.zones("zones") for table in _table_array(values, "network", ("zones",))),
         couriers=tuple(
-            Courier(_round(table), table.length("every"), table.length("stay", "1m"))
-            for table in _many(values, "courier", ("round", "every", "stay"))
+            CourierRoute(_round(table), table.duration("every"), table.duration("stay", "1m"))
+            for table in _table_array(values, "courier", ("round", "every", "stay"))
         ),
         amounts={key: money.amount(key) for key in _MONEY[:3] if key in money.values},
         sales_per_reader_minute=money.rate("sales_per_reader_minute", 1.5),
-        thief=Thief(thief.length("pace", "1m"), thief.length("travel", "5m")),
+        thief=ThiefModel(thief.duration("pace", "1m"), thief.duration("travel", "5m")),
         currency=top.text("currency", "EUR"),
-        seed=_within(top, "seed", SEED, PLAN_SEED_MAX),
-        samples=_within(top, "samples", SAMPLES, PLAN_SAMPLES_MAX),
+        seed=_bounded_number(top, "seed", SEED, PLAN_SEED_MAX),
+        samples=_bounded_number(top, "samples", SAMPLES, PLAN_SAMPLES_MAX),
     )
 
 
-def _limits(table: _Table) -> StatedLimits:
+def _limits(table: _Table) -> ConfiguredLimits:
     taps = table.number("taps") if "taps" in table.values else None
     if "velocity" not in table.values:
-        return StatedLimits(offline_taps_max=taps)
+        return ConfiguredLimits(offline_taps_max=taps)
     try:
         fast, window_s = parse_velocity(table.text("velocity"))
     except BadPlan as error:
-        raise table.bad("velocity", f"velocity: {error}") from error
-    return StatedLimits(offline_taps_max=taps, velocity_taps_max=fast, velocity_window_s=window_s)
+        raise table.error("velocity", f"velocity: {error}") from error
+    return ConfiguredLimits(offline_taps_max=taps, velocity_taps_max=fast, velocity_window_s=window_s)
 
 
-def _zone(table: _Table) -> Zone:
-    return Zone(
+def _zone(table: _Table) -> PlannedZone:
+    return PlannedZone(
         table.text("name"),
         table.number("readers"),
         table.outage("outage"),
         table.outage("blackout"),
-        table.yes_no("gateway"),
+        table.boolean("gateway"),
     )
 
 
@@ -263,33 +263,33 @@ def _round(table: _Table) -> tuple[str, ...]:
     return () if table.values.get("round") == ANYWHERE else table.zones("round")
 
 
-def _within(table: _Table, key: str, default: int, most: int) -> int:
+def _bounded_number(table: _Table, key: str, default: int, most: int) -> int:
     value = table.number(key, default)
     if not 1 <= value <= most:
-        raise table.bad(key, f"{key} must be from 1 to {most}, and it is {value}")
+        raise table.error(key, f"{key} must be from 1 to {most}, and it is {value}")
     return value
 
 
-def _one(values: Mapping[str, Any], name: str) -> Mapping[str, object]:
+def _single_table(values: Mapping[str, Any], name: str) -> Mapping[str, object]:
     value = values.get(name, {})
     if not isinstance(value, dict):
         raise BadPlan(f"{name} is a table: write [{name}] on a line of its own, and its keys below", key=name)
     return value
 
 
-def _many(values: Mapping[str, Any], name: str, keys: tuple[str, ...]) -> list[_Table]:
+def _table_array(values: Mapping[str, Any], name: str, keys: tuple[str, ...]) -> list[_Table]:
     tables = values.get(name, [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise BadPlan(f"each {name} is a table of its own: write [[{name}]] before its keys", table=name, key=name)
     return [_Table(table, keys, name, index) for index, table in enumerate(tables)]
 
 
-def _located(name: str, text: str, error: BadPlan) -> str:
-    line = _line(text, error)
+def _message_with_line(name: str, text: str, error: BadPlan) -> str:
+    line = _find_line(text, error)
     return f"{name}: {error}" if line is None else f"{name}, line {line}: {error}"
 
 
-def _line(text: str, error: BadPlan) -> int | None:
+def _find_line(text: str, error: BadPlan) -> int | None:
     """The line of the key, else of its table, else nothing; counted from 1."""
     table, seen, header = "", -1, None
     for number, line in enumerate(text.splitlines(), start=1):
@@ -298,10 +298,10 @@ def _line(text: str, error: BadPlan) -> int | None:
             seen += table == error.table
             if table == error.table and seen == error.index:
                 header = number
-        elif table == error.table and (not table or seen == error.index) and _is_of_key(line, error.key):
+        elif table == error.table and (not table or seen == error.index) and _assigns_key(line, error.key):
             return number
     return header
 
 
-def _is_of_key(line: str, key: str) -> bool:
+def _assigns_key(line: str, key: str) -> bool:
     return bool(key) and re.match(rf"\s*[\"']?{re.escape(key)}[\"']?\s*=", line) is not None

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from mesh.errors import LocalError
-from mesh.planning.outcome import Outcome
+from mesh.planning.analysis import PlanAnalysis
 from mesh.planning.plan import format_length
 
 SUFFIX: Final = ".svg"
@@ -49,7 +49,7 @@ class Curve:
         return 100.0 * bisect_right(self.delays_s, seconds) / len(self.delays_s)
 
 
-def curves(outcome: Outcome) -> tuple[Curve, ...]:
+def curves(outcome: PlanAnalysis) -> tuple[Curve, ...]:
     """Three curves, each from 0 to 100 % or to where the rest is never."""
     samples = outcome.samples
     return (
@@ -65,7 +65,7 @@ def curves(outcome: Outcome) -> tuple[Curve, ...]:
     )
 
 
-def terminal_plot(outcome: Outcome, columns: int, *, colours: bool) -> str:
+def terminal_plot(outcome: PlanAnalysis, columns: int, *, colours: bool) -> str:
     """The curves in at most `columns` columns of braille dots, each with its letter."""
     import plotille  # noqa: PLC0415 - only this plot needs it
 
@@ -78,15 +78,17 @@ def terminal_plot(outcome: Outcome, columns: int, *, colours: bool) -> str:
     figure.origin = False
     figure.set_x_limits(low, high)
     figure.set_y_limits(0, 100)
-    figure.x_ticks_fkt = lambda value, _next: _tick(10**value)
+    figure.x_ticks_fkt = lambda value, _next: _format_tick(10**value)
     figure.y_ticks_fkt = lambda value, _next: f"{value:.0f} %"
     figure.x_label, figure.y_label = "time", "part"
     for number, curve in enumerate(drawn):
         steps = [low + (high - low) * step / _STEPS for step in range(_STEPS + 1)]
-        figure.plot(steps, [_visible(curve.percent(10**step)) for step in steps], lc=curve.colour, label=curve.name)
+        figure.plot(
+            steps, [_clamp_to_canvas(curve.percent(10**step)) for step in steps], lc=curve.colour, label=curve.name
+        )
         apart = steps[4 + 8 * number :: 8 * len(drawn)]
         figure.scatter(
-            apart, [_visible(curve.percent(10**step)) for step in apart], lc=curve.colour, marker=curve.letter
+            apart, [_clamp_to_canvas(curve.percent(10**step)) for step in apart], lc=curve.colour, marker=curve.letter
         )
     legend = [plotille.color(f"{curve.letter} {curve.name}", fg=curve.colour, no_color=not colours) for curve in drawn]
     return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{line}" for line in legend)])
@@ -100,7 +102,7 @@ def require_plot_file(path: Path) -> None:
         raise CannotPlot(f"{path} cannot be written: there is no directory {path.resolve().parent}. Nothing was done")
 
 
-def save_plot(outcome: Outcome, path: Path) -> None:
+def save_plot(outcome: PlanAnalysis, path: Path) -> None:
     """Write the curves as an SVG that loads nothing from anywhere; an earlier one is replaced."""
     write_svg(_chart(outcome), path)
 
@@ -115,7 +117,7 @@ def write_svg(chart: Any, path: Path) -> None:
         raise CannotPlot(f"{path} cannot be written: {error.strerror}") from error
 
 
-def _chart(outcome: Outcome) -> Any:
+def _chart(outcome: PlanAnalysis) -> Any:
     import leather  # noqa: PLC0415 - only this plot needs it
 
     drawn = curves(outcome)
@@ -130,12 +132,12 @@ def _chart(outcome: Outcome) -> Any:
     )
     chart.add_y_axis(list(range(0, 101, 10)), lambda value, _at, _count: f"{value} %", "part of them")
     for curve in drawn:
-        corners = [(max(0.0, min(at - low, high - low)), percent) for at, percent in _stairs(curve, low, high)]
+        corners = [(max(0.0, min(at - low, high - low)), percent) for at, percent in _step_points(curve, low, high)]
         chart.add_line(corners, name=curve.name, stroke_color=curve.stroke, width=3)
     return chart
 
 
-def _stairs(curve: Curve, low: float, high: float) -> list[tuple[float, float]]:
+def _step_points(curve: Curve, low: float, high: float) -> list[tuple[float, float]]:
     """The corners of the curve, and no more points than can be seen."""
     steps = [low + (high - low) * step / _STEPS for step in range(_STEPS + 1)]
     points = [(step, curve.percent(10**step)) for step in steps]
@@ -143,7 +145,7 @@ def _stairs(curve: Curve, low: float, high: float) -> list[tuple[float, float]]:
     return sorted({points[0], *corners, points[-1]})
 
 
-def _visible(percent: float) -> float:
+def _clamp_to_canvas(percent: float) -> float:
     """Just below the top of plotille's canvas, which leaves out what is on its edge."""
     return min(percent, 98.9)
 
@@ -154,7 +156,7 @@ def _range(drawn: Sequence[Curve]) -> tuple[float, float]:
     return log10(_SHORTEST_S), log10(next(tick for tick in _TICKS_S if tick > max(longest, 1.0)))
 
 
-def _tick(seconds: float) -> str:
+def _format_tick(seconds: float) -> str:
     """A time in two digits of its unit, short enough for an axis."""
     for unit_s, unit in ((3600, "h"), (60, "m"), (1, "s")):
         if seconds >= unit_s or unit_s == 1:

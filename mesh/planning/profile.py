@@ -1,7 +1,8 @@
 """Limits that suit an event, from what its guests are expected to spend. PURE.
 
 Purchases of one guest while a zone is offline are taken as a Poisson process. Guests are not alike, nor are hours: the
-limits are made for somebody who buys :data:`EAGER` times as often as the average, in the busiest hours. Of such guests
+limits are made for somebody who buys :data:`HEAVY_BUYER_FACTOR` times as often as the average, in the busiest hours. Of
+such guests
 at most one in :data:`ONE_IN` is stopped before the zone is back.
 """
 
@@ -11,12 +12,12 @@ from dataclasses import dataclass
 from math import exp
 from typing import Final
 
-from mesh.core.offline_limits import USUAL_VELOCITY_TAPS, USUAL_VELOCITY_WINDOW_S, StatedLimits
+from mesh.core.offline_limits import DEFAULT_VELOCITY_TAPS, DEFAULT_VELOCITY_WINDOW_S, ConfiguredLimits
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.planning.plan import BadPlan
 
-EAGER: Final = 4.0
-BUSY: Final = 2.0
+HEAVY_BUYER_FACTOR: Final = 4.0
+PEAK_FACTOR: Final = 2.0
 """The busiest hours against the average one."""
 ONE_IN: Final = 10_000
 ROUND_SALES: Final = 6
@@ -25,7 +26,7 @@ MEAN_MAX: Final = 500.0
 
 
 @dataclass(frozen=True, slots=True)
-class Profile:
+class SpendingProfile:
     """What is expected. Amounts in the currency's minor unit, times in seconds."""
 
     spend_minor: int
@@ -38,36 +39,36 @@ class Profile:
 
 
 @dataclass(frozen=True, slots=True)
-class Suggestion:
+class SuggestedLimits:
     """Limits for the venue document."""
 
     per_tap_cap_minor: int
-    limits: StatedLimits
+    limits: ConfiguredLimits
 
 
-def suggest(profile: Profile) -> Suggestion:
+def suggest(profile: SpendingProfile) -> SuggestedLimits:
     """The limits for a profile; raises :class:`BadPlan` where it cannot be one."""
     if not (0 < profile.sale_minor <= AMOUNT_MINOR_MAX // 1000 and 0 < profile.spend_minor <= AMOUNT_MINOR_MAX // 1000):
         raise BadPlan("what a guest spends in a day, and an average sale, are more than nothing")
     if profile.open_s <= 0 or profile.offline_s <= 0:
         raise BadPlan("the hours that bars are open, and the time offline, are more than nothing")
-    a_second = EAGER * BUSY * profile.spend_minor / profile.sale_minor / profile.open_s
-    taps = _seldom_more(a_second * profile.offline_s)
-    cap = _neat(ROUND_SALES * profile.sale_minor)
-    return Suggestion(
+    a_second = HEAVY_BUYER_FACTOR * PEAK_FACTOR * profile.spend_minor / profile.sale_minor / profile.open_s
+    taps = _poisson_quantile(a_second * profile.offline_s)
+    cap = _round_up(ROUND_SALES * profile.sale_minor)
+    return SuggestedLimits(
         per_tap_cap_minor=cap,
-        limits=StatedLimits(
-            offline_ceiling_minor=_neat(max(2 * cap, taps * profile.sale_minor)),
+        limits=ConfiguredLimits(
+            offline_ceiling_minor=_round_up(max(2 * cap, taps * profile.sale_minor)),
             # A guest tops up too, and a round is sometimes two taps.
             offline_taps_max=2 * taps,
             # Rounds come in bursts, which no average knows of.
-            velocity_taps_max=max(USUAL_VELOCITY_TAPS, _seldom_more(a_second * USUAL_VELOCITY_WINDOW_S)),
-            velocity_window_s=USUAL_VELOCITY_WINDOW_S,
+            velocity_taps_max=max(DEFAULT_VELOCITY_TAPS, _poisson_quantile(a_second * DEFAULT_VELOCITY_WINDOW_S)),
+            velocity_window_s=DEFAULT_VELOCITY_WINDOW_S,
         ),
     )
 
 
-def _seldom_more(mean: float) -> int:
+def _poisson_quantile(mean: float) -> int:
     """The smallest count that a Poisson variable exceeds at most once in :data:`ONE_IN` times."""
     if mean > MEAN_MAX:
         raise BadPlan(f"a guest would buy {mean:.0f} times while a zone is offline: nobody does; look at the figures")
@@ -80,7 +81,7 @@ def _seldom_more(mean: float) -> int:
     return max(1, count)
 
 
-def _neat(amount_minor: int) -> int:
+def _round_up(amount_minor: int) -> int:
     """The next amount of one or two digits and zeros, as people set limits: 5100 becomes 5500, 17000 becomes 20000."""
     unit = 1
     while amount_minor > 100 * unit:

@@ -12,38 +12,38 @@ from rich.table import Table
 from rich.text import Text
 
 from mesh.core.currency import Currency
+from mesh.planning.analysis import PlanAnalysis, warnings
 from mesh.planning.figures import Quantiles
-from mesh.planning.outcome import Outcome, warnings
-from mesh.planning.plan import MEETING_S, format_length
+from mesh.planning.plan import CONTACT_SETUP_S, format_length
 from mesh.planning.plot import terminal_plot
 
 
-def show(outcome: Outcome, console: Console) -> None:
+def show(outcome: PlanAnalysis, console: Console) -> None:
     """Print everything, as wide as the console is."""
-    for part in (_about(outcome), _clone_table(outcome), _money_table(outcome)):
+    for part in (_heading(outcome), _clone_table(outcome), _money_table(outcome)):
         console.print(part)
     if console.options.ascii_only:
         console.print("This terminal shows no plot (its encoding has ASCII only): --plot FILE.svg writes one.")
     else:
         drawn = terminal_plot(outcome, console.width, colours=console.color_system is not None)
         console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
-    for sentence in in_words(outcome):
+    for sentence in explain(outcome):
         console.print()
         console.print(sentence, highlight=False, markup=False)
 
 
-def in_words(outcome: Outcome) -> list[str]:
+def explain(outcome: PlanAnalysis) -> list[str]:
     """What the figures mean and what one change would help most, a paragraph each."""
     return [
-        _clone_words(outcome),
-        _money_words(outcome),
-        _cause_words(outcome),
-        *_change_words(outcome),
+        _explain_clones(outcome),
+        _explain_settlement(outcome),
+        _explain_cause(outcome),
+        *_explain_changes(outcome),
         *warnings(outcome.plan),
     ]
 
 
-def _about(outcome: Outcome) -> RenderableType:
+def _heading(outcome: PlanAnalysis) -> RenderableType:
     plan = outcome.plan
     online = [zone.name for zone in plan.zones if plan.is_online(zone.name)]
     offline = [zone.name for zone in plan.zones if zone.name not in online]
@@ -55,8 +55,8 @@ def _about(outcome: Outcome) -> RenderableType:
     return Text("; ".join(parts))
 
 
-def _clone_table(outcome: Outcome) -> Table:
-    classes, currency = outcome.classes, outcome.plan.currency
+def _clone_table(outcome: PlanAnalysis) -> Table:
+    classes, currency = outcome.groups, outcome.plan.currency
     table = _table(f"When a clone is refused, from its first use; amounts in {currency.code}")
     groups = [("all clones", classes.overall)]
     if classes.same_zone is not None and classes.across_zones is not None:
@@ -64,18 +64,20 @@ def _clone_table(outcome: Outcome) -> Table:
     for name, figures in groups:
         table.add_row(f"{name}, {figures.clones:,}", "", "", "", style="bold")
         table.add_row("  at once", _percent(figures.refused_at_once), "", "")
-        table.add_row("  by one bar", *_three(figures.first_bar_s))
-        table.add_row("  by both bars", *_three(figures.both_bars_s))
-        table.add_row("  by every reader", *_three(figures.every_reader_s))
-        table.add_row("  taps it can make", *_three(figures.taps, lambda value: f"{value:.0f}"))
-        table.add_row("  it can spend", *_three(figures.spent_minor, partial(_amount, currency)), end_section=True)
+        table.add_row("  by one bar", *_quantile_cells(figures.first_bar_s))
+        table.add_row("  by both bars", *_quantile_cells(figures.both_bars_s))
+        table.add_row("  by every reader", *_quantile_cells(figures.every_reader_s))
+        table.add_row("  taps it can make", *_quantile_cells(figures.taps, lambda value: f"{value:.0f}"))
+        table.add_row(
+            "  it can spend", *_quantile_cells(figures.spent_minor, partial(_amount, currency)), end_section=True
+        )
     return table
 
 
-def _money_table(outcome: Outcome) -> Table:
+def _money_table(outcome: PlanAnalysis) -> Table:
     table = _table("How late money is, from the tap")
-    table.add_row("at a gateway", *_three(outcome.money.to_gateway_s))
-    table.add_row("on a second device", *_three(outcome.money.second_copy_s))
+    table.add_row("at a gateway", *_quantile_cells(outcome.money.to_gateway_s))
+    table.add_row("on a second device", *_quantile_cells(outcome.money.second_copy_s))
     return table
 
 
@@ -87,9 +89,9 @@ def _table(title: str) -> Table:
     return table
 
 
-def _clone_words(outcome: Outcome) -> str:
-    figures, currency = outcome.classes.overall, outcome.plan.currency
-    words = _progress("clones", "refused by every reader", figures.every_reader_s, figures.never_everywhere)
+def _explain_clones(outcome: PlanAnalysis) -> str:
+    figures, currency = outcome.groups.overall, outcome.plan.currency
+    words = _describe_delay("clones", "refused by every reader", figures.every_reader_s, figures.never_everywhere)
     if figures.spent_minor.p99 == 0:
         return f"{words} Not one of 100 gets to spend anything."
     spent = currency.format(round(figures.spent_minor.p99))
@@ -99,18 +101,18 @@ def _clone_words(outcome: Outcome) -> str:
     return f"{words}, and {currency.format(round(figures.spent_minor.p50))} in the median."
 
 
-def _money_words(outcome: Outcome) -> str:
+def _explain_settlement(outcome: PlanAnalysis) -> str:
     money, currency = outcome.money, outcome.plan.currency
     late, alone = currency.format(money.not_at_gateway_minor), currency.format(money.on_one_device_minor)
     return (
-        f"{_progress('taps', 'at a gateway', money.to_gateway_s, money.never_at_gateway)} "
+        f"{_describe_delay('taps', 'at a gateway', money.to_gateway_s, money.never_at_gateway)} "
         f"At the peak bars take {currency.format(money.hour_minor)} an hour; at any moment {late} of the last hour's "
         f"({_percent(money.not_at_gateway)}) are not at a gateway yet, and {alone} ({_percent(money.on_one_device)}) "
         f"are on one device only: gone if that device is."
     )
 
 
-def _progress(what: str, done: str, delay_s: Quantiles, never: float) -> str:
+def _describe_delay(what: str, done: str, delay_s: Quantiles, never: float) -> str:
     """Half of them, 99 of 100 of them, and those that never get there."""
     if delay_s.p50 == inf:
         return f"{_percent(never)} of the {what} are never {done}, until somebody carries the news."
@@ -122,16 +124,16 @@ def _progress(what: str, done: str, delay_s: Quantiles, never: float) -> str:
     return f"Half of the {what} are {done} {_after(delay_s.p50)}, 99 of 100 {_after(delay_s.p99)}."
 
 
-def _cause_words(outcome: Outcome) -> str:
+def _explain_cause(outcome: PlanAnalysis) -> str:
     comparison = outcome.comparison
     cause, now = comparison.main_cause, comparison.as_planned
-    if cause is None and now.every_reader_s.p99 <= MEETING_S:
+    if cause is None and now.every_reader_s.p99 <= CONTACT_SETUP_S:
         return "Nothing holds news up: what is left is gossip."
     if cause is None:
         return "No one thing dominates: with any single outage or gap between zones gone, the rest delays as much."
     words = ""
     if now.every_reader_s.p99 < inf:
-        last = ", ".join(f"{each.zone} ({_percent(each.part)})" for each in outcome.last[:3])
+        last = ", ".join(f"{each.zone} ({_percent(each.fraction)})" for each in outcome.last[:3])
         words = f"Of the slowest clones, the last to refuse are the readers of {last}. "
     words += f"What dominates is {cause.text}: without it clones are refused by every reader "
     if now.every_reader_s.p99 == cause.every_reader_s.p99:
@@ -139,7 +141,7 @@ def _cause_words(outcome: Outcome) -> str:
     return f"{words}{_after(cause.every_reader_s.p99)} (99 of 100), and now {_after(now.every_reader_s.p99)}."
 
 
-def _change_words(outcome: Outcome) -> list[str]:
+def _explain_changes(outcome: PlanAnalysis) -> list[str]:
     comparison, currency = outcome.comparison, outcome.plan.currency
     best, best_for_money, now = comparison.best_change, comparison.best_for_money, comparison.as_planned
     words = []
@@ -167,7 +169,7 @@ def _change_words(outcome: Outcome) -> list[str]:
     return words
 
 
-def _three(quantiles: Quantiles, shown: Callable[[float], str] = format_length) -> tuple[str, str, str]:
+def _quantile_cells(quantiles: Quantiles, shown: Callable[[float], str] = format_length) -> tuple[str, str, str]:
     return shown(quantiles.p50), shown(quantiles.p99), shown(quantiles.worst)
 
 

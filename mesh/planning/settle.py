@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from math import fsum, inf
 from typing import Final
 
-from mesh.planning.clone import Sample
+from mesh.planning.clone import CloneSample
 from mesh.planning.figures import Quantiles
-from mesh.planning.plan import Plan
+from mesh.planning.plan import VenuePlan
 
 WINDOW_S: Final = 3600.0
 """The takings that parts are of: an hour at the peak."""
@@ -43,20 +43,20 @@ class MoneyFigures:
         return round(self.on_one_device * self.hour_minor)
 
 
-def money_figures(plan: Plan, samples: Sequence[Sample]) -> MoneyFigures:
+def money_figures(plan: VenuePlan, samples: Sequence[CloneSample]) -> MoneyFigures:
     """Delays and money under way; both clones' tap and money's delay come from the same drawing of the venue."""
     sales_per_hour = plan.readers * plan.money.sales_per_reader_minute * 60
     return MoneyFigures(
         to_gateway_s=Quantiles.of(sample.settled_s for sample in samples),
         never_at_gateway=sum(sample.settled_s == inf for sample in samples) / len(samples),
-        second_copy_s=Quantiles.of(sample.alone_s for sample in samples),
+        second_copy_s=Quantiles.of(sample.unreplicated_s for sample in samples),
         hour_minor=round(sales_per_hour * plan.money.sale_minor),
-        not_at_gateway=_under_way([sample.settled_s for sample in samples]),
-        on_one_device=_under_way([sample.alone_s for sample in samples]),
+        not_at_gateway=_in_transit_fraction([sample.settled_s for sample in samples]),
+        on_one_device=_in_transit_fraction([sample.unreplicated_s for sample in samples]),
     )
 
 
-def _under_way(delays_s: Iterable[float]) -> float:
+def _in_transit_fraction(delays_s: Iterable[float]) -> float:
     parts = [min(delay_s, WINDOW_S) / WINDOW_S for delay_s in delays_s]
     # `sum` rounds otherwise in Python 3.12 than in 3.11; `fsum` rounds once in both.
     return fsum(parts) / len(parts)

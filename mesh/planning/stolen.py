@@ -25,8 +25,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from mesh.core.offline_limits import USUAL, Caps, OfflineLimits, StatedLimits
-from mesh.planning.exposure import Halving, Lever
+from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
+from mesh.planning.exposure import ExposureFactor, HalvingResult
 
 
 class ChipKind(Enum):
@@ -43,7 +43,7 @@ class ChipKind(Enum):
         return "a reader or a till" if self is ChipKind.ISO_DEP else "any device of the event"
 
 
-class Source(Enum):
+class CashSource(Enum):
     """Whose theft the cash comes from, in words for people."""
 
     TILL = "topped up with a stolen till"
@@ -52,7 +52,7 @@ class Source(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Stolen:
+class StolenDeviceExposure:
     """A stolen device, and bars that sell as fast as they can to whoever has it. Amounts in the minor unit."""
 
     limits: OfflineLimits
@@ -65,7 +65,7 @@ class Stolen:
     """Those that the event takes."""
     tills: int = 1
     """That pay out."""
-    stated: StatedLimits = USUAL
+    stated: ConfiguredLimits = DEFAULT_LIMITS
     """What the venue document says of caps."""
 
     @property
@@ -91,22 +91,22 @@ class Stolen:
         """In sales."""
         return self.taps * self.tap_minor
 
-    def payout_minor(self, source: Source) -> int:
+    def payout_minor(self, source: CashSource) -> int:
         """The most that one payout hands over."""
         payout_minor = self.caps.payout_minor
-        return payout_minor if source is Source.TILL else min(payout_minor, self.limits.ceiling_minor)
+        return payout_minor if source is CashSource.TILL else min(payout_minor, self.limits.ceiling_minor)
 
-    def cash_minor(self, source: Source) -> int:
+    def cash_minor(self, source: CashSource) -> int:
         """The most that all tills hand over."""
         return self.tills * min(self.caps.till_payouts_minor, self._taps_each * self.payout_minor(source))
 
     @property
     def total_minor(self) -> int:
         """In sales and in cash."""
-        return self.exposure_minor + max(map(self.cash_minor, Source))
+        return self.exposure_minor + max(map(self.cash_minor, CashSource))
 
     @property
-    def dominant(self) -> Halving:
+    def dominant(self) -> HalvingResult:
         """The limit that bounds a tap, and what half of it would leave."""
-        lever = Lever.CEILING if self.limits.ceiling_minor < self.per_tap_cap_minor else Lever.CAP
-        return Halving(lever, self.taps * (self.tap_minor // 2))
+        lever = ExposureFactor.CEILING if self.limits.ceiling_minor < self.per_tap_cap_minor else ExposureFactor.CAP
+        return HalvingResult(lever, self.taps * (self.tap_minor // 2))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.core.quota import Quotas, Usage, charged_bytes
@@ -36,7 +36,7 @@ class Admission:
         """Whether the logs that are set aside may differ permanently between replicas."""
         return bool(self._limited or self._refused_tips)
 
-    def admit(self, genesis: Genesis, run: Run) -> bool:
+    def admit(self, genesis: Genesis, run: EntryBatch) -> bool:
         """Decide whether a verified run may be stored, and remember a refusal."""
         if self.quotas.admit(genesis, run):
             return True
@@ -46,7 +46,7 @@ class Admission:
         self.refuse_tip(run)
         return False
 
-    def refuse_tip(self, run: Run) -> None:
+    def refuse_tip(self, run: EntryBatch) -> None:
         """Do not request the last entry of this run again until a revocation arrives."""
         self._refused_tips[run.tip_id] = None
         if len(self._refused_tips) > REFUSALS_REMEMBERED_MAX:
@@ -65,7 +65,7 @@ class Admission:
             return False
         return not self.quotas.cutoffs(usage.device, log_id)
 
-    def charge(self, genesis: Genesis, run: Run, effects: list[Effect]) -> None:
+    def charge(self, genesis: Genesis, run: EntryBatch, effects: list[Effect]) -> None:
         """Count a stored run. If its author is over quota, set its logs aside and report it once."""
         usage = self.quotas.charge(genesis, run.log_id, charged_bytes(run))
         device = usage.device
@@ -76,9 +76,9 @@ class Admission:
             effects.append(Note(f"{usage.problem()}. {usage.advice()}"))
             for lane in Lane:
                 for log_id in self.quotas.usage(device, lane).logs:
-                    self._frontier.set_aside(log_id)
+                    self._frontier.quarantine(log_id)
         elif device.serial in self._limited:
-            self._frontier.set_aside(run.log_id)
+            self._frontier.quarantine(run.log_id)
 
     def reconsider(self) -> None:
         """Allow new requests after a revocation, whose cutoff may cover refused entries."""

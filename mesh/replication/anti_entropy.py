@@ -15,18 +15,26 @@ from typing import Final
 from mesh.core.entry import Position
 from mesh.errors import PeerError
 from mesh.limits import BUCKETS_COUNT, FRONTIER_LOGS_PER_FRAME_MAX, LOGS_MAX
-from mesh.replication.digest_exchange import CatchingUp, Step
-from mesh.replication.events import Effect, InStep, Send
-from mesh.replication.fetch_scheduler import Wants
+from mesh.replication.digest_exchange import DigestAction, DigestExchange
+from mesh.replication.events import Effect, InSync, Send
+from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Frontier, LogState, LogSummary
-from mesh.replication.ingest import Intake
-from mesh.replication.messages import Announce, BucketLogs, Buckets, Digest, FrontierPart, Tell, encode_message
-from mesh.replication.peer import Neighbour
-from mesh.replication.progress import Progress
+from mesh.replication.ingest import Ingester
+from mesh.replication.messages import (
+    Announce,
+    BucketLogs,
+    Buckets,
+    Digest,
+    FrontierPart,
+    SummaryRequest,
+    encode_message,
+)
+from mesh.replication.peer import PeerState
+from mesh.replication.progress import ProgressTracker
 
-ASIDE_PAUSE_S: Final = 5.0
+QUARANTINE_PAUSE_S: Final = 5.0
 """Logs that are set aside are compared at most this often on a link."""
-ASIDE_PAUSE_S_MAX: Final = 600.0
+QUARANTINE_PAUSE_S_MAX: Final = 600.0
 """While a quota keeps replicas from holding the same logs, the pause doubles up to this. News is still announced."""
 CATCH_UP_PAUSE_S: Final = 0.25
 """How often a link that is catching up is looked at, besides whenever something happens."""
@@ -34,112 +42,119 @@ LOGS_PER_FRAME: Final = 1024
 """Digests or summaries in one frame of ours; a bucket that holds more takes a frame of its own."""
 
 
-class TooMuchTalk(PeerError):
+class TooManyAdvertisedLogs(PeerError):
     """A peer speaks of more logs than a venue can have."""
 
 
-class Comparing:
+class AntiEntropy:
     """For one node: tells its neighbours what it holds, and wants what they say they hold. `links` is watched."""
 
     def __init__(
-        self, frontier: Frontier, links: Mapping[int, Neighbour], intake: Intake, wants: Wants, progress: Progress
+        self,
+        frontier: Frontier,
+        links: Mapping[int, PeerState],
+        intake: Ingester,
+        wants: FetchScheduler,
+        progress: ProgressTracker,
     ) -> None:
         self._frontier = frontier
         self._links = links
-        self._intake = intake
-        self._wants = wants
+        self._ingester = intake
+        self._fetches = wants
         self._progress = progress
-        self._catching_up = CatchingUp()
-        self.link_up = self._catching_up.link_up
-        self.link_slow = self._catching_up.link_slow
-        self._aside_pauses: dict[int, tuple[int, float]] = {}
+        self._exchange = DigestExchange()
+        self.link_up = self._exchange.link_up
+        self.link_slow = self._exchange.link_slow
+        self._quarantine_pauses: dict[int, tuple[int, float]] = {}
         """By link: the admission version at the last comparison of logs that are set aside, and the next pause."""
         self.due_at = math.inf
         """When links that are catching up are to be looked at again."""
 
     def link_down(self, number: int) -> None:
-        self._catching_up.link_down(number)
-        self._aside_pauses.pop(number, None)
+        self._exchange.link_down(number)
+        self._quarantine_pauses.pop(number, None)
 
     # -- Digests ---------------------------------------------------------------------------------------------------
 
-    def met(self, number: int, digest: bytes, aside: bytes, now: float, effects: list[Effect]) -> None:
+    def on_hello(self, number: int, digest: bytes, aside: bytes, now: float, effects: list[Effect]) -> None:
         """The peer's hello was accepted."""
-        self._catching_up.met(number)
-        self.heard(number, digest, aside, now, effects)
+        self._exchange.on_hello(number)
+        self.on_digest(number, digest, aside, now, effects)
 
-    def heard(self, number: int, digest: bytes, aside: bytes, now: float, effects: list[Effect]) -> None:
+    def on_digest(self, number: int, digest: bytes, aside: bytes, now: float, effects: list[Effect]) -> None:
         """The peer told its digests: of most logs, and of those that are set aside."""
-        self._progress.heard_digest(number, digest)
-        if self._catching_up.heard(number, digest, self._frontier.main_digest(), now):
-            self._compare(number, effects)
-        if aside == self._frontier.aside_digest():
-            self._aside_pauses.pop(number, None)
+        self._progress.on_digest(number, digest)
+        if self._exchange.on_received(number, digest, self._frontier.main_digest(), now):
+            self._send_buckets(number, effects)
+        if aside == self._frontier.quarantine_digest():
+            self._quarantine_pauses.pop(number, None)
         else:
-            self._compare_aside(number, now, effects)
+            self._compare_quarantined(number, now, effects)
 
-    def _compare_aside(self, number: int, now: float, effects: list[Effect]) -> None:
-        link, admission = self._links[number], self._intake.admission
-        version, pause_s = self._aside_pauses.get(number, (admission.version, ASIDE_PAUSE_S))
+    def _compare_quarantined(self, number: int, now: float, effects: list[Effect]) -> None:
+        link, admission = self._links[number], self._ingester.admission
+        version, pause_s = self._quarantine_pauses.get(number, (admission.version, QUARANTINE_PAUSE_S))
         if version != admission.version or not admission.has_surplus:
-            pause_s = ASIDE_PAUSE_S
-        if now - link.aside_told_at >= pause_s:
-            link.aside_told_at = now
-            self._aside_pauses[number] = admission.version, min(2 * pause_s, ASIDE_PAUSE_S_MAX)
-            self._send_frontier(number, self._frontier.aside_summaries(), effects)
+            pause_s = QUARANTINE_PAUSE_S
+        if now - link.quarantine_sent_at >= pause_s:
+            link.quarantine_sent_at = now
+            self._quarantine_pauses[number] = admission.version, min(2 * pause_s, QUARANTINE_PAUSE_S_MAX)
+            self._send_frontier(number, self._frontier.quarantine_summaries(), effects)
 
-    def tell(self, number: int, now: float, effects: list[Effect]) -> None:
+    def send_digest(self, number: int, now: float, effects: list[Effect]) -> None:
         """Send our digests."""
         digest = self._frontier.main_digest()
-        self._links[number].said = now
-        self._catching_up.told(number, digest, now)
-        effects.append(Send(number, encode_message(Digest(digest, self._frontier.aside_digest()))))
+        self._links[number].sent_at = now
+        self._exchange.on_sent(number, digest, now)
+        effects.append(Send(number, encode_message(Digest(digest, self._frontier.quarantine_digest()))))
 
-    def go_on(self, now: float, effects: list[Effect], *, at_tick: bool) -> None:
+    def advance(self, now: float, effects: list[Effect], *, at_tick: bool) -> None:
         """Do what is due on links that are catching up: at ticks even while a liar's offers keep something wanted."""
-        if (at_tick or not self._wants.pending_logs()) and self._catching_up.is_due(now):
-            for number, step in self._catching_up.steps(self._frontier.main_digest(), now):
+        if (at_tick or not self._fetches.pending_logs()) and self._exchange.is_due(now):
+            for number, step in self._exchange.take_actions(self._frontier.main_digest(), now):
                 match step:
-                    case Step.TELL:
-                        self.tell(number, now, effects)
-                    case Step.COMPARE:
-                        self._compare(number, effects)
-                    case Step.IN_STEP:
-                        effects.append(InStep(number))
-        if not self._catching_up.is_open:
+                    case DigestAction.SEND_DIGEST:
+                        self.send_digest(number, now, effects)
+                    case DigestAction.COMPARE:
+                        self._send_buckets(number, effects)
+                    case DigestAction.IN_SYNC:
+                        effects.append(InSync(number))
+        if not self._exchange.is_catching_up:
             self.due_at = math.inf
         elif now >= self.due_at or self.due_at == math.inf:
             self.due_at = now + CATCH_UP_PAUSE_S
 
-    def _compare(self, number: int, effects: list[Effect]) -> None:
+    def _send_buckets(self, number: int, effects: list[Effect]) -> None:
         effects.append(Send(number, encode_message(Buckets(tuple(self._frontier.bucket_digests())))))
 
     # -- Logs ------------------------------------------------------------------------------------------------------
 
-    def receive(self, number: int, message: Buckets | BucketLogs | Tell | FrontierPart, effects: list[Effect]) -> None:
+    def receive(
+        self, number: int, message: Buckets | BucketLogs | SummaryRequest | FrontierPart, effects: list[Effect]
+    ) -> None:
         """Answer one message of a comparison."""
         match message:
             case Buckets(digests):
-                self._progress.heard_buckets(number, digests)
+                self._progress.on_buckets(number, digests)
                 effects += [Send(number, encode_message(answer)) for answer in bucket_logs(self._frontier, digests)]
             case BucketLogs():
-                self._progress.heard_bucket_logs(number, message.buckets)
-                found = differences(self._frontier, message)
+                self._progress.on_bucket_logs(number, message.buckets)
+                found = diff_buckets(self._frontier, message)
                 self._links[number].has |= {log.log_id: log.heads()[-1] for log in found.same if log.heads()}
                 self._send_frontier(number, found.ours, effects)
                 if found.theirs is not None:
                     effects.append(Send(number, encode_message(found.theirs)))
-            case Tell():
-                self._send_frontier(number, told(self._frontier, message), effects)
+            case SummaryRequest():
+                self._send_frontier(number, requested_summaries(self._frontier, message), effects)
             case FrontierPart(logs):
                 for summary in logs:
                     self._on_summary(number, summary)
 
-    def announced(self, number: int, message: Announce) -> None:
+    def on_announce(self, number: int, message: Announce) -> None:
         """The peer has new heads."""
         has = self._links[number].has
         for log_id, head in message.heads:
-            self._heard_of(number, log_id, max(head, has.get(log_id, head)))
+            self._record_peer_head(number, log_id, max(head, has.get(log_id, head)))
             if not self._is_behind(log_id, head):
                 self._offer(number, log_id, head)
 
@@ -148,12 +163,12 @@ class Comparing:
 
     def _on_summary(self, number: int, summary: LogSummary) -> None:
         if summary.heads:
-            self._heard_of(number, summary.log_id, max(summary.heads))
+            self._record_peer_head(number, summary.log_id, max(summary.heads))
         for head in summary.heads:
             if len(summary.heads) > 1 or not self._is_behind(summary.log_id, head):
                 self._offer(number, summary.log_id, head)
         if summary.log_id in self._frontier.logs:
-            for island in summary.islands:
+            for island in summary.detached:
                 self._offer(number, summary.log_id, island.tip, piece=True)
 
     def _is_behind(self, log_id: bytes, head: Position) -> bool:
@@ -165,24 +180,24 @@ class Comparing:
         return log is not None and len(log.branches) == 1 and head.seq < log.branches[min(log.branches)].head.seq
 
     def _offer(self, number: int, log_id: bytes, target: Position, *, piece: bool = False) -> None:
-        if not self._intake.overflows(log_id, target.seq) or self._intake.is_below_cutoff(log_id):
-            self._wants.offer(number, log_id, target, piece=piece)
+        if not self._ingester.overflows(log_id, target.seq) or self._ingester.is_below_cutoff(log_id):
+            self._fetches.offer(number, log_id, target, piece=piece)
 
-    def _heard_of(self, number: int, log_id: bytes, head: Position) -> None:
+    def _record_peer_head(self, number: int, log_id: bytes, head: Position) -> None:
         has = self._links[number].has
         has[log_id] = head
         if len(has) > LOGS_MAX + len(self._frontier.logs):
-            raise TooMuchTalk(f"the peer speaks of more than {LOGS_MAX} logs")
+            raise TooManyAdvertisedLogs(f"the peer speaks of more than {LOGS_MAX} logs")
 
 
 @dataclass(frozen=True, slots=True)
-class Differences:
+class BucketDiff:
     """What the digests of a peer's logs show."""
 
     same: tuple[LogState, ...]
     ours: list[LogSummary]
     """Logs that the peer does not hold as we do."""
-    theirs: Tell | None
+    theirs: SummaryRequest | None
     """What to ask about: logs that the peer holds otherwise than we do, or that we do not know."""
 
 
@@ -208,21 +223,21 @@ def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[BucketL
         yield BucketLogs(frozenset(buckets), tuple(digests))
 
 
-def differences(frontier: Frontier, message: BucketLogs) -> Differences:
+def diff_buckets(frontier: Frontier, message: BucketLogs) -> BucketDiff:
     """Compare what a peer has in some buckets with what is held here."""
     theirs = set(message.digests)
     ours: dict[bytes, bytes] = {}
     for index in sorted(message.buckets):
         ours |= frontier.bucket_logs(index)
     unknown = tuple(digest for digest in message.digests if digest not in ours)
-    return Differences(
+    return BucketDiff(
         same=tuple(frontier.logs[log_id] for digest, log_id in ours.items() if digest in theirs),
         ours=[frontier.logs[log_id].summary() for digest, log_id in ours.items() if digest not in theirs],
-        theirs=Tell(unknown) if unknown else None,
+        theirs=SummaryRequest(unknown) if unknown else None,
     )
 
 
-def told(frontier: Frontier, message: Tell) -> list[LogSummary]:
+def requested_summaries(frontier: Frontier, message: SummaryRequest) -> list[LogSummary]:
     """What the peer asks about. What has changed meanwhile was announced, or shows when it is compared next."""
     asked = set(message.digests)
     every = (each for index in range(BUCKETS_COUNT) for each in frontier.bucket_logs(index).items())

@@ -27,29 +27,29 @@ COMPARE_PAUSE_S_MAX: Final = 8.0
 """Differing digests start at most one comparison a link in this time, which doubles from one comparison to the next."""
 SLOW_COMPARE_PAUSE_S: Final = 120.0
 """The pause on a slow link, where comparing hundreds of logs every few seconds would leave no bandwidth for entries."""
-TELL_PAUSE_S: Final = 0.05
-TELL_PAUSE_S_MAX: Final = 1.0
+DIGEST_PAUSE_S: Final = 0.05
+DIGEST_PAUSE_S_MAX: Final = 1.0
 """Each end tells a new digest at most this often while it is not the peer's; the pause doubles each time."""
 
 
-class Step(Enum):
+class DigestAction(Enum):
     """What to do on a link now."""
 
-    TELL = auto()
+    SEND_DIGEST = auto()
     """Send our digest."""
     COMPARE = auto()
     """Send our bucket digests: the peer answers with what it holds in those that differ."""
-    IN_STEP = auto()
+    IN_SYNC = auto()
     """Both ends hold the same; nothing is to be sent."""
 
 
 @dataclass(slots=True)
 class _Link:
     leads: bool
-    told: bytes
-    told_at: float = -math.inf
-    tell_pause_s: float = TELL_PAUSE_S
-    theirs: bytes = b""
+    sent: bytes
+    sent_at: float = -math.inf
+    send_pause_s: float = DIGEST_PAUSE_S
+    received: bytes = b""
     compared_at: float = -math.inf
     compare_pause_s: float = 0.0
     slow_until: float = -math.inf
@@ -59,12 +59,12 @@ class _Link:
     """The peer told a digest that differed, and no comparison was begun since."""
 
 
-class CatchingUp:
+class DigestExchange:
     """The digests told and heard on each link of one node. `ours` is always the node's digest now."""
 
     def __init__(self) -> None:
         self._links: dict[int, _Link] = {}
-        self._open: set[int] = set()
+        self._catching_up: set[int] = set()
 
     def link_up(self, link: int, told: bytes, *, leads: bool) -> None:
         """A hello with this digest goes out on a new link; whether this end begins its comparisons."""
@@ -72,59 +72,59 @@ class CatchingUp:
 
     def link_down(self, link: int) -> None:
         self._links.pop(link, None)
-        self._open.discard(link)
+        self._catching_up.discard(link)
 
     def link_slow(self, link: int, now: float) -> None:
         """Compare rarely for as long as the link is reported slow."""
         self._links[link].slow_until = now + LINK_SILENCE_S_MAX
 
-    def met(self, link: int) -> None:
+    def on_hello(self, link: int) -> None:
         """The peer's hello was accepted."""
-        self._open.add(link)
+        self._catching_up.add(link)
 
-    def told(self, link: int, digest: bytes, now: float) -> None:
+    def on_sent(self, link: int, digest: bytes, now: float) -> None:
         """Our digest goes out on the link."""
         state = self._links[link]
-        if now - state.told_at < 2 * state.tell_pause_s:
-            state.tell_pause_s = min(TELL_PAUSE_S_MAX, 2 * state.tell_pause_s)
+        if now - state.sent_at < 2 * state.send_pause_s:
+            state.send_pause_s = min(DIGEST_PAUSE_S_MAX, 2 * state.send_pause_s)
         else:
-            state.tell_pause_s = TELL_PAUSE_S
-        state.told, state.told_at = digest, now
+            state.send_pause_s = DIGEST_PAUSE_S
+        state.sent, state.sent_at = digest, now
 
-    def heard(self, link: int, digest: bytes, ours: bytes, now: float) -> bool:
+    def on_received(self, link: int, digest: bytes, ours: bytes, now: float) -> bool:
         """The peer's digest arrived; True if a comparison is to be begun at once."""
         state = self._links[link]
-        state.theirs, state.due, state.fresh = digest, digest != ours, True
+        state.received, state.due, state.fresh = digest, digest != ours, True
         if state.due:
-            self._open.add(link)
+            self._catching_up.add(link)
         return self._begin_comparison(state, now)
 
     @property
-    def is_open(self) -> bool:
+    def is_catching_up(self) -> bool:
         """Whether any link is catching up."""
-        return bool(self._open)
+        return bool(self._catching_up)
 
     def is_due(self, now: float) -> bool:
-        """Whether :meth:`steps` may have anything to say: asked at every event, where a digest costs more."""
+        """Whether :meth:`take_actions` may have anything to say: asked at every event, where a digest costs more."""
         return any(
-            state.fresh or now - state.told_at >= state.tell_pause_s
-            for state in (self._links[number] for number in self._open)
+            state.fresh or now - state.sent_at >= state.send_pause_s
+            for state in (self._links[number] for number in self._catching_up)
         )
 
-    def steps(self, ours: bytes, now: float) -> Iterator[tuple[int, Step]]:
+    def take_actions(self, ours: bytes, now: float) -> Iterator[tuple[int, DigestAction]]:
         """What to do now; to be asked when nothing is wanted any more, and at every tick."""
-        for number in sorted(self._open):
+        for number in sorted(self._catching_up):
             state = self._links[number]
             state.fresh = False
-            same = state.theirs == ours
-            if state.told != ours and (same or now - state.told_at >= state.tell_pause_s):
-                yield number, Step.TELL
+            same = state.received == ours
+            if state.sent != ours and (same or now - state.sent_at >= state.send_pause_s):
+                yield number, DigestAction.SEND_DIGEST
             if same:
-                self._open.discard(number)
+                self._catching_up.discard(number)
                 state.compare_pause_s = 0.0
-                yield number, Step.IN_STEP
+                yield number, DigestAction.IN_SYNC
             elif self._begin_comparison(state, now):
-                yield number, Step.COMPARE
+                yield number, DigestAction.COMPARE
 
     @staticmethod
     def _begin_comparison(state: _Link, now: float) -> bool:

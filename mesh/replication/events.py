@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
-from mesh.core.revocation import Statement
+from mesh.core.revocation import RevocationStatement
 from mesh.limits import HOPS_MAX
 from mesh.replication.frontier import Segment
 
@@ -53,7 +53,7 @@ class LinkDown:
 class OwnAppended:
     """Entries of one of this device's own logs are on its disk (fsync returned)."""
 
-    run: Run
+    run: EntryBatch
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Located:
 
 
 @dataclass(frozen=True, slots=True)
-class Compared:
+class ReadBackDone:
     """Answer to :class:`ReadBack`: for each piece the raw entries of its segments, in order."""
 
     token: int
@@ -93,11 +93,11 @@ class Stored:
 
 
 @dataclass(frozen=True, slots=True)
-class Brought:
+class BatchImported:
     """A person brought a run in a file: it passed the rules of its log, and every signature in it was verified."""
 
     genesis: Genesis
-    run: Run
+    run: EntryBatch
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +106,7 @@ class Tick:
 
 
 @dataclass(frozen=True, slots=True)
-class Moved:
+class ZoneChanged:
     """The device was carried into another zone: its links end, and it meets whoever is there."""
 
     zone: str
@@ -119,12 +119,12 @@ Event: TypeAlias = (
     | LinkDown
     | OwnAppended
     | Located
-    | Compared
+    | ReadBackDone
     | SignatureFailed
     | Stored
-    | Brought
+    | BatchImported
     | Tick
-    | Moved
+    | ZoneChanged
 )
 
 # -- Effects -------------------------------------------------------------------------------------------------------
@@ -174,7 +174,7 @@ class Accepted:
     What arrives for one of this device's own logs was signed with its key by somebody else; it is stored all the same.
     """
 
-    run: Run
+    run: EntryBatch
     branch: int
     genesis: Genesis
     on_disk: bool
@@ -203,7 +203,7 @@ class Attached:
 
 @dataclass(frozen=True, slots=True)
 class ReadBack:
-    """Read these pieces (segments of one chain each) from the store and answer with :class:`Compared`."""
+    """Read these pieces (segments of one chain each) from the store and answer with :class:`ReadBackDone`."""
 
     token: int
     log_id: bytes
@@ -219,7 +219,7 @@ class AppendProof:
 
 
 @dataclass(frozen=True, slots=True)
-class Contested:
+class LogUntrusted:
     """Entries of a log from `from_seq` on count for nothing until somebody rules: it forked, or a signature is bad."""
 
     log_id: bytes
@@ -230,7 +230,7 @@ class Contested:
 class Revoked:
     """The authority's word about a device is new here: keep the statement in own.db, and let the views know."""
 
-    statement: Statement
+    statement: RevocationStatement
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +244,7 @@ class PeerPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class Met:
+class PeerReady:
     """A peer's hello was accepted: from here on this link carries logs."""
 
     link: int
@@ -252,7 +252,7 @@ class Met:
 
 
 @dataclass(frozen=True, slots=True)
-class InStep:
+class InSync:
     """This node and its peer hold the same entries: neither has anything to give. Said after each catching up."""
 
     link: int
@@ -274,10 +274,10 @@ Effect: TypeAlias = (
     | Attached
     | ReadBack
     | AppendProof
-    | Contested
+    | LogUntrusted
     | Revoked
     | PeerPlan
-    | Met
-    | InStep
+    | PeerReady
+    | InSync
     | Note
 )

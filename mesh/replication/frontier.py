@@ -19,14 +19,14 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, TypeAlias
 
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.errors import PeerError
 from mesh.limits import BRANCHES_PER_LOG_MAX, BUCKETS_COUNT, LOCATOR_IDS_MAX
 
 DIGEST_BYTES: Final = 16
 """Of a bucket, of what is set aside, and of one log where buckets differ."""
-NOTHING_ASIDE: Final = hashlib.sha256().digest()[:DIGEST_BYTES]
+EMPTY_QUARANTINE_DIGEST: Final = hashlib.sha256().digest()[:DIGEST_BYTES]
 """The digest of what is set aside where nothing is."""
 
 
@@ -39,7 +39,7 @@ class TooManyLogs(PeerError):
 
 
 @dataclass(frozen=True, slots=True)
-class Island:
+class DetachedSegment:
     """A held piece without its beginning."""
 
     from_seq: int
@@ -52,7 +52,7 @@ class LogSummary:
 
     log_id: bytes
     heads: tuple[Position, ...]
-    islands: tuple[Island, ...]
+    detached: tuple[DetachedSegment, ...]
 
 
 @dataclass(slots=True)
@@ -73,7 +73,7 @@ class Branch:
         self.head = head
         self.tips.append(head)
         if len(self.tips) > 4:
-            self.tips = _thinned(self.tips)
+            self.tips = _thin_tips(self.tips)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class LogState:
     log_id: bytes
     genesis: Genesis
     branches: dict[int, Branch]
-    strangers: set[tuple[int, int]] = field(default_factory=set)
+    ruled_out: set[tuple[int, int]] = field(default_factory=set)
     """Islands and branches (by number) that were compared: the island does not hang from that branch."""
 
     def attached(self) -> Iterator[Branch]:
@@ -118,18 +118,18 @@ class LogState:
         first = self.branches.get(0)
         return first.head.seq if first is not None and first.attached and first.from_seq == 0 else None
 
-    def islands(self) -> list[Island]:
+    def detached(self) -> list[DetachedSegment]:
         held = (b for b in self.branches.values() if not b.attached)
-        return sorted((Island(b.from_seq, b.head) for b in held), key=lambda island: island.tip)
+        return sorted((DetachedSegment(b.from_seq, b.head) for b in held), key=lambda island: island.tip)
 
     def summary(self) -> LogSummary:
         if len(self.branches) > BRANCHES_PER_LOG_MAX:
             # The wire format has no room for more. The newest branches were admitted for a revocation's cutoff.
             newest = sorted(self.branches.items())[-BRANCHES_PER_LOG_MAX:]
             return LogState(self.log_id, self.genesis, dict(newest)).summary()
-        return LogSummary(self.log_id, tuple(self.heads()), tuple(self.islands()))
+        return LogSummary(self.log_id, tuple(self.heads()), tuple(self.detached()))
 
-    def leaves_head(self, run: Run) -> bool:
+    def starts_rival_branch(self, run: EntryBatch) -> bool:
         """Whether a branch begins with the first entry of this run, right behind the head that the run follows.
 
         That happens to a device's own log: what somebody else signed with its key never moves the head it writes at.
@@ -175,7 +175,7 @@ class Extends:
     """The run, cut to what is new, follows the head of a branch."""
 
     branch: Branch
-    run: Run
+    run: EntryBatch
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ class Duplicate:
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class CandidateBranch:
     """A branch that a run may overlap or leave: read these segments to know."""
 
     branch: Branch
@@ -192,10 +192,10 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
-class Compare:
+class NeedsComparison:
     """Only the store can say: read each candidate's segments and call :func:`place_compared`."""
 
-    candidates: list[Candidate]
+    candidates: list[CandidateBranch]
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +203,7 @@ class Forks:
     """The run, cut to what is new, leaves the chain of `branch` at `at_seq`: two entries of one log at one seq."""
 
     branch: Branch
-    run: Run
+    run: EntryBatch
     at_seq: int
 
 
@@ -220,21 +220,21 @@ class Frontier:
 
     def __init__(self) -> None:
         self.logs: dict[bytes, LogState] = {}
-        self.aside: set[bytes] = set()
+        self.quarantined: set[bytes] = set()
         """Logs that are compared apart from the others; not all of them are held."""
         self._buckets: list[list[bytes]] = [[] for _ in range(BUCKETS_COUNT)]
         self._bucket_digests: list[bytes | None] = [None] * BUCKETS_COUNT
         self._log_digests: dict[bytes, bytes] = {}
         self._main_digest: bytes | None = None
-        self._aside_digest: bytes | None = None
+        self._quarantine_digest: bytes | None = None
 
     # -- Comparing -------------------------------------------------------------------------------------------------
 
     def digest(self) -> bytes:
         """32 bytes over everything held, set aside or not; equal digests mean equal sets of entries."""
-        if self.aside.isdisjoint(self.logs):
+        if self.quarantined.isdisjoint(self.logs):
             return self.main_digest()
-        buckets = [_joined(map(self._log_digest, bucket)) for bucket in self._buckets]
+        buckets = [_combine_digests(map(self._log_digest, bucket)) for bucket in self._buckets]
         return hashlib.sha256(b"".join(buckets)).digest()
 
     def main_digest(self) -> bytes:
@@ -243,39 +243,39 @@ class Frontier:
             self._main_digest = hashlib.sha256(b"".join(self.bucket_digests())).digest()
         return self._main_digest
 
-    def aside_digest(self) -> bytes:
+    def quarantine_digest(self) -> bytes:
         """16 bytes over the logs that are set aside."""
-        if self._aside_digest is None:
-            self._aside_digest = _joined(map(self._log_digest, self._aside_held()))
-        return self._aside_digest
+        if self._quarantine_digest is None:
+            self._quarantine_digest = _combine_digests(map(self._log_digest, self._stored_quarantined()))
+        return self._quarantine_digest
 
     def bucket_digests(self) -> list[bytes]:
         """64 digests of 16 bytes, by the low six bits of the log id's first byte; without what is set aside."""
         for index, digest in enumerate(self._bucket_digests):
             if digest is None:
-                self._bucket_digests[index] = _joined(map(self._log_digest, self.bucket_ids(index)))
+                self._bucket_digests[index] = _combine_digests(map(self._log_digest, self.bucket_ids(index)))
         return [digest for digest in self._bucket_digests if digest is not None]
 
     def bucket_logs(self, index: int) -> dict[bytes, bytes]:
         """The logs of one bucket that are not set aside, ordered by id: from 16 bytes of a log's digest to its id."""
         return {self._log_digest(log_id)[:DIGEST_BYTES]: log_id for log_id in self.bucket_ids(index)}
 
-    def aside_summaries(self) -> list[LogSummary]:
+    def quarantine_summaries(self) -> list[LogSummary]:
         """The logs that are set aside, ordered by id."""
-        return [self.logs[log_id].summary() for log_id in self._aside_held()]
+        return [self.logs[log_id].summary() for log_id in self._stored_quarantined()]
 
-    def set_aside(self, log_id: bytes) -> None:
+    def quarantine(self, log_id: bytes) -> None:
         """From now on compare this log, which need not be held yet, apart from the others."""
-        if log_id not in self.aside:
-            self.aside.add(log_id)
-            self._changed(log_id)
+        if log_id not in self.quarantined:
+            self.quarantined.add(log_id)
+            self._invalidate(log_id)
 
-    def _aside_held(self) -> list[bytes]:
-        return sorted(self.aside & self.logs.keys())
+    def _stored_quarantined(self) -> list[bytes]:
+        return sorted(self.quarantined & self.logs.keys())
 
     def bucket_ids(self, index: int) -> Sequence[bytes]:
         """The ids of the logs of one bucket that are not set aside, ascending."""
-        return [log_id for log_id in self._buckets[index] if log_id not in self.aside]
+        return [log_id for log_id in self._buckets[index] if log_id not in self.quarantined]
 
     def _log_digest(self, log_id: bytes) -> bytes:
         known = self._log_digests.get(log_id)
@@ -284,15 +284,15 @@ class Frontier:
             content = hashlib.sha256(log_id)
             for head in log.heads():
                 content.update(b"H" + head.id)
-            for island in log.islands():
+            for island in log.detached():
                 content.update(b"I" + island.from_seq.to_bytes(4, "big") + island.tip.id)
             known = self._log_digests[log_id] = content.digest()
         return known
 
-    def _changed(self, log_id: bytes) -> None:
+    def _invalidate(self, log_id: bytes) -> None:
         self._log_digests.pop(log_id, None)
         self._bucket_digests[log_id[0] % BUCKETS_COUNT] = None
-        self._main_digest = self._aside_digest = None
+        self._main_digest = self._quarantine_digest = None
 
     def holds(self, log_id: bytes, position: Position, piece: bool) -> bool:
         """Whether `position` is known to be held with all that is before it, judged by the ids in memory.
@@ -309,10 +309,10 @@ class Frontier:
         """Begin to hold a log whose genesis has been checked; its first branch is added by the first run."""
         log = self.logs[log_id] = LogState(log_id, genesis, {})
         insort(self._buckets[log_id[0] % BUCKETS_COUNT], log_id)
-        self._changed(log_id)
+        self._invalidate(log_id)
         return log
 
-    def split(self, run: Run) -> list[Run]:
+    def split(self, run: EntryBatch) -> list[EntryBatch]:
         """Cut a run before each island that begins inside it, so that every piece is clear of the next."""
         log = self.logs[run.log_id]
         if len(log.branches) <= 1:
@@ -322,7 +322,7 @@ class Frontier:
         edges = [0, *sorted(cuts), len(run.ids)]
         return [run.front(end).tail(start) for start, end in pairwise(edges)]
 
-    def place(self, run: Run) -> Extends | Duplicate | Compare | Unconnected:
+    def place(self, run: EntryBatch) -> Extends | Duplicate | NeedsComparison | Unconnected:
         """Say where a checked, split run of a held log belongs; nothing is changed by that."""
         log = self.logs[run.log_id]
         first, last = run.first_seq, run.last_seq
@@ -332,8 +332,8 @@ class Frontier:
         branches = alike or list(log.branches.values())
         passed: set[int] = set()
         for branch in branches:
-            new = _beyond(branch.head, run)
-            if new is not None and not log.leaves_head(new):
+            new = _suffix_after(branch.head, run)
+            if new is not None and not log.starts_rival_branch(new):
                 return Extends(branch, new)
             if new is not None:
                 passed.add(branch.number)
@@ -341,27 +341,27 @@ class Frontier:
             return Duplicate()
         others = [branch for branch in branches if branch.number not in passed]
         candidates = [c for branch in others if (c := _candidate(log, branch, run)) is not None]
-        return Compare(candidates) if candidates else Unconnected()
+        return NeedsComparison(candidates) if candidates else Unconnected()
 
-    def extend(self, branch: Branch, run: Run) -> None:
+    def extend(self, branch: Branch, run: EntryBatch) -> None:
         """Move a branch's head over a run that follows it."""
-        self._changed(run.log_id)
+        self._invalidate(run.log_id)
         branch.advance(Position(run.last_seq, run.tip_id))
 
-    def join_islands(self, log_id: bytes) -> list[tuple[Branch, Branch]]:
+    def join_detached(self, log_id: bytes) -> list[tuple[Branch, Branch]]:
         """Join every island that follows a head: (island, branch it belongs to now). The caller relabels its runs."""
         log = self.logs[log_id]
         joined: list[tuple[Branch, Branch]] = []
-        while (pair := _adjacent(log)) is not None:
+        while (pair := _find_joinable(log)) is not None:
             island, branch = pair
             del log.branches[island.number]
-            log.strangers = {known for known in log.strangers if island.number not in known}
+            log.ruled_out = {known for known in log.ruled_out if island.number not in known}
             branch.advance(island.head)
             joined.append(pair)
-            self._changed(log_id)
+            self._invalidate(log_id)
         return joined
 
-    def may_hang(self, log_id: bytes) -> list[tuple[Branch, Branch]]:
+    def possible_forks(self, log_id: bytes) -> list[tuple[Branch, Branch]]:
         """Islands whose predecessor may lie below the head of a branch: only the store can say. Each pair once."""
         log = self.logs[log_id]
         return [
@@ -370,16 +370,16 @@ class Frontier:
             for branch in log.attached()
             if not island.attached
             and branch.from_seq < island.from_seq <= branch.head.seq
-            and (island.number, branch.number) not in log.strangers
+            and (island.number, branch.number) not in log.ruled_out
         ]
 
     def attach(self, log_id: bytes, island: Branch, parent: Branch) -> None:
         """An island turned out to leave `parent` below its head: a fork."""
         island.attached, island.parent = True, parent.number
-        self._changed(log_id)
+        self._invalidate(log_id)
 
     def add_branch(
-        self, run: Run, parent: Branch | None, *, attached: bool, branches_max: int = BRANCHES_PER_LOG_MAX
+        self, run: EntryBatch, parent: Branch | None, *, attached: bool, branches_max: int = BRANCHES_PER_LOG_MAX
     ) -> Branch:
         """Hold a run as a branch of its own: the first piece of a log, a fork (with its parent), or an island."""
         log = self.logs[run.log_id]
@@ -393,21 +393,21 @@ class Frontier:
         )
         branch.tips.append(head)
         log.branches[number] = branch
-        self._changed(run.log_id)
+        self._invalidate(run.log_id)
         return branch
 
     def restore_branch(self, log_id: bytes, branch: Branch) -> None:
         """Put back a branch read from the store at start."""
         self.logs[log_id].branches[branch.number] = branch
-        branch.tips = _thinned(branch.tips)
-        self._changed(log_id)
+        branch.tips = _thin_tips(branch.tips)
+        self._invalidate(log_id)
 
 
-def _joined(log_digests: Iterable[bytes]) -> bytes:
+def _combine_digests(log_digests: Iterable[bytes]) -> bytes:
     return hashlib.sha256(b"".join(log_digests)).digest()[:DIGEST_BYTES]
 
 
-def place_compared(run: Run, compared: Sequence[tuple[Branch, Sequence[bytes]]]) -> Placement:
+def place_compared(run: EntryBatch, compared: Sequence[tuple[Branch, Sequence[bytes]]]) -> Placement:
     """Place a run by the ids that each candidate branch holds, from the seq before the run's first on (or from 0)."""
     forks: list[Forks] = []
     for branch, held in compared:
@@ -419,7 +419,7 @@ def place_compared(run: Run, compared: Sequence[tuple[Branch, Sequence[bytes]]])
     return max(forks, key=lambda fork: fork.at_seq) if forks else Unconnected()
 
 
-def _compare(run: Run, branch: Branch, held: Sequence[bytes]) -> Placement:
+def _compare(run: EntryBatch, branch: Branch, held: Sequence[bytes]) -> Placement:
     if run.first_seq > (0 if branch.attached else branch.from_seq):
         if held[0] != run.prev:
             return Unconnected()
@@ -436,7 +436,7 @@ def _compare(run: Run, branch: Branch, held: Sequence[bytes]) -> Placement:
     return Forks(branch, run.tail(common), run.first_seq + common)
 
 
-def _beyond(head: Position, run: Run) -> Run | None:
+def _suffix_after(head: Position, run: EntryBatch) -> EntryBatch | None:
     """What of a run follows this head; None where it does not reach across it."""
     first = run.first_seq
     if run.prev == head.id and first == head.seq + 1:
@@ -446,21 +446,21 @@ def _beyond(head: Position, run: Run) -> Run | None:
     return None
 
 
-def _candidate(log: LogState, branch: Branch, run: Run) -> Candidate | None:
+def _candidate(log: LogState, branch: Branch, run: EntryBatch) -> CandidateBranch | None:
     """What has to be read of a branch to place a run: from the entry before the run's first one on, if there is one."""
     first, last = run.first_seq, run.last_seq
     reaching = max(first - 1, 0)
     if branch.attached:
         segments = log.path(branch, reaching, last)
-        return Candidate(branch, segments) if segments and segments[0].first_seq == reaching else None
+        return CandidateBranch(branch, segments) if segments and segments[0].first_seq == reaching else None
     if first == branch.from_seq and run.prev == branch.prev:
         reaching = first
     if branch.from_seq <= reaching and first <= branch.head.seq:
-        return Candidate(branch, [Segment(branch.number, reaching, min(last, branch.head.seq))])
+        return CandidateBranch(branch, [Segment(branch.number, reaching, min(last, branch.head.seq))])
     return None
 
 
-def _adjacent(log: LogState) -> tuple[Branch, Branch] | None:
+def _find_joinable(log: LogState) -> tuple[Branch, Branch] | None:
     """An island and the branch whose head it follows; attached branches first."""
     islands = [branch for branch in log.branches.values() if not branch.attached]
     for branch in (*log.attached(), *islands):
@@ -470,7 +470,7 @@ def _adjacent(log: LogState) -> tuple[Branch, Branch] | None:
     return None
 
 
-def _thinned(tips: list[Position]) -> list[Position]:
+def _thin_tips(tips: list[Position]) -> list[Position]:
     """Keep O(log n) of ascending positions: of each power-of-two band of distances from the newest, the oldest."""
     newest = tips[-1].seq
     kept: list[Position] = []

@@ -17,30 +17,40 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import Genesis, Run, check_run, first_bad_signature, parse_genesis
+from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis, validate_batch
 from mesh.core.entry import Position, entry_id
 from mesh.core.fork import check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import branches_allowed
-from mesh.core.revocation import Revocations, Statement, parse_statement
+from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation
 from mesh.errors import PeerError
 from mesh.limits import (
-    ASIDE_BYTES_PER_LOG_MAX,
     BRANCHES_PER_LOG_MAX,
     ENTRY_SEQ_MAX,
     LOGS_MAX,
     PROOF_BYTES_PER_DEVICE_MAX,
+    UNTRUSTED_BYTES_PER_LOG_MAX,
 )
 from mesh.replication.admission import Admission
-from mesh.replication.events import Accepted, AppendProof, Attached, Contested, Effect, Note, ReadBack, Relabel, Revoked
+from mesh.replication.events import (
+    Accepted,
+    AppendProof,
+    Attached,
+    Effect,
+    LogUntrusted,
+    Note,
+    ReadBack,
+    Relabel,
+    Revoked,
+)
 from mesh.replication.frontier import (
     Branch,
-    Compare,
     Duplicate,
     Extends,
     Forks,
     Frontier,
     LogState,
+    NeedsComparison,
     Placement,
     Segment,
     TooManyBranches,
@@ -55,11 +65,11 @@ COMPARISONS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
-class _Comparing:
+class _PendingPlacement:
     """A run that waits for what the store holds in its place."""
 
-    run: Run
-    compare: Compare
+    run: EntryBatch
+    compare: NeedsComparison
 
     @property
     def log_id(self) -> bytes:
@@ -67,29 +77,29 @@ class _Comparing:
 
 
 @dataclass(frozen=True, slots=True)
-class _Hanging:
+class _PendingAttachment:
     """An island that may leave a branch below its head; the entries around that place are being read."""
 
     log_id: bytes
-    island: Branch
+    detached: Branch
     branch: Branch
 
 
 @dataclass(frozen=True, slots=True)
-class _Rivals:
+class _PendingProof:
     """Two entries with one seq in two branches; both are being read."""
 
     log_id: bytes
     seq: int
 
 
-class Intake:
+class Ingester:
     """Places runs in a frontier. `new_heads` collects what neighbours should hear of, until somebody takes it."""
 
     def __init__(self, frontier: Frontier, root: VenueRoot) -> None:
         self.own: set[bytes] = set()
         """This device's own logs."""
-        self.contested_from: dict[bytes, int] = {}
+        self.untrusted_from: dict[bytes, int] = {}
         self.revocations = Revocations()
         self.admission = Admission(frontier, self.revocations)
         self.new_heads: dict[bytes, Position] = {}
@@ -99,53 +109,56 @@ class Intake:
         """The lowest seq at which a fork of a log is proven in somebody's control log."""
         self._proof_bytes: Counter[int] = Counter()
         """Size of the fork proofs published by this process, by the serial of the device that forked."""
-        self._aside_bytes: dict[bytes, int] = {}
+        self._untrusted_bytes: dict[bytes, int] = {}
         """By log that is set aside: what was taken in of it that counts for nothing."""
         self._overflowing: set[bytes] = set()
-        self._comparing: dict[int, _Comparing | _Hanging | _Rivals] = {}
+        self._pending_reads: dict[int, _PendingPlacement | _PendingAttachment | _PendingProof] = {}
         self._tokens = 0
 
-    def offer(self, genesis: Genesis, run: Run, effects: list[Effect]) -> bool:
+    def offer(self, genesis: Genesis, run: EntryBatch, effects: list[Effect]) -> bool:
         """Take in a verified run, opening its log if needed. Returns False if its author's quota has no room."""
         if not self.admission.admit(genesis, run):
             return False
         if run.log_id not in self.frontier.logs:
-            self.opened(self.frontier.open_log(run.log_id, genesis))
+            self.quarantine_if_revoked(self.frontier.open_log(run.log_id, genesis))
             if len(self.frontier.logs) == LOGS_MAX + 1:
                 effects.append(Note(f"this venue has more than {LOGS_MAX} logs: upgrade devices that refuse new ones"))
             if run.first_seq:
-                self.take_in(check_run(run.log_id, [genesis.entry]), effects)
-        self.take_in(run, effects)
+                self._ingest(validate_batch(run.log_id, [genesis.entry]), effects)
+        self._ingest(run, effects)
         return True
 
-    def take_in(self, run: Run, effects: list[Effect]) -> None:
+    def _ingest(self, run: EntryBatch, effects: list[Effect]) -> None:
         """Place a run that passed every rule, piece by piece where islands begin inside it."""
         log = self.frontier.logs[run.log_id]
-        room = self._room(run, effects)
+        room = self._trim_to_budget(run, effects)
         if room is None:
             return
         run = room
-        self._settle_islands(log, effects)
+        self._connect_detached(log, effects)
         for piece in self.frontier.split(run):
             self._place(piece, self.frontier.place(piece), effects)
-        self._settle_islands(log, effects)
+        self._connect_detached(log, effects)
 
-    def opened(self, log: LogState) -> None:
+    def quarantine_if_revoked(self, log: LogState) -> None:
         """A log begins to be held: whether it is compared with the others is known from what was heard before."""
         if log.genesis.certificate.serial in self.revocations:
-            self.frontier.set_aside(log.log_id)
+            self.frontier.quarantine(log.log_id)
 
-    def restored(self, log: LogState, effects: list[Effect]) -> None:
+    def on_restored(self, log: LogState, effects: list[Effect]) -> None:
         """The branches of a log are back: not every fork has a proof in a control log that says where it began."""
         forked_at = [branch.from_seq for branch, _ in log.forks()]
         if forked_at:
-            self.contest(log.log_id, min(forked_at), effects)
+            self.distrust(log.log_id, min(forked_at), effects)
 
     def overflows(self, log_id: bytes, seq: int) -> bool:
         """Whether an entry of a log that is set aside counts for nothing, and there is no room for more such."""
-        if log_id not in self.frontier.aside or self._aside_bytes.get(log_id, 0) < ASIDE_BYTES_PER_LOG_MAX:
+        if (
+            log_id not in self.frontier.quarantined
+            or self._untrusted_bytes.get(log_id, 0) < UNTRUSTED_BYTES_PER_LOG_MAX
+        ):
             return False
-        return seq >= self._counts_to(log_id)
+        return seq >= self._first_untrusted_seq(log_id)
 
     def is_below_cutoff(self, log_id: bytes) -> bool:
         """Whether a revocation names an entry beyond every head of this held log."""
@@ -153,7 +166,7 @@ class Intake:
         height = max((head.seq for head in log.heads()), default=-1)
         return any(cutoff.seq > height for cutoff in self.admission.quotas.cutoffs(log.genesis.certificate, log_id))
 
-    def _room(self, run: Run, effects: list[Effect]) -> Run | None:
+    def _trim_to_budget(self, run: EntryBatch, effects: list[Effect]) -> EntryBatch | None:
         """The run, or what there is room for of a log that is set aside: all that may count, and so much besides."""
         log_id = run.log_id
         if not self.overflows(log_id, run.last_seq):
@@ -161,20 +174,20 @@ class Intake:
         if log_id not in self._overflowing:
             self._overflowing.add(log_id)
             name = self.frontier.logs[log_id].genesis.certificate.name
-            most = f"more than {ASIDE_BYTES_PER_LOG_MAX} bytes of what counts for nothing are not kept here"
+            most = f"more than {UNTRUSTED_BYTES_PER_LOG_MAX} bytes of what counts for nothing are not kept here"
             effects.append(Note(f"log {log_id.hex()} of {name} forked or was revoked, and goes on: {most}"))
-        free = self._counts_to(log_id) - run.first_seq
+        free = self._first_untrusted_seq(log_id) - run.first_seq
         return run.front(min(free, len(run.ids))) if free > 0 else None
 
-    def _counts_to(self, log_id: bytes) -> int:
+    def _first_untrusted_seq(self, log_id: bytes) -> int:
         """The seq from which on nothing of a log that is set aside can count as things are."""
         serial = self.frontier.logs[log_id].genesis.certificate.serial
         if serial in self.revocations:
             cuts = self.revocations.cuts(serial, log_id)
             return max((cut.seq + 1 for cut in cuts if cut is not None), default=0)
-        return self.contested_from.get(log_id, ENTRY_SEQ_MAX)
+        return self.untrusted_from.get(log_id, ENTRY_SEQ_MAX)
 
-    def _place(self, run: Run, placement: Placement | Compare, effects: list[Effect]) -> None:
+    def _place(self, run: EntryBatch, placement: Placement | NeedsComparison, effects: list[Effect]) -> None:
         log = self.frontier.logs[run.log_id]
         match placement:
             case Extends(branch, new) if branch.number == OWN_BRANCH and log.log_id in self.own:
@@ -189,24 +202,24 @@ class Intake:
                     self.accept(log, island, new, effects, verified=True)
             case Duplicate():
                 pass
-            case Compare(candidates):
-                if len(self._comparing) < COMPARISONS_MAX:
+            case NeedsComparison(candidates):
+                if len(self._pending_reads) < COMPARISONS_MAX:
                     pieces = [candidate.segments for candidate in candidates]
-                    self._read_back(_Comparing(run, placement), run.log_id, pieces, effects)
+                    self._read_back(_PendingPlacement(run, placement), run.log_id, pieces, effects)
             case Forks(parent, new, _) if parent.attached:
                 self._add_branch(log, new, parent, effects)
             case Forks(_, new, _):
-                self._island(log, new, effects)
+                self._add_unconnected(log, new, effects)
             case Unconnected():
-                self._island(log, run, effects)
+                self._add_unconnected(log, run, effects)
 
-    def _island(self, log: LogState, run: Run, effects: list[Effect]) -> None:
+    def _add_unconnected(self, log: LogState, run: EntryBatch, effects: list[Effect]) -> None:
         if not log.branches:
             self.accept(log, self.frontier.add_branch(run, None, attached=True), run, effects)
         elif self._all_signed(log, run, effects):
             self._add_branch(log, run, None, effects)
 
-    def _add_branch(self, log: LogState, run: Run, parent: Branch | None, effects: list[Effect]) -> None:
+    def _add_branch(self, log: LogState, run: EntryBatch, parent: Branch | None, effects: list[Effect]) -> None:
         """Hold a fork, or an island where there is no parent."""
         cutoffs = self.admission.quotas.cutoffs(log.genesis.certificate, log.log_id)
         missing = (one for one in cutoffs if not self.frontier.holds(log.log_id, one, False))
@@ -216,7 +229,7 @@ class Intake:
         except TooManyBranches as error:
             # Its author's doing; whoever relays it is blameless. It stays where it was received.
             effects.append(Note(str(error)))
-            if parent is not None and not log.islands():  # Otherwise there may be room once a gap is filled.
+            if parent is not None and not log.detached():  # Otherwise there may be room once a gap is filled.
                 self.admission.refuse_tip(run)
             return
         self.accept(log, branch, run, effects, verified=parent is None)
@@ -225,54 +238,56 @@ class Intake:
 
     def _prove_lowest_fork(self, log: LogState, effects: list[Effect]) -> None:
         """No more branches are kept: the one that told of the lowest fork may reach nobody else from now on."""
-        lowest = self.contested_from.get(log.log_id)
+        lowest = self.untrusted_from.get(log.log_id)
         if lowest is None or not self._needs_proof(log, lowest):
             return
         for fork, parent in log.forks():
             if fork.from_seq == lowest:
                 pieces = [log.path(branch, lowest, lowest) for branch in (parent, fork)]
-                self._read_back(_Rivals(log.log_id, lowest), log.log_id, pieces, effects)
+                self._read_back(_PendingProof(log.log_id, lowest), log.log_id, pieces, effects)
                 return
 
-    def _all_signed(self, log: LogState, run: Run, effects: list[Effect]) -> bool:
+    def _all_signed(self, log: LogState, run: EntryBatch, effects: list[Effect]) -> bool:
         """An island is folded before anything vouches for its place, so each signature in it must be good."""
         bad = first_bad_signature(run, log.genesis.certificate.log_key)
         if bad is not None:
             effects.append(Note(f"a piece of log {log.log_id.hex()} has a bad signature at seq {bad}: not kept"))
         return bad is None
 
-    def _settle_islands(self, log: LogState, effects: list[Effect]) -> None:
+    def _connect_detached(self, log: LogState, effects: list[Effect]) -> None:
         """Join the islands that a head has reached, and look for the predecessor of those it has passed.
 
         Not while the store is read for this log: what a read names must be there until it has been answered.
         """
         if all(branch.attached for branch in log.branches.values()):
             return
-        if any(waiting.log_id == log.log_id for waiting in self._comparing.values()):
+        if any(waiting.log_id == log.log_id for waiting in self._pending_reads.values()):
             return
-        for island, branch in self.frontier.join_islands(log.log_id):
+        for island, branch in self.frontier.join_detached(log.log_id):
             effects.append(Relabel(log.log_id, island.number, branch.number))
-            self._has_news(log, branch)
-        for island, branch in self.frontier.may_hang(log.log_id):
+            self._record_head(log, branch)
+        for island, branch in self.frontier.possible_forks(log.log_id):
             at = island.from_seq
             pieces = [[Segment(branch.number, at - 1, at)], [Segment(island.number, at, at)]]
-            self._read_back(_Hanging(log.log_id, island, branch), log.log_id, pieces, effects)
+            self._read_back(_PendingAttachment(log.log_id, island, branch), log.log_id, pieces, effects)
 
-    def _compared_island(self, hanging: _Hanging, entries: Sequence[Sequence[bytes]], effects: list[Effect]) -> None:
-        log, island, branch = self.frontier.logs[hanging.log_id], hanging.island, hanging.branch
+    def _finish_attachment(
+        self, hanging: _PendingAttachment, entries: Sequence[Sequence[bytes]], effects: list[Effect]
+    ) -> None:
+        log, island, branch = self.frontier.logs[hanging.log_id], hanging.detached, hanging.branch
         (before, ours), (theirs,) = entries
-        log.strangers.add((island.number, branch.number))
+        log.ruled_out.add((island.number, branch.number))
         if not island.attached and entry_id(before) == island.prev and ours != theirs:
             self.frontier.attach(log.log_id, island, branch)
             effects.append(Attached(log.log_id, island.number, branch.number))
-            self._has_news(log, island)
-            self._found_fork(log, island.from_seq, ours, theirs, effects)
+            self._record_head(log, island)
+            self._on_fork(log, island.from_seq, ours, theirs, effects)
 
     def accept(
         self,
         log: LogState,
         branch: Branch,
-        run: Run,
+        run: EntryBatch,
         effects: list[Effect],
         *,
         verified: bool = False,
@@ -283,21 +298,21 @@ class Intake:
             Accepted(run, branch.number, log.genesis, on_disk, branch.attached, branch.parent, verified or on_disk)
         )
         self.admission.charge(log.genesis, run, effects)
-        if log.log_id in self.frontier.aside:
-            beyond = max(0, self._counts_to(log.log_id) - run.first_seq)
+        if log.log_id in self.frontier.quarantined:
+            beyond = max(0, self._first_untrusted_seq(log.log_id) - run.first_seq)
             size = sum(map(len, run.entries[beyond:]))
-            self._aside_bytes[log.log_id] = self._aside_bytes.get(log.log_id, 0) + size
+            self._untrusted_bytes[log.log_id] = self._untrusted_bytes.get(log.log_id, 0) + size
         if log.genesis.lane is Lane.CONTROL:
             self.read_control(run, effects)
-        self._has_news(log, branch)
+        self._record_head(log, branch)
 
-    def own_appended(self, run: Run, effects: list[Effect]) -> Branch:
+    def append_own(self, run: EntryBatch, effects: list[Effect]) -> Branch:
         """Hold an entry of this device's own that is on its disk; nobody else's run ever moves that branch's head."""
         log = self.frontier.logs.get(run.log_id)
         if log is None:
             self.own.add(run.log_id)
             log = self.frontier.open_log(run.log_id, parse_genesis(run.entries[0], self._root))
-            self.opened(log)
+            self.quarantine_if_revoked(log)
             branch = self.frontier.add_branch(run, None, attached=True)
         else:
             branch = log.branches[OWN_BRANCH]
@@ -307,45 +322,45 @@ class Intake:
                     # Somebody else signed here with this device's key before we did: now there are two entries.
                     at = run.first_seq
                     pieces = [[Segment(number, at, at)] for number in (branch.number, rival.number)]
-                    self._read_back(_Rivals(log.log_id, at), log.log_id, pieces, effects)
+                    self._read_back(_PendingProof(log.log_id, at), log.log_id, pieces, effects)
         self.accept(log, branch, run, effects, on_disk=True)
         return branch
 
-    def _has_news(self, log: LogState, branch: Branch) -> None:
+    def _record_head(self, log: LogState, branch: Branch) -> None:
         """Neighbours hear of a new head; of an island they hear when frontiers are compared."""
         if branch.attached:
             self.new_heads[log.log_id] = branch.head
 
     def _read_back(
         self,
-        waiting: _Comparing | _Hanging | _Rivals,
+        waiting: _PendingPlacement | _PendingAttachment | _PendingProof,
         log_id: bytes,
         pieces: Sequence[Sequence[Segment]],
         effects: list[Effect],
     ) -> None:
         self._tokens += 1
-        self._comparing[self._tokens] = waiting
+        self._pending_reads[self._tokens] = waiting
         effects.append(ReadBack(self._tokens, log_id, tuple(map(tuple, pieces))))
 
-    def compared(self, token: int, entries: Sequence[Sequence[bytes]], effects: list[Effect]) -> None:
-        waiting = self._comparing.pop(token)
+    def on_read_back(self, token: int, entries: Sequence[Sequence[bytes]], effects: list[Effect]) -> None:
+        waiting = self._pending_reads.pop(token)
         match waiting:
-            case _Hanging():
-                self._compared_island(waiting, entries, effects)
-            case _Rivals(log_id, seq):
+            case _PendingAttachment():
+                self._finish_attachment(waiting, entries, effects)
+            case _PendingProof(log_id, seq):
                 (ours,), (theirs,) = entries
-                self._found_fork(self.frontier.logs[log_id], seq, ours, theirs, effects)
-            case _Comparing(run, compare):
-                self._compared_run(run, compare, entries, effects)
-        self._settle_islands(self.frontier.logs[waiting.log_id], effects)
+                self._on_fork(self.frontier.logs[log_id], seq, ours, theirs, effects)
+            case _PendingPlacement(run, compare):
+                self._finish_placement(run, compare, entries, effects)
+        self._connect_detached(self.frontier.logs[waiting.log_id], effects)
 
-    def _compared_run(
-        self, run: Run, compare: Compare, entries: Sequence[Sequence[bytes]], effects: list[Effect]
+    def _finish_placement(
+        self, run: EntryBatch, compare: NeedsComparison, entries: Sequence[Sequence[bytes]], effects: list[Effect]
     ) -> None:
         log = self.frontier.logs[run.log_id]
         if self.frontier.split(run) != [run] or self.frontier.place(run) != compare:
             # The frontier moved on while the store was read; what it says now is what counts.
-            self.take_in(run, effects)
+            self._ingest(run, effects)
             return
         branches = [candidate.branch for candidate in compare.candidates]
         ids = [[entry_id(data) for data in held] for held in entries]
@@ -354,10 +369,10 @@ class Intake:
         if isinstance(placement, Forks):
             at = branches.index(placement.branch)
             ours = entries[at][placement.at_seq - compare.candidates[at].segments[0].first_seq]
-            self._found_fork(log, placement.at_seq, ours, placement.run.entries[0], effects)
+            self._on_fork(log, placement.at_seq, ours, placement.run.entries[0], effects)
 
-    def _found_fork(self, log: LogState, seq: int, ours: bytes, theirs: bytes, effects: list[Effect]) -> None:
-        self.contest(log.log_id, seq, effects)
+    def _on_fork(self, log: LogState, seq: int, ours: bytes, theirs: bytes, effects: list[Effect]) -> None:
+        self.distrust(log.log_id, seq, effects)
         if not self._needs_proof(log, seq):
             return
         try:
@@ -368,7 +383,7 @@ class Intake:
         if proof is not None:
             self._proof_bytes[log.genesis.certificate.serial] += len(proof.body)
             self._proven[log.log_id] = seq
-            self.frontier.set_aside(log.log_id)
+            self.frontier.quarantine(log.log_id)
             effects.append(AppendProof(log.log_id, proof.body))
 
     def _needs_proof(self, log: LogState, seq: int) -> bool:
@@ -379,7 +394,7 @@ class Intake:
         proven = self._proven.get(log.log_id)
         return proven is None or (seq < proven and len(log.branches) >= BRANCHES_PER_LOG_MAX)
 
-    def read_control(self, run: Run, effects: list[Effect]) -> None:
+    def read_control(self, run: EntryBatch, effects: list[Effect]) -> None:
         for fields in run.fields:
             body = fields[6]
             assert isinstance(body, bytes)
@@ -387,7 +402,7 @@ class Intake:
                 case Kind.FORK_PROOF:
                     self._read_proof(run.log_id, body, effects)
                 case Kind.REVOCATION:
-                    self._read_statement(run.log_id, body, effects)
+                    self._read_revocation(run.log_id, body, effects)
                 case _:
                     pass
 
@@ -398,24 +413,24 @@ class Intake:
             effects.append(Note(f"log {log_id.hex()} holds a fork proof that proves nothing: {error}"))
             return
         self._proven[proof.log_id] = min(proof.seq, self._proven.get(proof.log_id, proof.seq))
-        self.frontier.set_aside(proof.log_id)
-        self.contest(proof.log_id, proof.seq, effects)
+        self.frontier.quarantine(proof.log_id)
+        self.distrust(proof.log_id, proof.seq, effects)
 
-    def _read_statement(self, log_id: bytes, body: bytes, effects: list[Effect]) -> None:
+    def _read_revocation(self, log_id: bytes, body: bytes, effects: list[Effect]) -> None:
         try:
-            self.revoke(parse_statement(body, self._root), effects)
+            self.revoke(parse_revocation(body, self._root), effects)
         except PeerError as error:
             effects.append(Note(f"log {log_id.hex()} holds a revocation that revokes nobody: {error}"))
 
-    def revoke(self, statement: Statement, effects: list[Effect]) -> None:
+    def revoke(self, statement: RevocationStatement, effects: list[Effect]) -> None:
         """Take in a checked statement of the authority, whoever carried it."""
         if self.revocations.add(statement):
             self.admission.reconsider()
             for log in self.frontier.logs.values():
-                self.opened(log)
+                self.quarantine_if_revoked(log)
             effects.append(Revoked(statement))
 
-    def contest(self, log_id: bytes, seq: int, effects: list[Effect]) -> None:
-        if seq < self.contested_from.get(log_id, seq + 1):
-            self.contested_from[log_id] = seq
-            effects.append(Contested(log_id, seq))
+    def distrust(self, log_id: bytes, seq: int, effects: list[Effect]) -> None:
+        if seq < self.untrusted_from.get(log_id, seq + 1):
+            self.untrusted_from[log_id] = seq
+            effects.append(LogUntrusted(log_id, seq))

@@ -14,6 +14,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
 from mesh.limits import (
+    ACK_LOGS_PER_FRAME_MAX,
     ANNOUNCE_LOGS_PER_FRAME_MAX,
     BRANCHES_PER_LOG_MAX,
     BUCKETS_COUNT,
@@ -21,11 +22,10 @@ from mesh.limits import (
     FRAME_BYTES_MAX,
     FRONTIER_LOGS_PER_FRAME_MAX,
     HOPS_MAX,
-    KEPT_LOGS_PER_FRAME_MAX,
     LOCATOR_IDS_MAX,
     ZONE_CHARS_MAX,
 )
-from mesh.replication.frontier import DIGEST_BYTES, NOTHING_ASIDE, Island, LogSummary
+from mesh.replication.frontier import DIGEST_BYTES, EMPTY_QUARANTINE_DIGEST, DetachedSegment, LogSummary
 
 WIRE_VERSION: Final = 3
 BUCKET_SET_BYTES: Final = BUCKETS_COUNT // 8
@@ -39,7 +39,7 @@ class WrongVersion(PeerError):
     """The peer speaks a version of the protocol that this program does not."""
 
 
-class Type(IntEnum):
+class MessageType(IntEnum):
     """First item of every frame."""
 
     HELLO = 0
@@ -66,7 +66,7 @@ class Hello:
     zone: str
     digest: bytes
     version: int = WIRE_VERSION
-    aside: bytes = NOTHING_ASIDE
+    quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class BucketLogs:
 
 
 @dataclass(frozen=True, slots=True)
-class Tell:
+class SummaryRequest:
     """Answers the digests of logs: these are not ours; say what they stand for."""
 
     digests: tuple[bytes, ...]
@@ -111,7 +111,7 @@ class Want:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class TransferPlan:
     """Answers a want: this many entries and bytes are coming."""
 
     log_id: bytes
@@ -120,7 +120,7 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class RunMessage:
+class BatchMessage:
     """A contiguous piece of a log: `count` entries as a CBOR sequence of byte strings.
 
     `hops`: over how many links the log comes from its author to the sender; 0 where that is the author.
@@ -153,11 +153,11 @@ class Digest:
     """Keepalive and anti-entropy in one: the digests of everything held."""
 
     digest: bytes
-    aside: bytes = NOTHING_ASIDE
+    quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST
 
 
 @dataclass(frozen=True, slots=True)
-class Quiet:
+class Prune:
     """Do not send what is new of this log unasked: it comes from somebody else. A want takes that back."""
 
     log_id: bytes
@@ -171,7 +171,7 @@ class Bye:
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class DurableAck:
     """To the author of these logs: everything up to this seq of each is on the sender's disk for good."""
 
     logs: tuple[tuple[bytes, int], ...]
@@ -181,17 +181,17 @@ Message: TypeAlias = (
     Hello
     | Buckets
     | BucketLogs
-    | Tell
+    | SummaryRequest
     | FrontierPart
     | Want
-    | Plan
-    | RunMessage
+    | TransferPlan
+    | BatchMessage
     | Missing
     | Announce
     | Digest
-    | Quiet
+    | Prune
     | Bye
-    | Kept
+    | DurableAck
 )
 
 BYE_CHARS_MAX: Final = 200
@@ -208,40 +208,47 @@ def _shape(message: Message) -> Sequence[Value]:
     shape: Sequence[Value]
     match message:
         case Hello():
-            shape = [int(Type.HELLO), message.version, message.venue_id, message.zone, message.digest, message.aside]
+            shape = [
+                int(MessageType.HELLO),
+                message.version,
+                message.venue_id,
+                message.zone,
+                message.digest,
+                message.quarantine_digest,
+            ]
         case Buckets():
-            shape = [int(Type.BUCKETS), list(message.digests)]
+            shape = [int(MessageType.BUCKETS), list(message.digests)]
         case BucketLogs(buckets, digests):
             bits = sum(1 << index for index in buckets)
-            shape = [int(Type.BUCKET_LOGS), bits.to_bytes(BUCKET_SET_BYTES, "big"), list(digests)]
-        case Tell(digests):
-            shape = [int(Type.TELL), list(digests)]
+            shape = [int(MessageType.BUCKET_LOGS), bits.to_bytes(BUCKET_SET_BYTES, "big"), list(digests)]
+        case SummaryRequest(digests):
+            shape = [int(MessageType.TELL), list(digests)]
         case FrontierPart(logs):
-            shape = [int(Type.FRONTIER), [_summary_shape(log) for log in logs]]
+            shape = [int(MessageType.FRONTIER), [_summary_shape(log) for log in logs]]
         case Want(log_id, target, locator):
-            shape = [int(Type.WANT), log_id, [target.seq, target.id], [[p.seq, p.id] for p in locator]]
-        case Plan():
-            shape = [int(Type.PLAN), message.log_id, message.entries, message.bytes]
-        case RunMessage():
-            shape = [int(Type.RUN), message.log_id, message.hops, message.count, message.blob]
+            shape = [int(MessageType.WANT), log_id, [target.seq, target.id], [[p.seq, p.id] for p in locator]]
+        case TransferPlan():
+            shape = [int(MessageType.PLAN), message.log_id, message.entries, message.bytes]
+        case BatchMessage():
+            shape = [int(MessageType.RUN), message.log_id, message.hops, message.count, message.blob]
         case Missing(log_id, target):
-            shape = [int(Type.MISSING), log_id, [target.seq, target.id]]
+            shape = [int(MessageType.MISSING), log_id, [target.seq, target.id]]
         case Announce(heads, hops):
-            shape = [int(Type.ANNOUNCE), hops, [[log_id, head.seq, head.id] for log_id, head in heads]]
+            shape = [int(MessageType.ANNOUNCE), hops, [[log_id, head.seq, head.id] for log_id, head in heads]]
         case Digest(digest, aside):
-            shape = [int(Type.DIGEST), digest, aside]
-        case Quiet(log_id):
-            shape = [int(Type.QUIET), log_id]
+            shape = [int(MessageType.DIGEST), digest, aside]
+        case Prune(log_id):
+            shape = [int(MessageType.QUIET), log_id]
         case Bye(reason):
-            shape = [int(Type.BYE), reason[:BYE_CHARS_MAX]]
-        case Kept(kept):
-            shape = [int(Type.KEPT), [[log_id, seq] for log_id, seq in kept]]
+            shape = [int(MessageType.BYE), reason[:BYE_CHARS_MAX]]
+        case DurableAck(kept):
+            shape = [int(MessageType.KEPT), [[log_id, seq] for log_id, seq in kept]]
     return shape
 
 
 def _summary_shape(log: LogSummary) -> list[Value]:
     heads: Value = [[head.seq, head.id] for head in log.heads]
-    islands: Value = [[island.from_seq, island.tip.seq, island.tip.id] for island in log.islands]
+    islands: Value = [[island.from_seq, island.tip.seq, island.tip.id] for island in log.detached]
     return [log.log_id, heads, islands]
 
 
@@ -252,42 +259,42 @@ def decode_message(frame: bytes) -> Message:
         raise BadMessage("a message names its type first")
     message: Message
     match shape:
-        case [Type.RUN, bytes(log_id), int(hops), int(count), bytes(blob)]:
-            message = RunMessage(_log_id(log_id), _count(count), blob, _hops(hops))
-        case [Type.HELLO, *fields]:
+        case [MessageType.RUN, bytes(log_id), int(hops), int(count), bytes(blob)]:
+            message = BatchMessage(_log_id(log_id), _count(count), blob, _hops(hops))
+        case [MessageType.HELLO, *fields]:
             message = _hello(fields)
-        case [Type.BUCKETS | Type.BUCKET_LOGS | Type.TELL | Type.FRONTIER, *_]:
-            message = _comparing(shape)
-        case [Type.WANT, bytes(log_id), target, list(locator)] if len(locator) <= LOCATOR_IDS_MAX:
+        case [MessageType.BUCKETS | MessageType.BUCKET_LOGS | MessageType.TELL | MessageType.FRONTIER, *_]:
+            message = _anti_entropy_message(shape)
+        case [MessageType.WANT, bytes(log_id), target, list(locator)] if len(locator) <= LOCATOR_IDS_MAX:
             message = Want(_log_id(log_id), _position(target), tuple(map(_position, locator)))
-        case [Type.PLAN, bytes(log_id), int(entries), int(size)]:
-            message = Plan(_log_id(log_id), _count(entries), _count(size))
-        case [Type.MISSING, bytes(log_id), target]:
+        case [MessageType.PLAN, bytes(log_id), int(entries), int(size)]:
+            message = TransferPlan(_log_id(log_id), _count(entries), _count(size))
+        case [MessageType.MISSING, bytes(log_id), target]:
             message = Missing(_log_id(log_id), _position(target))
-        case [Type.ANNOUNCE, int(hops), list(heads)] if len(heads) <= ANNOUNCE_LOGS_PER_FRAME_MAX:
+        case [MessageType.ANNOUNCE, int(hops), list(heads)] if len(heads) <= ANNOUNCE_LOGS_PER_FRAME_MAX:
             message = Announce(tuple(map(_announced, heads)), _hops(hops))
-        case [Type.DIGEST, bytes(digest), bytes(aside)]:
-            message = Digest(_id(digest), _short(aside))
-        case [Type.QUIET, bytes(log_id)]:
-            message = Quiet(_log_id(log_id))
-        case [Type.KEPT, list(kept)] if len(kept) <= KEPT_LOGS_PER_FRAME_MAX:
-            message = Kept(tuple(map(_height, kept)))
-        case [Type.BYE, str(reason)] if len(reason) <= BYE_CHARS_MAX:
+        case [MessageType.DIGEST, bytes(digest), bytes(aside)]:
+            message = Digest(_id(digest), _short_digest(aside))
+        case [MessageType.QUIET, bytes(log_id)]:
+            message = Prune(_log_id(log_id))
+        case [MessageType.KEPT, list(kept)] if len(kept) <= ACK_LOGS_PER_FRAME_MAX:
+            message = DurableAck(tuple(map(_height, kept)))
+        case [MessageType.BYE, str(reason)] if len(reason) <= BYE_CHARS_MAX:
             message = Bye(reason)
         case _:
             raise BadMessage(f"a message of type {shape[0]} does not have this shape")
     return message
 
 
-def _comparing(shape: Sequence[object]) -> Message:
+def _anti_entropy_message(shape: Sequence[object]) -> Message:
     match shape:
-        case [Type.BUCKETS, list(digests)] if len(digests) == BUCKETS_COUNT:
-            return Buckets(tuple(map(_short, digests)))
-        case [Type.BUCKET_LOGS, bytes(buckets), list(digests)] if len(digests) <= FRONTIER_LOGS_PER_FRAME_MAX:
-            return BucketLogs(_bucket_set(buckets), tuple(map(_short, digests)))
-        case [Type.TELL, list(digests)] if len(digests) <= FRONTIER_LOGS_PER_FRAME_MAX:
-            return Tell(tuple(map(_short, digests)))
-        case [Type.FRONTIER, list(logs)] if len(logs) <= FRONTIER_LOGS_PER_FRAME_MAX:
+        case [MessageType.BUCKETS, list(digests)] if len(digests) == BUCKETS_COUNT:
+            return Buckets(tuple(map(_short_digest, digests)))
+        case [MessageType.BUCKET_LOGS, bytes(buckets), list(digests)] if len(digests) <= FRONTIER_LOGS_PER_FRAME_MAX:
+            return BucketLogs(_bucket_set(buckets), tuple(map(_short_digest, digests)))
+        case [MessageType.TELL, list(digests)] if len(digests) <= FRONTIER_LOGS_PER_FRAME_MAX:
+            return SummaryRequest(tuple(map(_short_digest, digests)))
+        case [MessageType.FRONTIER, list(logs)] if len(logs) <= FRONTIER_LOGS_PER_FRAME_MAX:
             return FrontierPart(tuple(map(_summary, logs)))
         case _:
             raise BadMessage(f"a message of type {shape[0]} does not have this shape")
@@ -298,7 +305,7 @@ def _hello(fields: Sequence[object]) -> Hello:
         case [version, *_] if type(version) is int and version != WIRE_VERSION:
             raise WrongVersion(f"the peer speaks version {version} of the protocol, we speak {WIRE_VERSION}")
         case [int(version), bytes(venue_id), str(zone), bytes(digest), bytes(aside)] if len(zone) <= ZONE_CHARS_MAX:
-            return Hello(_id(venue_id), zone, _id(digest), _count(version), _short(aside))
+            return Hello(_id(venue_id), zone, _id(digest), _count(version), _short_digest(aside))
         case _:
             raise BadMessage("a hello is [0, version, venue id, zone, digest, digest of what is set aside]")
 
@@ -317,7 +324,7 @@ def _log_id(value: object) -> bytes:
     return _bytes(value, LOG_ID_BYTES)
 
 
-def _short(value: object) -> bytes:
+def _short_digest(value: object) -> bytes:
     return _bytes(value, DIGEST_BYTES)
 
 
@@ -371,14 +378,14 @@ def _height(value: object) -> tuple[bytes, int]:
 def _summary(value: object) -> LogSummary:
     match value:
         case [log_id, list(heads), list(islands)] if len(heads) + len(islands) <= BRANCHES_PER_LOG_MAX:
-            return LogSummary(_log_id(log_id), tuple(map(_position, heads)), tuple(map(_island, islands)))
+            return LogSummary(_log_id(log_id), tuple(map(_position, heads)), tuple(map(_detached_segment, islands)))
         case _:
             raise BadMessage("a log's summary is [log_id(16), heads, islands]")
 
 
-def _island(value: object) -> Island:
+def _detached_segment(value: object) -> DetachedSegment:
     match value:
         case [from_seq, seq, identifier] if _seq(from_seq) <= _seq(seq):
-            return Island(_seq(from_seq), Position(_seq(seq), _id(identifier)))
+            return DetachedSegment(_seq(from_seq), Position(_seq(seq), _id(identifier)))
         case _:
             raise BadMessage("an island is [from_seq, seq, id(32)]")

@@ -31,26 +31,13 @@ from typing import Final, TypeAlias, TypeVar
 
 from mesh.core.zone import plain_zone
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
-from mesh.replication.overlay_events import (
-    Dial,
-    DialFailed,
-    Drop,
-    Effect,
-    Event,
-    Found,
-    InStep,
-    Linked,
-    Lost,
-    Met,
-    Parted,
-    Tick,
-)
+from mesh.replication import overlay_events
 
 LINKS_WANTED: Final = 4
 LINKS_ACROSS_WANTED: Final = 2
 SPREAD_S: Final = 0.2
 """Dials are spread over this long, so that what all devices hear at once does not make them do the same."""
-LARGER_WAITS_S: Final = 0.5
+TIE_BREAK_S: Final = 0.5
 """Of two devices that hear of each other at once one dials first, or there are two links where one is wanted."""
 SLOW_DIAL_S: Final = 1.0
 """A dial that takes longer is not waited for: another is tried beside it."""
@@ -60,7 +47,7 @@ RETRY_LACKING_S_MAX: Final = 10.0
 """Where links are lacking, and for addresses that a person gave."""
 ZONE_PAUSE_S_MAX: Final = 2.0
 ROTATE_S: Final = 60.0
-ROTATE_ALONE: Final = 30
+ROTATE_ZONE_SIZE: Final = 30
 """Among more than so many a device passes its turn over, the more often the more there are: each exchange takes from
 both ends the neighbour that fed them a fifth of all logs."""
 ROTATE_AGAIN_S: Final = 5.0
@@ -69,7 +56,7 @@ SETTLE_S: Final = 5.0
 """After a start it takes so long until whoever discovery did not tell of counts as beyond its reach."""
 RECENT_S: Final = 300.0
 """Whoever was linked this lately is not looked for while there are others."""
-LASTING_S: Final = 10.0
+STABLE_LINK_S: Final = 10.0
 """A link that did not last so long counts as a dial that came to nothing."""
 ENOUGH_LINKS: Final = "it has links enough; others have room"
 TAKE_TURNS: Final = f"devices take turns at this gateway: {ENOUGH_LINKS}"
@@ -112,8 +99,8 @@ class _Link:
     candidate: str | None
     zone: str | None
     since: float
-    met: bool = False
-    in_step: bool = False
+    ready: bool = False
+    in_sync: bool = False
     leaving: bool = False
 
 
@@ -138,9 +125,9 @@ class Overlay:
     now: float
     bridges: bool = False
     """Whether it links zones; not while it is bound to one."""
-    kept: tuple[str, ...] = ()
+    static_peers: tuple[str, ...] = ()
     wanted: int = LINKS_WANTED
-    passes_by: bool = False
+    is_transient: bool = False
     """Whether it is here for a short time, as a courier on foot: it waits for nobody to dial first."""
     discovers: bool = True
     """Whether discovery runs at all; without it everybody comes by an address from a person."""
@@ -153,20 +140,20 @@ class Overlay:
     _paces: dict[str, _Pace] = field(default_factory=dict)
     _rotate_at: float = 0.0
     _settled_at: float = 0.0
-    _newcomer: str | None = None
+    _replacement: str | None = None
     """The candidate that is dialled to take another's place."""
     _isolated_at: float = math.inf
     """When a device without links starts to dial gateways."""
 
     def __post_init__(self) -> None:
         self.zone = plain_zone(self.zone)
-        for name in self.kept:
+        for name in self.static_peers:
             self._addresses[name] = _Candidate(name, is_kept=True)
         self._rotate_at = self.now + ROTATE_S * self.jitter(0.5, 1.5)
         self._settled_at = self.now + SETTLE_S if self.discovers else self.now
 
     @property
-    def most(self) -> int:
+    def links_max(self) -> int:
         """How many links in its own zone a device has at most, of those that are counted (see the rules)."""
         return 2 * self.wanted
 
@@ -177,39 +164,39 @@ class Overlay:
 
     # -- Interface -------------------------------------------------------------------------------------------------
 
-    def handle(self, event: Event, now: float) -> list[Effect]:
+    def handle(self, event: overlay_events.Event, now: float) -> list[overlay_events.Effect]:
         """Advance by one event. `now` is seconds on a monotonic clock of the caller's."""
         self.now = now
         match event:
-            case Found(node, zone, is_gateway):
-                self._found(node, plain_zone(zone), now, is_gateway=is_gateway)
-            case Lost(node):
+            case overlay_events.CandidateFound(node, zone, is_gateway):
+                self._on_found(node, plain_zone(zone), now, is_gateway=is_gateway)
+            case overlay_events.CandidateLost(node):
                 self._candidates.pop(node, None)
-            case Linked():
-                self._linked(event, now)
-            case DialFailed(name, node):
-                self._dial_failed(name, node, now)
-            case Parted():
-                self._parted(event, now)
-            case InStep(link) if link in self._links:
-                self._links[link].in_step = True
-            case Met(link, zone) if link in self._links:
-                self._links[link].met, self._links[link].zone = True, plain_zone(zone)
-            case InStep() | Met() | Tick():
+            case overlay_events.LinkOpened():
+                self._on_linked(event, now)
+            case overlay_events.DialFailed(name, node):
+                self._on_dial_failed(name, node, now)
+            case overlay_events.LinkClosed():
+                self._on_closed(event, now)
+            case overlay_events.LinkInSync(link) if link in self._links:
+                self._links[link].in_sync = True
+            case overlay_events.LinkReady(link, zone) if link in self._links:
+                self._links[link].ready, self._links[link].zone = True, plain_zone(zone)
+            case overlay_events.LinkInSync() | overlay_events.LinkReady() | overlay_events.Tick():
                 pass
-        effects: list[Effect] = []
-        if isinstance(event, Met):
-            self._met(event.link, now, effects)
-        self._make_room(effects)
+        effects: list[overlay_events.Effect] = []
+        if isinstance(event, overlay_events.LinkReady):
+            self._on_ready(event.link, now, effects)
+        self._drop_excess(effects)
         self._handle_isolation(now, effects)
-        for candidate in self._lacking(now):
+        for candidate in self._due_candidates(now):
             self._dial(candidate, now, effects)
         self._rotate(now, effects)
         return effects
 
     def deadline(self) -> float:
         """When to send a :class:`Tick` at the latest."""
-        moments = [self._rotate_at] if self._newcomer is None else []
+        moments = [self._rotate_at] if self._replacement is None else []
         if not self._may_dial():
             return min(moments, default=math.inf)
         moments += [candidate.ready_at(RETRY_LACKING_S_MAX) for candidate in self._idle(self._addresses)]
@@ -234,8 +221,8 @@ class Overlay:
             return True  # It takes the place of its own link.
         if len(self._links) >= LINKS_MAX:
             return False
-        is_kept = candidate in self._addresses or node in self._kept_nodes()
-        return is_kept or not self._is_counted(node, bridges=bridges) or len(self._counted()) < self.most
+        is_kept = candidate in self._addresses or node in self._static_nodes()
+        return is_kept or not self._is_counted(node, bridges=bridges) or len(self._counted()) < self.links_max
 
     def links_in(self, zone: str) -> int:
         """To how many nodes of a zone there are links that are to stay."""
@@ -243,14 +230,14 @@ class Overlay:
 
     # -- What happened ---------------------------------------------------------------------------------------------
 
-    def _found(self, node: str, zone: str, now: float, *, is_gateway: bool) -> None:
+    def _on_found(self, node: str, zone: str, now: float, *, is_gateway: bool) -> None:
         known = self._candidates.get(node)
         if known is not None:
             known.zone, known.failures, known.pause_s, known.is_gateway = zone, 0, 0.0, is_gateway
             return
         if len(self._candidates) >= DISCOVERED_NAMES_MAX:
             return
-        waits = LARGER_WAITS_S if node < self.node and not (self.bridges or self.passes_by) else 0.0
+        waits = TIE_BREAK_S if node < self.node and not (self.bridges or self.is_transient) else 0.0
         self._candidates[node] = _Candidate(node, node, zone, is_gateway=is_gateway, not_before=now + waits)
         if zone == self.zone or self.bridges:
             # The first peer is met at once: a courier is here for seconds. The others are chosen among those heard of.
@@ -259,7 +246,7 @@ class Overlay:
             if pace.next_at < now - SPREAD_S:  # Many names in a row put nothing off.
                 pace.next_at = now + self.jitter(0.0, spread)
 
-    def _linked(self, event: Linked, now: float) -> None:
+    def _on_linked(self, event: overlay_events.LinkOpened, now: float) -> None:
         involved = self._involved(event.node, event.candidate)
         zone = next((candidate.zone for candidate in involved if candidate.zone is not None), None)
         self._links[event.link] = _Link(event.node, event.bridges, event.candidate, zone, now)
@@ -267,28 +254,28 @@ class Overlay:
             candidate.linked_at = now
         if event.candidate is not None:
             self._dialling.pop(event.candidate, None)
-            self._answered(event.candidate, event.node)
+            self._identify_address(event.candidate, event.node)
 
-    def _met(self, number: int, now: float, effects: list[Effect]) -> None:
+    def _on_ready(self, number: int, now: float, effects: list[overlay_events.Effect]) -> None:
         link = self._links.get(number)
         if link is None:
             return
         if link.zone is not None:
             self._pace(link.zone).misses = 0
-        if link.candidate is not None and link.candidate == self._newcomer:
-            self._newcomer, self._rotate_at = None, now + ROTATE_S * self.jitter(0.5, 1.5)
-            old = [other for other in self._exchangeable() if other != number]
+        if link.candidate is not None and link.candidate == self._replacement:
+            self._replacement, self._rotate_at = None, now + ROTATE_S * self.jitter(0.5, 1.5)
+            old = [other for other in self._rotatable() if other != number]
             if old and self.links_in(self.zone) > self.wanted:
-                self._drop(self._one_of(old), ROTATED, effects)
+                self._drop(self._choose(old), ROTATED, effects)
 
-    def _parted(self, event: Parted, now: float) -> None:
+    def _on_closed(self, event: overlay_events.LinkClosed, now: float) -> None:
         link = self._links.pop(event.link, None)
         if link is None:
             return
         for candidate in self._involved(link.node, link.candidate):
-            if now - candidate.linked_at >= LASTING_S or link.leaving:
+            if now - candidate.linked_at >= STABLE_LINK_S or link.leaving:
                 candidate.failures, candidate.pause_s = 0, 0.0
-            elif link.met:
+            elif link.ready:
                 # Two boxes with one certificate take each other's links: they are to take turns, not to race.
                 self._failed(candidate, now)
             candidate.linked_at = now
@@ -296,27 +283,27 @@ class Overlay:
                 candidate.not_before = now + TURN_WAIT_S * self.jitter(1.0, 2.0)
             if event.blame_peer:
                 candidate.not_before = max(candidate.not_before, now + REFUSED_PEER_S)
-        if not link.met and link.candidate is not None:
-            self._missed(link.candidate, now)
+        if not link.ready and link.candidate is not None:
+            self._back_off(link.candidate, now)
         elif link.zone is not None:
             pace = self._pace(link.zone)
             pace.next_at = max(pace.next_at, now + self.jitter(0.0, SPREAD_S))
 
-    def _dial_failed(self, name: str, node: str | None, now: float) -> None:
+    def _on_dial_failed(self, name: str, node: str | None, now: float) -> None:
         self._dialling.pop(name, None)
         if node is not None:
-            self._answered(name, node)
-        self._missed(name, now)
+            self._identify_address(name, node)
+        self._back_off(name, now)
 
-    def _answered(self, name: str, node: str) -> None:
+    def _identify_address(self, name: str, node: str) -> None:
         """An address that a person gave turned out to be this node's."""
         if name in self._addresses:
             self._addresses[name].node = node
 
-    def _missed(self, name: str, now: float) -> None:
+    def _back_off(self, name: str, now: float) -> None:
         """A dial came to nothing: pause, for longer each time."""
-        if name == self._newcomer:
-            self._newcomer, self._rotate_at = None, now + ROTATE_AGAIN_S * self.jitter(0.5, 1.5)
+        if name == self._replacement:
+            self._replacement, self._rotate_at = None, now + ROTATE_AGAIN_S * self.jitter(0.5, 1.5)
         candidate = self._candidates.get(name) or self._addresses.get(name)
         if candidate is None or candidate.node in self._nodes():
             return
@@ -334,7 +321,7 @@ class Overlay:
 
     # -- What follows ----------------------------------------------------------------------------------------------
 
-    def _lacking(self, now: float) -> Iterator[_Candidate]:
+    def _due_candidates(self, now: float) -> Iterator[_Candidate]:
         """Whom to dial now: addresses that are to be kept, and one candidate for each zone with too few links."""
         for candidate in self._idle(self._addresses):
             if candidate.ready_at(RETRY_LACKING_S_MAX) <= now and self._may_dial():
@@ -348,20 +335,20 @@ class Overlay:
             ready = [candidate for candidate in ready if candidate.failures == fewest]
             if ready:
                 pace.next_at = now + self.jitter(SPREAD_S / 4, SPREAD_S)
-                yield self._one_of(self._not_recent(ready, now))
+                yield self._choose(self._not_recent(ready, now))
 
-    def _handle_isolation(self, now: float, effects: list[Effect]) -> None:
+    def _handle_isolation(self, now: float, effects: list[overlay_events.Effect]) -> None:
         """Dial a gateway while there is no link, and release one of another zone once there is a neighbour."""
-        if self.bridges or self.passes_by:
+        if self.bridges or self.is_transient:
             return
         self._isolated_at = math.inf if self._links else min(self._isolated_at, now + SETTLE_S)
         ready = [gateway for gateway in self._fallbacks() if gateway.ready_at(RETRY_LACKING_S_MAX) <= now]
         if ready and now >= self._isolated_at and self._may_dial():
-            self._dial(self._one_of(ready), now, effects)
-        if any(not link.bridges and now >= link.since + LASTING_S for link in self._links.values()):
+            self._dial(self._choose(ready), now, effects)
+        if any(not link.bridges and now >= link.since + STABLE_LINK_S for link in self._links.values()):
             for number, link in self._links.items():
-                is_fallback = link.candidate is not None and link.zone != self.zone and not self._is_kept(link)
-                if is_fallback and link.bridges and link.in_step and not link.leaving:
+                is_fallback = link.candidate is not None and link.zone != self.zone and not self._is_static(link)
+                if is_fallback and link.bridges and link.in_sync and not link.leaving:
                     self._drop(number, ROTATED, effects)
 
     def _fallbacks(self) -> list[_Candidate]:
@@ -370,40 +357,40 @@ class Overlay:
             return []
         return [candidate for candidate in self._idle(self._candidates) if candidate.is_gateway]
 
-    def _rotate(self, now: float, effects: list[Effect]) -> None:
-        if now < self._rotate_at or self._newcomer is not None:
+    def _rotate(self, now: float, effects: list[overlay_events.Effect]) -> None:
+        if now < self._rotate_at or self._replacement is not None:
             return
-        here, old = self.links_in(self.zone), self._exchangeable()
+        here, old = self.links_in(self.zone), self._rotatable()
         if here < self.wanted or not old:
             self._rotate_at = now + ROTATE_AGAIN_S * self.jitter(0.5, 1.5)
             return
         self._rotate_at = now + ROTATE_S * self.jitter(0.5, 1.5)
-        if here > self.wanted and self._dialled_here() > self.wanted // 2:
-            self._drop(self._one_of(old), ENOUGH_LINKS, effects)
+        if here > self.wanted and self._outbound_count() > self.wanted // 2:
+            self._drop(self._choose(old), ENOUGH_LINKS, effects)
             return
         known = sum(candidate.zone == self.zone for candidate in self._candidates.values())
-        if self.jitter(0.0, 1.0) * known > ROTATE_ALONE:
+        if self.jitter(0.0, 1.0) * known > ROTATE_ZONE_SIZE:
             return  # Others rotate meanwhile: among many, one exchange every other second keeps the graph random.
         # Failures are no reason here: the other part of a graph that fell apart is whom nobody could reach.
         ready = self._not_recent(self._ready(self.zone, now), now)
-        if ready and len(self._counted()) < self.most and self._may_dial():
-            newcomer = self._one_of(ready)
-            self._newcomer = newcomer.name
+        if ready and len(self._counted()) < self.links_max and self._may_dial():
+            newcomer = self._choose(ready)
+            self._replacement = newcomer.name
             self._dial(newcomer, now, effects)
 
-    def _make_room(self, effects: list[Effect]) -> None:
+    def _drop_excess(self, effects: list[overlay_events.Effect]) -> None:
         """Discovery told of peers that are here already: more than were to be let in."""
-        for number in self._counted()[self.most :]:
+        for number in self._counted()[self.links_max :]:
             self._drop(number, ENOUGH_LINKS, effects)
 
-    def _dial(self, candidate: _Candidate, now: float, effects: list[Effect]) -> None:
+    def _dial(self, candidate: _Candidate, now: float, effects: list[overlay_events.Effect]) -> None:
         candidate.dialled_at = now
         self._dialling[candidate.name] = candidate
-        effects.append(Dial(candidate.name))
+        effects.append(overlay_events.Dial(candidate.name))
 
-    def _drop(self, number: int, reason: str, effects: list[Effect]) -> None:
+    def _drop(self, number: int, reason: str, effects: list[overlay_events.Effect]) -> None:
         self._links[number].leaving = True
-        effects.append(Drop(number, reason))
+        effects.append(overlay_events.Drop(number, reason))
 
     # -- Who is what -----------------------------------------------------------------------------------------------
 
@@ -417,31 +404,31 @@ class Overlay:
 
     def _lacks(self, zone: str) -> bool:
         dialling = sum(
-            c.zone == zone and c.name != self._newcomer and self.now < c.dialled_at + SLOW_DIAL_S
+            c.zone == zone and c.name != self._replacement and self.now < c.dialled_at + SLOW_DIAL_S
             for c in self._dialling.values()
         )
         coming = self.links_in(zone) + dialling
         if zone != self.zone:
             return coming < LINKS_ACROSS_WANTED
-        lacks_own = self._dialled_here() + dialling < self.wanted // 2
-        return coming < self.wanted or (lacks_own and len(self._counted()) + dialling < self.most)
+        lacks_own = self._outbound_count() + dialling < self.wanted // 2
+        return coming < self.wanted or (lacks_own and len(self._counted()) + dialling < self.links_max)
 
-    def _dialled_here(self) -> int:
+    def _outbound_count(self) -> int:
         """Links in the own zone that this device dialled and keeps."""
         return sum(
             link.candidate is not None and link.zone == self.zone and not link.leaving for link in self._links.values()
         )
 
-    def _exchangeable(self) -> list[int]:
+    def _rotatable(self) -> list[int]:
         """Links that rotation may end: dialled from here after a choice, in the own zone, and in step."""
         return [
             number
             for number, link in self._links.items()
             if link.candidate is not None
             and link.zone == self.zone
-            and link.in_step
+            and link.in_sync
             and not link.leaving
-            and not self._is_kept(link)
+            and not self._is_static(link)
         ]
 
     def _counted(self) -> list[int]:
@@ -449,7 +436,7 @@ class Overlay:
         return [
             number
             for number, link in self._links.items()
-            if not link.leaving and self._is_counted(link.node, bridges=link.bridges) and not self._is_kept(link)
+            if not link.leaving and self._is_counted(link.node, bridges=link.bridges) and not self._is_static(link)
         ]
 
     def _is_counted(self, node: str, *, bridges: bool) -> bool:
@@ -457,10 +444,10 @@ class Overlay:
         is_here = self.now < self._settled_at if candidate is None else candidate.zone == self.zone
         return is_here and not bridges
 
-    def _is_kept(self, link: _Link) -> bool:
-        return link.candidate in self._addresses or link.node in self._kept_nodes()
+    def _is_static(self, link: _Link) -> bool:
+        return link.candidate in self._addresses or link.node in self._static_nodes()
 
-    def _kept_nodes(self) -> set[str]:
+    def _static_nodes(self) -> set[str]:
         return {address.node for address in self._addresses.values() if address.node is not None}
 
     def _involved(self, node: str, dialled: str | None) -> list[_Candidate]:
@@ -498,5 +485,5 @@ class Overlay:
             self._paces.clear()  # Made-up zones: at worst somebody is dialled a moment early.
         return self._paces.setdefault(zone, _Pace())
 
-    def _one_of(self, some: list[_Choice]) -> _Choice:
+    def _choose(self, some: list[_Choice]) -> _Choice:
         return some[min(int(self.jitter(0, len(some))), len(some) - 1)]

@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class CandidateFound:
     """Discovery tells of somebody, or tells again because something changed. `node` is the name its key gives it."""
 
     node: str
@@ -23,14 +23,14 @@ class Found:
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class CandidateLost:
     """Discovery says that somebody left."""
 
     node: str
 
 
 @dataclass(frozen=True, slots=True)
-class Linked:
+class LinkOpened:
     """A peer was let in. `candidate` is what was dialled, None if the peer came; `bridges` if its role links zones."""
 
     link: int
@@ -40,7 +40,7 @@ class Linked:
 
 
 @dataclass(frozen=True, slots=True)
-class Met:
+class LinkReady:
     """The peer's hello was accepted; its zone is known now."""
 
     link: int
@@ -48,14 +48,14 @@ class Met:
 
 
 @dataclass(frozen=True, slots=True)
-class InStep:
+class LinkInSync:
     """Both ends of a link hold the same."""
 
     link: int
 
 
 @dataclass(frozen=True, slots=True)
-class Parted:
+class LinkClosed:
     """A link ended; `blame_peer` if the peer broke a rule, `wait_turn` if it is a gateway that is full."""
 
     link: int
@@ -76,21 +76,21 @@ class Tick:
     """Time passed."""
 
 
-Event: TypeAlias = Found | Lost | Linked | Met | InStep | Parted | DialFailed | Tick
+Event: TypeAlias = CandidateFound | CandidateLost | LinkOpened | LinkReady | LinkInSync | LinkClosed | DialFailed | Tick
 
 # -- Effects -------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Dial:
-    """Try a candidate; answered with :class:`Linked` or :class:`DialFailed`."""
+    """Try a candidate; answered with :class:`LinkOpened` or :class:`DialFailed`."""
 
     candidate: str
 
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """Say goodbye on a link and end it; answered with :class:`Parted`."""
+    """Say goodbye on a link and end it; answered with :class:`LinkClosed`."""
 
     link: int
     reason: str

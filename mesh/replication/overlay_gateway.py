@@ -20,7 +20,7 @@ from typing import Final
 from mesh.limits import LINKS_MAX
 from mesh.replication.frontier import Frontier, entry_count
 from mesh.replication.overlay import ROTATED, SETTLE_S, SPREAD_S, TAKE_TURNS, TURN_WAIT_S, Overlay
-from mesh.replication.overlay_events import DialFailed, Effect, Event, Linked, Parted
+from mesh.replication.overlay_events import DialFailed, Effect, Event, LinkClosed, LinkOpened
 
 POLL_AFTER_S: Final = 30.0
 """A device is polled when none of its entries arrived for this long."""
@@ -69,11 +69,11 @@ class GatewayOverlay(Overlay):
 
     def handle(self, event: Event, now: float) -> list[Effect]:
         match event:
-            case Linked(link, _, _, str(candidate)) if candidate in self._poll_dials:
+            case LinkOpened(link, _, _, str(candidate)) if candidate in self._poll_dials:
                 self._polls[link] = self._poll_dials.pop(candidate)
             case DialFailed(candidate):
                 self._poll_dials.pop(candidate, None)
-            case Parted(link):
+            case LinkClosed(link):
                 self._polls.pop(link, None)
                 self._keep_until.pop(link, None)
             case _:
@@ -100,8 +100,8 @@ class GatewayOverlay(Overlay):
     def _is_counted(self, node: str, *, bridges: bool) -> bool:
         return False  # A device that is turned away here may have nowhere else to go.
 
-    def _exchangeable(self) -> list[int]:
-        return [link for link in super()._exchangeable() if link not in self._polls and link not in self._keep_until]
+    def _rotatable(self) -> list[int]:
+        return [link for link in super()._rotatable() if link not in self._polls and link not in self._keep_until]
 
     def _poll(self, effects: list[Effect]) -> None:
         """Dial the silent device that was checked longest ago."""
@@ -149,7 +149,7 @@ class GatewayOverlay(Overlay):
 
     def _is_finished(self, number: int) -> bool:
         link = self._links[number]
-        return link.in_step or self.now >= link.since + TURN_S_MAX
+        return link.in_sync or self.now >= link.since + TURN_S_MAX
 
     def _release(self, number: int, reason: str, effects: list[Effect]) -> None:
         link = self._links[number]

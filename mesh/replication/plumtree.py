@@ -10,46 +10,46 @@ from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from typing import Final
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
-from mesh.replication.announcements import News
-from mesh.replication.broadcast_tree import NEARER_BY, Feeders
+from mesh.replication.announcements import Announcer
+from mesh.replication.broadcast_tree import NEARER_BY, BroadcastTrees
 from mesh.replication.events import Accepted, Effect, Send, Serve
 from mesh.replication.frontier import Frontier, LogState, Segment
-from mesh.replication.messages import Announce, Quiet, Want, encode_message
-from mesh.replication.peer import Neighbour
+from mesh.replication.messages import Announce, Prune, Want, encode_message
+from mesh.replication.peer import PeerState
 
 PUSHED_BYTES_MAX: Final = 4 * 1024
 """Runs up to this size are passed on as they came; larger ones are read from the store when the link can take them."""
 
 
-class Spreading:
+class Plumtree:
     """For one node. `links` are its neighbours and `own` its own logs; both are watched, not copied."""
 
     def __init__(
         self,
         frontier: Frontier,
-        links: Mapping[int, Neighbour],
+        links: Mapping[int, PeerState],
         own: AbstractSet[bytes],
-        feeders: Feeders,
-        news: News,
+        feeders: BroadcastTrees,
+        news: Announcer,
     ) -> None:
         self._frontier = frontier
         self._links = links
         self._own = own
-        self._feeders = feeders
-        self._news = news
+        self._trees = feeders
+        self._announcer = news
         self._signed_tips: set[bytes] = set()
         """Ids of entries that ended the newest runs, and whose signatures were verified."""
 
     # -- Being fed -------------------------------------------------------------------------------------------------
 
-    def want(self, number: int, log_id: bytes, target: Position, effects: list[Effect]) -> None:
+    def send_want(self, number: int, log_id: bytes, target: Position, effects: list[Effect]) -> None:
         """Ask a neighbour for a log up to a position, and for what will follow."""
         link = self._links[number]
-        link.asked.add(log_id)
-        link.unplanned.add(log_id)
-        link.quieted.discard(log_id)
+        link.requested.add(log_id)
+        link.awaiting_plan.add(log_id)
+        link.pruned.discard(log_id)
         log = self._frontier.logs.get(log_id)
         locator = () if log is None else tuple(log.locator())
         if target in locator:
@@ -57,75 +57,77 @@ class Spreading:
             locator = locator[: locator.index(target) + 1]
         effects.append(Send(number, encode_message(Want(log_id, target, locator))))
 
-    def heard(self, number: int, message: Announce, effects: list[Effect]) -> None:
+    def on_announce(self, number: int, message: Announce, effects: list[Effect]) -> None:
         """A neighbour said how far from the authors of some logs it is: the nearer one feeds the other."""
         link, farther = self._links[number], []
         for log_id, head in message.heads:
-            self._feeders.heard(number, log_id, message.hops)
+            self._trees.record_hops(number, log_id, message.hops)
             log = self._frontier.logs.get(log_id)
-            if log is None or len(log.branches) != 1 or log_id in link.fed:
+            if log is None or len(log.branches) != 1 or log_id in link.eager:
                 continue
             ours = _head_of(log)
-            if head == ours and self._feeders.is_nearer(number, log_id):
-                feeder = self._feeders.grafted(number, log_id)
-                self.want(number, log_id, ours, effects)
+            if head == ours and self._trees.is_nearer(number, log_id):
+                feeder = self._trees.graft(number, log_id)
+                self.send_want(number, log_id, ours, effects)
                 if feeder is not None:
-                    self._quieten(feeder, log_id, effects)
-            elif head.seq <= ours.seq and self._feeders.hops(log_id) + NEARER_BY < message.hops:
+                    self._prune(feeder, log_id, effects)
+            elif head.seq <= ours.seq and self._trees.hops(log_id) + NEARER_BY < message.hops:
                 farther.append((log_id, ours))
         if farther:
-            effects += [Send(number, encode_message(announce)) for announce in self._news.announces(farther)]
+            effects += [
+                Send(number, encode_message(announce)) for announce in self._announcer.build_announcements(farther)
+            ]
 
-    def arrived(self, number: int, run: Run, hops: int, effects: list[Effect], *, is_new: bool) -> None:
+    def on_batch(self, number: int, run: EntryBatch, hops: int, effects: list[Effect], *, is_new: bool) -> None:
         """A run of a held log came from a neighbour that is so far from its author."""
         log, link = self._frontier.logs[run.log_id], self._links[number]
         from_author = log.genesis.certificate.log_key == link.peer.log_key
-        self._feeders.heard(number, log.log_id, 0 if from_author else hops)
+        self._trees.record_hops(number, log.log_id, 0 if from_author else hops)
         # Whoever was asked to be quiet had sent this before.
-        if len(log.branches) == 1 and (from_author or log.log_id not in link.quieted):
-            too_many = self._feeders.arrived(number, log.log_id, run.last_seq, is_new=is_new, from_author=from_author)
+        if len(log.branches) == 1 and (from_author or log.log_id not in link.pruned):
+            too_many = self._trees.on_batch(number, log.log_id, run.last_seq, is_new=is_new, from_author=from_author)
             if too_many is not None:
-                self._quieten(too_many, log.log_id, effects)
+                self._prune(too_many, log.log_id, effects)
 
-    def find_feeders(self, effects: list[Effect]) -> None:
+    def repair(self, effects: list[Effect]) -> None:
         """Replace the feeders whose links have gone down."""
-        for log_id in self._feeders.take_unfed():
-            self._find_feeder(log_id, effects, turns=True)
+        for log_id in self._trees.take_orphaned():
+            self._find_parent(log_id, effects, turns=True)
 
-    def _find_feeder(self, log_id: bytes, effects: list[Effect], *, turns: bool) -> None:
+    def _find_parent(self, log_id: bytes, effects: list[Effect], *, turns: bool) -> None:
         """Ask the neighbour nearest to the author for what will follow, before anything is missed.
 
         Who is fed by us has it from us. Where there is nobody else one of those is asked all the same (`turns`): it
         looks for another feeder then, and feeds us.
         """
         log = self._frontier.logs.get(log_id)
-        if log is None or self._feeders.is_fed(log_id) or len(log.branches) != 1:
+        if log is None or self._trees.has_parent(log_id) or len(log.branches) != 1:
             return
         live = [number for number, link in sorted(self._links.items()) if link.live]
-        others = [number for number in live if log_id not in self._links[number].fed]
+        others = [number for number in live if log_id not in self._links[number].eager]
         if others or (live and turns):
             has = {number: self._links[number].has.get(log_id) for number in others or live}
-            number = min(has, key=lambda number: (self._feeders.distance(number, log_id), -_seq(has[number])))
-            self._links[number].fed.discard(log_id)
-            self._feeders.grafted(number, log_id)
-            self.want(number, log_id, has[number] or _head_of(log), effects)
+            number = min(has, key=lambda number: (self._trees.distance(number, log_id), -_seq(has[number])))
+            self._links[number].eager.discard(log_id)
+            self._trees.graft(number, log_id)
+            self.send_want(number, log_id, has[number] or _head_of(log), effects)
 
-    def _quieten(self, number: int, log_id: bytes, effects: list[Effect]) -> None:
+    def _prune(self, number: int, log_id: bytes, effects: list[Effect]) -> None:
         """Ask a neighbour that feeds us what somebody else does to stop; once, until the log is wanted there again."""
-        quieted = self._links[number].quieted
+        quieted = self._links[number].pruned
         if log_id not in quieted:
             quieted.add(log_id)
-            effects.append(Send(number, encode_message(Quiet(log_id))))
+            effects.append(Send(number, encode_message(Prune(log_id))))
 
     # -- Feeding others --------------------------------------------------------------------------------------------
 
-    def feeds(self, number: int, log_id: bytes, effects: list[Effect]) -> None:
+    def on_want(self, number: int, log_id: bytes, effects: list[Effect]) -> None:
         """A neighbour wanted a log here: it gets what follows unasked. If it fed us the log, it has lost its feeder."""
-        self._links[number].fed.add(log_id)
-        if self._feeders.left(number, log_id):
-            self._find_feeder(log_id, effects, turns=False)
+        self._links[number].eager.add(log_id)
+        if self._trees.remove_parent(number, log_id):
+            self._find_parent(log_id, effects, turns=False)
 
-    def verified(self, run: Run) -> None:
+    def mark_verified(self, run: EntryBatch) -> None:
         """The signature that ends a run is good: so the run can be passed on as it came."""
         self._signed_tips.add(run.tip_id)
 
@@ -144,15 +146,15 @@ class Spreading:
         before = None if run.first_seq == 0 else Position(run.first_seq - 1, run.prev)
         blob: bytes | None = None
         for number, link in self._links.items():
-            if not link.live or not (is_own or log_id in link.fed) or link.has.get(log_id) != before:
+            if not link.live or not (is_own or log_id in link.eager) or link.has.get(log_id) != before:
                 continue
             if blob is None:
                 is_signed = is_own or run.tip_id in self._signed_tips
                 blob = run.blob if is_signed and sum(map(len, run.entries)) <= PUSHED_BYTES_MAX else b""
             link.has[log_id] = head
-            link.news.pop(log_id, None)
+            link.announcements.pop(log_id, None)
             segments = (Segment(accepted.branch, run.first_seq, run.last_seq),)
-            lane, hops = self._news.lane_of(log), self._feeders.hops(log_id)
+            lane, hops = self._announcer.lane_of(log), self._trees.hops(log_id)
             effects.append(Serve(number, log_id, segments, (), lane, pushed=True, hops=hops, blob=blob))
 
 

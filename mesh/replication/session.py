@@ -18,29 +18,29 @@ from typing import Final
 
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
-from mesh.replication.frontier import NOTHING_ASIDE
+from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST
 from mesh.replication.messages import (
     Announce,
+    BatchMessage,
     BucketLogs,
     Buckets,
     Bye,
     Digest,
+    DurableAck,
     FrontierPart,
     Hello,
-    Kept,
     Message,
     Missing,
-    Plan,
-    Quiet,
-    RunMessage,
-    Tell,
+    Prune,
+    SummaryRequest,
+    TransferPlan,
     Want,
     decode_message,
     encode_message,
 )
 
 
-class State(Enum):
+class SessionState(Enum):
     """Where a link stands, from our side."""
 
     EXPECT_HELLO = auto()
@@ -48,26 +48,26 @@ class State(Enum):
     CLOSED = auto()
 
 
-TRANSITIONS: Final[dict[tuple[State, type[Message]], State]] = {
-    (State.EXPECT_HELLO, Hello): State.LIVE,
-    (State.EXPECT_HELLO, Bye): State.CLOSED,
-    (State.LIVE, Buckets): State.LIVE,
-    (State.LIVE, BucketLogs): State.LIVE,
-    (State.LIVE, Tell): State.LIVE,
-    (State.LIVE, FrontierPart): State.LIVE,
-    (State.LIVE, Want): State.LIVE,
-    (State.LIVE, Plan): State.LIVE,
-    (State.LIVE, RunMessage): State.LIVE,
-    (State.LIVE, Missing): State.LIVE,
-    (State.LIVE, Announce): State.LIVE,
-    (State.LIVE, Digest): State.LIVE,
-    (State.LIVE, Quiet): State.LIVE,
-    (State.LIVE, Kept): State.LIVE,
-    (State.LIVE, Bye): State.CLOSED,
+TRANSITIONS: Final[dict[tuple[SessionState, type[Message]], SessionState]] = {
+    (SessionState.EXPECT_HELLO, Hello): SessionState.LIVE,
+    (SessionState.EXPECT_HELLO, Bye): SessionState.CLOSED,
+    (SessionState.LIVE, Buckets): SessionState.LIVE,
+    (SessionState.LIVE, BucketLogs): SessionState.LIVE,
+    (SessionState.LIVE, SummaryRequest): SessionState.LIVE,
+    (SessionState.LIVE, FrontierPart): SessionState.LIVE,
+    (SessionState.LIVE, Want): SessionState.LIVE,
+    (SessionState.LIVE, TransferPlan): SessionState.LIVE,
+    (SessionState.LIVE, BatchMessage): SessionState.LIVE,
+    (SessionState.LIVE, Missing): SessionState.LIVE,
+    (SessionState.LIVE, Announce): SessionState.LIVE,
+    (SessionState.LIVE, Digest): SessionState.LIVE,
+    (SessionState.LIVE, Prune): SessionState.LIVE,
+    (SessionState.LIVE, DurableAck): SessionState.LIVE,
+    (SessionState.LIVE, Bye): SessionState.CLOSED,
 }
 
 
-class OutOfTurn(PeerError):
+class UnexpectedMessage(PeerError):
     """A message that the state of the link does not allow."""
 
 
@@ -83,13 +83,13 @@ class Session:
     """The protocol of one link. Feed it bytes, send what it encodes."""
 
     def __init__(self, venue_id: bytes) -> None:
-        self.state = State.EXPECT_HELLO
+        self.state = SessionState.EXPECT_HELLO
         self._venue_id = venue_id
         self._buffer = bytearray()
 
-    def hello(self, zone: str, digest: bytes, aside: bytes = NOTHING_ASIDE) -> bytes:
+    def hello(self, zone: str, digest: bytes, aside: bytes = EMPTY_QUARANTINE_DIGEST) -> bytes:
         """The first frame to send, before anything was received."""
-        return encode_message(Hello(self._venue_id, zone, digest, aside=aside))
+        return encode_message(Hello(self._venue_id, zone, digest, quarantine_digest=aside))
 
     def receive(self, data: bytes) -> list[Message]:
         """Take bytes off the link and return the messages they complete, or raise a `PeerError`: close the link.
@@ -97,8 +97,8 @@ class Session:
         Messages that were complete before the fault are lost with the link, which is harmless: nothing they carried
         was acknowledged, and the next session compares again.
         """
-        if self.state is State.CLOSED:
-            raise OutOfTurn("the link was closed by a bye")
+        if self.state is SessionState.CLOSED:
+            raise UnexpectedMessage("the link was closed by a bye")
         self._buffer += data
         messages: list[Message] = []
         start = 0
@@ -116,7 +116,7 @@ class Session:
         if len(self._buffer) - start < 4:
             return None
         length = int.from_bytes(self._buffer[start : start + 4], "big")
-        limit = HELLO_FRAME_BYTES_MAX if self.state is State.EXPECT_HELLO else FRAME_BYTES_MAX
+        limit = HELLO_FRAME_BYTES_MAX if self.state is SessionState.EXPECT_HELLO else FRAME_BYTES_MAX
         if length > limit:
             raise FrameTooLarge(f"a frame of {length} bytes where at most {limit} are allowed")
         end = start + 4 + length
@@ -132,7 +132,7 @@ class Session:
     def _step(self, message: Message) -> None:
         following = TRANSITIONS.get((self.state, type(message)))
         if following is None:
-            raise OutOfTurn(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
+            raise UnexpectedMessage(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
         if isinstance(message, Hello) and message.venue_id != self._venue_id:
             raise WrongVenue("the peer belongs to another venue (or to last year's)")
         self.state = following

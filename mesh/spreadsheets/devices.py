@@ -13,11 +13,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from mesh.core.device_name import check_device_name, same_device_name
-from mesh.core.join import Place
+from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.limits import JOIN_PLACES_MAX
-from mesh.spreadsheets.sheet import BadSheet, listed, read_sheet
+from mesh.limits import JOIN_DEVICES_MAX
+from mesh.spreadsheets.sheet import BadSheet, format_problems, read_sheet
 
 COLUMNS: Final = ("name", "roles", "zone")
 _REQUIRED: Final = ("name", "roles")
@@ -25,21 +25,21 @@ _BETWEEN_ROLES: Final = re.compile(r"[\s,;+/&]+")
 _ROLES: Final = {role.value: role for role in Role}
 
 
-class BadRows(LocalError):
+class BadDeviceList(LocalError):
     """The list of devices has mistakes, each named with its line; no code was made."""
 
 
-def read_rows(data: bytes, zones: Sequence[str]) -> list[Place]:
-    """The places that a readers.csv asks for, in its order; `zones` are the venue's. Or :class:`BadRows`."""
+def read_device_list(data: bytes, zones: Sequence[str]) -> list[DeviceAssignment]:
+    """The places that a readers.csv asks for, in its order; `zones` are the venue's. Or :class:`BadDeviceList`."""
     try:
         sheet = read_sheet(data, COLUMNS, _REQUIRED)
     except BadSheet as error:
         raise _bad_rows(str(error)) from error
     problems: list[str] = []
-    places: list[Place] = []
+    places: list[DeviceAssignment] = []
     lines: list[int] = []
     for line, cells in sheet.rows:
-        found, wrong = _place(sheet.texts(cells), zones)
+        found, wrong = _parse_row(sheet.texts(cells), zones)
         if (misfit := sheet.misfit(cells)) is not None:
             wrong.insert(0, misfit)
         wrong += _duplicates(found, places, lines)
@@ -48,14 +48,14 @@ def read_rows(data: bytes, zones: Sequence[str]) -> list[Place]:
         lines.append(line)
     if not places:
         problems.append("there is no device in it")
-    if len(places) > JOIN_PLACES_MAX:
-        problems.insert(0, f"it has {len(places)} devices; at most {JOIN_PLACES_MAX} fit one list")
+    if len(places) > JOIN_DEVICES_MAX:
+        problems.insert(0, f"it has {len(places)} devices; at most {JOIN_DEVICES_MAX} fit one list")
     if problems:
-        raise _bad_rows(listed(problems))
+        raise _bad_rows(format_problems(problems))
     return places
 
 
-def _place(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[Place, list[str]]:
+def _parse_row(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[DeviceAssignment, list[str]]:
     problems = []
     name_problem = check_device_name(texts["name"])
     if name_problem is not None:
@@ -71,10 +71,10 @@ def _place(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[Place, list[
     zone = texts.get("zone") or None
     if zone is not None and zone not in zones:
         problems.append(f"zone {zone!r} is not in the venue document{_suggestion(zone, zones)}")
-    return Place(texts["name"], frozenset(_ROLES[role] for role in given if role in _ROLES), zone), problems
+    return DeviceAssignment(texts["name"], frozenset(_ROLES[role] for role in given if role in _ROLES), zone), problems
 
 
-def _duplicates(found: Place, places: list[Place], lines: list[int]) -> list[str]:
+def _duplicates(found: DeviceAssignment, places: list[DeviceAssignment], lines: list[int]) -> list[str]:
     return [
         f"{found.name!r} could be confused with {place.name!r} in line {line}"
         for place, line in zip(places, lines, strict=True)
@@ -89,5 +89,5 @@ def _suggestion(word: str, known: Iterable[str]) -> str:
     return f" (did you mean {folded[close[0]]!r}?)" if close else ""
 
 
-def _bad_rows(mistakes: str) -> BadRows:
-    return BadRows(f"{mistakes}. No code was made: correct the list and give it again")
+def _bad_rows(mistakes: str) -> BadDeviceList:
+    return BadDeviceList(f"{mistakes}. No code was made: correct the list and give it again")

@@ -22,7 +22,7 @@ from typing import Final, TypeAlias
 from mesh.core.currency import BadAmount, Currency
 from mesh.errors import LocalError
 from mesh.limits import PRICE_HOURS_MAX, PRODUCT_NAME_CHARS_MAX, PRODUCTS_MAX
-from mesh.spreadsheets.sheet import BadSheet, Sheet, listed, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, Sheet, format_problems, read_sheet
 
 COLUMNS: Final = ("product", "price", "vat", "category", "vat away", "deposit", "staff", "bars")
 _RATE: Final = re.compile(r"([0-9]{1,2})(?:[.,]([0-9]{1,2}))?\s*%?")
@@ -35,7 +35,7 @@ class BadPrices(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Priced:
+class PriceRow:
     """One line of the list. `rate` is VAT in hundredths of a percent; None where nothing is said."""
 
     name: str
@@ -52,25 +52,25 @@ class Priced:
     """The names of the registers that sell it; none: all."""
 
 
-Rules: TypeAlias = Callable[[Sequence["Priced"]], Iterable[tuple[str, str]]]
+TaxRules: TypeAlias = Callable[[Sequence["PriceRow"]], Iterable[tuple[str, str]]]
 """What a country's tax office would refuse: the name of a line, and what is wrong with it. No name: the whole list."""
 
 
-def read_prices(data: bytes, currency: Currency, rules: Rules = lambda prices: ()) -> list[Priced]:
+def read_prices(data: bytes, currency: Currency, rules: TaxRules = lambda prices: ()) -> list[PriceRow]:
     """The products of a prices.csv, in its order, then the deposits that are amounts only; or :class:`BadPrices`."""
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS[:2])
-        hours = _hours(sheet)
+        hours = _time_columns(sheet)
     except BadSheet as error:
         raise _bad(str(error)) from error
     problems: list[str] = []
-    found: list[Priced] = []
+    found: list[PriceRow] = []
     lines: dict[str, int] = {}
     for line, cells in sheet.rows:
-        priced, wrong = _priced(sheet.texts(cells), currency)
-        if _is_sum(priced, found):
+        priced, wrong = _parse_row(sheet.texts(cells), currency)
+        if _is_total_row(priced, found):
             continue
-        priced = replace(priced, hours=_prices(cells, hours, currency, wrong))
+        priced = replace(priced, hours=_timed_prices(cells, hours, currency, wrong))
         if (misfit := sheet.misfit(cells)) is not None:
             wrong.insert(0, f"{misfit} (a price with a comma stands in quotation marks, or semicolons separate)")
         first = lines.setdefault(priced.name.casefold(), line)
@@ -87,11 +87,11 @@ def read_prices(data: bytes, currency: Currency, rules: Rules = lambda prices: (
     if len(found) > PRODUCTS_MAX:
         problems.insert(0, f"it has {len(found)} products; at most {PRODUCTS_MAX} fit")
     if problems:
-        raise _bad(listed(problems))
+        raise _bad(format_problems(problems))
     return found
 
 
-def _priced(texts: Mapping[str, str], currency: Currency) -> tuple[Priced, list[str]]:
+def _parse_row(texts: Mapping[str, str], currency: Currency) -> tuple[PriceRow, list[str]]:
     problems: list[str] = []
     name, category = texts["product"], texts.get("category", "")
     if not 1 <= len(name) <= PRODUCT_NAME_CHARS_MAX or not name.isprintable():
@@ -105,7 +105,7 @@ def _priced(texts: Mapping[str, str], currency: Currency) -> tuple[Priced, list[
     rate, away = (_rate(texts.get(column, ""), problems) for column in ("vat", "vat away"))
     away = None if away == rate else away
     bars = tuple(filter(None, (bar.strip() for bar in texts.get("bars", "").split(","))))
-    return Priced(name, category, price_minor, rate, away, texts.get("deposit", ""), staff_minor, bars=bars), problems
+    return PriceRow(name, category, price_minor, rate, away, texts.get("deposit", ""), staff_minor, bars=bars), problems
 
 
 def _amount(text: str, currency: Currency, problems: list[str]) -> int:
@@ -126,7 +126,7 @@ def _rate(stated: str, problems: list[str]) -> int | None:
     return int(match[1]) * 100 + int((match[2] or "0").ljust(2, "0"))
 
 
-def _is_sum(priced: Priced, above: Sequence[Priced]) -> bool:
+def _is_total_row(priced: PriceRow, above: Sequence[PriceRow]) -> bool:
     """Whether a spreadsheet added up the prices here: that is no product."""
     return priced.name.casefold() in _SUMS and priced.price_minor == sum(one.price_minor for one in above) > 0
 
@@ -134,7 +134,7 @@ def _is_sum(priced: Priced, above: Sequence[Priced]) -> bool:
 # --- Prices by the time of day ----------------------------------------------------------------------------------
 
 
-def _hours(sheet: Sheet) -> dict[int, tuple[int, int]]:
+def _time_columns(sheet: Sheet) -> dict[int, tuple[int, int]]:
     """Columns whose name is a time of day: from and until, in minutes since midnight."""
     found: dict[int, tuple[int, int]] = {}
     for at, name in enumerate(sheet.names):
@@ -150,7 +150,7 @@ def _hours(sheet: Sheet) -> dict[int, tuple[int, int]]:
     return found
 
 
-def _prices(
+def _timed_prices(
     cells: Sequence[str], hours: Mapping[int, tuple[int, int]], currency: Currency, problems: list[str]
 ) -> tuple[tuple[int, int, int], ...]:
     """An empty cell: the usual price."""
@@ -162,8 +162,8 @@ def _prices(
 
 
 def _with_deposits(
-    found: Sequence[Priced], lines: Mapping[str, int], currency: Currency, problems: list[str]
-) -> list[Priced]:
+    found: Sequence[PriceRow], lines: Mapping[str, int], currency: Currency, problems: list[str]
+) -> list[PriceRow]:
     """Each deposit as a line of its own; one that is an amount gets one."""
     names = {one.name.casefold(): one.name for one in found}
     amounts: dict[str, int] = {}
@@ -184,7 +184,7 @@ def _with_deposits(
     }
     deposits = {text: named.get(amount, "") for text, amount in amounts.items()} | names
     lined = [replace(one, deposit=deposits.get(one.deposit, deposits.get(one.deposit.casefold(), ""))) for one in found]
-    return [*lined, *(Priced(name, "", amount, None) for amount, name in named.items())]
+    return [*lined, *(PriceRow(name, "", amount, None) for amount, name in named.items())]
 
 
 def _bad(mistakes: str) -> BadPrices:

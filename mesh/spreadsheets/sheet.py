@@ -75,7 +75,7 @@ def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str]) -> Sh
     return Sheet(columns, at, len(_trimmed(header)), rows, tuple(map(_column, header)))
 
 
-def listed(problems: Sequence[str]) -> str:
+def format_problems(problems: Sequence[str]) -> str:
     """Mistakes for people, the first of them."""
     more = len(problems) - _SHOWN_MAX
     return "; ".join(problems[:_SHOWN_MAX]) + (f"; and {more} more" if more > 0 else "")
@@ -125,5 +125,5 @@ def _columns(line: int, header: list[str], known: Sequence[str], required: Seque
     ] + [f"column {name!r} is there twice" for name in known if names.count(name) > 1]
     problems += [f"there is no column {name!r}" for name in required if name in missing]
     if problems:
-        raise BadSheet(listed([f"line {line}: {problem}" for problem in problems]))
+        raise BadSheet(format_problems([f"line {line}: {problem}" for problem in problems]))
     return {name: names.index(name) for name in known if name in names}

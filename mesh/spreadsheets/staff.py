@@ -11,7 +11,7 @@ from typing import Final
 
 from mesh.errors import LocalError
 from mesh.limits import NAME_CHARS_MAX, STAFF_MAX
-from mesh.spreadsheets.sheet import BadSheet, listed, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, format_problems, read_sheet
 
 COLUMNS: Final = ("name", "pin")
 PIN_DIGITS_MIN: Final = 4
@@ -23,26 +23,26 @@ class BadStaffList(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Person:
+class StaffRow:
     """One line of the list; `pin` is empty where one is to be drawn, or the old one to be kept."""
 
     name: str
     pin: str
 
 
-def read_staff(data: bytes) -> list[Person]:
+def read_staff(data: bytes) -> list[StaffRow]:
     """The people of a staff.csv, in its order; or :class:`BadStaffList`."""
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS[:1])
     except BadSheet as error:
         raise _bad(str(error)) from error
     problems: list[str] = []
-    found: list[Person] = []
+    found: list[StaffRow] = []
     lines: dict[str, int] = {}
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
         stated = texts.get("pin", "")
-        person = Person(texts["name"], stated.zfill(PIN_DIGITS_MIN) if stated else "")
+        person = StaffRow(texts["name"], stated.zfill(PIN_DIGITS_MIN) if stated else "")
         if not 1 <= len(person.name) <= NAME_CHARS_MAX or not person.name.isprintable():
             problems.append(f"line {line}: a name has 1 to {NAME_CHARS_MAX} characters, not {person.name!r}")
         if person.pin and not (person.pin.isascii() and person.pin.isdecimal() and len(person.pin) <= PIN_DIGITS_MAX):
@@ -57,7 +57,7 @@ def read_staff(data: bytes) -> list[Person]:
     if len(found) > STAFF_MAX:
         problems.insert(0, f"it has {len(found)} people; at most {STAFF_MAX} fit")
     if problems:
-        raise _bad(listed(problems))
+        raise _bad(format_problems(problems))
     return found
 
 

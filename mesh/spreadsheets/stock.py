@@ -14,7 +14,7 @@ from typing import Final
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.errors import LocalError
 from mesh.limits import STOCK_NUMBER_MAX, STOCK_ROWS_MAX
-from mesh.spreadsheets.sheet import BadSheet, listed, read_sheet
+from mesh.spreadsheets.sheet import BadSheet, format_problems, read_sheet
 
 COLUMNS: Final = ("bar", "product", "number")
 _NUMBER: Final = re.compile(r"([+\-\u2212]?)\s*([0-9]{1,9})")
@@ -60,7 +60,7 @@ def read_stock(data: bytes, products: Mapping[str, int], bars: Sequence[str]) ->
     if len(found) > STOCK_ROWS_MAX:
         problems.insert(0, f"it has {len(found)} lines, and at most {STOCK_ROWS_MAX} fit: make two lists of it")
     if problems:
-        raise _bad(listed(problems))
+        raise _bad(format_problems(problems))
     return found
 
 

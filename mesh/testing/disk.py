@@ -47,14 +47,14 @@ from typing import Final
 
 import apsw
 
-from mesh.testing.medium import Fate, Image, Inode, Medium, Resized, Written
+from mesh.testing.medium import Fate, FileResize, FileWrite, Image, Inode, Medium
 
 __all__ = ["Disk", "DiskVfs", "Error", "Failure", "Fate", "Image", "Operation", "simulated_disk"]
 
 _SYNCS_ITS_DIRECTORY: Final = apsw.SQLITE_OPEN_WAL | apsw.SQLITE_OPEN_MAIN_JOURNAL | apsw.SQLITE_OPEN_SUPER_JOURNAL
 _UNIX: Final = "unix"
 """SQLite's own VFS by its name: the default one may be ours."""
-_numbers = itertools.count(1)
+_vfs_numbers = itertools.count(1)
 
 
 class Operation(Enum):
@@ -125,7 +125,7 @@ class Disk:
         self.failed: list[Operation] = []
         """What was refused because of `failure`."""
         self.claims_powersafe = claims_powersafe
-        self._random = random.Random(seed)
+        self._rng = random.Random(seed)
         self.cut_at = cut_at
         """Before which operation the power goes; may be set while programs run."""
         self.failure = failure
@@ -151,64 +151,64 @@ class Disk:
 
     def after_power_cut(self, fate: Fate) -> Image:
         """What the next boot finds."""
-        return self.medium.after_power_cut(fate, self._random)
+        return self.medium.after_power_cut(fate, self._rng)
 
     def next_process(self) -> Medium:
         """The machine stays up and a new process starts: nothing pending is lost, but what failed to sync may be."""
         for inode in self.medium.names.values():
-            inode.forget_doubtful(self._random)
+            inode.forget_doubtful(self._rng)
         return self.medium
 
     # -- Operations ------------------------------------------------------------------------------------------------
 
     def create(self, path: str) -> Inode:
         with self._lock:
-            self._begin(Operation.CREATE)
+            self._begin_operation(Operation.CREATE)
             return self.medium.create(path)
 
     def read(self, inode: Inode, amount: int, offset: int) -> bytes:
         with self._lock:
             if self._reads_count or self.is_off:
-                self._begin(Operation.READ)
+                self._begin_operation(Operation.READ)
             return bytes(inode.visible[offset : offset + amount])
 
     def write(self, inode: Inode, data: bytes, offset: int) -> None:
         with self._lock:
             try:
-                self._begin(Operation.WRITE)
+                self._begin_operation(Operation.WRITE)
             except DiskFull:
-                inode.change(Written(offset, data[: self._random.randint(0, len(data))]))
+                inode.change(FileWrite(offset, data[: self._rng.randint(0, len(data))]))
                 raise
-            inode.change(Written(offset, data))
+            inode.change(FileWrite(offset, data))
 
     def truncate(self, inode: Inode, size: int) -> None:
         with self._lock:
-            self._begin(Operation.TRUNCATE)
-            inode.change(Resized(size))
+            self._begin_operation(Operation.TRUNCATE)
+            inode.change(FileResize(size))
 
     def sync(self, inode: Inode) -> None:
         with self._lock:
             try:
-                self._begin(Operation.SYNC)
+                self._begin_operation(Operation.SYNC)
             except apsw.Error:
                 if not self.is_off:
-                    inode.sync_fails(self._random)
+                    inode.sync_fails(self._rng)
                 raise
             if not self._lies_about_sync:
                 inode.sync()
 
     def sync_directory(self) -> None:
         with self._lock:
-            self._begin(Operation.SYNC_DIRECTORY)
+            self._begin_operation(Operation.SYNC_DIRECTORY)
             if not self._lies_about_sync:
                 self.medium.sync_directory()
 
     def delete(self, path: str) -> None:
         with self._lock:
-            self._begin(Operation.DELETE)
+            self._begin_operation(Operation.DELETE)
             self.medium.delete(path)
 
-    def _begin(self, operation: Operation) -> None:
+    def _begin_operation(self, operation: Operation) -> None:
         if self.is_off:
             raise DiskFailed("the power is off", operation.value)
         self.history.append(operation)
@@ -217,10 +217,10 @@ class Disk:
             raise DiskFailed(f"the power went before operation {self.operations}", operation.value)
         if self.failure is not None and self.failure.hits(self.operations):
             self.failed.append(operation)
-            raise _refusal(operation, self.failure.error, self.operations)
+            raise _make_error(operation, self.failure.error, self.operations)
 
 
-def _refusal(operation: Operation, error: Error, number: int) -> apsw.Error:
+def _make_error(operation: Operation, error: Error, number: int) -> apsw.Error:
     text = f"simulated {error.value} at operation {number} ({operation.name.lower()})"
     match operation, error:
         case Operation.CREATE, _:
@@ -332,7 +332,7 @@ class _File(apsw.VFSFile):
 @contextmanager
 def simulated_disk(*, is_default: bool = False) -> Iterator[DiskVfs]:
     """A VFS with an empty disk in it. `is_default`: also for programs that name no VFS; never nest two of those."""
-    vfs = DiskVfs(f"simulated-{next(_numbers)}", is_default=is_default)
+    vfs = DiskVfs(f"simulated-{next(_vfs_numbers)}", is_default=is_default)
     try:
         yield vfs
     finally:

@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 SECTOR_BYTES: Final = 512
 FLASH_SECTOR_BYTES: Final = 4096
-LANDED_SHARE: Final = 0.4
+PERSISTED_SHARE: Final = 0.4
 GARBAGE_SHARE: Final = 0.2
 """Of the flash sectors that were being written: so many are new, so many garbage, the rest as they were."""
 
@@ -39,7 +39,7 @@ class Fate(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class FileWrite:
     """Bytes put at an offset."""
 
     offset: int
@@ -47,13 +47,13 @@ class Written:
 
 
 @dataclass(frozen=True, slots=True)
-class Resized:
+class FileResize:
     """A file cut or grown (with zeros) to a size in bytes."""
 
     size: int
 
 
-Change: TypeAlias = Written | Resized
+FileChange: TypeAlias = FileWrite | FileResize
 
 
 @dataclass(slots=True)
@@ -62,11 +62,11 @@ class Inode:
 
     durable: bytearray = field(default_factory=bytearray)
     visible: bytearray = field(default_factory=bytearray)
-    pending: list[Change] = field(default_factory=list)
+    pending: list[FileChange] = field(default_factory=list)
     doubtful: set[int] = field(default_factory=set)
     """Flash sectors whose sync failed: the cache shows them, calls them clean, and may forget them."""
 
-    def change(self, change: Change) -> None:
+    def change(self, change: FileChange) -> None:
         self.pending.append(change)
         _apply(self.visible, change)
 
@@ -78,11 +78,11 @@ class Inode:
     def sync_fails(self, rng: random.Random) -> None:
         """As Linux does it: what was dirty is called clean, part of it is on the medium, and a later sync succeeds."""
         for change in self.pending:
-            if isinstance(change, Written):
-                sectors = list(_split(change, FLASH_SECTOR_BYTES))
+            if isinstance(change, FileWrite):
+                sectors = list(_split_by_sector(change, FLASH_SECTOR_BYTES))
                 self.doubtful.update(sector.offset // FLASH_SECTOR_BYTES for sector in sectors)
                 for sector in sectors:
-                    if rng.random() < LANDED_SHARE:
+                    if rng.random() < PERSISTED_SHARE:
                         _apply(self.durable, sector)
             else:
                 _apply(self.durable, change)
@@ -103,7 +103,7 @@ class Inode:
 
     def after_power_cut(self, fate: Fate, rng: random.Random) -> bytes:
         found = bytearray(self.durable)
-        for change in _survivors(self.pending, fate, rng):
+        for change in _surviving_changes(self.pending, fate, rng):
             _apply(found, change)
         return bytes(found)
 
@@ -114,21 +114,21 @@ class Medium:
     def __init__(self, image: Image | None = None) -> None:
         self.names = {path: Inode(bytearray(data), bytearray(data)) for path, data in (image or {}).items()}
         self._durable_names = dict(self.names)
-        self._renaming: list[tuple[str, Inode | None]] = []
+        self._pending_names: list[tuple[str, Inode | None]] = []
 
     def create(self, path: str) -> Inode:
         inode = self.names[path] = Inode()
-        self._renaming.append((path, inode))
+        self._pending_names.append((path, inode))
         return inode
 
     def delete(self, path: str) -> None:
         del self.names[path]
-        self._renaming.append((path, None))
+        self._pending_names.append((path, None))
 
     def sync_directory(self) -> None:
-        for path, inode in self._renaming:
-            _name(self._durable_names, path, inode)
-        self._renaming.clear()
+        for path, inode in self._pending_names:
+            _set_directory_entry(self._durable_names, path, inode)
+        self._pending_names.clear()
 
     def at_rest(self) -> Image:
         """Contents after everything that a program did has reached the medium."""
@@ -137,42 +137,42 @@ class Medium:
     def after_power_cut(self, fate: Fate, rng: random.Random) -> Image:
         """What the next boot finds."""
         names = dict(self._durable_names)
-        count = rng.randint(0, len(self._renaming))
-        for index, (path, inode) in enumerate(self._renaming):
+        count = rng.randint(0, len(self._pending_names))
+        for index, (path, inode) in enumerate(self._pending_names):
             by_chance = rng.random() < 0.5
             kept = by_chance if fate not in {Fate.DROPPED, Fate.PREFIX} else fate is Fate.PREFIX and index < count
             if kept:
-                _name(names, path, inode)
+                _set_directory_entry(names, path, inode)
         return {path: inode.after_power_cut(fate, rng) for path, inode in sorted(names.items())}
 
 
-def _name(names: dict[str, Inode], path: str, inode: Inode | None) -> None:
+def _set_directory_entry(names: dict[str, Inode], path: str, inode: Inode | None) -> None:
     if inode is None:
         names.pop(path, None)
     else:
         names[path] = inode
 
 
-def _apply(content: bytearray, change: Change) -> None:
+def _apply(content: bytearray, change: FileChange) -> None:
     match change:
-        case Written(offset, data):
+        case FileWrite(offset, data):
             content.extend(bytes(max(0, offset - len(content))))
             content[offset : offset + len(data)] = data
-        case Resized(size):
+        case FileResize(size):
             del content[size:]
             content.extend(bytes(size - len(content)))
 
 
-def _split(written: Written, sector_bytes: int) -> Iterator[Written]:
+def _split_by_sector(written: FileWrite, sector_bytes: int) -> Iterator[FileWrite]:
     """The write, sector by sector."""
     at = 0
     while at < len(written.data):
         room = sector_bytes - (written.offset + at) % sector_bytes
-        yield Written(written.offset + at, written.data[at : at + room])
+        yield FileWrite(written.offset + at, written.data[at : at + room])
         at += room
 
 
-def _survivors(pending: list[Change], fate: Fate, rng: random.Random) -> Iterator[Change]:
+def _surviving_changes(pending: list[FileChange], fate: Fate, rng: random.Random) -> Iterator[FileChange]:
     match fate:
         case Fate.DROPPED:
             return
@@ -182,20 +182,20 @@ def _survivors(pending: list[Change], fate: Fate, rng: random.Random) -> Iterato
             yield from (change for change in pending if rng.random() < 0.5)
         case Fate.TORN | Fate.FLASH:
             for change in pending:
-                if isinstance(change, Resized):
+                if isinstance(change, FileResize):
                     if rng.random() < 0.5:
                         yield change
                 elif fate is Fate.TORN:
-                    yield from (sector for sector in _split(change, SECTOR_BYTES) if rng.random() < 0.5)
+                    yield from (sector for sector in _split_by_sector(change, SECTOR_BYTES) if rng.random() < 0.5)
                 else:
-                    yield from _flash(change, rng)
+                    yield from _surviving_flash_sectors(change, rng)
 
 
-def _flash(written: Written, rng: random.Random) -> Iterator[Written]:
-    for sector in _split(written, FLASH_SECTOR_BYTES):
+def _surviving_flash_sectors(written: FileWrite, rng: random.Random) -> Iterator[FileWrite]:
+    for sector in _split_by_sector(written, FLASH_SECTOR_BYTES):
         chance = rng.random()
-        if chance < LANDED_SHARE:
+        if chance < PERSISTED_SHARE:
             yield sector
-        elif chance < LANDED_SHARE + GARBAGE_SHARE:
+        elif chance < PERSISTED_SHARE + GARBAGE_SHARE:
             first = sector.offset // FLASH_SECTOR_BYTES * FLASH_SECTOR_BYTES
-            yield Written(first, rng.randbytes(FLASH_SECTOR_BYTES))
+            yield FileWrite(first, rng.randbytes(FLASH_SECTOR_BYTES))

@@ -6,26 +6,26 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.testing.adversaries import let_in
-from mesh.testing.invariants.checks import Violation, examine, unfinished
+from mesh.testing.adversaries import add_adversaries
+from mesh.testing.invariants.checks import Violation, check_invariants, count_open_taps
 from mesh.testing.invariants.liveness import LivenessProbe
 from mesh.testing.scenario import Scenario
-from mesh.testing.venue_sim.faults import Faults
-from mesh.testing.venue_sim.operator_actions import Operator
+from mesh.testing.venue_sim.faults import FaultInjector
+from mesh.testing.venue_sim.operator_actions import SimOperator
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
-from reader.tap.events import Notice
+from reader.tap.events import TapNotice
 
-LOOKS_EVERY_S: Final = 1.0
+CONVERGENCE_POLL_S: Final = 1.0
 """How often the liveness phase looks whether all have come together."""
-CHARGED_UNHEARD: Final = "card_charged_unheard"
+UNREPORTED_CHARGES_KEY: Final = "card_charged_unheard"
 """Cards that were charged after all, which a register without power could not hear."""
-DOORS_S: Final = 5.0
+OPENING_DELAY_S: Final = 5.0
 """From switching on to the first order."""
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class SimulationResult:
     """What one run came to. Equal runs have equal outcomes."""
 
     scenario: str
@@ -62,7 +62,7 @@ def play(
     progress: Callable[[float, World], None] | None = None,
     before: Callable[[World], None] = lambda world: None,
     after: Callable[[World], None] = lambda world: None,
-) -> Outcome:
+) -> SimulationResult:
     """Run a scenario from a seed to its end, and examine it.
 
     `tell` gets every line of the trace, `progress` the share of the simulated time that is over, now and then; `before`
@@ -71,23 +71,23 @@ def play(
     with World(scenario, seed, tell=tell) as world:
         crowd = Crowd(world, scenario.people)
         world.people = crowd
-        let_in(world, crowd)
+        add_adversaries(world, crowd)
         before(world)
         world.switch_on()
-        world.clock.at(DOORS_S, crowd.open_doors)
-        Faults(world, crowd).schedule()
-        operator = Operator(world, crowd)
+        world.clock.at(OPENING_DELAY_S, crowd.start_orders)
+        FaultInjector(world, crowd).schedule()
+        operator = SimOperator(world, crowd)
         operator.schedule()
         _advance(world, scenario.duration_s, progress)
         _advance_until(world, lambda: not operator.pending, scenario.settle_s, progress)
-        crowd.close_doors()
+        crowd.stop_orders()
         world.heal()
-        world.clock.after(LOOKS_EVERY_S, crowd.last_round)
-        world.together_at = _come_together(world, progress)
+        world.clock.after(CONVERGENCE_POLL_S, crowd.start_last_round)
+        world.converged_at = _wait_for_convergence(world, progress)
         if scenario.liveness_s:
             _probe_liveness(world, crowd, progress)
         after(world)
-        return outcome_of(world)
+        return collect_result(world)
 
 
 def _advance(world: World, until_s: float, progress: Callable[[float, World], None] | None) -> None:
@@ -103,7 +103,7 @@ def _advance_until(
 ) -> None:
     latest = world.clock.now + bound_s
     while world.clock.now < latest and not is_done():
-        _advance(world, min(latest, world.clock.now + LOOKS_EVERY_S), progress)
+        _advance(world, min(latest, world.clock.now + CONVERGENCE_POLL_S), progress)
 
 
 def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World], None] | None) -> None:
@@ -113,17 +113,17 @@ def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World
     _advance_until(world, lambda: not any(probe.problems()), world.scenario.liveness_s, progress)
     world.truth.stalled = list(probe.problems())
     probe.stop()
-    if _come_together(world, progress) is None:
-        world.together_at = None
+    if _wait_for_convergence(world, progress) is None:
+        world.converged_at = None
 
 
-def _come_together(world: World, progress: Callable[[float, World], None] | None) -> float | None:
+def _wait_for_convergence(world: World, progress: Callable[[float, World], None] | None) -> float | None:
     """Run until the venue has converged in two consecutive polls; return that time, or None after `settle_s`."""
     latest = world.clock.now + world.scenario.settle_s
     together = False
     while world.clock.now < latest:
-        _advance(world, world.clock.now + LOOKS_EVERY_S, progress)
-        if world.is_together():
+        _advance(world, world.clock.now + CONVERGENCE_POLL_S, progress)
+        if world.has_converged():
             if together:
                 return world.clock.now
             together = True
@@ -132,27 +132,27 @@ def _come_together(world: World, progress: Callable[[float, World], None] | None
     return None
 
 
-def outcome_of(world: World) -> Outcome:
+def collect_result(world: World) -> SimulationResult:
     """Examine a world that was run to its end."""
-    violations = tuple(examine(world))
+    violations = tuple(check_invariants(world))
     accepted = sum(device.accepted for device in world.devices.values())
-    unheard = sum(len(device.cards.denied) for device in world.devices.values())
-    conflicts = {card for cards in world.truth.surfaced.values() for card in cards}
-    return Outcome(
+    unheard = sum(len(device.card_terminal.unreported) for device in world.devices.values())
+    conflicts = {card for cards in world.truth.proven_conflicts.values() for card in cards}
+    return SimulationResult(
         scenario=world.scenario.name,
         seed=world.seed,
         trace_hash=world.trace.hash,
         violations=violations,
         simulated_s=round(world.clock.now, 6),
-        together_after_s=None if world.together_at is None else round(world.together_at - world.healed_at, 6),
-        events=world.clock.happened,
+        together_after_s=None if world.converged_at is None else round(world.converged_at - world.healed_at, 6),
+        events=world.clock.events_run,
         entries=sum(sum(map(len, d.storage.own.entry_ids().values())) for d in world.devices.values()),
         paid=len(world.truth.paid),
         declined=dict(sorted(world.truth.declined.items())),
-        checked=world.truth.notices[Notice.CHECK_NEEDED.value],
+        checked=world.truth.notices[TapNotice.CHECK_NEEDED.value],
         conflicts=len(conflicts),
-        cards_copied=len(world.truth.copied_cards),
-        fired=dict(sorted((world.fired | {CHARGED_UNHEARD: unheard} if unheard else world.fired).items())),
-        open_taps=sum(unfinished(world).values()),
+        cards_copied=len(world.truth.cloned_wristbands),
+        fired=dict(sorted((world.fired | {UNREPORTED_CHARGES_KEY: unheard} if unheard else world.fired).items())),
+        open_taps=sum(count_open_taps(world).values()),
         copies=round(sum(world.truth.sent.values()) / accepted, 3) if accepted else 0.0,
     )

@@ -41,7 +41,7 @@ from mesh.replication.overlay import LINKS_WANTED
 
 
 @dataclass(frozen=True, slots=True)
-class Quality:
+class LinkQuality:
     """How good a network is."""
 
     latency_ms: tuple[float, float] = (2.0, 8.0)
@@ -59,7 +59,7 @@ DEVICES_MAX: Final = 2000
 PEOPLE_MAX: Final = 200_000
 PHONES_MAX: Final = 100
 SCENARIO_NAME_CHARS_MAX: Final = 32
-SHARES: Final = (
+PROBABILITY_FIELDS: Final = (
     *("moves", "walks_away", "holds_again", "cancels"),
     *("other_ways", "gives_up", "returns", "card_trouble", "loses_power"),
 )
@@ -102,7 +102,7 @@ class Fault(Enum):
     FALSE_RECEIPT = "false_receipt"
 
 
-class Action(Enum):
+class OperatorAction(Enum):
     """An operator action from docs/OPERATING.md, by its name in a scenario."""
 
     REVOKE_DEVICE = "revoke_device"
@@ -121,13 +121,13 @@ class Action(Enum):
 
 
 LEDGER_ACTIONS: Final = (
-    Action.RESTORE_LEDGER,
-    Action.RESTORE_LEDGER_TWICE,
-    Action.RESTORE_OLDER_LEDGER,
-    Action.RESTORE_DISK_COPY,
-    Action.UNDO_RESTORE,
-    Action.REPLACE_LEDGER,
-    Action.REPLACE_SERVICE,
+    OperatorAction.RESTORE_LEDGER,
+    OperatorAction.RESTORE_LEDGER_TWICE,
+    OperatorAction.RESTORE_OLDER_LEDGER,
+    OperatorAction.RESTORE_DISK_COPY,
+    OperatorAction.UNDO_RESTORE,
+    OperatorAction.REPLACE_LEDGER,
+    OperatorAction.REPLACE_SERVICE,
 )
 
 
@@ -150,7 +150,7 @@ class Adversary(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Zone:
+class ZoneConfig:
     """An area behind one access point."""
 
     name: str
@@ -165,7 +165,7 @@ class Zone:
 
 
 @dataclass(frozen=True, slots=True)
-class Courier:
+class CourierConfig:
     """Somebody with a phone who walks a round."""
 
     route: tuple[str, ...]
@@ -174,7 +174,7 @@ class Courier:
 
 
 @dataclass(frozen=True, slots=True)
-class Phones:
+class PhonesConfig:
     """Staff whose phones carry sealed pieces of logs from zone to zone; each walks on to any other zone."""
 
     count: int = 0
@@ -188,7 +188,7 @@ class Phones:
 
 
 @dataclass(frozen=True, slots=True)
-class People:
+class PeopleConfig:
     """Who comes, what they spend, and how patient they are. Amounts are in cents."""
 
     count: int = 40
@@ -226,7 +226,7 @@ class People:
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class LimitsConfig:
     """What the venue document says about taps, in cents and counts; what is left out is as usual."""
 
     per_tap_cap_cents: int = 5_000
@@ -236,7 +236,7 @@ class Limits:
 
 
 @dataclass(frozen=True, slots=True)
-class Disk:
+class DiskConfig:
     """How fast a device's flash is."""
 
     fsync_ms: tuple[float, float] = (2.0, 12.0)
@@ -247,19 +247,19 @@ class Scenario:
     """See the module's docstring."""
 
     name: str
-    zones: tuple[Zone, ...]
+    zones: tuple[ZoneConfig, ...]
     duration_s: float = 600.0
     settle_s: float = 120.0
     seed: int = 0
-    couriers: tuple[Courier, ...] = ()
-    phones: Phones = field(default_factory=Phones)
-    people: People = field(default_factory=People)
-    limits: Limits = field(default_factory=Limits)
-    network: Quality = field(default_factory=Quality)
-    backbone: Quality = field(default_factory=lambda: Quality(latency_ms=(5.0, 30.0), rate_kbit_s=10_000.0))
+    couriers: tuple[CourierConfig, ...] = ()
+    phones: PhonesConfig = field(default_factory=PhonesConfig)
+    people: PeopleConfig = field(default_factory=PeopleConfig)
+    limits: LimitsConfig = field(default_factory=LimitsConfig)
+    network: LinkQuality = field(default_factory=LinkQuality)
+    backbone: LinkQuality = field(default_factory=lambda: LinkQuality(latency_ms=(5.0, 30.0), rate_kbit_s=10_000.0))
     slow_links: int = 0
     """Devices at the edge of the Wi-Fi: 200 kbit/s."""
-    disk: Disk = field(default_factory=Disk)
+    disk: DiskConfig = field(default_factory=DiskConfig)
     faults: Mapping[str, int] = field(default_factory=dict)
     fault_lasts_s: tuple[float, float] = (5.0, 60.0)
     adversaries: Mapping[str, int] = field(default_factory=dict)
@@ -272,7 +272,7 @@ class Scenario:
     copies_max: float = 4.0
     """How often an entry may arrive at a node, on average, in the safety phase of this scenario."""
     actions: Mapping[str, int] = field(default_factory=dict)
-    """How often the operator performs each :class:`Action`."""
+    """How often the operator performs each :class:`OperatorAction`."""
     actions_at_once: int = 0
     """How many kinds of action each seed draws; 0 for all. A later action can mask what an earlier one broke."""
     liveness_s: float = 0.0
@@ -284,7 +284,7 @@ class Scenario:
         return sum(zone.readers + zone.tills + zone.gateways for zone in self.zones) + len(self.couriers) + 1
 
 
-def drawn(scenario: Scenario, seed: int) -> Scenario:
+def sample_scenario(scenario: Scenario, seed: int) -> Scenario:
     """The scenario as this seed plays it: with the adversaries and operator actions that it draws."""
     return replace(
         scenario,
@@ -321,12 +321,12 @@ def parse_scenario(text: str) -> Scenario:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise BadScenario(f"this is not TOML: {error}") from error
-    scenario = _build(Scenario, table, "")
-    check(scenario)
+    scenario = _parse_table(Scenario, table, "")
+    validate_scenario(scenario)
     return scenario
 
 
-def check(scenario: Scenario) -> None:
+def validate_scenario(scenario: Scenario) -> None:
     """Raise :class:`BadScenario` where a value is out of range or names something that is not there."""
     names = [zone.name for zone in scenario.zones]
     if not names or len(set(names)) != len(names):
@@ -354,7 +354,7 @@ def check(scenario: Scenario) -> None:
 
 
 def _check_actions(scenario: Scenario) -> None:
-    _check_kinds("action", scenario.actions, [action.value for action in Action])
+    _check_kinds("action", scenario.actions, [action.value for action in OperatorAction])
     if scenario.liveness_s and not any(zone.gateways for zone in scenario.zones):
         raise BadScenario("liveness_s needs a gateway in some zone: without one no sale settles")
     for action in LEDGER_ACTIONS:
@@ -370,7 +370,7 @@ def _check_name(what: str, name: str, chars_max: int) -> None:
         raise BadScenario(f"{what} is plain text of 1 to {chars_max} characters, not {name!r}")
 
 
-def _check_courier(courier: Courier, zones: list[str]) -> None:
+def _check_courier(courier: CourierConfig, zones: list[str]) -> None:
     for stop in courier.route:
         if stop not in zones:
             raise BadScenario(f"a courier walks to {stop!r}, but the zones are {', '.join(zones)}")
@@ -380,7 +380,7 @@ def _check_courier(courier: Courier, zones: list[str]) -> None:
         raise BadScenario("a courier's dwell_s and walk_s are more than nothing")
 
 
-def _check_phones(phones: Phones, zones: list[str]) -> None:
+def _check_phones(phones: PhonesConfig, zones: list[str]) -> None:
     if phones.count > PHONES_MAX:
         raise BadScenario(f"at most {PHONES_MAX} phones walk, not {phones.count}")
     if phones.count and len(zones) < 2:
@@ -390,7 +390,7 @@ def _check_phones(phones: Phones, zones: list[str]) -> None:
 def _check_values(scenario: Scenario) -> None:
     """Shares are from 0 to 1; what is divided by, or waited for again and again, is more than nothing."""
     people = scenario.people
-    shares = {f"people.{name}": getattr(people, name) for name in SHARES}
+    shares = {f"people.{name}": getattr(people, name) for name in PROBABILITY_FIELDS}
     shares["real_signatures"] = scenario.real_signatures
     shares |= {"phones.killed": scenario.phones.killed, "phones.emptied": scenario.phones.emptied}
     if len(people.by_hour) not in {0, 24}:
@@ -427,7 +427,7 @@ def _check_kinds(what: str, asked: Mapping[str, int], known: list[str]) -> None:
             raise BadScenario(f"{what} {name!r} happens a whole number of times, not {count!r}")
 
 
-def _build(kind: type[_T], table: Mapping[str, object], where: str) -> _T:
+def _parse_table(kind: type[_T], table: Mapping[str, object], where: str) -> _T:
     """A dataclass from a TOML table; every key must be a field, every value of its type."""
     assert is_dataclass(kind)
     hints = get_type_hints(kind)
@@ -438,19 +438,19 @@ def _build(kind: type[_T], table: Mapping[str, object], where: str) -> _T:
             close = difflib.get_close_matches(key, known, n=1)
             meant = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(known)}"
             raise BadScenario(f"{where}{key} is not known; {meant}")
-        values[key] = _value(hints[key], value, f"{where}{key}")
+        values[key] = _parse_value(hints[key], value, f"{where}{key}")
     for name, one in known.items():
         if name not in values and one.default is MISSING and one.default_factory is MISSING:
             raise BadScenario(f"{where}{name} is missing")
     return kind(**values)
 
 
-def _value(hint: object, value: object, where: str) -> object:
+def _parse_value(hint: object, value: object, where: str) -> object:
     origin, arguments = get_origin(hint), get_args(hint)
     if is_dataclass(hint) and isinstance(hint, type):
         if not isinstance(value, dict):
             raise BadScenario(f"{where} is a table: [{where}]")
-        return _build(hint, value, f"{where}.")
+        return _parse_table(hint, value, f"{where}.")
     if origin is tuple:
         if not isinstance(value, list):
             raise BadScenario(f"{where} is a list, not {value!r}")
@@ -461,17 +461,17 @@ def _value(hint: object, value: object, where: str) -> object:
                 raise BadScenario(f"{where} goes from least to most, not {value!r}")
         kinds = arguments[:-1] * len(value) if arguments[-1] is Ellipsis else arguments
         items = enumerate(zip(kinds, value, strict=True))
-        return tuple(_value(kind, one, f"{where}[{at}]") for at, (kind, one) in items)
+        return tuple(_parse_value(kind, one, f"{where}[{at}]") for at, (kind, one) in items)
     if origin in {Union, UnionType}:
-        return _value(arguments[0], value, where)
+        return _parse_value(arguments[0], value, where)
     if origin is not None:  # a mapping of counts; checked by name
         if not isinstance(value, dict):
             raise BadScenario(f"{where} is a table: [{where}]")
         return dict(value)
-    return _scalar(hint, value, where)
+    return _parse_scalar(hint, value, where)
 
 
-def _scalar(hint: object, value: object, where: str) -> object:
+def _parse_scalar(hint: object, value: object, where: str) -> object:
     if hint is float and type(value) in {int, float}:
         number = float(value)  # type: ignore[arg-type]
         if not 0 <= number < 1e9:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import trio
 
 
-class Crowd:
+class ConnectionLimit:
     """Connections of one kind."""
 
     def __init__(self, most: int) -> None:
@@ -17,7 +17,7 @@ class Crowd:
         self._scopes: deque[trio.CancelScope] = deque()
 
     @contextmanager
-    def joined(self, seconds: float) -> Iterator[trio.CancelScope]:
+    def slot(self, seconds: float) -> Iterator[trio.CancelScope]:
         """Be one of them for so long; `trio.TooSlowError` once that is over, or one too many came."""
         if len(self._scopes) >= self._most:
             self._scopes[0].cancel()

@@ -63,13 +63,13 @@ class Response:
 
 
 @dataclass(frozen=True, slots=True)
-class Switch:
+class ProtocolSwitch:
     """From here on the connection speaks another protocol: `speak` is given what came behind the request."""
 
-    speak: Callable[[bytes], Awaitable[None]]
+    run: Callable[[bytes], Awaitable[None]]
 
 
-Handler = Callable[[Request], Awaitable[Response | Switch]]
+Handler = Callable[[Request], Awaitable[Response | ProtocolSwitch]]
 Reserve = Callable[[int], AbstractAsyncContextManager[object]]
 
 
@@ -84,15 +84,15 @@ async def serve_connection(
     """Answer requests on one connection until it ends, is idle for too long, or breaks a rule.
 
     `refuse` makes the response to what never became a request. To be called inside
-    `mesh.shell.net.connection.OneConnection`.
+    `mesh.shell.net.connection.ConnectionGuard`.
     Where the connection is to speak another protocol, this returns what speaks it.
     `reserve` is entered with the size of each request body before it is read, and exited when `handle` has returned.
     """
     connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HTTP_HEAD_BYTES_MAX)
     while True:
         goes_on = await _serve_one(stream, connection, handle, refuse, body_bytes_max, reserve)
-        if isinstance(goes_on, Switch):
-            return partial(goes_on.speak, connection.trailing_data[0])
+        if isinstance(goes_on, ProtocolSwitch):
+            return partial(goes_on.run, connection.trailing_data[0])
         if not goes_on:
             return None
         connection.start_next_cycle()
@@ -105,7 +105,7 @@ async def _serve_one(
     refuse: Callable[[int, str], Response],
     body_bytes_max: int,
     reserve: Reserve,
-) -> bool | Switch:
+) -> bool | ProtocolSwitch:
     """One request and its response; True if another may follow."""
     with_body = True
     try:
@@ -118,9 +118,9 @@ async def _serve_one(
             with trio.fail_after(HTTP_SILENCE_S_MAX) as patience:
                 body = await _read_body(stream, connection, head, body_bytes_max, patience)
             began = trio.current_time()
-            response = await handle(_request(head, body))
+            response = await handle(_make_request(head, body))
             del body  # Its reservation ends here, and a slow client may take long to accept the response.
-        if isinstance(response, Switch):
+        if isinstance(response, ProtocolSwitch):
             return response
         response = replace(response, busy_s=trio.current_time() - began)
     except TooLarge as error:
@@ -144,7 +144,7 @@ def _body_bytes(head: h11.Request, body_bytes_max: int) -> int:
     return body_bytes_max if b"transfer-encoding" in headers else int(headers.get(b"content-length", 0))
 
 
-def _request(head: h11.Request, body: bytes) -> Request:
+def _make_request(head: h11.Request, body: bytes) -> Request:
     """HEAD asks for what GET would answer; only the body is left out (RFC 9110, 9.3.2)."""
     try:
         url = urlsplit(head.target.decode("ascii"))
@@ -194,7 +194,7 @@ async def _send_request(stream: trio.abc.Stream, data: bytes, sent: trio.Event, 
     except (trio.BrokenResourceError, trio.ClosedResourceError):
         return  # What the other end had to say about it is for the reader to find.
     # The end of it may still be in this machine's buffers, and then the service has to book it.
-    _wait_until(patience, HTTP_REQUEST_S_MAX)
+    _extend_deadline(patience, HTTP_REQUEST_S_MAX)
     sent.set()
 
 
@@ -202,10 +202,10 @@ async def _send(stream: trio.abc.Stream, data: bytes, patience: trio.CancelScope
     view = memoryview(data)
     for at in range(0, len(data), _SEND_BYTES):
         await stream.send_all(view[at : at + _SEND_BYTES])
-        _wait_until(patience, HTTP_SILENCE_S_MAX)
+        _extend_deadline(patience, HTTP_SILENCE_S_MAX)
 
 
-def _wait_until(patience: trio.CancelScope, seconds: float) -> None:
+def _extend_deadline(patience: trio.CancelScope, seconds: float) -> None:
     """There was a sign of life: wait for so long from now on, or for as long as was to be waited anyway."""
     patience.deadline = max(patience.deadline, trio.current_time() + seconds)
 
@@ -224,11 +224,11 @@ async def _read_response(
         _, is_closed = connection.trailing_data
         raise BadHttp("it broke off" if is_closed else f"its answer is not HTTP: {error}") from error
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
-    busy_s = _busy_s(headers.get("server-timing", ""))
+    busy_s = _parse_server_timing(headers.get("server-timing", ""))
     return Response(head.status_code, headers.get("content-type", ""), body, busy_s=busy_s, headers=headers)
 
 
-def _busy_s(server_timing: str) -> float:
+def _parse_server_timing(server_timing: str) -> float:
     """Seconds from a header as :func:`_send_response` writes it (W3C Server Timing); 0 where it says nothing."""
     _, _, milliseconds = server_timing.partition("total;dur=")
     return int(milliseconds) / 1000 if milliseconds.isascii() and milliseconds.isdecimal() else 0.0
@@ -263,7 +263,7 @@ async def _read_body(
     while True:
         match await _next_event(stream, connection, _RECEIVE_BYTES):
             case h11.Data(data=data):
-                _wait_until(patience, HTTP_SILENCE_S_MAX)
+                _extend_deadline(patience, HTTP_SILENCE_S_MAX)
                 body += data
                 if len(body) > body_bytes_max:
                     raise TooLarge(f"a body of more than the {body_bytes_max} bytes that are allowed")

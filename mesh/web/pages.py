@@ -12,21 +12,21 @@ from typing import Final
 
 from mesh.web.http import Response
 
-_CONTENT: Final = (
+_CONTENT_SECURITY_POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
     "form-action 'none'; frame-ancestors 'none'"
 )
-HEADERS: Final[Mapping[str, str]] = {
-    "content-security-policy": _CONTENT,
+PAGE_HEADERS: Final[Mapping[str, str]] = {
+    "content-security-policy": _CONTENT_SECURITY_POLICY,
     "cross-origin-resource-policy": "same-origin",
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
     "cache-control": "no-store",
 }
-_TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
+_CONTENT_TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 
 
-LOOK: Final = {"/look.css": "look.css"}
+STYLESHEET: Final = {"/look.css": "look.css"}
 """The look of all pages, in this package."""
 
 
@@ -34,13 +34,13 @@ def load_files(package: str, names: Mapping[str, str]) -> dict[str, Response]:
     """Answers by path, from the names of files in a package by path."""
     found = {}
     for path, name in names.items():
-        content_type = f"{_TYPES[name.rpartition('.')[2]]}; charset=utf-8"
+        content_type = f"{_CONTENT_TYPES[name.rpartition('.')[2]]}; charset=utf-8"
         body = files(package).joinpath(name).read_bytes()
-        found[path] = Response(HTTPStatus.OK, content_type, body, headers=HEADERS)
+        found[path] = Response(HTTPStatus.OK, content_type, body, headers=PAGE_HEADERS)
     return found
 
 
-def refused(status: int, reason: str) -> Response:
+def error_response(status: int, reason: str) -> Response:
     """No, and why, in words for a person."""
     allow = "GET" if status == HTTPStatus.METHOD_NOT_ALLOWED else ""
-    return Response(status, "text/plain; charset=utf-8", f"Refused: {reason}.\n".encode(), allow, headers=HEADERS)
+    return Response(status, "text/plain; charset=utf-8", f"Refused: {reason}.\n".encode(), allow, headers=PAGE_HEADERS)

@@ -7,7 +7,7 @@ value, all in ASCII. This asks for EUR 6.50, once the spaces are taken out::
 
 Nothing frames a message and nothing in it says where it ends. So an answer is whole when both of these hold:
 
-1. It ends with a whole field, and `AE` is among its fields: :attr:`MessageReader.may_be_whole`.
+1. It ends with a whole field, and `AE` is among its fields: :attr:`MessageReader.may_be_complete`.
 2. Nothing follows: the terminal has closed the connection, or has been silent for `CARD_TERMINAL_PAUSE_S`.
 
 The first alone would end too early where a network cuts an answer between two fields. The second alone would take a
@@ -26,7 +26,7 @@ from mesh.errors import LocalError, PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_TERMINAL_MESSAGE_BYTES_MAX, CARD_TERMINAL_TILLS_MAX
 
 _TAG_BYTES: Final = 2
-_HEAD_BYTES: Final = 5
+_HEADER_BYTES: Final = 5
 """Tag and length."""
 
 
@@ -47,7 +47,7 @@ class Tag(StrEnum):
     AUTHORISATION = "AC"
 
 
-class Status(StrEnum):
+class PaymentStatus(StrEnum):
     """Values of `AE`."""
 
     DONE = "10"
@@ -55,12 +55,12 @@ class Status(StrEnum):
     UNDER_WAY = "11"
 
 
-class BadMessage(PeerError):
+class BadCaisseMessage(PeerError):
     """What came is no message of Caisse-AP. The text names the cause, but no value: that may be a card number."""
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class PaymentRequest:
     """Take an amount from a card, or give it back."""
 
     amount_minor: int
@@ -68,7 +68,7 @@ class Request:
     currency: str
     """Its number in ISO 4217, three digits."""
     till: int = 1
-    gives_back: bool = False
+    is_refund: bool = False
 
     def fields(self) -> dict[str, str]:
         """By their tags, in the order in which they are sent; `LocalError` where the protocol has no room for them."""
@@ -82,7 +82,7 @@ class Request:
             Tag.TILL: f"{self.till:02d}",
             Tag.CURRENCY: self.currency,
             Tag.PART: "0",
-            Tag.ACTION: "1" if self.gives_back else "0",
+            Tag.ACTION: "1" if self.is_refund else "0",
             Tag.AMOUNT: f"{self.amount_minor:02d}",
         }
 
@@ -98,44 +98,44 @@ class MessageReader:
     def __init__(self) -> None:
         self.fields: dict[str, str] = {}
         """Those that are complete, by their tags."""
-        self._begun = b""
+        self._buffer = b""
         """Of the next field."""
         self._bytes = 0
 
     @property
-    def may_be_whole(self) -> bool:
+    def may_be_complete(self) -> bool:
         """Whether an answer may end here; see this module's text for what else it takes."""
-        return Tag.STATUS in self.fields and not self._begun
+        return Tag.STATUS in self.fields and not self._buffer
 
     def feed(self, data: bytes) -> None:
-        """Take the next piece, of any length. After a :class:`BadMessage` the rest means nothing."""
+        """Take the next piece, of any length. After a :class:`BadCaisseMessage` the rest means nothing."""
         self._bytes += len(data)
         if self._bytes > CARD_TERMINAL_MESSAGE_BYTES_MAX:
-            raise BadMessage(f"it is longer than {CARD_TERMINAL_MESSAGE_BYTES_MAX} bytes")
-        self._begun += data
-        while len(self._begun) >= _HEAD_BYTES:
-            tag, value_bytes = self._head()
-            end = _HEAD_BYTES + value_bytes
-            if len(self._begun) < end:
+            raise BadCaisseMessage(f"it is longer than {CARD_TERMINAL_MESSAGE_BYTES_MAX} bytes")
+        self._buffer += data
+        while len(self._buffer) >= _HEADER_BYTES:
+            tag, value_bytes = self._parse_header()
+            end = _HEADER_BYTES + value_bytes
+            if len(self._buffer) < end:
                 return
-            self.fields[tag] = _text(self._begun[_HEAD_BYTES:end], f"the value of {tag}")
-            self._begun = self._begun[end:]
+            self.fields[tag] = _decode_ascii(self._buffer[_HEADER_BYTES:end], f"the value of {tag}")
+            self._buffer = self._buffer[end:]
 
-    def _head(self) -> tuple[str, int]:
+    def _parse_header(self) -> tuple[str, int]:
         """Tag and length of the field that begins here."""
-        tag = _text(self._begun[:_TAG_BYTES], "a tag")
-        length = self._begun[_TAG_BYTES:_HEAD_BYTES]
+        tag = _decode_ascii(self._buffer[:_TAG_BYTES], "a tag")
+        length = self._buffer[_TAG_BYTES:_HEADER_BYTES]
         if not self.fields and tag != Tag.VERSION:
-            raise BadMessage(f"it begins with {tag!r} and not with {Tag.VERSION}, so it is not Caisse-AP")
+            raise BadCaisseMessage(f"it begins with {tag!r} and not with {Tag.VERSION}, so it is not Caisse-AP")
         if tag in self.fields:
-            raise BadMessage(f"{tag} is there twice")
+            raise BadCaisseMessage(f"{tag} is there twice")
         if not length.isdigit():
-            raise BadMessage(f"the length of {tag} is not a number")
+            raise BadCaisseMessage(f"the length of {tag} is not a number")
         return tag, int(length)
 
 
-def _text(data: bytes, what: str) -> str:
+def _decode_ascii(data: bytes, what: str) -> str:
     text = data.decode("ascii", "replace")
     if not (text.isascii() and text.isprintable()):
-        raise BadMessage(f"{what} has characters that are not printable ASCII")
+        raise BadCaisseMessage(f"{what} has characters that are not printable ASCII")
     return text

@@ -24,7 +24,14 @@ from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_DIAL_S_MAX, CARD_TERMINAL_PAUSE_S
 from mesh.shell.net.network import Endpoint
-from reader.bank_cards.caisse_ap import BadMessage, MessageReader, Request, Status, Tag, encode_message
+from reader.bank_cards.caisse_ap import (
+    BadCaisseMessage,
+    MessageReader,
+    PaymentRequest,
+    PaymentStatus,
+    Tag,
+    encode_message,
+)
 
 _RECEIVE_BYTES: Final = 1024
 _DECIMALS: Final = 2
@@ -34,9 +41,9 @@ _CARD_DIGITS_KEPT: Final = 4
 """Of a card number, the last ones, however many the terminal shows."""
 _AUTHORISATION: Final = re.compile(r"[0-9A-Za-z]{1,10}")
 """Shorter than any card number, so that none can stand in its place."""
-_SAID_AGAIN: Final = (Tag.ACTION, Tag.CURRENCY, Tag.TILL)
+_ECHOED_TAGS: Final = (Tag.ACTION, Tag.CURRENCY, Tag.TILL)
 """What the terminal repeats of the request when it is done, besides the amount."""
-_NOT_DONE: Final = {
+_DECLINE_REASONS: Final = {
     "04": "the card was refused",
     "05": "the terminal may not take this card",
     "06": "it was given up at the terminal",
@@ -52,7 +59,7 @@ _AUTHORISED: Final = frozenset({"01", "02", "03"})
 """Values of `AF` for what was authorised after all: by the bank, by telephone, or by force."""
 
 
-class Outcome(Enum):
+class TerminalOutcome(Enum):
     """What became of the money."""
 
     PAID = "paid"
@@ -63,13 +70,13 @@ class Outcome(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class TerminalResponse:
     """What came of one request."""
 
-    outcome: Outcome
+    outcome: TerminalOutcome
     reference: bytes = b""
     """Of PAID: masked card number, a space, authorisation number. ASCII; empty where the terminal left one out."""
-    why: str = ""
+    reason: str = ""
     """For staff. Of DECLINED it can stand behind "The card was not charged: "; of UNKNOWN it ends with a question."""
 
 
@@ -80,7 +87,7 @@ class CardTerminal:
         self._address = address
         self._till = till
 
-    async def take(self, amount_minor: int, currency: Currency, *, gives_back: bool = False) -> Answer:
+    async def charge(self, amount_minor: int, currency: Currency, *, gives_back: bool = False) -> TerminalResponse:
         """Ask for an amount, or give it back, and wait until the terminal is done: for minutes, where a guest is slow.
 
         Raises nothing but cancellation. The terminal does not notice that one: treat a cancelled request as UNKNOWN.
@@ -93,7 +100,7 @@ class CardTerminal:
                 f"card terminals take amounts with two decimals, and {currency.code} has {currency.exponent}"
             )
         try:
-            asked = Request(amount_minor, number, self._till, gives_back).fields()
+            asked = PaymentRequest(amount_minor, number, self._till, gives_back).fields()
             with trio.fail_after(CARD_TERMINAL_DIAL_S_MAX):
                 stream = await trio.open_tcp_stream(self._address.host, self._address.port)
         except LocalError as error:
@@ -101,38 +108,38 @@ class CardTerminal:
         except (OSError, ValueError, trio.TooSlowError):  # ValueError: no host can have this name.
             return _declined(f"the card terminal at {self._address} does not answer: is it on, and on this network?")
         try:
-            return await ask(stream, asked, currency)
+            return await send_request(stream, asked, currency)
         finally:
             # Shielded: a cancellation that comes now must not take a clear answer away.
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
 
 
-async def ask(stream: trio.abc.Stream, asked: Mapping[str, str], currency: Currency) -> Answer:
+async def send_request(stream: trio.abc.Stream, asked: Mapping[str, str], currency: Currency) -> TerminalResponse:
     """Send a request with these fields, once, and say what the answer means. The stream stays open."""
     message = MessageReader()
     trouble = f"the card terminal has not answered for {CARD_TERMINAL_ANSWER_S_MAX:.0f} s"
     try:
         with trio.move_on_after(CARD_TERMINAL_ANSWER_S_MAX):
             await stream.send_all(encode_message(asked))
-            while data := await _next_piece(stream, message):
+            while data := await _receive_chunk(stream, message):
                 message.feed(data)
             trouble = "the card terminal hung up before it had answered"
     except trio.BrokenResourceError:
         trouble = "the connection to the card terminal was lost"
-    except BadMessage as error:
+    except BadCaisseMessage as error:
         return _unknown(f"the answer of the card terminal cannot be read ({error})")
-    return _judged(asked, message.fields, currency) if message.may_be_whole else _unknown(trouble)
+    return _interpret_response(asked, message.fields, currency) if message.may_be_complete else _unknown(trouble)
 
 
-async def _next_piece(stream: trio.abc.Stream, message: MessageReader) -> bytes:
+async def _receive_chunk(stream: trio.abc.Stream, message: MessageReader) -> bytes:
     """The next bytes of an answer; none at its end."""
-    with trio.move_on_after(CARD_TERMINAL_PAUSE_S if message.may_be_whole else math.inf):
+    with trio.move_on_after(CARD_TERMINAL_PAUSE_S if message.may_be_complete else math.inf):
         return bytes(await stream.receive_some(_RECEIVE_BYTES))
     return b""
 
 
-def _judged(asked: Mapping[str, str], said: Mapping[str, str], currency: Currency) -> Answer:
+def _interpret_response(asked: Mapping[str, str], said: Mapping[str, str], currency: Currency) -> TerminalResponse:
     """What a whole answer means for the money."""
     wanted, named = int(asked[Tag.AMOUNT]), said.get(Tag.AMOUNT, "")
     amount = int(named) if named.isdecimal() else 0
@@ -141,25 +148,28 @@ def _judged(asked: Mapping[str, str], said: Mapping[str, str], currency: Currenc
     cause = said.get(Tag.CAUSE, "")
     match said[Tag.STATUS]:
         # Where somebody pressed the red button, a terminal says that the amount is 0, and may repeat nothing else.
-        case Status.NOT_DONE if cause not in _AUTHORISED:
-            return _declined(_NOT_DONE.get(cause, "the terminal did not say why"))
-        case Status.DONE if amount and cause not in _NOT_DONE and all(said.get(t) == asked[t] for t in _SAID_AGAIN):
-            return Answer(Outcome.PAID, _reference(said))
+        case PaymentStatus.NOT_DONE if cause not in _AUTHORISED:
+            return _declined(_DECLINE_REASONS.get(cause, "the terminal did not say why"))
+        case PaymentStatus.DONE if (
+            amount and cause not in _DECLINE_REASONS and all(said.get(t) == asked[t] for t in _ECHOED_TAGS)
+        ):
+            return TerminalResponse(TerminalOutcome.PAID, _masked_reference(said))
         case _:
             return _unknown("the answer of the card terminal is not clear")
 
 
-def _reference(said: Mapping[str, str]) -> bytes:
-    """For :attr:`Answer.reference`. A terminal that shows a whole card number is not believed: it is masked here."""
+def _masked_reference(said: Mapping[str, str]) -> bytes:
+    """For :attr:`TerminalResponse.reference`. A terminal that shows a whole card number is not believed: it is masked
+    here."""
     card = re.sub(r"[^0-9]", "*", said.get(Tag.CARD, "").strip())[-_CARD_CHARS_MAX:]
     masked = "*" * (len(card) - _CARD_DIGITS_KEPT) + card[-_CARD_DIGITS_KEPT:]
     authorisation = said.get(Tag.AUTHORISATION, "").strip()
     return f"{masked} {authorisation if _AUTHORISATION.fullmatch(authorisation) else ''}".encode("ascii")
 
 
-def _declined(why: str) -> Answer:
-    return Answer(Outcome.DECLINED, why=why)
+def _declined(why: str) -> TerminalResponse:
+    return TerminalResponse(TerminalOutcome.DECLINED, reason=why)
 
 
-def _unknown(why: str) -> Answer:
-    return Answer(Outcome.UNKNOWN, why=f"{why}: what does the terminal show?")
+def _unknown(why: str) -> TerminalResponse:
+    return TerminalResponse(TerminalOutcome.UNKNOWN, reason=f"{why}: what does the terminal show?")

@@ -1,6 +1,7 @@
 """A wristband over nfcpy's `udp:` device, with a real chip's time (reader.chips.timing), and the ways it goes wrong.
 
-What a chip answers to a command is pure (:func:`activated`). ISO-DEP chips have :class:`BlockLink` under it (ISO/IEC
+What a chip answers to a command is pure (:func:`activate_chip`). ISO-DEP chips have :class:`BlockLink` under it
+(ISO/IEC
 14443-4 blocks, the card's side, pure). :class:`Emulator` waits as air and
 memory would, keeps the image file, and can be pulled away in the middle of a write. A write is programmed block by
 block and the file follows each block, so `kill -9` tears it truly.
@@ -68,7 +69,7 @@ class PulledAway(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class ChipPace:
     """How much of a chip's time is really waited for."""
 
     is_real: bool = True
@@ -76,12 +77,12 @@ class Pace:
     """To program one block (16 bytes, or a page of 4), whatever the chip's table says."""
 
 
-REAL_CHIP: Final = Pace()
-NO_WAITING: Final = Pace(is_real=False)
+REAL_CHIP: Final = ChipPace()
+NO_WAITING: Final = ChipPace(is_real=False)
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ChipResponse:
     """What the applet says, and what it programs before it says so."""
 
     data: bytes
@@ -96,30 +97,30 @@ class Applet:
         self._serial = serial
         self._selected = False
 
-    def answer(self, command: bytes, memory: bytes) -> Answer:
+    def answer(self, command: bytes, memory: bytes) -> ChipResponse:
         """Judge one command against the memory as it is; whatever the bytes are, there is an answer."""
         if len(command) < 5 or command[0] != 0:
-            return Answer(WRONG_LENGTH)
+            return ChipResponse(WRONG_LENGTH)
         offset, length = int.from_bytes(command[2:4], "big"), command[4]
         match command[1]:
             case ins if ins == INS_SELECT:
                 self._selected = command[5 : 5 + length] == AID
-                return Answer(self._serial + STATUS_OK if self._selected else NOT_FOUND)
+                return ChipResponse(self._serial + STATUS_OK if self._selected else NOT_FOUND)
             case ins if ins not in {INS_READ_BINARY, INS_UPDATE_BINARY}:
-                return Answer(NO_SUCH_COMMAND)
+                return ChipResponse(NO_SUCH_COMMAND)
             case _ if not self._selected:
-                return Answer(NOT_SELECTED)
+                return ChipResponse(NOT_SELECTED)
             case _ if offset + length > FILE_BYTES:
-                return Answer(OUT_OF_FILE)
+                return ChipResponse(OUT_OF_FILE)
             case ins if ins == INS_READ_BINARY:
-                return Answer(memory[offset : offset + length] + STATUS_OK)
+                return ChipResponse(memory[offset : offset + length] + STATUS_OK)
             case _ if len(command) != 5 + length:
-                return Answer(WRONG_LENGTH)
+                return ChipResponse(WRONG_LENGTH)
             case _:
-                return Answer(STATUS_OK, offset, command[5:])
+                return ChipResponse(STATUS_OK, offset, command[5:])
 
 
-def activated(image: CardImage) -> Callable[[bytes, bytes], Answer]:
+def activate_chip(image: CardImage) -> Callable[[bytes, bytes], ChipResponse]:
     """What the wristband's chip answers to a command and its memory, from this activation on."""
     match image.chip:
         case Chip.ISO_DEP:
@@ -128,7 +129,7 @@ def activated(image: CardImage) -> Callable[[bytes, bytes], Answer]:
             chip: Ntag424 | PagedChip = Ntag424()
         case small:
             chip = PagedChip(timing.LAYOUTS[small])
-    return lambda command, memory: Answer(*chip.answer(command, memory))
+    return lambda command, memory: ChipResponse(*chip.answer(command, memory))
 
 
 @dataclass(slots=True)
@@ -148,14 +149,14 @@ class BlockLink:
             self._number = control & 1
             self._received += block[1:]
             if control & 0x10:
-                return self._say(bytes([0xA2 | self._number])), None
+                return self._remember(bytes([0xA2 | self._number])), None
             command, self._received = self._received, b""
             return None, command
         if control & 0xF6 == 0xB2:  # R(NAK): the last answer got lost, or the last command did
             return (self._last if control & 1 == self._number else bytes([0xA2 | self._number])), None
         if control & 0xF6 == 0xA2 and self._to_send:
             self._number = control & 1
-            return self._next(), None
+            return self._next_block(), None
         if control & 0xF7 == 0xC2:
             return b"\xc2", None
         return None, None
@@ -163,13 +164,13 @@ class BlockLink:
     def answer(self, data: bytes) -> bytes:
         """The first block of an answer to the whole command."""
         self._to_send = data
-        return self._next()
+        return self._next_block()
 
-    def _next(self) -> bytes:
+    def _next_block(self) -> bytes:
         part, self._to_send = self._to_send[: self.payload], self._to_send[self.payload :]
-        return self._say(bytes([(0x12 if self._to_send else 0x02) | self._number]) + part)
+        return self._remember(bytes([(0x12 if self._to_send else 0x02) | self._number]) + part)
 
-    def _say(self, block: bytes) -> bytes:
+    def _remember(self, block: bytes) -> bytes:
         self._last = block
         return block
 
@@ -180,7 +181,7 @@ class Emulator:
 
     path: Path
     port: int
-    pace: Pace = REAL_CHIP
+    pace: ChipPace = REAL_CHIP
     tear_after_bytes: int | None = None
     """Be pulled away once this many bytes of what is written next are programmed."""
     report: Callable[[str, int], None] = lambda name, count: None
@@ -209,9 +210,9 @@ class Emulator:
                 if target is None:
                     continue
                 if has_pages and target.tt2_cmd is not None:
-                    self._type_2(bytes(target.tt2_cmd))
+                    self._serve_type_2(bytes(target.tt2_cmd))
                 elif not has_pages and target.tt4_cmd is not None:
-                    self._iso_dep()
+                    self._serve_iso_dep()
         finally:
             self._frontend.close()
 
@@ -219,9 +220,9 @@ class Emulator:
         """Make :meth:`run` return within half a second; may be called from another thread."""
         self._stopped = True
 
-    def _iso_dep(self) -> None:
+    def _serve_iso_dep(self) -> None:
         """Serve one reader from its RATS until its field is gone."""
-        chip, ask = self._image.chip, activated(self._image)
+        chip, ask = self._image.chip, activate_chip(self._image)
         link = BlockLink(timing.FRAME_BYTES[chip] - timing.FRAME_HEAD_BYTES)
         self._wait(timing.activation(chip).air_us)
         reply: bytes | None = ANSWERS_TO_SELECT[chip]
@@ -233,16 +234,16 @@ class Emulator:
             if command is not None:
                 answer = ask(command, self._image.memory)
                 if answer.program:
-                    if not self._has_time(answer.program):
+                    if not self._extend_waiting_time(answer.program):
                         return
                     self._program(answer)
                 reply = link.answer(answer.data)
                 if answer.data[-2:] == STATUS_OK:
                     self._wait(timing.command(chip, command).air_us)
 
-    def _type_2(self, received: bytes | None) -> None:
+    def _serve_type_2(self, received: bytes | None) -> None:
         """Serve one reader from its first command until its field is gone, or it was told no."""
-        layout, ask = timing.LAYOUTS[self._image.chip], activated(self._image)
+        layout, ask = timing.LAYOUTS[self._image.chip], activate_chip(self._image)
         self._wait(timing.activation(self._image.chip).air_us)
         while received is not None and not self._stopped:
             answer = ask(received, self._image.memory)
@@ -269,7 +270,7 @@ class Emulator:
             return bytes(received)
         return None
 
-    def _has_time(self, program: bytes) -> bool:
+    def _extend_waiting_time(self, program: bytes) -> bool:
         """Ask the reader for time first if programming takes long; `False` when the field is gone."""
         needed_s = 1.5 * math.ceil(len(program) / timing.block_bytes(self._image.chip)) * self._block_us / 1e6
         if needed_s <= FRAME_WAITING_S:
@@ -277,7 +278,7 @@ class Emulator:
         multiplier = min(math.ceil(needed_s / FRAME_WAITING_S), WAIT_MULTIPLIER_MAX)
         return self._exchange(bytes([0xF2, multiplier])) is not None
 
-    def _program(self, answer: Answer, *, is_whole: bool = True) -> None:
+    def _program(self, answer: ChipResponse, *, is_whole: bool = True) -> None:
         """Program block by block, or raise :class:`PulledAway`. `is_whole`: with this, one record is written."""
         self._before = self._image.memory if self._before is None else self._before
         self.report("programming", len(answer.program))

@@ -15,7 +15,13 @@ from typing import Final
 
 from mesh.core.codec import decode_array, encode
 from mesh.entries.packed_record import expand
-from mesh.entries.wristband_record import RECORD_BYTES, SEALED_BYTES, BadCardRecord, CardRecord, decode_record
+from mesh.entries.wristband_record import (
+    RECORD_BYTES,
+    SIGNED_RECORD_BYTES,
+    BadWristbandRecord,
+    WristbandRecord,
+    decode_record,
+)
 from mesh.errors import LocalError, PeerError
 from mesh.limits import CARD_IMAGE_BYTES_MAX, CARD_IMAGE_HISTORY_MAX
 from reader.chips.iso_dep import FILE_BYTES, NDEF_BYTES, SERIAL_BYTES, SLOTS
@@ -33,7 +39,7 @@ NDEF_SIZES: Final = {Chip.NTAG213: 0x12, Chip.NTAG215: 0x3E, Chip.NTAG216: 0x6D}
 """What the capability container says (NXP, NTAG213/215/216, rev. 3.2, 8.5.6), in units of 8 bytes."""
 NO_CARD: Final = bytes(8)
 NO_EVENT: Final = bytes(4)
-_CHIPS: Final = {
+_CHIP_BY_MEMORY_SIZE: Final = {
     FILE_BYTES: Chip.ISO_DEP,
     NDEF_BYTES: Chip.NTAG424,
     **{(of.last + 1) * PAGE_BYTES: chip for chip, of in LAYOUTS.items()},
@@ -57,7 +63,7 @@ class CardImage:
 
     @property
     def chip(self) -> Chip:
-        return _CHIPS[len(self.memory)]
+        return _CHIP_BY_MEMORY_SIZE[len(self.memory)]
 
     def programmed(self, offset: int, data: bytes) -> CardImage:
         """The image with some bytes programmed."""
@@ -81,20 +87,20 @@ class CardImage:
 
 def sealed_slots(memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT) -> tuple[bytes, ...]:
     """Both slots as a reader sees them that knows card and event: small chips do not hold these."""
-    layout = LAYOUTS.get(_CHIPS[len(memory)])
+    layout = LAYOUTS.get(_CHIP_BY_MEMORY_SIZE[len(memory)])
     if layout is None:
         first = len(memory) - FILE_BYTES
-        return tuple(memory[first + index * SEALED_BYTES :][:SEALED_BYTES] for index in range(SLOTS))
+        return tuple(memory[first + index * SIGNED_RECORD_BYTES :][:SIGNED_RECORD_BYTES] for index in range(SLOTS))
     return tuple(expand(slot, card, event) for slot in slots_of(layout, memory))
 
 
-def slot_records(memory: bytes) -> tuple[CardRecord | None, ...]:
+def slot_records(memory: bytes) -> tuple[WristbandRecord | None, ...]:
     """The records in the slots, as far as they parse; their seals are not checked here."""
-    records: list[CardRecord | None] = []
+    records: list[WristbandRecord | None] = []
     for slot in sealed_slots(memory):
         try:
             records.append(decode_record(slot[:RECORD_BYTES]))
-        except BadCardRecord:
+        except BadWristbandRecord:
             records.append(None)
     return tuple(records)
 
@@ -133,8 +139,12 @@ def load_image(path: Path) -> CardImage:
             earlier = [one for one in history if isinstance(one, bytes) and len(one) == len(memory)]
         case _:
             raise BadImage(f"{path} is not a wristband's image of this version")
-    serial_bytes = SERIAL_BYTES if _CHIPS.get(len(memory)) is Chip.ISO_DEP else 0
-    if len(memory) not in _CHIPS or (len(uid), len(serial), len(earlier)) != (UID_BYTES, serial_bytes, len(history)):
+    serial_bytes = SERIAL_BYTES if _CHIP_BY_MEMORY_SIZE.get(len(memory)) is Chip.ISO_DEP else 0
+    if len(memory) not in _CHIP_BY_MEMORY_SIZE or (len(uid), len(serial), len(earlier)) != (
+        UID_BYTES,
+        serial_bytes,
+        len(history),
+    ):
         raise BadImage(f"{path} is not a wristband's image: a field has the wrong size")
     return CardImage(uid, serial, memory, tuple(earlier))
 

@@ -18,12 +18,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from mesh.entries.wristband_record import SEALED_BYTES
-from reader.chips.profile import CardOfEvent, ChipIdentity, ChipRefused, SealKind
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from reader.chips.profile import ChipIdentity, ChipRefused, SealKind, WristbandContext
 
 AID: Final = b"\xf0TAPMESH"
 SLOTS: Final = 2
-FILE_BYTES: Final = SLOTS * SEALED_BYTES
+FILE_BYTES: Final = SLOTS * SIGNED_RECORD_BYTES
 SERIAL_BYTES: Final = 8
 
 INS_SELECT: Final = 0xA4
@@ -51,7 +51,7 @@ class IsoDepChip:
 
     @property
     def capacity(self) -> int:
-        return SEALED_BYTES
+        return SIGNED_RECORD_BYTES
 
     @property
     def seal_kind(self) -> SealKind:
@@ -68,19 +68,19 @@ class IsoDepChip:
             raise ChipRefused("this chip answers to our name but not as a wristband does")
         return ChipIdentity(self._uid, answer[:SERIAL_BYTES])
 
-    def enter(self, card: CardOfEvent | None) -> None:
+    def enter(self, card: WristbandContext | None) -> None:
         """Nothing to be told: the record says whose it is, and its seal who wrote it."""
 
     def read_slots(self) -> tuple[bytes, bytes]:
         data = self._read(0, FILE_BYTES)
-        return data[:SEALED_BYTES], data[SEALED_BYTES:]
+        return data[:SIGNED_RECORD_BYTES], data[SIGNED_RECORD_BYTES:]
 
     def read_slot(self, index: int) -> bytes:
-        return self._read(index * SEALED_BYTES, SEALED_BYTES)
+        return self._read(index * SIGNED_RECORD_BYTES, SIGNED_RECORD_BYTES)
 
     def write_slot(self, index: int, data: bytes) -> None:
-        assert index in {0, 1} and len(data) == SEALED_BYTES
-        offset = (self._first + index * SEALED_BYTES).to_bytes(2, "big")
+        assert index in {0, 1} and len(data) == SIGNED_RECORD_BYTES
+        offset = (self._first + index * SIGNED_RECORD_BYTES).to_bytes(2, "big")
         self._command(bytes([0x00, INS_UPDATE_BINARY]) + offset + bytes([len(data)]) + data)
 
     def _read(self, offset: int, length: int) -> bytes:
@@ -100,11 +100,11 @@ class IsoDepChip:
 
 def tap_commands(*, is_type_4: bool) -> list[tuple[str, bytes]]:
     """What a tap that charges sends, by stage; `is_type_4` is a chip without our own application."""
-    write = bytes([0x00, INS_UPDATE_BINARY, 0, 0, SEALED_BYTES]) + bytes(SEALED_BYTES)
+    write = bytes([0x00, INS_UPDATE_BINARY, 0, 0, SIGNED_RECORD_BYTES]) + bytes(SIGNED_RECORD_BYTES)
     return [
         ("read", SELECT_COMMAND),
         *([("read", SELECT_TYPE_4), ("read", SELECT_NDEF)] if is_type_4 else []),
         ("read", bytes([0x00, INS_READ_BINARY, 0, 0, FILE_BYTES])),
         ("write", write),
-        ("read_back", bytes([0x00, INS_READ_BINARY, 0, 0, SEALED_BYTES])),
+        ("read_back", bytes([0x00, INS_READ_BINARY, 0, 0, SIGNED_RECORD_BYTES])),
     ]

@@ -22,27 +22,27 @@ LONGEST_LIMIT: Final = 15
 _NO_ANSWER: Final = 0x01
 
 
-class Line:
+class ChipChannel:
     """One activation of one chip; the same exceptions as `ContactlessFrontend.exchange`."""
 
     def __init__(self, frontend: Any, *, is_type_2: bool) -> None:
         self._frontend = frontend
         self._is_type_2 = is_type_2
-        self._set_for_s: float | None = None
+        self._configured_timeout_s: float | None = None
 
     def exchange(self, data: bytearray, timeout: float) -> Any:
         """Send a frame and return the chip's, both without CRC; `timeout` in seconds."""
-        if timeout == self._set_for_s:
+        if timeout == self._configured_timeout_s:
             with self._frontend.lock:
                 device = self._frontend.device
                 if device is not None:
-                    return self._at_once(device, data, timeout)
+                    return self._exchange_directly(device, data, timeout)
         answer = self._frontend.exchange(data, timeout)
         if isinstance(self._frontend.device, nfc.clf.pn53x.Device):
-            self._set_for_s = timeout
+            self._configured_timeout_s = timeout
         return answer
 
-    def _at_once(self, device: Any, data: bytearray, timeout: float) -> Any:
+    def _exchange_directly(self, device: Any, data: bytearray, timeout: float) -> Any:
         """As the end of nfcpy's `pn53x.Device.send_cmd_recv_rsp`."""
         send = device._tt2_send_cmd_recv_rsp if self._is_type_2 else device.chipset.in_communicate_thru  # noqa: SLF001
         try:

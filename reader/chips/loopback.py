@@ -46,7 +46,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
 
     def __init__(self, port: int) -> None:
         self._wait_s_max = math.inf
-        _at(self, port)
+        _init_device(self, port)
 
     def sense_tta(self, target: Any) -> Any:
         self._wait_s_max = POLL_S
@@ -101,7 +101,7 @@ class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ship
         self._bound = False
         self._activated = False
         self._poll: _Frame | None = None
-        _at(self, port)
+        _init_device(self, port)
         self._bind_socket(time.time())
 
     def close(self) -> None:
@@ -144,7 +144,7 @@ class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ship
         return received
 
 
-def _at(device: Any, port: int) -> None:
+def _init_device(device: Any, port: int) -> None:
     """What nfcpy's own constructor sets, without its lookup of host and port."""
     device.addr = (LOOPBACK, port)
     device._path = f"{LOOPBACK}:{port}"  # noqa: SLF001 - as the base class does

@@ -24,8 +24,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.entries.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, card_password, expand, pack
-from reader.chips.profile import CardOfEvent, ChipIdentity, ChipLost, ChipRefused, SealKind
+from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
+from reader.chips.profile import ChipIdentity, ChipLost, ChipRefused, SealKind, WristbandContext
 
 PAGE_BYTES: Final = 4
 SLOT_BYTES: Final = PACKED_SLOT_BYTES
@@ -48,7 +48,7 @@ ANSWER_AT: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class NtagLayout:
     """Where one chip of the family has what; page addresses."""
 
     name: str
@@ -66,9 +66,9 @@ class Layout:
         return self.config + ANSWER_AT
 
 
-NTAG213: Final = Layout("NTAG213", 0x29)
-NTAG215: Final = Layout("NTAG215", 0x83)
-NTAG216: Final = Layout("NTAG216", 0xE3)
+NTAG213: Final = NtagLayout("NTAG213", 0x29)
+NTAG215: Final = NtagLayout("NTAG215", 0x83)
+NTAG216: Final = NtagLayout("NTAG216", 0xE3)
 VERSIONS: Final = {
     bytes.fromhex("0004040201000f03"): NTAG213,
     bytes.fromhex("0004040201001103"): NTAG215,
@@ -77,7 +77,7 @@ VERSIONS: Final = {
 """What GET_VERSION answers: maker, family, type, major and minor version, size, protocol."""
 MINOR_VERSION: Final = 5
 """The byte that a new production run may change: it is taken as 0."""
-OTHERS: Final = {
+UNSUPPORTED_CHIPS: Final = {
     bytes.fromhex("0004030101000b03"): "a MIFARE Ultralight EV1, which this version cannot write",
     bytes.fromhex("0004030101000e03"): "a MIFARE Ultralight EV1, which this version cannot write",
     bytes.fromhex("0004030401000f03"): "a MIFARE Ultralight AES, which this version cannot write",
@@ -104,7 +104,7 @@ class Ntag21xChip:
 
     @property
     def capacity(self) -> int:
-        return MAC_SEALED_BYTES
+        return MAC_RECORD_BYTES
 
     @property
     def seal_kind(self) -> SealKind:
@@ -121,12 +121,14 @@ class Ntag21xChip:
         version = version[:MINOR_VERSION] + bytes(1) + version[MINOR_VERSION + 1 :]
         layout = VERSIONS.get(version)
         if layout is None:
-            what = OTHERS.get(version, "of a kind that is not known here, perhaps an imitation of an NTAG213")
+            what = UNSUPPORTED_CHIPS.get(
+                version, "of a kind that is not known here, perhaps an imitation of an NTAG213"
+            )
             raise ChipRefused(f"this wristband cannot be used: its chip is {what}")
         self._layout = layout
         return ChipIdentity(self._uid, b"")
 
-    def enter(self, card: CardOfEvent | None) -> None:
+    def enter(self, card: WristbandContext | None) -> None:
         if card is None:
             raise ChipRefused("this device has no venue document yet, and cannot read this wristband without it")
         if card.mac_key is None:
@@ -135,7 +137,7 @@ class Ntag21xChip:
                 "'tapmesh venue edit --allow-ntag'"
             )
         self._card, self._event = card.card, card.event
-        self._password, self._answer = card_password(card.mac_key, card.card)
+        self._password, self._answer = derive_chip_password(card.mac_key, card.card)
 
     def read_slots(self) -> tuple[bytes, bytes]:
         """Both slots, and with the same command whether there is a password; then the chip is asked to be written."""
@@ -192,7 +194,7 @@ class Ntag21xChip:
             raise ChipRefused("the wristband refuses to be written: it is locked, or worn out")
 
 
-def tap_commands(layout: Layout, *, is_first: bool) -> list[tuple[str, bytes]]:
+def tap_commands(layout: NtagLayout, *, is_first: bool) -> list[tuple[str, bytes]]:
     """What a tap that charges sends, by stage; `is_first` is a blank wristband's, which also gets its password."""
     page, password = bytes(PAGE_BYTES), bytes([PWD_AUTH]) + bytes(PAGE_BYTES)
     read = [bytes([GET_VERSION]), bytes([FAST_READ, layout.first, layout.config])]

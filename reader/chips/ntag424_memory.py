@@ -53,7 +53,7 @@ class Level(Enum):
     APPLICATION = auto()
 
 
-class Said(NamedTuple):
+class Ntag424Response(NamedTuple):
     """The answer, and where which bytes of the NDEF file are programmed before it is given."""
 
     data: bytes
@@ -68,21 +68,21 @@ class Ntag424:
         self._level = Level.CARD
         self._file: File | None = None
 
-    def answer(self, command: bytes, ndef: bytes) -> Said:
+    def answer(self, command: bytes, ndef: bytes) -> Ntag424Response:
         """Judge one command against the NDEF file as it is; whatever the bytes are, there is an answer."""
         match [*command]:
             case [] | [_] | [_, _] | [_, _, _]:
-                return Said(WRONG_LENGTH)
+                return Ntag424Response(WRONG_LENGTH)
             case [other, *_] if other != 0:
-                return Said(WRONG_CLASS)
+                return Ntag424Response(WRONG_CLASS)
             case [_, code, how, option, *body] if code == SELECT:
-                return Said(self._select(how, option, bytes(body)))
+                return Ntag424Response(self._select(how, option, bytes(body)))
             case [_, code, high, low, *body] if code == READ:
-                return Said(self._read(high << 8 | low, body, ndef))
+                return Ntag424Response(self._read(high << 8 | low, body, ndef))
             case [_, code, high, low, *body] if code == UPDATE:
                 return self._update(high << 8 | low, bytes(body))
             case _:
-                return Said(NO_SUCH_COMMAND)
+                return Ntag424Response(NO_SUCH_COMMAND)
 
     def _select(self, how: int, option: int, body: bytes) -> bytes:
         size = body[0] if body else 0
@@ -122,15 +122,15 @@ class Ntag424:
             return WRONG_PARAMETER
         return data[offset : offset + (body[0] or 256)] + OK
 
-    def _update(self, offset: int, body: bytes) -> Said:
+    def _update(self, offset: int, body: bytes) -> Ntag424Response:
         if len(body) < 2 or len(body) != 1 + body[0]:
-            return Said(WRONG_LENGTH)
+            return Ntag424Response(WRONG_LENGTH)
         if self._file is None:
-            return Said(NOT_NOW)
+            return Ntag424Response(NOT_NOW)
         if self._file is not File.NDEF:
-            return Said(FORBIDDEN)
+            return Ntag424Response(FORBIDDEN)
         if offset >= NDEF_BYTES:
-            return Said(WRONG_PARAMETER)
+            return Ntag424Response(WRONG_PARAMETER)
         if offset + body[0] > NDEF_BYTES:
-            return Said(NOT_NOW)
-        return Said(OK, offset, body[1:])
+            return Ntag424Response(NOT_NOW)
+        return Ntag424Response(OK, offset, body[1:])

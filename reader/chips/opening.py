@@ -30,11 +30,11 @@ from reader.chips.profile import NoReaderDevice
 FIRST_BAUD: Final = 115_200
 LEFT_AT_BAUD: Final = (921_600, 460_800, 230_400)
 """What nfcpy sets a PN532 to, the likeliest first."""
-GIVE_UP_S: Final = 0.01
+ABORT_WAIT_S: Final = 0.01
 """For the board to give up the command that it was killed in."""
-LINE_S: Final = 0.05
+SERIAL_TIMEOUT_S: Final = 0.05
 """As nfcpy has it; each read sets its own."""
-ADVISED: Final = "tty:USB0:pn532"
+EXAMPLE_SERIAL_PATH: Final = "tty:USB0:pn532"
 DRIVER_ERRORS: Final = (
     OSError,
     nfc.clf.pn53x.Chipset.Error,
@@ -60,17 +60,17 @@ def open_frontend(path: str) -> Any:
     kind = path.split(":", maxsplit=1)[0]
     if kind not in {"usb", "tty"}:
         raise NoReaderDevice(
-            f"'{path}' names no NFC reader: say 'usb', or '{ADVISED}' for one on a serial line. Nothing was charged"
+            f"'{path}' names no NFC reader: say 'usb', or '{EXAMPLE_SERIAL_PATH}' for one on a serial line. Nothing was charged"
         )
     try:
-        return _on_usb(path) if kind == "usb" else _on_serial_line(path)
+        return _open_usb(path) if kind == "usb" else _open_serial(path)
     except DRIVER_ERRORS as error:
         number = error.errno if isinstance(error, OSError) else None
-        said = _usb_trouble(number, error) if kind == "usb" else _line_trouble(path, number, error)
+        said = _explain_usb_error(number, error) if kind == "usb" else _explain_serial_error(path, number, error)
         raise NoReaderDevice(f"{said}. Nothing was charged") from error
 
 
-def _on_usb(path: str) -> Any:
+def _open_usb(path: str) -> Any:
     """What nfcpy finds. It is silent about why a device could not be opened, unless that very one was asked for."""
     frontend = nfc.clf.ContactlessFrontend()
     if frontend.open(path):
@@ -81,7 +81,7 @@ def _on_usb(path: str) -> Any:
     raise OSError(errno.ENODEV, "nothing found")
 
 
-def _on_serial_line(path: str) -> Any:
+def _open_serial(path: str) -> Any:
     found = nfc.clf.transport.TTY.find(path)
     if not found or not found[0]:
         raise OSError(errno.ENOENT, "no such line")
@@ -93,7 +93,7 @@ def _on_serial_line(path: str) -> Any:
         for port in ports:
             frontend = nfc.clf.ContactlessFrontend()
             try:
-                frontend.device = _driver(name, port)
+                frontend.device = _init_driver(name, port)
             except DRIVER_ERRORS as error:
                 failed = error
             else:
@@ -101,14 +101,14 @@ def _on_serial_line(path: str) -> Any:
     raise failed
 
 
-def _driver(name: str, port: str) -> Any:
-    line = own_line(port)
+def _init_driver(name: str, port: str) -> Any:
+    line = open_exclusive_tty(port)
     init = importlib.import_module(f"nfc.clf.{name}").init
     try:
         try:
             return init(line)
         except DRIVER_ERRORS:
-            if name != "pn532" or not _set_back(line):
+            if name != "pn532" or not _reset_baud_rate(line):
                 raise
             return init(line)
     except BaseException:
@@ -116,10 +116,10 @@ def _driver(name: str, port: str) -> Any:
         raise
 
 
-def own_line(port: str) -> Any:
+def open_exclusive_tty(port: str) -> Any:
     """nfcpy's serial line, for this program only. nfcpy closes it to change its speed; here it stays open."""
     line = nfc.clf.transport.TTY()
-    line.tty = serial.Serial(port, FIRST_BAUD, timeout=LINE_S, exclusive=True)
+    line.tty = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
 
     def change_speed(port: str, baudrate: int) -> None:
         line.tty.flush()  # the board changes its speed when it has heard the last byte at the old one
@@ -129,54 +129,54 @@ def own_line(port: str) -> Any:
     return line
 
 
-def _set_back(line: Any) -> bool:
+def _reset_baud_rate(line: Any) -> bool:
     """Make a PN532 listen at :data:`FIRST_BAUD` again; whether one was found at another speed."""
     board = nfc.clf.pn532.Chipset(line, logging.getLogger("nfc.clf.pn532"))
     for baudrate in LEFT_AT_BAUD:
         line.baudrate = baudrate
         with suppress(*DRIVER_ERRORS):
             board.send_ack()
-            time.sleep(GIVE_UP_S)
+            time.sleep(ABORT_WAIT_S)
             board.set_serial_baudrate(FIRST_BAUD)
             return True
     return False
 
 
-def _usb_trouble(number: int | None, error: Exception) -> str:
+def _explain_usb_error(number: int | None, error: Exception) -> str:
     match number:
         case errno.ENOENT:
             return "no NFC reader on USB can be used, because libusb is missing: 'apt-get install libusb-1.0-0'"
         case _ if number in _BUSY:
             return (
                 "the NFC reader is there, but a driver of the kernel or another program has it: "
-                f"'{_setup()}' takes it from the kernel, 'systemctl stop pcscd.socket pcscd' from pcscd"
+                f"'{_setup_command()}' takes it from the kernel, 'systemctl stop pcscd.socket pcscd' from pcscd"
             )
         case _ if number in _FORBIDDEN:
             return (
                 "the NFC reader is there, but this user may not open it: "
-                f"'{_setup()}' makes a udev rule and puts the user into its group; then log in again"
+                f"'{_setup_command()}' makes a udev rule and puts the user into its group; then log in again"
             )
         case _:
             why = "" if number == errno.ENODEV else f" ({error})"
             return (
                 f"no NFC reader answers on USB{why}: plug it in. One on a serial line is not found by itself: "
-                f"'--device {ADVISED}'"
+                f"'--device {EXAMPLE_SERIAL_PATH}'"
             )
 
 
-def _line_trouble(path: str, number: int | None, error: Exception) -> str:
+def _explain_serial_error(path: str, number: int | None, error: Exception) -> str:
     line = f"/dev/tty{path.removeprefix('tty').removeprefix(':').split(':', maxsplit=1)[0]}"
     match number:
         case errno.ENOENT:
             return f"no NFC reader: there is no {line}. Plug it in; 'ls /dev/tty[AU]*' shows the lines that there are"
         case errno.EINVAL:
-            return f"'{path}' names no kind of NFC reader that is known on serial lines: say it like '{ADVISED}'"
+            return f"'{path}' names no kind of NFC reader that is known on serial lines: say it like '{EXAMPLE_SERIAL_PATH}'"
         case _ if number in _BUSY:
             return f"another program uses the NFC reader at {line}: 'fuser -v {line}' names it; stop that one first"
         case _ if number in _FORBIDDEN:
             return (
                 f"this user may not open {line}, where the NFC reader is: "
-                f"'{_setup()}' puts the user into its group; then log in again"
+                f"'{_setup_command()}' puts the user into its group; then log in again"
             )
         case _:
             return (
@@ -185,7 +185,7 @@ def _line_trouble(path: str, number: int | None, error: Exception) -> str:
             )
 
 
-def _setup() -> str:
+def _setup_command() -> str:
     """The command that prepares a machine for NFC readers: from the installed package, or from its source tree."""
     installed = Path(sysconfig.get_path("data"), "share", "tapmesh")
     folder = installed if installed.is_dir() else Path(__file__).parents[2] / "packaging"

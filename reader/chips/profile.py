@@ -45,7 +45,7 @@ class ChipIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class CardOfEvent:
+class WristbandContext:
     """What the reader knows of a wristband besides what is on it."""
 
     card: bytes
@@ -70,7 +70,7 @@ class ChipProfile(Protocol):
         """Make the two slots accessible; must come first."""
         ...
 
-    def enter(self, card: CardOfEvent | None) -> None:
+    def enter(self, card: WristbandContext | None) -> None:
         """Say whose it is, before the slots are read; None where this device has no venue document.
 
         Raises :class:`ChipRefused` where the chip cannot be used without more.
@@ -91,7 +91,7 @@ class ChipProfile(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class DetectedChip:
     """A chip that answered a poll."""
 
     uid: bytes
@@ -107,11 +107,11 @@ class Antenna(Protocol):
     Used by one thread at a time, but that :meth:`close` may come from another.
     """
 
-    def poll(self) -> Found | None:
+    def poll(self) -> DetectedChip | None:
         """Look for a wristband once."""
         ...
 
-    def activate(self, found: Found) -> ChipProfile:
+    def activate(self, found: DetectedChip) -> ChipProfile:
         """Open the chip of the last poll, or raise :class:`ChipLost`."""
         ...
 

@@ -19,11 +19,11 @@ import nfc.tag
 import nfc.tag.tt4
 
 from reader.chips.iso_dep import IsoDepChip
-from reader.chips.line import Line
+from reader.chips.line import ChipChannel
 from reader.chips.loopback import LoopbackReader
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.opening import DRIVER_ERRORS, open_frontend
-from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, Found, NoReaderDevice
+from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, DetectedChip, NoReaderDevice
 
 FIELD_OFF_S: Final = 0.02
 """Without a field for this long a chip forgets its activation; waited for between taps, never in one."""
@@ -58,7 +58,7 @@ class Radio:
         self._frontend = frontend
         self._field_used = False
 
-    def poll(self) -> Found | None:
+    def poll(self) -> DetectedChip | None:
         """Look for a wristband once; the field is off for a moment first, if it was in use.
 
         One damaged frame, or a device that is too hot for a moment, closes no bar: it is asked again.
@@ -69,20 +69,20 @@ class Radio:
             except DRIVER_ERRORS as error:
                 is_unplugged = isinstance(error, OSError) and error.errno == errno.ENODEV
                 if is_unplugged or self._frontend.device is None:
-                    raise NoReaderDevice(_gone(error)) from error
-            self._hear_out(pause_s)
+                    raise NoReaderDevice(_device_lost_message(error)) from error
+            self._drain_late_frames(pause_s)
         try:
             return self._sense()
         except DRIVER_ERRORS as error:
-            raise NoReaderDevice(_gone(error)) from error
+            raise NoReaderDevice(_device_lost_message(error)) from error
 
-    def _hear_out(self, pause_s: float) -> None:
+    def _drain_late_frames(self, pause_s: float) -> None:
         """Throw away what the device still answers to earlier commands, until it is silent for so long."""
         with suppress(*DRIVER_ERRORS):
             for _ in range(LATE_FRAMES_MAX):
                 self._frontend.device.chipset.transport.read(int(pause_s * 1000))
 
-    def _sense(self) -> Found | None:
+    def _sense(self) -> DetectedChip | None:
         try:
             if self._field_used:
                 self._frontend.device.mute()
@@ -95,42 +95,44 @@ class Radio:
         if target is None or not target.sel_res:
             return None
         self._field_used = True
-        return Found(_fixed(bytes(target.sdd_res)), target, began_us)
+        return DetectedChip(_stable_uid(bytes(target.sdd_res)), target, began_us)
 
-    def activate(self, found: Found) -> ChipProfile:
+    def activate(self, found: DetectedChip) -> ChipProfile:
         """Open the chip of the last poll; raises :class:`ChipLost`, or :class:`ChipRefused` if its kind is not used."""
         kind = found.target.sel_res[0]
         if kind & ISO_DEP_BIT:
-            return self._iso_dep(found)
+            return self._activate_iso_dep(found)
         if kind == TYPE_2_SAK:
-            line = Line(self._frontend, is_type_2=True)
-            return Ntag21xChip(found.uid, lambda command: self._type_2(line, command), lambda: self._is_there(found))
+            line = ChipChannel(self._frontend, is_type_2=True)
+            return Ntag21xChip(
+                found.uid, lambda command: self._exchange_type_2(line, command), lambda: self._is_present(found)
+            )
         raise ChipRefused(f"this wristband cannot be used: its chip is of another kind (SAK {kind:02x})")
 
-    def _is_there(self, found: Found) -> bool:
+    def _is_present(self, found: DetectedChip) -> bool:
         again = self.poll()
         return again is not None and again.uid == found.uid
 
-    def _iso_dep(self, found: Found) -> IsoDepChip:
-        with self._on_air():
+    def _activate_iso_dep(self, found: DetectedChip) -> IsoDepChip:
+        with self._translate_errors():
             # 0x80: frames of up to 256 bytes are fine with us (FSDI 8), card number 0.
             answer = self._frontend.exchange(bytearray(b"\xe0\x80"), timeout=RATS_TIMEOUT_S)
-        frame_bytes, wait_s = _parameters(bytes(answer or b""))
-        patience = _Patience(Line(self._frontend, is_type_2=False))
+        frame_bytes, wait_s = _parse_ats(bytes(answer or b""))
+        patience = _DeadlineChannel(ChipChannel(self._frontend, is_type_2=False))
         link = nfc.tag.tt4.IsoDepInitiator(patience, min(frame_bytes, self._frontend.max_send_data_size), wait_s)
         link.n_retry_ack = link.n_retry_nak = RETRIES_MAX
 
         def transceive(command: bytes) -> bytes:
             patience.begin()
-            with self._on_air():
+            with self._translate_errors():
                 return bytes(link.exchange(bytearray(command)))
 
         return IsoDepChip(found.uid, transceive)
 
-    def _type_2(self, line: Line, command: bytes) -> bytes:
+    def _exchange_type_2(self, line: ChipChannel, command: bytes) -> bytes:
         """One command; sent again if its answer came damaged, which does no harm with any that is used here."""
         for _ in range(1 + RETRIES_MAX):
-            with self._on_air():
+            with self._translate_errors():
                 try:
                     return bytes(line.exchange(bytearray(command), timeout=TYPE_2_TIMEOUT_S) or b"")
                 except nfc.clf.TransmissionError:
@@ -138,7 +140,7 @@ class Radio:
         raise ChipLost("the wristband is too far away")
 
     @contextmanager
-    def _on_air(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         """Around an exchange with a chip: tells a wristband that is gone from a device that is."""
         try:
             yield
@@ -161,14 +163,14 @@ class NoRadio:
         """There is no wristband. It takes a moment, so that whoever asks again and again costs nothing."""
         time.sleep(NO_RADIO_S)
 
-    def activate(self, found: Found) -> ChipProfile:
+    def activate(self, found: DetectedChip) -> ChipProfile:
         raise AssertionError("no wristband was found")
 
     def close(self) -> None:
         pass
 
 
-class RadioAt:
+class LazyRadio:
     """The device at a path, opened with the first look; implements :class:`reader.chips.profile.Antenna`.
 
     By then the program has the lock of its directory: a second one that is started beside a bar touches no antenna.
@@ -178,12 +180,12 @@ class RadioAt:
         self._path = path
         self._radio: Antenna | None = None
 
-    def poll(self) -> Found | None:
+    def poll(self) -> DetectedChip | None:
         if self._radio is None:
             self._radio = open_radio(self._path)
         return self._radio.poll()
 
-    def activate(self, found: Found) -> ChipProfile:
+    def activate(self, found: DetectedChip) -> ChipProfile:
         assert self._radio is not None, "a chip is found first"
         return self._radio.activate(found)
 
@@ -192,10 +194,10 @@ class RadioAt:
             self._radio.close()
 
 
-class _Patience:
+class _DeadlineChannel:
     """What nfcpy's ISO-DEP link exchanges through: a frontend that ends a command after :data:`COMMAND_S_MAX`."""
 
-    def __init__(self, line: Line) -> None:
+    def __init__(self, line: ChipChannel) -> None:
         self._line = line
         self._until_s = 0.0
 
@@ -231,7 +233,7 @@ def _udp_port(path: str) -> int:
     return port
 
 
-def _parameters(answer: bytes) -> tuple[int, float]:
+def _parse_ats(answer: bytes) -> tuple[int, float]:
     """Frame size in bytes and frame waiting time in seconds, from an answer to select (ISO/IEC 14443-4, 5.2)."""
     size, waiting = 2, 4  # what the standard says of a chip that does not say
     if len(answer) > 1:
@@ -244,10 +246,10 @@ def _parameters(answer: bytes) -> tuple[int, float]:
     return FRAME_SIZES[size], 4096 / CARRIER_HZ * 2**waiting
 
 
-def _fixed(uid: bytes) -> bytes:
+def _stable_uid(uid: bytes) -> bytes:
     """The chip's own uid, or nothing where it makes one up each time: one wristband is one card."""
     return b"" if len(uid) == 4 and uid[0] == RANDOM_UID else uid
 
 
-def _gone(error: Exception) -> str:
+def _device_lost_message(error: Exception) -> str:
     return f"the NFC reader no longer answers ({error}): plug it in again and start anew; an open tap is resolved then"

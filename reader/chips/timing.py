@@ -43,7 +43,7 @@ FRAME_HEAD_BYTES: Final = 3
 """Block number and CRC."""
 
 
-class Cost(NamedTuple):
+class ExchangeTime(NamedTuple):
     """Microseconds of one exchange."""
 
     air_us: float
@@ -54,8 +54,8 @@ class Cost(NamedTuple):
     def total_us(self) -> float:
         return self.air_us + self.programming_us
 
-    def plus(self, other: Cost) -> Cost:
-        return Cost(self.air_us + other.air_us, self.programming_us + other.programming_us)
+    def plus(self, other: ExchangeTime) -> ExchangeTime:
+        return ExchangeTime(self.air_us + other.air_us, self.programming_us + other.programming_us)
 
 
 class Chip(Enum):
@@ -77,7 +77,7 @@ LAYOUTS: Final = {
 }
 FRAME_BYTES: Final = {Chip.ISO_DEP: 256, Chip.NTAG424: 128}
 """The longest frames of chips that speak ISO-DEP; the others have pages."""
-NOTHING: Final = Cost(0.0, 0.0)
+NOTHING: Final = ExchangeTime(0.0, 0.0)
 _FrameTime: TypeAlias = Callable[[int], float]
 
 
@@ -104,30 +104,30 @@ def chip_frame_us(count: int) -> float:
 ACK_US: Final = 6 * BIT_US
 
 
-def activation(chip: Chip) -> Cost:
+def activation(chip: Chip) -> ExchangeTime:
     """From the field being switched on until the first command: poll, anticollision on two levels, and RATS."""
     frames = [(10 * BIT_US, chip_frame_us(2))]
     frames += 2 * [(reader_frame_us(2), chip_frame_us(5)), (reader_frame_us(9), chip_frame_us(3))]
     if chip in FRAME_BYTES:
         answer_to_select = 6 if chip is Chip.NTAG424 else 5
         frames.append((reader_frame_us(2 + CRC_BYTES), chip_frame_us(answer_to_select + CRC_BYTES)))
-    return Cost(FIELD_GUARD_US + sum(_exchange_us(asked, said) for asked, said in frames), 0.0)
+    return ExchangeTime(FIELD_GUARD_US + sum(_exchange_us(asked, said) for asked, said in frames), 0.0)
 
 
-def command(chip: Chip, sent: bytes) -> Cost:
+def command(chip: Chip, sent: bytes) -> ExchangeTime:
     """One command that succeeds: an ISO 7816-4 command on ISO-DEP chips, a Type 2 command (without CRC) on others."""
-    return _iso_dep(chip, sent) if chip in FRAME_BYTES else _type_2(sent)
+    return _iso_dep_time(chip, sent) if chip in FRAME_BYTES else _type_2_time(sent)
 
 
 def _exchange_us(asked_us: float, said_us: float) -> float:
     return asked_us + DELAY_TO_READER_US + said_us + DELAY_TO_CHIP_US
 
 
-def _type_2(sent: bytes) -> Cost:
+def _type_2_time(sent: bytes) -> ExchangeTime:
     asked_us = reader_frame_us(len(sent) + CRC_BYTES)
     match sent[0]:
         case ntag21x.WRITE:
-            return Cost(_exchange_us(asked_us, ACK_US), PAGE_US)
+            return ExchangeTime(_exchange_us(asked_us, ACK_US), PAGE_US)
         case ntag21x.READ:
             said = 16
         case ntag21x.FAST_READ:
@@ -137,11 +137,11 @@ def _type_2(sent: bytes) -> Cost:
         case ntag21x.PWD_AUTH:
             said = 2
         case _:
-            return Cost(_exchange_us(asked_us, ACK_US), 0.0)
-    return Cost(_exchange_us(asked_us, chip_frame_us(said + CRC_BYTES)), 0.0)
+            return ExchangeTime(_exchange_us(asked_us, ACK_US), 0.0)
+    return ExchangeTime(_exchange_us(asked_us, chip_frame_us(said + CRC_BYTES)), 0.0)
 
 
-def _iso_dep(chip: Chip, sent: bytes) -> Cost:
+def _iso_dep_time(chip: Chip, sent: bytes) -> ExchangeTime:
     programmed = 0
     match sent[1]:
         case iso_dep.INS_SELECT:
@@ -156,7 +156,7 @@ def _iso_dep(chip: Chip, sent: bytes) -> Cost:
     air_us = _chained_us(len(sent), payload, reader_frame_us) + _chained_us(said + 2, payload, chip_frame_us)
     blocks = math.ceil(programmed / ISO_DEP_BLOCK_BYTES)
     delays_us = DELAY_TO_READER_US + DELAY_TO_CHIP_US
-    return Cost(air_us + delays_us + ISO_DEP_COMMAND_US, blocks * ISO_DEP_BLOCK_US)
+    return ExchangeTime(air_us + delays_us + ISO_DEP_COMMAND_US, blocks * ISO_DEP_BLOCK_US)
 
 
 def _chained_us(count: int, payload: int, frame_us: _FrameTime) -> float:
@@ -173,7 +173,7 @@ def tap_commands(chip: Chip, *, is_first: bool = False) -> list[tuple[str, bytes
     return ntag21x.tap_commands(LAYOUTS[chip], is_first=is_first)
 
 
-def whole_tap(chip: Chip, *, is_first: bool = False) -> dict[str, Cost]:
+def whole_tap(chip: Chip, *, is_first: bool = False) -> dict[str, ExchangeTime]:
     """What the chip adds to each stage of a tap that charges; `is_first` is a blank wristband's first one."""
     stages = {"sense": activation(chip)}
     for stage, sent in tap_commands(chip, is_first=is_first):

@@ -12,62 +12,62 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import number_of
-from mesh.views.wristbands.statement import Missing
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.statement import MissingWrite
 from reader.display import balance_text
 from reader.orders.operations import OPERATIONS
-from reader.wristbands.statement import AccountLine, AccountLines
+from reader.wristbands.statement import AccountLine, MiniStatement
 
 LINES_MAX: Final = 4
 """Purchases named of each side; the sum is of all."""
 
 
-def text(card: bytes, account: AccountLines, currency: Currency) -> str:
+def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     """What follows the refusal, line by line; empty where nothing is known."""
     if not account.lines:
         return ""
     said = [sentence(card, account, currency)]
     if account.sides:
-        said += [f"  {at}  {paid_on(side, currency)}" for at, side in enumerate(account.sides, 1)]
+        said += [f"  {at}  {describe_side(side, currency)}" for at, side in enumerate(account.sides, 1)]
         said.append("Type 'reissue not 1' if he did not pay 1, and so on; or 'reissue' if he paid all of it.")
     else:
-        said += [f"  {paid_on([line], currency)}" for line in account.lines]
+        said += [f"  {describe_side([line], currency)}" for line in account.lines]
         said += [f"Type 'reissue' for {label}." for label, _ in offers(card, account, currency)]
     return "".join(f"\n       {line}" for line in said)
 
 
-def sentence(card: bytes, account: AccountLines, currency: Currency) -> str:
+def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     """The same in one go, for a screen with buttons."""
     if not account.lines:
         return ""
     left = currency.format(max(0, account.account_minor))
-    said = f"Wristband {number_of(card)} has {left} in its account."
+    said = f"Wristband {wristband_number(card)} has {left} in its account."
     if account.sides:
         said += " It was copied, and both were used. Ask the guest what he did not pay."
     return said
 
 
-def offers(card: bytes, account: AccountLines, currency: Currency) -> tuple[tuple[str, str], ...]:
+def offers(card: bytes, account: MiniStatement, currency: Currency) -> tuple[tuple[str, str], ...]:
     """What staff can do now: a few words for each, and the command."""
-    said = [f"Not his: {currency.format(_took(side))} at {_places(side)}" for side in account.sides]
+    said = [f"Not his: {currency.format(_total_spent(side))} at {_device_names(side)}" for side in account.sides]
     said.append(f"{'All his: ' if said else ''}{currency.format(account.account_minor)} onto a new wristband")
     return tuple(zip(said, _commands(card, account), strict=False))
 
 
-def _commands(card: bytes, account: AccountLines) -> list[str]:
-    reissue = f"reissue {number_of(card)}"
+def _commands(card: bytes, account: MiniStatement) -> list[str]:
+    reissue = f"reissue {wristband_number(card)}"
     named = [f"{reissue} not {number}" for number, _ in enumerate(account.sides, 1)]
     return [*named, reissue] if account.account_minor > 0 else named
 
 
-def fields(card: bytes, account: AccountLines) -> dict[str, Json]:
+def fields(card: bytes, account: MiniStatement) -> dict[str, Json]:
     """The same for programs."""
     if not account.lines:
         return {}
     return {
         **balance_text.fields(card, account),
         "account_minor": account.account_minor,
-        "sides": [balance_text.fields(card, AccountLines(lines=side))["lines"] for side in account.sides],
+        "sides": [balance_text.fields(card, MiniStatement(lines=side))["lines"] for side in account.sides],
         "offers": _commands(card, account),
     }
 
@@ -76,19 +76,19 @@ def choice_text(number: str, sides: Sequence[Sequence[AccountLine]], currency: C
     """What staff may type instead where nobody has said yet which side is the guest's; empty without a double spend."""
     if not sides:
         return ""
-    named = "; ".join(f"{at}: {paid_on(side, currency)}" for at, side in enumerate(sides, 1))
+    named = "; ".join(f"{at}: {describe_side(side, currency)}" for at, side in enumerate(sides, 1))
     return f"It was copied. If the guest did not pay one of these, type 'reissue {number} not' and its number: {named}"
 
 
-def paid_on(side: Sequence[AccountLine], currency: Currency) -> str:
+def describe_side(side: Sequence[AccountLine], currency: Currency) -> str:
     """What was paid on one side of a double spend."""
-    named = [f"{_amount(line, currency)} at {line.where}" for line in side[:LINES_MAX]]
+    named = [f"{_amount(line, currency)} at {line.device_name}" for line in side[:LINES_MAX]]
     if len(side) > LINES_MAX:
-        named.append(f"{len(side) - LINES_MAX} more, {currency.format(_took(side))} in all")
+        named.append(f"{len(side) - LINES_MAX} more, {currency.format(_total_spent(side))} in all")
     return ", ".join(named)
 
 
-def missing_text(missing: Iterable[Missing], writer_name: Callable[[bytes], str], currency: Currency) -> str:
+def missing_text(missing: Iterable[MissingWrite], writer_name: Callable[[bytes], str], currency: Currency) -> str:
     """Whose entries have not come, and what the wristband said about them; empty where none is missing."""
     said = []
     for one in missing:
@@ -107,12 +107,12 @@ def missing_text(missing: Iterable[Missing], writer_name: Callable[[bytes], str]
     )
 
 
-def _took(side: Sequence[AccountLine]) -> int:
+def _total_spent(side: Sequence[AccountLine]) -> int:
     return max(0, -sum(line.change_minor for line in side))
 
 
-def _places(side: Sequence[AccountLine]) -> str:
-    return ", ".join(dict.fromkeys(line.where for line in side))
+def _device_names(side: Sequence[AccountLine]) -> str:
+    return ", ".join(dict.fromkeys(line.device_name for line in side))
 
 
 def _amount(line: AccountLine, currency: Currency) -> str:

@@ -8,10 +8,10 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import number_of
-from reader.orders.operations import OPERATIONS, Hands
-from reader.tap.events import Notice
-from reader.wristbands.statement import AccountLine, AccountLines
+from mesh.views.wristbands.number import wristband_number
+from reader.orders.operations import OPERATIONS, Handover
+from reader.tap.events import TapNotice
+from reader.wristbands.statement import AccountLine, MiniStatement
 
 IN_CASH: Final[Mapping[Operation, str]] = {
     Operation.PAYOUT: ": hand this much out in cash",
@@ -23,43 +23,49 @@ _ASK_CASH: Final = (
     "'not-served'."
 )
 _DONE: Final = "{order} was DONE before the restart. It is not done again: say 'served' when you have seen this."
-NOT_OF_A_SALE: Final[Mapping[tuple[Notice, Operation | None], str]] = {
-    **{(Notice.ASK_SERVED, one): _ASK_CASH for one, row in OPERATIONS.items() if row.hands is Hands.CASH},
-    **{(Notice.PAID_BEFORE_RESTART, one): _DONE for one, row in OPERATIONS.items() if row.hands is not Hands.GOODS},
+NOT_OF_A_SALE: Final[Mapping[tuple[TapNotice, Operation | None], str]] = {
+    **{(TapNotice.ASK_SERVED, one): _ASK_CASH for one, row in OPERATIONS.items() if row.handover is Handover.CASH},
+    **{
+        (TapNotice.PAID_BEFORE_RESTART, one): _DONE
+        for one, row in OPERATIONS.items()
+        if row.handover is not Handover.GOODS
+    },
     (
-        Notice.CHECK_UNANSWERED,
+        TapNotice.CHECK_UNANSWERED,
         Operation.PAYOUT,
     ): "{order}: no answer from the venue's office. Pay nothing out: cancel, and "
     "try again when the network is back, or let the office call.",
-    (Notice.PAID_BEFORE_RESTART, Operation.PAYOUT): "{order} was written before the restart: hand the cash out if that "
-    "was not done, then say 'served'.",
+    (
+        TapNotice.PAID_BEFORE_RESTART,
+        Operation.PAYOUT,
+    ): "{order} was written before the restart: hand the cash out if that was not done, then say 'served'.",
 }
 """Notices that say something else where no goods are handed out."""
 
 
-def text(card: bytes, account: AccountLines, currency: Currency) -> str:
+def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
     """What follows the balance: the wristband's number, then a line for each change, newest first."""
     if not account.lines:
         return ""
-    lines = [f"  (wristband {number_of(card)})", *(_line(line, currency) for line in account.lines)]
-    if account.lacks_minor:
-        lacks = currency.format(account.lacks_minor)
+    lines = [f"  (wristband {wristband_number(card)})", *(_line(line, currency) for line in account.lines)]
+    if account.shortfall_minor:
+        lacks = currency.format(account.shortfall_minor)
         lines.append(f"       The venue's ledger has {lacks} more than this wristband: a till types 'correct'.")
     return "\n".join(lines)
 
 
-def sentence(card: bytes, account: AccountLines, currency: Currency) -> str:
+def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     """What a screen says beside the table: whose money it is, and what is wrong with it."""
     if not account.lines:
         return ""
-    said = f"Wristband {number_of(card)}"
-    if account.lacks_minor:
-        lacks = currency.format(account.lacks_minor)
+    said = f"Wristband {wristband_number(card)}"
+    if account.shortfall_minor:
+        lacks = currency.format(account.shortfall_minor)
         said += f". The venue's ledger has {lacks} more than it shows: a till corrects it."
     return said
 
 
-def table(account: AccountLines, currency: Currency) -> tuple[tuple[str, str, str, str], ...]:
+def table(account: MiniStatement, currency: Currency) -> tuple[tuple[str, str, str, str], ...]:
     """The last lines for a screen, newest first: no time yet, where, how much, and what was left."""
 
     def digits(minor: int) -> str:
@@ -68,7 +74,7 @@ def table(account: AccountLines, currency: Currency) -> tuple[tuple[str, str, st
     return tuple(
         (
             "",
-            line.where,
+            line.device_name,
             f"{'−' if line.change_minor < 0 else '+'}{digits(abs(line.change_minor))}",
             digits(line.balance_minor),
         )
@@ -76,18 +82,18 @@ def table(account: AccountLines, currency: Currency) -> tuple[tuple[str, str, st
     )
 
 
-def fields(card: bytes, account: AccountLines) -> dict[str, Json]:
+def fields(card: bytes, account: MiniStatement) -> dict[str, Json]:
     """The same for programs."""
     if not account.lines:
         return {}
     return {
-        "wristband": number_of(card),
-        "lacks_minor": account.lacks_minor,
+        "wristband": wristband_number(card),
+        "lacks_minor": account.shortfall_minor,
         "lines": [
             {
                 "operation": None if line.operation is None else line.operation.name.lower(),
                 "change_minor": line.change_minor,
-                "at": line.where,
+                "at": line.device_name,
                 "balance_minor": line.balance_minor,
                 "log_id": line.log_id.hex() or None,
                 "seq": line.seq or None,
@@ -101,5 +107,5 @@ def _line(line: AccountLine, currency: Currency) -> str:
     sign = "-" if line.change_minor < 0 else "+"
     amount, left = currency.format(abs(line.change_minor)), currency.format(line.balance_minor)
     if line.operation is None:
-        return f"       {sign} {amount} at {line.where}, left {left}; no other device has told of it yet"
-    return f"       {sign} {amount} {OPERATIONS[line.operation].name} at {line.where}, left {left}"
+        return f"       {sign} {amount} at {line.device_name}, left {left}; no other device has told of it yet"
+    return f"       {sign} {amount} {OPERATIONS[line.operation].name} at {line.device_name}, left {left}"

@@ -11,49 +11,60 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.shell.system.output import Json
-from mesh.views.wristbands.number import number_of
+from mesh.views.wristbands.number import wristband_number
 from mesh.views.wristbands.view import TapRef
 from reader.display import assistance, balance_text, payment_text
 from reader.orders.intent import Basket, Intent
 from reader.orders.operations import OPERATIONS
-from reader.tap.events import NOTHING_BEFORE, Amber, Balance, Before, Green, Notice, Red, Refused, Screen, Settled
+from reader.tap.events import (
+    NO_PREVIOUS_ORDER,
+    Amber,
+    Balance,
+    CommandRejected,
+    Green,
+    OrderSettled,
+    PreviousOrder,
+    Red,
+    Screen,
+    TapNotice,
+)
 
-NOTICES: Final[Mapping[Notice, str]] = {
-    Notice.ARMED: "{order}: hold a wristband to the reader, or cancel.",
-    Notice.STILL_ARMED: "{order} still waits: hold a wristband to the reader, or cancel.",
-    Notice.TAKE_AWAY: "{order}: take this wristband away first, then hold the one that the order is for.",
-    Notice.WAITED_TOO_LONG: "{order} waited too long, and is cancelled. Nothing was charged: ring it up again if the "
+NOTICES: Final[Mapping[TapNotice, str]] = {
+    TapNotice.ARMED: "{order}: hold a wristband to the reader, or cancel.",
+    TapNotice.STILL_ARMED: "{order} still waits: hold a wristband to the reader, or cancel.",
+    TapNotice.TAKE_AWAY: "{order}: take this wristband away first, then hold the one that the order is for.",
+    TapNotice.WAITED_TOO_LONG: "{order} waited too long, and is cancelled. Nothing was charged: ring it up again if the "
     "guest is still there.",
-    Notice.CANCELLED: "{order} cancelled. Nothing was charged.",
-    Notice.NOT_WITHOUT_WRISTBAND: "{order} may be on the wristband already, and is cancelled only if it is not. Hold "
+    TapNotice.CANCELLED: "{order} cancelled. Nothing was charged.",
+    TapNotice.NOT_WITHOUT_WRISTBAND: "{order} may be on the wristband already, and is cancelled only if it is not. Hold "
     "it here once more, and hand no money back before. Others can be served meanwhile.",
-    Notice.NOTHING_TO_CANCEL: "There is no order to cancel.",
-    Notice.NOTHING_TO_ANSWER: "No question is open.",
-    Notice.HOLD_AGAIN: "{order} is not finished: hold the SAME wristband again, or cancel. It is charged once at most.",
-    Notice.UNFINISHED_AT_START: "{order} was interrupted: hold the same wristband again, or cancel. It is charged once "
+    TapNotice.NOTHING_TO_CANCEL: "There is no order to cancel.",
+    TapNotice.NOTHING_TO_ANSWER: "No question is open.",
+    TapNotice.HOLD_AGAIN: "{order} is not finished: hold the SAME wristband again, or cancel. It is charged once at most.",
+    TapNotice.UNFINISHED_AT_START: "{order} was interrupted: hold the same wristband again, or cancel. It is charged once "
     "at most.",
-    Notice.ANOTHER_WRISTBAND: "That is another wristband. {order} is not finished: hold the first one again, or "
+    TapNotice.ANOTHER_WRISTBAND: "That is another wristband. {order} is not finished: hold the first one again, or "
     "cancel. Nothing was charged to this one.",
-    Notice.CANNOT_FOLLOW: "This wristband has been used since, and does not say whether {order} was charged: cancel "
+    TapNotice.CANNOT_FOLLOW: "This wristband has been used since, and does not say whether {order} was charged: cancel "
     "and send the guest to the till. The amount stays listed as unknown until then.",
-    Notice.EARLIER_ORDER_NOT_CHARGED: "An earlier, unfinished {order} was not charged to this wristband; it is closed.",
-    Notice.PAID_BEFORE_RESTART: "{order} was PAID before the restart: serve it, then type 'served'. It is not charged "
+    TapNotice.EARLIER_ORDER_NOT_CHARGED: "An earlier, unfinished {order} was not charged to this wristband; it is closed.",
+    TapNotice.PAID_BEFORE_RESTART: "{order} was PAID before the restart: serve it, then type 'served'. It is not charged "
     "again.",
-    Notice.PAID_SEEN: "{order}: done.",
-    Notice.ASK_SERVED: "{order} was charged and the wristband used since. Were the goods handed out? Type 'served' or "
+    TapNotice.PAID_SEEN: "{order}: done.",
+    TapNotice.ASK_SERVED: "{order} was charged and the wristband used since. Were the goods handed out? Type 'served' or "
     "'not-served'.",
-    Notice.CHECK_NEEDED: "{order}: this wristband needs a check, and the venue's office is asked. Hold the SAME "
+    TapNotice.CHECK_NEEDED: "{order}: this wristband needs a check, and the venue's office is asked. Hold the SAME "
     "wristband again in a moment. Nothing was charged.",
-    Notice.CHECK_ANSWERED: "{order}: the venue's office has answered. Hold the SAME wristband again.",
-    Notice.CHECK_UNANSWERED: "{order}: no answer from the venue's office. Cancel, or take another payment; the "
+    TapNotice.CHECK_ANSWERED: "{order}: the venue's office has answered. Hold the SAME wristband again.",
+    TapNotice.CHECK_UNANSWERED: "{order}: no answer from the venue's office. Cancel, or take another payment; the "
     "guest may try a bar that has a network. Nothing was charged.",
-    Notice.CREDITED: "{order} is given back: the venue's ledger credits it, the till corrects the wristband.",
-    Notice.NOTHING_TO_VOID: "There is no sale of this reader to take back. Nothing was changed. What another reader "
+    TapNotice.CREDITED: "{order} is given back: the venue's ledger credits it, the till corrects the wristband.",
+    TapNotice.NOTHING_TO_VOID: "There is no sale of this reader to take back. Nothing was changed. What another reader "
     "sold, a till refunds.",
-    Notice.VOID_ARMED: "{order}: hold the wristband that paid it to the reader again, or cancel.",
-    Notice.NOT_THE_ONE_THAT_PAID: "That is another wristband, and it was not changed. {order} is for the one that was "
+    TapNotice.VOID_ARMED: "{order}: hold the wristband that paid it to the reader again, or cancel.",
+    TapNotice.NOT_THE_ONE_THAT_PAID: "That is another wristband, and it was not changed. {order} is for the one that was "
     "held before: hold that one, or cancel.",
-    Notice.NOT_THE_OLD_ONE: "That is the old wristband, and it was not changed. {order}: hold a NEW wristband to the "
+    TapNotice.NOT_THE_OLD_ONE: "That is the old wristband, and it was not changed. {order}: hold a NEW wristband to the "
     "reader, or cancel.",
     **payment_text.NOTICES,
 }
@@ -62,19 +73,19 @@ _CANCELLED_UNFINISHED: Final = (
 )
 
 
-def line(screen: Screen, currency: Currency) -> str:
+def format_line(screen: Screen, currency: Currency) -> str:
     """One line for staff."""
     match screen:
-        case Green(intent=intent, balance_minor=balance, already=True):
+        case Green(intent=intent, balance_minor=balance, already_paid=True):
             return f"GREEN  PAID before, serve: {order_text(intent, currency)}; balance {currency.format(balance)}"
         case Green(intent=intent, balance_minor=balance, ms=milliseconds):
             done = order_text(intent, currency) + balance_text.IN_CASH.get(intent.operation, "")
             return f"GREEN  {done}; balance {currency.format(balance)}  [{milliseconds:.0f} ms]"
-        case Settled():
+        case OrderSettled():
             return payment_text.settled_line(screen, currency)
         case Red(card=card, refusal=refusal, account=account):
             return f"RED    {refusal.staff}{assistance.text(card, account, currency)}"
-        case Amber() | Refused():
+        case Amber() | CommandRejected():
             return f"AMBER  {notice_text(screen, currency)}"
         case Balance(card=card, balance_minor=balance, account=account):
             more = balance_text.text(card, account, currency)
@@ -84,7 +95,7 @@ def line(screen: Screen, currency: Currency) -> str:
 def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
     """The same for programs: what happened, and its fields; ids and hashes in hexadecimal, amounts in minor units."""
     match screen:
-        case Green(intent=intent, balance_minor=balance, ms=milliseconds, already=already):
+        case Green(intent=intent, balance_minor=balance, ms=milliseconds, already_paid=already):
             return "green", {
                 **order_fields(intent),
                 "card": intent.card.hex(),
@@ -92,11 +103,11 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 "ms": round(milliseconds, 3),
                 "already": already,
             }
-        case Settled():
+        case OrderSettled():
             return "paid", payment_text.settled_fields(screen)
-        case Red(card=card, order=order, refusal=refusal, account=account):
+        case Red(card=card, basket=order, refusal=refusal, account=account):
             about = order_fields(order) if order else {}
-            named = {"wristband": number_of(card)} if card else {}
+            named = {"wristband": wristband_number(card)} if card else {}
             # Without an order nothing ends: a wristband that was only looked at is not a declined tap.
             return "red" if order else "objection", {
                 "reason": refusal.reason.value,
@@ -108,9 +119,9 @@ def fields(screen: Screen) -> tuple[str, dict[str, Json]]:
                 **assistance.fields(card, account),
                 "taps": [tap_fields(tap) for tap in refusal.taps],
             }
-        case Amber(notice=notice, before=before):
+        case Amber(notice=notice, previous=before):
             return "amber", {"notice": notice.value, **order_fields(screen), **_before_fields(before)}
-        case Refused(why=why, before=before):
+        case CommandRejected(reason=why, previous=before):
             return "refused", {"reason": why, **_before_fields(before)}
         case Balance(card=card, seq=seq, balance_minor=balance, account=account):
             return "balance", {
@@ -132,22 +143,22 @@ def tap_fields(tap: TapRef) -> dict[str, Json]:
     }
 
 
-def notice_text(notice: Amber | Refused, currency: Currency) -> str:
+def notice_text(notice: Amber | CommandRejected, currency: Currency) -> str:
     """What staff is told, and what became of the order before."""
-    if isinstance(notice, Refused):
-        return notice.why.rstrip(".") + "." + before_text(notice.before, currency)
+    if isinstance(notice, CommandRejected):
+        return notice.reason.rstrip(".") + "." + previous_order_text(notice.previous, currency)
     if notice.notice in payment_text.NOTICES:
         return payment_text.notice_text(notice, currency)
-    said, before = NOTICES[notice.notice], notice.before
+    said, before = NOTICES[notice.notice], notice.previous
     if before.unfinished is not None and before.unfinished.tap_id == notice.tap_id:
-        said, before = _CANCELLED_UNFINISHED, NOTHING_BEFORE
+        said, before = _CANCELLED_UNFINISHED, NO_PREVIOUS_ORDER
     said = balance_text.NOT_OF_A_SALE.get((notice.notice, notice.operation), said)
-    more = before_text(before, currency, is_replaced=notice.notice is Notice.ARMED)
-    hand_back = payment_text.hand_back(notice.rung, currency) if notice.notice is Notice.CANCELLED else ""
+    more = previous_order_text(before, currency, is_replaced=notice.notice is TapNotice.ARMED)
+    hand_back = payment_text.hand_back(notice.order, currency) if notice.notice is TapNotice.CANCELLED else ""
     return f"{said.format(order=order_text(notice, currency))}{hand_back}{more} {notice.note}".rstrip()
 
 
-def before_text(before: Before, currency: Currency, *, is_replaced: bool = False) -> str:
+def previous_order_text(before: PreviousOrder, currency: Currency, *, is_replaced: bool = False) -> str:
     """What is added to the answer to what staff typed; empty where no order was there before."""
     said = ""
     if before.ended is not None:
@@ -178,10 +189,10 @@ def order_text(order: Intent | Basket | Amber, currency: Currency) -> str:
 
 def products_of(order: Intent | Basket | Amber) -> str:
     """What is to be served, where it was rung up by the price list."""
-    return "" if isinstance(order, Amber) or order.rung is None else order.rung.said
+    return "" if isinstance(order, Amber) or order.order is None else order.order.summary
 
 
-def _before_fields(before: Before) -> dict[str, Json]:
+def _before_fields(before: PreviousOrder) -> dict[str, Json]:
     orders = {"ended": before.ended, "unfinished": before.unfinished}
     return {name: order_fields(order) for name, order in orders.items() if order is not None}
 

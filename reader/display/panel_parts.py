@@ -57,7 +57,7 @@ class Choice(Enum):
     RECEIPT = "receipt"
 
 
-RARE: Final = frozenset({Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE})
+RARE_CHOICES: Final = frozenset({Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE})
 """What a till does now and then: a screen offers it where it does not stand in the way of selling."""
 CASH_ONLY: Final = frozenset(
     {
@@ -77,11 +77,11 @@ _EXAMPLES: Final[Mapping[Choice, str]] = {
 }
 
 
-def typed(choices: Iterable[Choice]) -> tuple[list[str], list[str]]:
+def command_examples(choices: Iterable[Choice]) -> tuple[list[str], list[str]]:
     """How these are typed, with an example of what goes with each: first the usual ones, then the rare ones."""
     rows: tuple[list[str], list[str]] = ([], [])
     for one in choices:
-        rows[one in RARE].append(_EXAMPLES.get(one, one.value))
+        rows[one in RARE_CHOICES].append(_EXAMPLES.get(one, one.value))
     return rows
 
 
@@ -90,7 +90,7 @@ class Panel:
     """Everything on a screen; amounts as :meth:`Currency.format` writes them."""
 
     light: Light
-    word: str
+    title: str
     amount: str = ""
     attendee: str = ""
     staff: str = ""
@@ -103,14 +103,14 @@ class Panel:
     """A QR code as SVG."""
     table: tuple[tuple[str, str, str, str], ...] = ()
     """What a wristband paid last: when (empty where nobody knows), where, how much, and what was left."""
-    part: tuple[int, int] | None = None
+    progress: tuple[int, int] | None = None
     """Of an order that is paid in parts: how much is paid, and of how much, in the minor unit."""
-    refuses: bool = False
+    is_rejection: bool = False
     """What staff asked for was not done."""
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class ScreenState:
     """One state of the screen."""
 
     number: int

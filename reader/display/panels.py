@@ -2,7 +2,7 @@
 
 A panel is a light, a word and an amount that can be read from arm's length; then a sentence for whoever wears the
 wristband, and a smaller one for staff that says what to do next. Colour is never alone: each light has a shape and a
-word. What a tap came to is shown for a few seconds, and then where the terminal stands (:func:`standing`), which is
+word. What a tap came to is shown for a few seconds, and then where the terminal stands (:func:`steady_panel`), which is
 worked out from its machine: so what is shown after a restart, or to a browser that was gone, is true.
 
 Whether the venue's network is there is not said: it makes no difference to anybody at the bar.
@@ -16,36 +16,46 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
-from mesh.entries.sale import TenderKind
+from mesh.entries.sale import PaymentMethod
 from reader.display import assistance, balance_text, payment_panels
-from reader.display.lines import before_text, notice_text, order_text, products_of
+from reader.display.lines import notice_text, order_text, previous_order_text, products_of
 from reader.display.panel_parts import CASH_ONLY, Choice, Light, Panel, Sound
-from reader.orders.intent import Basket, Intent, next_part
+from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.operations import OPERATIONS
-from reader.tap.events import Amber, Balance, Before, Green, Notice, Red, Refused, Screen, Settled
-from reader.tap.machine import Machine
-from reader.tap.phases import Acknowledging, Armed, Asking, Idle, Phase, Unfinished
+from reader.tap.events import (
+    Amber,
+    Balance,
+    CommandRejected,
+    Green,
+    OrderSettled,
+    PreviousOrder,
+    Red,
+    Screen,
+    TapNotice,
+)
+from reader.tap.machine import TapState
+from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
 from reader.tap.venue_views import NO_CURRENCY
 
-SOUNDS: Final[Mapping[Notice, Sound]] = {
-    Notice.HOLD_AGAIN: Sound.HOLD_AGAIN,
-    Notice.NOT_WITHOUT_WRISTBAND: Sound.HOLD_AGAIN,
-    Notice.ANOTHER_WRISTBAND: Sound.HOLD_AGAIN,
-    Notice.CANNOT_FOLLOW: Sound.DECLINED,
-    Notice.ASK_SERVED: Sound.HOLD_AGAIN,
-    Notice.CHECK_ANSWERED: Sound.HOLD_AGAIN,
-    Notice.STILL_TO_PAY: Sound.HOLD_AGAIN,
-    Notice.CARD_NOT_CHARGED: Sound.DECLINED,
-    Notice.ASK_TERMINAL: Sound.HOLD_AGAIN,
-    Notice.CHECK_UNANSWERED: Sound.DECLINED,
-    Notice.NO_VOUCHER: Sound.DECLINED,
-    Notice.VOUCHER_USED: Sound.DECLINED,
-    Notice.VOUCHER_WORTH_MORE: Sound.HOLD_AGAIN,
+SOUNDS: Final[Mapping[TapNotice, Sound]] = {
+    TapNotice.HOLD_AGAIN: Sound.HOLD_AGAIN,
+    TapNotice.NOT_WITHOUT_WRISTBAND: Sound.HOLD_AGAIN,
+    TapNotice.ANOTHER_WRISTBAND: Sound.HOLD_AGAIN,
+    TapNotice.CANNOT_FOLLOW: Sound.DECLINED,
+    TapNotice.ASK_SERVED: Sound.HOLD_AGAIN,
+    TapNotice.CHECK_ANSWERED: Sound.HOLD_AGAIN,
+    TapNotice.STILL_TO_PAY: Sound.HOLD_AGAIN,
+    TapNotice.CARD_NOT_CHARGED: Sound.DECLINED,
+    TapNotice.ASK_TERMINAL: Sound.HOLD_AGAIN,
+    TapNotice.CHECK_UNANSWERED: Sound.DECLINED,
+    TapNotice.NO_VOUCHER: Sound.DECLINED,
+    TapNotice.VOUCHER_USED: Sound.DECLINED,
+    TapNotice.VOUCHER_WORTH_MORE: Sound.HOLD_AGAIN,
 }
-_GOES_BACK: Final[Mapping[TenderKind, str]] = {
-    TenderKind.CASH: "In cash, as it was paid.",
-    TenderKind.CARD: "On the card that paid it.",
-    TenderKind.VOUCHER: "Give the voucher back: it is good again.",
+_GOES_BACK: Final[Mapping[PaymentMethod, str]] = {
+    PaymentMethod.CASH: "In cash, as it was paid.",
+    PaymentMethod.CARD: "On the card that paid it.",
+    PaymentMethod.VOUCHER: "Give the voucher back: it is good again.",
 }
 _ONLY_ON: Final[Mapping[Operation, str]] = {
     Operation.VOID: "On the wristband that paid, and on no other.",
@@ -56,54 +66,54 @@ _ASK_GOODS: Final = "the {order} was charged, the wristband used since. Were the
 
 _STANDING: Final = frozenset(
     {
-        Notice.ARMED,
-        Notice.STILL_ARMED,
-        Notice.VOID_ARMED,
-        Notice.HOLD_AGAIN,
-        Notice.UNFINISHED_AT_START,
-        Notice.PAID_BEFORE_RESTART,
-        Notice.ASK_SERVED,
-        Notice.STILL_TO_PAY,
-        Notice.AT_TERMINAL,
-        Notice.ASK_TERMINAL,
-        Notice.SOLD_BEFORE_RESTART,
-        Notice.VOUCHER_WORTH_MORE,
+        TapNotice.ARMED,
+        TapNotice.STILL_ARMED,
+        TapNotice.VOID_ARMED,
+        TapNotice.HOLD_AGAIN,
+        TapNotice.UNFINISHED_AT_START,
+        TapNotice.PAID_BEFORE_RESTART,
+        TapNotice.ASK_SERVED,
+        TapNotice.STILL_TO_PAY,
+        TapNotice.AT_TERMINAL,
+        TapNotice.ASK_TERMINAL,
+        TapNotice.SOLD_BEFORE_RESTART,
+        TapNotice.VOUCHER_WORTH_MORE,
     }
 )
-"""Notices of what stays so until somebody acts: :func:`standing` says them for as long."""
-_NOTICES: Final[Mapping[Notice, tuple[Light, str, str]]] = {
-    Notice.TAKE_AWAY: (Light.AMBER, "TAKE IT AWAY", "Please take your wristband away."),
-    Notice.WAITED_TOO_LONG: (Light.PLAIN, "TIME IS UP", "Nothing was charged."),
-    Notice.CANCELLED: (Light.PLAIN, "CANCELLED", "Nothing was charged."),
-    Notice.NOT_WITHOUT_WRISTBAND: (Light.AMBER, "HOLD AGAIN", "Please hold your wristband to the reader once more."),
-    Notice.NOTHING_TO_CANCEL: (Light.PLAIN, "NO ORDER", ""),
-    Notice.NOTHING_TO_ANSWER: (Light.PLAIN, "NO QUESTION", ""),
-    Notice.ANOTHER_WRISTBAND: (Light.AMBER, "OTHER WRISTBAND", "Nothing was charged to this one."),
-    Notice.NOT_THE_ONE_THAT_PAID: (Light.AMBER, "OTHER WRISTBAND", "Nothing was changed on this one."),
-    Notice.NOT_THE_OLD_ONE: (Light.AMBER, "OLD WRISTBAND", "Please hold your new wristband to the reader."),
-    Notice.NOTHING_TO_VOID: (Light.PLAIN, "NO SALE", ""),
-    Notice.CANNOT_FOLLOW: (Light.AMBER, "TO THE TILL", "The staff of a till can help you."),
-    Notice.EARLIER_ORDER_NOT_CHARGED: (Light.PLAIN, "NOT CHARGED", "An earlier order was not charged."),
-    Notice.PAID_SEEN: (Light.PLAIN, "DONE", ""),
-    Notice.CHECK_NEEDED: (Light.AMBER, "ONE MOMENT", "Your wristband is being checked. Nothing was charged."),
-    Notice.CHECK_ANSWERED: (Light.AMBER, "HOLD AGAIN", "Please hold your wristband to the reader once more."),
-    Notice.CHECK_UNANSWERED: (Light.AMBER, "NO ANSWER", "Nothing was charged. A bar with a network can check it."),
-    Notice.FINISH_FIRST: (Light.AMBER, "ONE ORDER FIRST", "One moment, please."),
-    Notice.NOTHING_TO_PAY: (Light.PLAIN, "NO ORDER", ""),
-    Notice.ONLY_CASH: (Light.AMBER, "IN CASH", "It was paid in cash."),
-    Notice.ONLY_CARD: (Light.AMBER, "BY CARD", "It was paid by card."),
-    Notice.ONLY_VOUCHER: (Light.AMBER, "BY VOUCHER", "It was paid by voucher."),
-    Notice.VOUCHER_DIGITS: (Light.AMBER, "TYPE IT AGAIN", "One moment, please."),
-    Notice.NO_VOUCHER: (Light.RED, "NO VOUCHER", "This number is not known here."),
-    Notice.VOUCHER_UNCHECKED: (Light.AMBER, "NO VOUCHERS", "This bar takes no vouchers yet."),
-    Notice.VOUCHER_USED: (Light.RED, "USED BEFORE", "This voucher was used before."),
-    Notice.VOUCHER_PAYS_ALREADY: (Light.AMBER, "PAYS ALREADY", "This voucher pays for your order already."),
-    Notice.TOO_MANY_PARTS: (Light.AMBER, "TOO MANY PARTS", "Please pay the rest in one go."),
-    Notice.ONLY_WRISTBAND: (Light.AMBER, "BY WRISTBAND", "Please hold the wristband that paid to the reader."),
-    Notice.CARD_NOT_CHARGED: (Light.RED, "NOT CHARGED", "Your card was not charged."),
-    Notice.CHARGED_AFTER_ALL: (Light.AMBER, "CARD CHARGED", "Your card was charged."),
-    Notice.PART_CREDITED: (Light.PLAIN, "CANCELLED", "The money is yours again: a till puts it on your wristband."),
-    Notice.CREDITED: (Light.PLAIN, "GIVEN BACK", "The money is yours again: the till puts it on your wristband."),
+"""Notices of what stays so until somebody acts: :func:`steady_panel` says them for as long."""
+_NOTICES: Final[Mapping[TapNotice, tuple[Light, str, str]]] = {
+    TapNotice.TAKE_AWAY: (Light.AMBER, "TAKE IT AWAY", "Please take your wristband away."),
+    TapNotice.WAITED_TOO_LONG: (Light.PLAIN, "TIME IS UP", "Nothing was charged."),
+    TapNotice.CANCELLED: (Light.PLAIN, "CANCELLED", "Nothing was charged."),
+    TapNotice.NOT_WITHOUT_WRISTBAND: (Light.AMBER, "HOLD AGAIN", "Please hold your wristband to the reader once more."),
+    TapNotice.NOTHING_TO_CANCEL: (Light.PLAIN, "NO ORDER", ""),
+    TapNotice.NOTHING_TO_ANSWER: (Light.PLAIN, "NO QUESTION", ""),
+    TapNotice.ANOTHER_WRISTBAND: (Light.AMBER, "OTHER WRISTBAND", "Nothing was charged to this one."),
+    TapNotice.NOT_THE_ONE_THAT_PAID: (Light.AMBER, "OTHER WRISTBAND", "Nothing was changed on this one."),
+    TapNotice.NOT_THE_OLD_ONE: (Light.AMBER, "OLD WRISTBAND", "Please hold your new wristband to the reader."),
+    TapNotice.NOTHING_TO_VOID: (Light.PLAIN, "NO SALE", ""),
+    TapNotice.CANNOT_FOLLOW: (Light.AMBER, "TO THE TILL", "The staff of a till can help you."),
+    TapNotice.EARLIER_ORDER_NOT_CHARGED: (Light.PLAIN, "NOT CHARGED", "An earlier order was not charged."),
+    TapNotice.PAID_SEEN: (Light.PLAIN, "DONE", ""),
+    TapNotice.CHECK_NEEDED: (Light.AMBER, "ONE MOMENT", "Your wristband is being checked. Nothing was charged."),
+    TapNotice.CHECK_ANSWERED: (Light.AMBER, "HOLD AGAIN", "Please hold your wristband to the reader once more."),
+    TapNotice.CHECK_UNANSWERED: (Light.AMBER, "NO ANSWER", "Nothing was charged. A bar with a network can check it."),
+    TapNotice.FINISH_FIRST: (Light.AMBER, "ONE ORDER FIRST", "One moment, please."),
+    TapNotice.NOTHING_TO_PAY: (Light.PLAIN, "NO ORDER", ""),
+    TapNotice.ONLY_CASH: (Light.AMBER, "IN CASH", "It was paid in cash."),
+    TapNotice.ONLY_CARD: (Light.AMBER, "BY CARD", "It was paid by card."),
+    TapNotice.ONLY_VOUCHER: (Light.AMBER, "BY VOUCHER", "It was paid by voucher."),
+    TapNotice.VOUCHER_DIGITS: (Light.AMBER, "TYPE IT AGAIN", "One moment, please."),
+    TapNotice.NO_VOUCHER: (Light.RED, "NO VOUCHER", "This number is not known here."),
+    TapNotice.VOUCHER_UNCHECKED: (Light.AMBER, "NO VOUCHERS", "This bar takes no vouchers yet."),
+    TapNotice.VOUCHER_USED: (Light.RED, "USED BEFORE", "This voucher was used before."),
+    TapNotice.VOUCHER_PAYS_ALREADY: (Light.AMBER, "PAYS ALREADY", "This voucher pays for your order already."),
+    TapNotice.TOO_MANY_PARTS: (Light.AMBER, "TOO MANY PARTS", "Please pay the rest in one go."),
+    TapNotice.ONLY_WRISTBAND: (Light.AMBER, "BY WRISTBAND", "Please hold the wristband that paid to the reader."),
+    TapNotice.CARD_NOT_CHARGED: (Light.RED, "NOT CHARGED", "Your card was not charged."),
+    TapNotice.CHARGED_AFTER_ALL: (Light.AMBER, "CARD CHARGED", "Your card was charged."),
+    TapNotice.PART_CREDITED: (Light.PLAIN, "CANCELLED", "The money is yours again: a till puts it on your wristband."),
+    TapNotice.CREDITED: (Light.PLAIN, "GIVEN BACK", "The money is yours again: the till puts it on your wristband."),
 }
 
 GREEN_S: Final = 4.0
@@ -116,17 +126,17 @@ HELP_S: Final = 120.0
 """Staff and guest talk about what he paid."""
 
 
-def passing(screen: Screen, currency: Currency) -> tuple[Panel, float] | None:
-    """The panel for what has just happened and its seconds, or None for what :func:`standing` says for longer."""
+def transient_panel(screen: Screen, currency: Currency) -> tuple[Panel, float] | None:
+    """The panel for what has just happened and its seconds, or None for what :func:`steady_panel` says for longer."""
     match screen:
         case Green():
             return _green(screen, currency), GREEN_S
         case Red(card=card, account=account) if assistance.offers(card, account, currency):
             said, offers = assistance.sentence(card, account, currency), assistance.offers(card, account, currency)
             return Panel(Light.RED, "NOT ACCEPTED", "", "You need a new wristband.", said, offers=offers), HELP_S
-        case Settled():
+        case OrderSettled():
             return payment_panels.settled(screen, currency), GREEN_S
-        case Red(order=order, refusal=refusal, has_minor=has):
+        case Red(basket=order, refusal=refusal, available_minor=has):
             word, amount = ("DECLINED", _amount(order.amount_minor, currency)) if order else ("NOT ACCEPTED", "")
             staff = refusal.staff
             if staff == refusal.attendee:  # Once is enough; what is left to say is what to do.
@@ -146,50 +156,52 @@ def passing(screen: Screen, currency: Currency) -> tuple[Panel, float] | None:
             light, word, attendee = _NOTICES.get(notice, (Light.AMBER, "PLEASE READ", ""))
             amount = "" if operation is None else _amount(minor, currency)
             staff = _sentence(notice_text(screen, currency))
-            if notice is Notice.CANCELLED and screen.before.unfinished is not None:
+            if notice is TapNotice.CANCELLED and screen.previous.unfinished is not None:
                 attendee = "If your wristband shows less than before, please ask at the till."
             return Panel(light, word, amount, attendee, staff), NOTICE_S
-        case Refused():
-            return remark(_sentence(notice_text(screen, currency)))
+        case CommandRejected():
+            return rejection_panel(_sentence(notice_text(screen, currency)))
 
 
-def remark(text: str) -> tuple[Panel, float]:
+def rejection_panel(text: str) -> tuple[Panel, float]:
     """Something about what staff did or what lies on the reader; no money moved."""
-    return Panel(Light.PLAIN, "PLEASE NOTE", staff=text, refuses=True), NOTICE_S
+    return Panel(Light.PLAIN, "PLEASE NOTE", staff=text, is_rejection=True), NOTICE_S
 
 
-def sound(screen: Screen) -> Sound | None:
+def sound_for(screen: Screen) -> Sound | None:
     """What is heard with it."""
     match screen:
-        case Green() | Settled():
+        case Green() | OrderSettled():
             return Sound.PAID
         case Red():
             return Sound.DECLINED
         case Amber(notice=notice):
             return SOUNDS.get(notice)
-        case Refused() | Balance():
+        case CommandRejected() | Balance():
             return None
 
 
-def decided(screen: Screen) -> bytes:
+def decided_tap_id(screen: Screen) -> bytes:
     """The id of the tap that this screen is the end of; empty for any other screen."""
     match screen:
         case Green(intent=intent):
             return intent.tap_id
-        case Settled(rung=rung):
+        case OrderSettled(order=rung):
             return rung.nonce
-        case Red(order=order) if order is not None:
+        case Red(basket=order) if order is not None:
             return order.tap_id
         case _:
             return b""
 
 
-def closed(why: str) -> Panel:
+def closed_panel(why: str) -> Panel:
     """No order can be taken, and `why` says what that means and what to do."""
     return Panel(Light.AMBER, "CLOSED", attendee="Please order at another bar.", staff=why)
 
 
-def standing(machine: Machine, currency: Currency, sells: tuple[Choice, ...], obstacle: str | None = None) -> Panel:
+def steady_panel(
+    machine: TapState, currency: Currency, sells: tuple[Choice, ...], obstacle: str | None = None
+) -> Panel:
     """Where the terminal stands while nothing happens. `sells` is what this device may ring up, but for an obstacle."""
     if currency is NO_CURRENCY and obstacle is None:
         return Panel(
@@ -198,12 +210,14 @@ def standing(machine: Machine, currency: Currency, sells: tuple[Choice, ...], ob
             attendee="This bar opens soon.",
             staff="This device has no venue document yet, so nothing can be charged: let it meet another device.",
         )
-    if machine.half is not None and machine.half.rung.is_settled:
-        return payment_panels.sold_before(machine.half.rung, currency)
+    if machine.partial is not None and machine.partial.order.is_settled:
+        return payment_panels.sold_before(machine.partial.order, currency)
     phase, takes = _settled(machine), [one for one in sells if one in payment_panels.PAYS]
     sells = tuple(one for one in sells if one not in takes)
     if (
-        panel := payment_panels.standing(phase, currency, takes, () if machine.half else sells, machine.offered)
+        panel := payment_panels.standing(
+            phase, currency, takes, () if machine.partial else sells, machine.pending_voucher
+        )
     ) is not None:
         return panel
     match phase:
@@ -212,9 +226,9 @@ def standing(machine: Machine, currency: Currency, sells: tuple[Choice, ...], ob
             if unseen is not None:
                 return _serve(unseen, currency, sells)
             if obstacle is not None:
-                return closed(obstacle)
+                return closed_panel(obstacle)
             return _ready(sells if machine.last_sale is None else (*sells, Choice.VOID, Choice.RECEIPT))
-        case Armed(basket=basket, before=before):
+        case Armed(basket=basket, previous=before):
             return _armed(basket, before, currency, (*payment_panels.ways(basket, takes), Choice.CANCEL))
         case Unfinished(intent=intent):
             return Panel(
@@ -225,8 +239,8 @@ def standing(machine: Machine, currency: Currency, sells: tuple[Choice, ...], ob
                 "Not finished: hold the SAME wristband again, or cancel. It is charged once at most.",
                 (Choice.CANCEL,),
             )
-        case Asking(intent=intent):
-            asks_cash = balance_text.NOT_OF_A_SALE.get((Notice.ASK_SERVED, intent.operation))
+        case ConfirmingServed(intent=intent):
+            asks_cash = balance_text.NOT_OF_A_SALE.get((TapNotice.ASK_SERVED, intent.operation))
             return Panel(
                 Light.AMBER,
                 "CASH?" if asks_cash else "SERVED?",
@@ -246,35 +260,35 @@ def without_wristbands(panel: Panel) -> Panel:
     return replace(panel, attendee=attendee, choices=tuple(one for one in panel.choices if one in CASH_ONLY))
 
 
-def _armed(basket: Basket, before: Before, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
+def _armed(basket: Basket, before: PreviousOrder, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
     corrects = basket.operation is Operation.REISSUE and basket.card != b""
-    word, amount = OPERATIONS[basket.operation].waits, _amount(basket.amount_minor, currency)
-    if basket.only is not None:
-        return Panel(Light.PLAIN, word, amount, "You get this much back.", _GOES_BACK[basket.only], choices)
+    word, amount = OPERATIONS[basket.operation].waiting_title, _amount(basket.amount_minor, currency)
+    if basket.refund_method is not None:
+        return Panel(Light.PLAIN, word, amount, "You get this much back.", _GOES_BACK[basket.refund_method], choices)
     staff = _ONLY_ON.get(basket.operation, _SAME_AGAIN) if basket.card else _armed_staff(basket, before, currency)
     word = "TO CORRECT" if corrects else word
     return Panel(Light.PLAIN, word, amount, "Hold your wristband to the reader.", staff, choices)
 
 
-def _armed_staff(basket: Basket, before: Before, currency: Currency) -> str:
-    return f"{basket.note or products_of(basket)}{before_text(before, currency, is_replaced=True)}".strip()
+def _armed_staff(basket: Basket, before: PreviousOrder, currency: Currency) -> str:
+    return f"{basket.note or products_of(basket)}{previous_order_text(before, currency, is_replaced=True)}".strip()
 
 
-def _settled(machine: Machine) -> Phase:
+def _settled(machine: TapState) -> Phase:
     """Where a phase that only waits for a screen to be seen leads."""
     match machine.phase:
         case Acknowledging(armed=None):
-            return Idle() if machine.half is None else Idle(next_part(machine.half.rung))
+            return Idle() if machine.partial is None else Idle(next_basket(machine.partial.order))
         case Acknowledging(armed=Basket() as armed):
             return Armed(armed, since_us=0)
         case phase:
             return phase
 
 
-def _paid_unseen(machine: Machine) -> Intent | None:
+def _paid_unseen(machine: TapState) -> Intent | None:
     """The newest tap whose green light nobody saw; not the one that is green at this moment."""
     now_green = machine.phase.intent.tap_id if isinstance(machine.phase, Acknowledging) else b""
-    paid = [one.intent for one in machine.open if one.committed and one.intent.tap_id != now_green]
+    paid = [one.intent for one in machine.open_intents if one.committed and one.intent.tap_id != now_green]
     return paid[-1] if paid else None
 
 
@@ -285,7 +299,7 @@ def _ready(sells: tuple[Choice, ...]) -> Panel:
 
 
 def _serve(intent: Intent, currency: Currency, sells: tuple[Choice, ...]) -> Panel:
-    done = balance_text.NOT_OF_A_SALE.get((Notice.PAID_BEFORE_RESTART, intent.operation))
+    done = balance_text.NOT_OF_A_SALE.get((TapNotice.PAID_BEFORE_RESTART, intent.operation))
     if done is not None:
         said = _sentence(done.format(order=order_text(intent, currency)))
         amount = _amount(intent.amount_minor, currency)
@@ -304,7 +318,7 @@ def _serve(intent: Intent, currency: Currency, sells: tuple[Choice, ...]) -> Pan
 def _green(screen: Green, currency: Currency) -> Panel:
     intent = screen.intent
     left = f"{currency.format(screen.balance_minor)} on your wristband."
-    if screen.already:
+    if screen.already_paid:
         word, staff = (
             "PAID BEFORE",
             "Paid before the interruption, not charged again. Serve it if that was not done.",

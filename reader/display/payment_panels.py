@@ -6,31 +6,31 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.entries.sale import TenderKind
+from mesh.entries.sale import PaymentMethod
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.payment_text import parts_text
+from reader.display.payment_text import payments_text
 from reader.orders.intent import Basket
-from reader.orders.order import Rung
-from reader.tap.events import Settled
-from reader.tap.phases import Armed, AskingTerminal, AtTerminal, Idle, Phase
-from reader.tap.state import Offer
+from reader.orders.order import CheckoutOrder
+from reader.tap.events import OrderSettled
+from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Phase
+from reader.tap.state import PendingVoucher
 
 PAYS = (Choice.CASH, Choice.CARD)
-_GIVES_BACK: Final[Mapping[TenderKind | None, tuple[Choice, ...]]] = {
+_GIVES_BACK: Final[Mapping[PaymentMethod | None, tuple[Choice, ...]]] = {
     None: PAYS,
-    TenderKind.CASH: (Choice.CASH,),
-    TenderKind.CARD: (Choice.CARD,),
-    TenderKind.VOUCHER: (Choice.VOUCHER,),
+    PaymentMethod.CASH: (Choice.CASH,),
+    PaymentMethod.CARD: (Choice.CARD,),
+    PaymentMethod.VOUCHER: (Choice.VOUCHER,),
 }
 """By what paid the sale; None: nothing is given back."""
 
 
 def ways(basket: Basket, takes: Collection[Choice]) -> tuple[Choice, ...]:
     """What else than a wristband may pay this order, of what this device takes."""
-    if basket.rung is None:
+    if basket.order is None:
         return ()
-    kind = basket.rung.back[0].kind if basket.rung.back else None
-    part = (Choice.PART, Choice.VOUCHER_NUMBER) if kind is None and basket.rung.left_minor > 0 else ()
+    kind = basket.order.refunds_due[0].kind if basket.order.refunds_due else None
+    part = (Choice.PART, Choice.VOUCHER_NUMBER) if kind is None and basket.order.remaining_minor > 0 else ()
     return (*(one for one in _GIVES_BACK.get(kind, ()) if one in takes or kind is not None), *part)
 
 
@@ -39,7 +39,7 @@ def standing(
     currency: Currency,
     takes: Collection[Choice],
     sells: tuple[Choice, ...],
-    offered: Offer | None = None,
+    offered: PendingVoucher | None = None,
 ) -> Panel | None:
     """Where the register stands with such an order; None where there is none. `sells` may be rung up instead.
 
@@ -47,38 +47,39 @@ def standing(
     """
     match phase:
         case (
-            Idle(unpaid=Basket(rung=Rung() as rung) as basket) | Armed(basket=Basket(rung=Rung() as rung) as basket)
+            Idle(unpaid=Basket(order=CheckoutOrder() as rung) as basket)
+            | Armed(basket=Basket(order=CheckoutOrder() as rung) as basket)
         ) if offered is not None and offered.is_for(rung):
             return _worth_more(offered, currency, (*ways(basket, takes), Choice.CANCEL))
         case Idle(unpaid=Basket() as basket):
             return _unpaid(basket, currency, (*ways(basket, takes), Choice.WRISTBAND, Choice.CANCEL, *sells))
-        case Armed(basket=Basket(rung=Rung(paid=paid) as rung) as basket) if paid:
+        case Armed(basket=Basket(order=CheckoutOrder(payments=paid) as rung) as basket) if paid:
             return _still_to_pay(basket, rung, currency, (*ways(basket, takes), Choice.CANCEL))
-        case AtTerminal(basket=basket):
+        case AwaitingTerminal(basket=basket):
             return _at_terminal(basket, currency)
-        case AskingTerminal(basket=basket):
+        case ConfirmingCharge(basket=basket):
             return _ask_terminal(basket, currency)
         case _:
             return None
 
 
-def settled(screen: Settled, currency: Currency) -> Panel:
+def settled(screen: OrderSettled, currency: Currency) -> Panel:
     """Paid: what to serve, and the change."""
-    rung, total = screen.rung, currency.format(abs(screen.rung.total_minor))
-    how = parts_text(rung.paid, currency)
+    rung, total = screen.order, currency.format(abs(screen.order.total_minor))
+    how = payments_text(rung.payments, currency)
     if rung.total_minor < 0 or rung.about:
         return Panel(Light.GREEN, "GIVEN BACK", total, how, f"Give back {how}.")
-    serve = f"Serve {rung.said}." if rung.said else "Serve."
+    serve = f"Serve {rung.summary}." if rung.summary else "Serve."
     if screen.change_minor:
         change = currency.format(screen.change_minor)
         return Panel(Light.GREEN, "PAID", total, f"Your change: {change}", f"Change {change}. {serve}")
-    return Panel(Light.GREEN, "PAID", total, how if len(rung.paid) > 1 else "Thank you.", serve)
+    return Panel(Light.GREEN, "PAID", total, how if len(rung.payments) > 1 else "Thank you.", serve)
 
 
-def sold_before(rung: Rung, currency: Currency) -> Panel:
+def sold_before(rung: CheckoutOrder, currency: Currency) -> Panel:
     """Nobody saw that it was paid: the power went."""
-    paid = parts_text(rung.paid, currency)
-    serve = f"Serve {rung.said}, unless that was done." if rung.said else "Serve it, unless that was done."
+    paid = payments_text(rung.payments, currency)
+    serve = f"Serve {rung.summary}, unless that was done." if rung.summary else "Serve it, unless that was done."
     staff = f"Paid before the restart{f', {paid}' if paid else ''}: do not take the money again. {serve}"
     total = currency.format(abs(rung.total_minor))
     return Panel(Light.AMBER, "PAID: SERVE", total, "This is paid.", staff, (Choice.SERVED,))
@@ -86,16 +87,16 @@ def sold_before(rung: Rung, currency: Currency) -> Panel:
 
 def _unpaid(basket: Basket, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
     """No wristband is awaited: staff says what pays it."""
-    assert basket.rung is not None, "only what was rung up can be paid in another way"
-    if basket.rung.paid:
-        return _still_to_pay(basket, basket.rung, currency, choices)
+    assert basket.order is not None, "only what was rung up can be paid in another way"
+    if basket.order.payments:
+        return _still_to_pay(basket, basket.order, currency, choices)
     amount = currency.format(basket.amount_minor)
     return Panel(Light.PLAIN, "NOT PAID", amount, "Nothing was charged.", "Have it paid in another way.", choices)
 
 
-def _still_to_pay(basket: Basket, rung: Rung, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
+def _still_to_pay(basket: Basket, rung: CheckoutOrder, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
     """A part is paid, or given back."""
-    paid = parts_text(rung.paid, currency)
+    paid = payments_text(rung.payments, currency)
     gives = rung.total_minor < 0
     return Panel(
         Light.PLAIN,
@@ -104,13 +105,13 @@ def _still_to_pay(basket: Basket, rung: Rung, currency: Currency, choices: tuple
         "One moment, please." if gives else "Another wristband, or another way to pay.",
         f"{paid} {'given back' if gives else 'paid'}.",
         choices,
-        part=(abs(sum(part.amount_minor for part in rung.paid)), abs(rung.total_minor)),
+        progress=(abs(sum(part.amount_minor for part in rung.payments)), abs(rung.total_minor)),
     )
 
 
-def _worth_more(offer: Offer, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
+def _worth_more(offer: PendingVoucher, currency: Currency, choices: tuple[Choice, ...]) -> Panel:
     """A voucher would lose some of what it is worth."""
-    worth, lost = currency.format(offer.worth_minor), currency.format(offer.worth_minor - offer.due_minor)
+    worth, lost = currency.format(offer.value_minor), currency.format(offer.value_minor - offer.due_minor)
     return Panel(
         Light.AMBER,
         "VOUCHER",

@@ -45,7 +45,7 @@ _JS_TEXT: Final = re.compile(r'"((?:[^"\\\n]|\\.)*)"(\s*:)?|`([^`]*)`')
 _JS_VALUE: Final = re.compile(r"\$\{([a-z]+)\}")
 
 
-class BadTexts(LocalError):
+class BadTranslation(LocalError):
     """The venue's file cannot be used; nothing was started."""
 
 
@@ -71,7 +71,7 @@ class _Sentence:
         return found if any(map(_AMOUNT.match, found.groups())) else None
 
 
-class Texts:
+class Translator:
     """One venue's translations, by the English sentence; without any, everything is English."""
 
     def __init__(self, translations: Mapping[str, str] | None = None) -> None:
@@ -80,7 +80,7 @@ class Texts:
         self._remembered: dict[str, str] = {}
         self._pieces: dict[tuple[str, bool], tuple[int, str] | None] = {}
 
-    def say(self, text: str) -> str:
+    def translate(self, text: str) -> str:
         """The text as people here read it."""
         if not self._whole or not text:
             return text
@@ -169,7 +169,7 @@ class Texts:
         return max(found, key=lambda some: some[0])
 
 
-ENGLISH: Final = Texts()
+ENGLISH: Final = Translator()
 
 
 def is_phrase(key: str) -> bool:
@@ -198,29 +198,30 @@ def catalogue() -> str:
     return files("reader.display").joinpath(CATALOGUE).read_text("utf-8")
 
 
-def parse_texts(text: str, name: str) -> Texts:
-    """The venue's file, or :class:`BadTexts` that names the line. Sentences that are not said any more are let be."""
+def parse_texts(text: str, name: str) -> Translator:
+    """The venue's file, or :class:`BadTranslation` that names the line. Sentences that are not said any more are let
+    be."""
     lines = text.splitlines()
     try:
         found = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         why = str(error).replace("at end of document", f"at line {len(lines)}, the last one")
-        raise BadTexts(f"{name} is no TOML: {why}. Nothing was started") from error
+        raise BadTranslation(f"{name} is no TOML: {why}. Nothing was started") from error
     for key, said in found.items():
         begins = json.dumps(key, ensure_ascii=False)
         line = next((number for number, one in enumerate(lines, 1) if one.lstrip().startswith((begins, key))), 0)
         where = f"{name}, line {line}"
         if not isinstance(said, str):
-            raise BadTexts(f"{where}: a translation stands in quotation marks. Nothing was started")
+            raise BadTranslation(f"{where}: a translation stands in quotation marks. Nothing was started")
         have, needs = set(VALUE.findall(said)), set(VALUE.findall(key))
         if said and have != needs:
             wrong = ", ".join(f"{{{one}}}" for one in sorted(have ^ needs))
             what = "is missing" if needs - have else "is not in the English sentence"
-            raise BadTexts(f"{where}: {wrong} {what}. Nothing was started")
-    return Texts(found)
+            raise BadTranslation(f"{where}: {wrong} {what}. Nothing was started")
+    return Translator(found)
 
 
-def read_texts(written: str, directory: Path) -> Texts:
+def load_translator(written: str, directory: Path) -> Translator:
     """The file that an option or a setting names; one that is not here is looked for in the device's directory."""
     path = Path(written)
     path = path if path.exists() else directory / written
@@ -229,7 +230,7 @@ def read_texts(written: str, directory: Path) -> Texts:
             read_file(path, bytes_max=TEXTS_BYTES_MAX, meaning="the file with texts").decode("utf-8"), written
         )
     except UnicodeDecodeError as error:
-        raise BadTexts(f"{written} is not written in UTF-8: save it so. Nothing was started") from error
+        raise BadTranslation(f"{written} is not written in UTF-8: save it so. Nothing was started") from error
 
 
 def _sentence(key: str, said: str) -> _Sentence:

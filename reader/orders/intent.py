@@ -8,16 +8,16 @@ from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Operation
-from mesh.entries.packed_record import MAC_SEALED_BYTES
-from mesh.entries.sale import TenderKind
+from mesh.entries.packed_record import MAC_RECORD_BYTES
+from mesh.entries.sale import PaymentMethod
 from mesh.entries.tap_body import ABOUT_BYTES, TAP_ID_BYTES, AbortBody, TapBody
 from mesh.entries.transaction import CREDITS
-from mesh.entries.wristband_record import RECORD_BYTES, SEALED_BYTES, CardRecord, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, WristbandRecord, record_hash
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
-from reader.orders.order import Part, Rung, read_rung, rung_up
-from reader.orders.pricing import Priced
-from reader.orders.saved_order import OpenOrder
+from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, order_for_amount
+from reader.orders.pricing import PricedOrder
+from reader.orders.saved_order import SavedOrder
 
 INTENT_VERSION: Final = 1
 _UNREADABLE: Final = "an unfinished tap in this device's store cannot be read: stop selling on it"
@@ -41,19 +41,19 @@ class Basket:
     """The only wristband that will do; empty: any."""
     note: str = ""
     """What staff should know of this order beside its amount; of a reissue: whose money it is."""
-    rung: Rung | None = None
+    order: CheckoutOrder | None = None
     """The lines that are sold, or taken back."""
-    only: TenderKind | None = None
+    refund_method: PaymentMethod | None = None
     """What alone will do, where money goes back on what paid a sale and that was no wristband."""
 
-    def same_order(self, intent: Intent) -> bool:
+    def is_same_order(self, intent: Intent) -> bool:
         """Whether somebody who looks at the counter would call it the same order."""
         if self.operation is not intent.operation or self.about != intent.about:
             return False
-        if self.rung is not None and intent.rung is not None:
-            if self.rung.order.lines != intent.rung.order.lines:
+        if self.order is not None and intent.order is not None:
+            if self.order.content.lines != intent.order.content.lines:
                 return False
-            if (self.rung.paid or intent.rung.paid) and self.rung.nonce != intent.rung.nonce:
+            if (self.order.payments or intent.order.payments) and self.order.nonce != intent.order.nonce:
                 return False
         return self.amount_minor == intent.amount_minor or self.operation in {Operation.PAYOUT, Operation.REISSUE}
 
@@ -68,14 +68,14 @@ class IntentDraft:
     amount_minor: int
     witness: bytes
     """The sealed record as read, empty where the card was blank."""
-    record: CardRecord
+    record: WristbandRecord
     slot: int
     document: bytes
     """Digest of the venue document whose limits were applied, 32 bytes."""
     about: bytes = b""
-    rung: Rung | None = None
+    order: CheckoutOrder | None = None
 
-    def sealed_as(self, written: bytes) -> Intent:
+    def to_intent(self, written: bytes) -> Intent:
         """The intent, once `record` has been sealed."""
         assert written[:RECORD_BYTES] == self.record.encode(), "the seal belongs to another record"
         return Intent(
@@ -88,7 +88,7 @@ class IntentDraft:
             self.slot,
             self.document,
             self.about,
-            self.rung,
+            self.order,
         )
 
 
@@ -106,7 +106,7 @@ class Intent:
     slot: int
     document: bytes
     about: bytes = b""
-    rung: Rung | None = None
+    order: CheckoutOrder | None = None
 
     def encode(self) -> bytes:
         """Deterministic CBOR, for the device's own store."""
@@ -121,25 +121,25 @@ class Intent:
             self.slot,
             self.document,
         ]
-        if self.rung is not None:
-            return encode([*fields, self.about, self.rung.as_value()])
+        if self.order is not None:
+            return encode([*fields, self.about, self.order.as_value()])
         return encode([*fields, self.about] if self.about else fields)
 
     @property
-    def part(self) -> Part:
+    def payment(self) -> OrderPayment:
         """What the tap pays of its order, or gives back."""
         amount = -self.amount_minor if self.operation in CREDITS else self.amount_minor
-        return Part(TenderKind.WRISTBAND, amount, self.tap_id, self.card, record_hash(self.written))
+        return OrderPayment(PaymentMethod.WRISTBAND, amount, self.tap_id, self.card, record_hash(self.written))
 
     @property
-    def rung_after(self) -> Rung | None:
+    def order_after(self) -> CheckoutOrder | None:
         """What was rung up, with this tap in it."""
-        return None if self.rung is None else self.rung.with_part(self.part)
+        return None if self.order is None else self.order.with_payment(self.payment)
 
     @property
-    def pays_a_part(self) -> bool:
+    def is_partial_payment(self) -> bool:
         """Whether something is still to be paid, or given back, after this tap."""
-        after = self.rung_after
+        after = self.order_after
         return after is not None and not after.is_settled
 
     def tap_body(self) -> bytes:
@@ -160,32 +160,32 @@ class OpenIntent:
     intent: Intent
     committed: bool
     """Its TAP entry is in this device's own logs; only the green light was never acknowledged."""
-    order: int = 0
+    sequence: int = 0
     """Rises with each intent that is stored, and survives a restart."""
 
     def encode(self) -> bytes:
         """As the device's own store has it under the tap id."""
-        return encode([self.order, self.committed, self.intent.encode()])
+        return encode([self.sequence, self.committed, self.intent.encode()])
 
 
 @dataclass(frozen=True, slots=True)
-class Sold:
+class SalesState:
     """What earlier runs of this device left behind for the next one."""
 
     receipt: int = 0
     """The number of the last receipt; 0 before the first."""
-    last: Rung | None = None
+    last_sale: CheckoutOrder | None = None
     """The last sale, with what paid it, unless it was taken back."""
-    half: OpenOrder | None = None
+    partial: SavedOrder | None = None
     """An order of which a part is paid."""
 
 
-NOTHING_SOLD: Final = Sold()
+NO_SALES: Final = SalesState()
 
 
 def decode_open_intents(stored: Iterable[bytes]) -> list[OpenIntent]:
     """What :meth:`OpenIntent.encode` wrote, oldest first, or raise :class:`BadIntent` or a codec error."""
-    return sorted(map(_decode_open_intent, stored), key=lambda one: one.order)
+    return sorted(map(_decode_open_intent, stored), key=lambda one: one.sequence)
 
 
 def _decode_open_intent(data: bytes) -> OpenIntent:
@@ -211,11 +211,13 @@ def decode_intent(data: bytes) -> Intent:
             bytes(document),
             *more,
         ] if version == INTENT_VERSION:
-            about, rung = _more(Operation(operation) if 0 <= operation <= max(Operation) else None, more)
+            about, rung = _decode_optional_fields(
+                Operation(operation) if 0 <= operation <= max(Operation) else None, more
+            )
         case _:
             raise BadIntent(_UNREADABLE)
     sizes = (len(tap_id), len(card), len(document))
-    is_sealed = len(written) in {SEALED_BYTES, MAC_SEALED_BYTES} and len(witness) in {0, len(written)}
+    is_sealed = len(written) in {SIGNED_RECORD_BYTES, MAC_RECORD_BYTES} and len(witness) in {0, len(written)}
     if sizes != (TAP_ID_BYTES, 8, 32) or not is_sealed:
         raise BadIntent("an unfinished tap in this device's store has fields of the wrong size")
     if not 0 <= operation <= max(Operation) or not 0 <= amount <= AMOUNT_MINOR_MAX or slot not in {0, 1}:
@@ -223,7 +225,7 @@ def decode_intent(data: bytes) -> Intent:
     return Intent(tap_id, card, Operation(operation), amount, witness, written, slot, document, about, rung)
 
 
-def _more(operation: Operation | None, more: Sequence[Value]) -> tuple[bytes, Rung | None]:
+def _decode_optional_fields(operation: Operation | None, more: Sequence[Value]) -> tuple[bytes, CheckoutOrder | None]:
     match more:
         case [] if operation not in ABOUT_BYTES:
             return b"", None
@@ -232,14 +234,14 @@ def _more(operation: Operation | None, more: Sequence[Value]) -> tuple[bytes, Ru
         case [bytes(about), rung] if (
             operation is not None
             and len(about) == ABOUT_BYTES.get(operation, 0)
-            and (read := read_rung(rung)) is not None
+            and (read := decode_checkout_order(rung)) is not None
         ):
             return about, read
         case _:
             raise BadIntent("an unfinished tap in this device's store does not say what it is about")
 
 
-def ring(
+def new_basket(
     operation: Operation,
     amount_minor: int,
     nonce: bytes,
@@ -247,33 +249,33 @@ def ring(
     *,
     about: bytes = b"",
     card: bytes = b"",
-    products: Priced | None = None,
+    products: PricedOrder | None = None,
     cashier: int = 0,
 ) -> Basket:
     """What staff rang up, for whoever pays it; `nonce` are 16 fresh random bytes."""
     if products is not None:
-        return next_part(Rung(nonce, products.order(begun_ms, cashier), said=products.said))
+        return next_basket(CheckoutOrder(nonce, products.to_order(begun_ms, cashier), summary=products.summary))
     if operation is not Operation.SALE:
         return Basket(operation, amount_minor, nonce, about, card)
-    rung = rung_up(amount_minor, nonce, begun_ms, cashier)
-    return Basket(operation, amount_minor, rung.tap_id, about, card, rung=rung)
+    rung = order_for_amount(amount_minor, nonce, begun_ms, cashier)
+    return Basket(operation, amount_minor, rung.tap_id, about, card, order=rung)
 
 
-def next_part(rung: Rung, amount_minor: int | None = None) -> Basket:
+def next_basket(rung: CheckoutOrder, amount_minor: int | None = None) -> Basket:
     """What of an order waits to be paid; `amount_minor` where one wristband is to pay only so much of it.
 
     What is given back onto a wristband is given back whole: one that is gone could have a part that nobody knows of.
     """
-    if rung.back:
-        due = rung.back[0]
-        if due.kind is not TenderKind.WRISTBAND:
+    if rung.refunds_due:
+        due = rung.refunds_due[0]
+        if due.kind is not PaymentMethod.WRISTBAND:
             operation = Operation.SALE if due.amount_minor > 0 else Operation.REFUND
-            return Basket(operation, abs(due.amount_minor), rung.tap_id, rung=rung, only=due.kind)
+            return Basket(operation, abs(due.amount_minor), rung.tap_id, order=rung, refund_method=due.kind)
         if due.amount_minor > 0:
-            return Basket(Operation.SALE, due.amount_minor, rung.tap_id, card=due.card, rung=rung)
-        return Basket(Operation.VOID, -due.amount_minor, rung.tap_id, due.reference, due.card, rung=rung)
-    left = abs(rung.left_minor)
-    operation = Operation.SALE if rung.left_minor >= 0 else Operation.REFUND
+            return Basket(Operation.SALE, due.amount_minor, rung.tap_id, card=due.card, order=rung)
+        return Basket(Operation.VOID, -due.amount_minor, rung.tap_id, due.reference, due.card, order=rung)
+    left = abs(rung.remaining_minor)
+    operation = Operation.SALE if rung.remaining_minor >= 0 else Operation.REFUND
     if amount_minor is not None and operation is Operation.SALE:
         left = min(left, amount_minor)
-    return Basket(operation, left, rung.tap_id, rung=rung)
+    return Basket(operation, left, rung.tap_id, order=rung)

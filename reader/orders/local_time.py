@@ -5,6 +5,6 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 
-def clock(time_ms: int) -> str:
+def format_local_time(time_ms: int) -> str:
     """Date and time of this machine's zone."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).astimezone().strftime("%Y-%m-%d %H:%M:%S")

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from mesh.core.kinds import Operation
 
 
-class Hands(Enum):
+class Handover(Enum):
     """What changes hands besides. Where a tap broke off, only staff knows whether it did."""
 
     GOODS = "goods"
@@ -21,22 +21,24 @@ class Hands(Enum):
     NOTHING = "nothing"
 
 
-class Row(NamedTuple):
+class OperationInfo(NamedTuple):
     """The words are for a screen: while the order waits, when it is done, and what staff does then."""
 
     name: str
-    hands: Hands
-    waits: str
-    done: str
-    then: str = ""
+    handover: Handover
+    waiting_title: str
+    done_title: str
+    instruction: str = ""
 
 
 OPERATIONS: Final = {
-    Operation.ISSUE: Row("issue", Hands.CASH, "NEW WRISTBAND", "READY TO USE"),
-    Operation.TOP_UP: Row("top-up", Hands.CASH, "TO TOP UP", "TOPPED UP"),
-    Operation.SALE: Row("sale", Hands.GOODS, "TO PAY", "PAID", "Serve."),
-    Operation.VOID: Row("void", Hands.NOTHING, "TO GIVE BACK", "GIVEN BACK", "Taken back: hand nothing out."),
-    Operation.REFUND: Row("refund", Hands.NOTHING, "TO GIVE BACK", "GIVEN BACK"),
-    Operation.PAYOUT: Row("payout", Hands.CASH, "TO PAY OUT", "PAID OUT", "Hand this much out in cash."),
-    Operation.REISSUE: Row("reissue", Hands.NOTHING, "TO MOVE HERE", "READY TO USE"),
+    Operation.ISSUE: OperationInfo("issue", Handover.CASH, "NEW WRISTBAND", "READY TO USE"),
+    Operation.TOP_UP: OperationInfo("top-up", Handover.CASH, "TO TOP UP", "TOPPED UP"),
+    Operation.SALE: OperationInfo("sale", Handover.GOODS, "TO PAY", "PAID", "Serve."),
+    Operation.VOID: OperationInfo(
+        "void", Handover.NOTHING, "TO GIVE BACK", "GIVEN BACK", "Taken back: hand nothing out."
+    ),
+    Operation.REFUND: OperationInfo("refund", Handover.NOTHING, "TO GIVE BACK", "GIVEN BACK"),
+    Operation.PAYOUT: OperationInfo("payout", Handover.CASH, "TO PAY OUT", "PAID OUT", "Hand this much out in cash."),
+    Operation.REISSUE: OperationInfo("reissue", Handover.NOTHING, "TO MOVE HERE", "READY TO USE"),
 }

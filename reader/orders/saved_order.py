@@ -13,26 +13,26 @@ from typing import Final
 from mesh.core.codec import Value, decode_array, encode
 from mesh.errors import StorageError
 from mesh.limits import INTENT_BYTES_MAX
-from reader.orders.order import Rung, read_rung
+from reader.orders.order import CheckoutOrder, decode_checkout_order
 
-KEY: Final = b"order half paid."
+SAVED_ORDER_KEY: Final = b"order half paid."
 REGISTER_KEY: Final = b"register's state"
 
 
 @dataclass(frozen=True, slots=True)
-class OpenOrder:
+class SavedOrder:
     """What was rung up, with the parts that are paid."""
 
-    rung: Rung
+    order: CheckoutOrder
     at_terminal: bool = False
     """The card terminal was asked for the rest, and whether the card was charged is not known."""
-    is_given_up: bool = False
+    is_aborted: bool = False
     """Nobody has seen yet what is to be handed back."""
 
     def encode(self) -> bytes:
-        """As own.db has it under :data:`KEY`."""
-        fields: list[Value] = [self.at_terminal, self.rung.as_value()]
-        return encode([*fields, True] if self.is_given_up else fields)
+        """As own.db has it under :data:`SAVED_ORDER_KEY`."""
+        fields: list[Value] = [self.at_terminal, self.order.as_value()]
+        return encode([*fields, True] if self.is_aborted else fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class RegisterState:
         return encode([self.cashier, self.is_open])
 
 
-def register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
+def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
     """What own.db says of the register."""
     kept = dict(rows).get(REGISTER_KEY)
     match [0, False] if kept is None else decode_array(kept, bytes_max=64):
@@ -59,17 +59,19 @@ def register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
             raise StorageError("the register's state in this device's store cannot be read: stop selling on it")
 
 
-def split(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[bytes], OpenOrder | None]:
+def split_intent_rows(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[bytes], SavedOrder | None]:
     """What own.db keeps of taps under way, and the order that is half paid, if there is one."""
     kept = dict(rows)
     kept.pop(REGISTER_KEY, None)
-    half = kept.pop(KEY, None)
+    half = kept.pop(SAVED_ORDER_KEY, None)
     return list(kept.values()), None if half is None else _decode(half)
 
 
-def _decode(data: bytes) -> OpenOrder:
+def _decode(data: bytes) -> SavedOrder:
     match decode_array(data, bytes_max=INTENT_BYTES_MAX):
-        case [bool(at_terminal), rung, *more] if more in ([], [True]) and (read := read_rung(rung)) is not None:
-            return OpenOrder(read, at_terminal, bool(more))
+        case [bool(at_terminal), rung, *more] if (
+            more in ([], [True]) and (read := decode_checkout_order(rung)) is not None
+        ):
+            return SavedOrder(read, at_terminal, bool(more))
         case _:
             raise StorageError("a half-paid order in this device's store cannot be read: stop selling on it")

@@ -11,60 +11,60 @@ from typing import Final, Literal
 import trio
 
 from mesh.core.kinds import SELLING, Operation, Role
-from mesh.entries.tap_validation import ROLE_FOR
+from mesh.entries.tap_validation import REQUIRED_ROLE
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.rules_version import say_rules
+from mesh.shell.devices.rules_version import announce_rules_version
 from mesh.shell.net.network import Endpoint
 from mesh.shell.service.notice_text import author_name
 from mesh.shell.service.program import Program
-from mesh.shell.system.garbage_collector import Pauses
+from mesh.shell.system.garbage_collector import GcPauseTimer
 from mesh.shell.system.output import Output
 from reader.chips.profile import Antenna
 from reader.display.panel_parts import Choice
-from reader.display.translation import ENGLISH, Texts
-from reader.program.disk_check import watch
-from reader.program.equipment import open_counter
+from reader.display.translation import ENGLISH, Translator
+from reader.program.disk_check import monitor_disk
+from reader.program.equipment import open_equipment
 from reader.program.journal import open_journal
-from reader.program.shutdown import announce_opening, say_end
+from reader.program.shutdown import announce_closing, announce_opening
 from reader.program.stale_orders import report_stale_orders
-from reader.program.tap_loop import Terminal
-from reader.program.telemetry import tell_of_taps
-from reader.program.warm_up import Warmth, warm
-from reader.register.fiscal_deadline import Fiscal
-from reader.screen.command_parser import commands, plain
-from reader.screen.dates import Dates
-from reader.screen.displays import Displays, Lines, Touches
-from reader.screen.live import Live
-from reader.screen.page_info import Besides
-from reader.screen.page_server import PageServer, open_place
-from reader.screen.staff_input import Orders
+from reader.program.tap_loop import TapLoop
+from reader.program.telemetry import publish_latency
+from reader.program.warm_up import WarmUpResult, warm
+from reader.register.fiscal_deadline import FiscalDeadline
+from reader.screen.command_parser import help_rows, normalise_command
+from reader.screen.dates import StatementTimes
+from reader.screen.displays import DisplayGroup, LineDisplay, TouchQueue
+from reader.screen.live import LiveScreen
+from reader.screen.page_info import PageInfo
+from reader.screen.page_server import PageServer, open_loopback_endpoint
+from reader.screen.staff_input import StaffInput
 from reader.screen.tablets import open_tablets
 from reader.screen.terminal_view import TerminalView
 from reader.tap.commands import Command
-from reader.tap.latency_recorder import Recorder
-from reader.tap.machine import Machine
-from reader.tap.ports import Identity
+from reader.tap.latency_recorder import LatencyRecorder
+from reader.tap.machine import TapState
+from reader.tap.ports import ReaderIdentity
 from reader.tap.venue_views import VenueViews
 
 COMMANDS_WAITING_MAX: Final = 16
-RECEIPTS_LOOK_S: Final = 0.25
-LAST_WORD_S: Final = 5.0
+ACKNOWLEDGEMENT_POLL_S: Final = 0.25
+SHUTDOWN_SYNC_S_MAX: Final = 5.0
 """A reader that is closed waits at most so long for a linked device that keeps what it said last."""
-LAST_WORD_LOOK_S: Final = 0.05
+SHUTDOWN_POLL_S: Final = 0.05
 
 
-class WouldNotSell(LocalError):
+class NotReadyToSell(LocalError):
     """The device was looked through before doors, and something stands in its way."""
 
 
-def identity_of(device: Device) -> Identity:
+def identity_of(device: Device) -> ReaderIdentity:
     """What its counter seals with, and what it may sell."""
-    return Identity(device.certificate, device.identity.signer, device.trust)
+    return ReaderIdentity(device.certificate, device.identity.signer, device.trust)
 
 
 @dataclass(frozen=True, slots=True)
-class Screens:
+class ScreenOptions:
     """What shows the taps, besides the lines on standard output."""
 
     page_port: int | None = None
@@ -74,12 +74,12 @@ class Screens:
     fills_terminal: bool = False
     opened: Callable[[str], None] = lambda address: None
     """Told the page's address once it can be opened."""
-    texts: Texts = ENGLISH
+    texts: Translator = ENGLISH
     """What pages, receipts and reports say; standard output is English."""
 
 
 @dataclass(frozen=True, slots=True)
-class Beside:
+class EquipmentOptions:
     """What stands beside the reader at a counter."""
 
     card_terminal: Endpoint | Literal["by hand"] | None = None
@@ -92,82 +92,85 @@ class Beside:
 async def serve(
     program: Program,
     radio: Antenna,
-    screens: Screens = Screens(),
-    beside: Beside = Beside(),
+    screens: ScreenOptions = ScreenOptions(),
+    beside: EquipmentOptions = EquipmentOptions(),
     stale_orders: Sequence[str] = (),
 ) -> None:
     """The body of `tapmesh reader run`: serve staff and wristbands until `quit`, and sign what is left open then."""
     device = program.device
-    now_us, pauses, is_online = device.surroundings.monotonic_us, Pauses(), partial(_is_online, program)
+    now_us, pauses, is_online = device.surroundings.monotonic_us, GcPauseTimer(), partial(_is_online, program)
     venue = VenueViews(device.views, partial(author_name, device), now_us, is_online)
-    device.heard = venue.arrived
-    identity, lines = identity_of(device), Lines(program, venue)
-    await say_rules(device)
+    device.heard = venue.on_batch_received
+    identity, lines = identity_of(device), LineDisplay(program, venue)
+    await announce_rules_version(device)
     await announce_opening(device)
     journal = await open_journal(device)
-    fiscal = Fiscal(device, lambda: journal.receipt)
+    fiscal = FiscalDeadline(device, lambda: journal.receipt)
     await fiscal.open()
     device.fiscal = fiscal.status
-    recorder = Recorder(now_us, lambda: pauses.total_us)
+    recorder = LatencyRecorder(now_us, lambda: pauses.total_us)
 
     def painted(tap_id: bytes, at_us: int) -> None:
-        recorder.painted(tap_id, at_us)
-        lines.painted(tap_id, at_us)
+        recorder.mark_painted(tap_id, at_us)
+        lines.on_painted(tap_id, at_us)
 
     send, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
-    counter = await open_counter(device, lambda: venue.currency, send, beside.card_terminal, beside.printer)
-    counter.register.say = screens.texts.say
-    live = Live(
+    counter = await open_equipment(device, lambda: venue.currency, send, beside.card_terminal, beside.printer)
+    counter.register.translate = screens.texts.translate
+    live = LiveScreen(
         machine=lambda: terminal.machine,
         currency=lambda: venue.currency,
-        sells=lambda: (*sells(identity.roles), *counter.takes()),
+        sells=lambda: (*allowed_choices(identity.roles), *counter.payment_choices()),
         now_us=now_us,
         painted=painted,
         obstacle=lambda: journal.storage.obstacle() or journal.quota.order_obstacle() or fiscal.obstacle(),
         takes_wristbands=beside.takes_wristbands,
     )
     lines.takes_wristbands = beside.takes_wristbands
-    dates = Dates(device, live)
-    displays = Displays(lines, live, dates, *([] if counter.printing is None else [counter.printing]))
+    dates = StatementTimes(device, live)
+    displays = DisplayGroup(lines, live, dates, *([] if counter.printing is None else [counter.printing]))
     if counter.printing is not None:
-        counter.printing.complain = displays.refused
-    terminal = Terminal(
+        counter.printing.on_error = displays.show_rejection
+    terminal = TapLoop(
         radio, journal, venue, identity, displays, device.surroundings, recorder=recorder, precedence=device.precedence
     )
-    terminal.until_painted, terminal.ask_card_terminal = live.until_painted, counter.ask_card_terminal
-    touches, orders = Touches(displays), Orders(device, counter.register, lines, displays, send, counter.takes, fiscal)
+    terminal.until_painted, terminal.ask_card_terminal = live.wait_painted, counter.ask_card_terminal
+    touches, orders = (
+        TouchQueue(displays),
+        StaffInput(device, counter.register, lines, displays, send, counter.payment_choices, fiscal),
+    )
     with pauses:
         async with trio.open_nursery() as nursery:
             if screens.page_port is not None:
-                besides = Besides(
+                besides = PageInfo(
                     device,
                     counter.register,
                     is_online,
-                    sells(identity.roles),
-                    counter.takes,
+                    allowed_choices(identity.roles),
+                    counter.payment_choices,
                     prints=beside.printer is not None,
                     courier_by=fiscal.courier_by,
                 )
                 for server in await _pages(program, screens, live, touches, besides):
                     nursery.start_soon(server.run)
                 nursery.start_soon(besides.run)
-                nursery.start_soon(touches.run, orders.take)
+                nursery.start_soon(touches.run, orders.handle_line)
             if screens.fills_terminal:
                 view = TerminalView(live)
-                program.output.aside = True
+                program.output.use_stderr = True
                 nursery.start_soon(view.run)
             for task in (dates.run, *counter.tasks):
                 nursery.start_soon(task)
-            nursery.start_soon(journal.quota.watch, displays.refused)
-            nursery.start_soon(tell_of_taps, recorder, device)
-            nursery.start_soon(verify_receipts, device)
-            nursery.start_soon(watch, journal.storage, device, displays.refused)
-            nursery.start_soon(fiscal.run, displays.told)
+            nursery.start_soon(journal.quota.watch, displays.show_rejection)
+            nursery.start_soon(publish_latency, recorder, device)
+            nursery.start_soon(verify_acknowledgements, device)
+            nursery.start_soon(monitor_disk, journal.storage, device, displays.show_rejection)
+            nursery.start_soon(fiscal.run, displays.show_reply)
             nursery.start_soon(terminal.run, receive)
-            report_stale_orders(stale_orders, displays.refused, device.alerts)
+            report_stale_orders(stale_orders, displays.show_rejection, device.alerts)
             await _take_lines(program, lines, live if screens.fills_terminal else None, terminal, orders, identity)
             nursery.cancel_scope.cancel()
-    await _last_word(program, terminal.machine)
+    await _shut_down(program, terminal.machine)
 
 
 def _is_online(program: Program) -> bool:
@@ -176,7 +179,7 @@ def _is_online(program: Program) -> bool:
 
 
 async def _pages(
-    program: Program, screens: Screens, live: Live, touches: Touches, besides: Besides
+    program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, besides: PageInfo
 ) -> list[PageServer]:
     """For the bar's own screen, and for tablets where the operator asked for it."""
     assert screens.page_port is not None, "without a page there is nothing to serve"
@@ -186,60 +189,65 @@ async def _pages(
         tablets = await open_tablets(
             directory, screens.tablets, program.device.certificate.name, program.network.report
         )
-        servers.append(PageServer(live, touches.touched, tablets, besides, texts=screens.texts))
-        tablets.send_away = servers[0].send_away
-    place = await open_place(directory, screens.page_port)
-    await besides.count()
+        servers.append(PageServer(live, touches.put, tablets, besides, texts=screens.texts))
+        tablets.on_unpaired = servers[0].disconnect_tablet
+    place = await open_loopback_endpoint(directory, screens.page_port)
+    await besides.rank_products()
     program.emit("screen", f"SCREEN {place.address}", address=place.address, port=place.port)
     screens.opened(place.address)
-    return [*servers, PageServer(live, touches.touched, place, besides, tablets, screens.texts)]
+    return [*servers, PageServer(live, touches.put, place, besides, tablets, screens.texts)]
 
 
 async def _take_lines(
-    program: Program, lines: Lines, screen: Live | None, terminal: Terminal, orders: Orders, identity: Identity
+    program: Program,
+    lines: LineDisplay,
+    screen: LiveScreen | None,
+    terminal: TapLoop,
+    orders: StaffInput,
+    identity: ReaderIdentity,
 ) -> None:
     """What staff type, until `quit` or the end. A `screen` that fills the terminal has no room for long answers."""
     async for line in program.typed:
-        match plain(line):
+        match normalise_command(line):
             case "quit":
                 return
             case "status" if screen is not None:
-                screen.refused("Ask in another terminal: tapmesh status")
+                screen.show_rejection("Ask in another terminal: tapmesh status")
             case "status":
-                lines.status(terminal.machine)
+                lines.show_status(terminal.machine)
             case "help" | "?" if screen is not None:
-                screen.refused(", ".join(commands(sells(identity.roles))))
+                screen.show_rejection(", ".join(help_rows(allowed_choices(identity.roles))))
             case "help" | "?":
-                lines.help(sells(identity.roles), terminal.machine)
+                lines.show_help(allowed_choices(identity.roles), terminal.machine)
             case _:
-                await orders.take(line)
+                await orders.handle_line(line)
 
 
-async def _last_word(program: Program, machine: Machine) -> None:
+async def _shut_down(program: Program, machine: TapState) -> None:
     """Say what is left open, and stay until somebody else keeps all that this reader signed."""
-    await say_end(program.device, machine.open)
+    await announce_closing(program.device, machine.open_intents)
     node = program.device.node
-    with trio.move_on_after(LAST_WORD_S):
+    with trio.move_on_after(SHUTDOWN_SYNC_S_MAX):
         while True:
             is_kept = all(log.kept_by_one == log.head_seq for log in node.status(trio.current_time()).own_logs)
             is_forwarding = any(uplink.reached and uplink.remaining() for uplink in program.device.uplinks)
             if (is_kept or not program.network.links) and not is_forwarding:
                 return
-            await trio.sleep(LAST_WORD_LOOK_S)
+            await trio.sleep(SHUTDOWN_POLL_S)
 
 
-async def check(directory: Path, radio: Antenna, output: Output) -> None:
-    """`tapmesh reader warm`: say whether the device could sell now, or raise :class:`WouldNotSell`."""
+async def check_readiness(directory: Path, radio: Antenna, output: Output) -> None:
+    """`tapmesh reader warm`: say whether the device could sell now, or raise :class:`NotReadyToSell`."""
     try:
         async with open_device(directory) as device:
             warmth = await warm_up(device, output, radio=radio)
     finally:
         radio.close()
     if warmth.obstacle is not None:
-        raise WouldNotSell(f"{warmth.obstacle}. Nothing was charged: this was a trial")
+        raise NotReadyToSell(f"{warmth.obstacle}. Nothing was charged: this was a trial")
 
 
-async def warm_up(device: Device, output: Output, *, radio: Antenna) -> Warmth:
+async def warm_up(device: Device, output: Output, *, radio: Antenna) -> WarmUpResult:
     """Look a reader through before doors, and say so; raises `LocalError` for a device whose sales would not count."""
     if not device.certificate.roles & SELLING:
         raise LocalError(
@@ -261,16 +269,16 @@ async def warm_up(device: Device, output: Output, *, radio: Antenna) -> Warmth:
     return warmth
 
 
-async def verify_receipts(device: Device) -> None:
+async def verify_acknowledgements(device: Device) -> None:
     """Between taps: what a receipt covers must be known before a wristband comes. One signature at a time."""
     while True:
-        await device.precedence.give_way()
+        await device.precedence.yield_to_tap()
         with device.views.changing:
             busy = device.views.receipts.verify_next()
-        await trio.sleep(0 if busy else RECEIPTS_LOOK_S)
+        await trio.sleep(0 if busy else ACKNOWLEDGEMENT_POLL_S)
 
 
-OFFERED: Final[Mapping[Choice, Operation]] = {
+OPERATION_BY_CHOICE: Final[Mapping[Choice, Operation]] = {
     Choice.SALE: Operation.SALE,
     Choice.TOP_UP: Operation.TOP_UP,
     Choice.REFUND: Operation.REFUND,
@@ -281,6 +289,6 @@ OFFERED: Final[Mapping[Choice, Operation]] = {
 }
 
 
-def sells(roles: frozenset[Role]) -> tuple[Choice, ...]:
+def allowed_choices(roles: frozenset[Role]) -> tuple[Choice, ...]:
     """What a device with these roles may ring up."""
-    return tuple(choice for choice, operation in OFFERED.items() if ROLE_FOR[operation] in roles)
+    return tuple(choice for choice, operation in OPERATION_BY_CHOICE.items() if REQUIRED_ROLE[operation] in roles)

@@ -8,7 +8,8 @@ is back. So a tap that might end like that does not begin:
 | less than :data:`FREE_BYTES_MIN` is free | are refused until there is room again; taps under way have the rest |
 | two writes in a row took longer than :data:`WRITE_MS_MAX` | are refused until one that is tried for it is quick |
 
-Nothing is asked of the disk in a tap: what is known comes from the taps before, and from :func:`watch` between them.
+Nothing is asked of the disk in a tap: what is known comes from the taps before, and from :func:`monitor_disk` between
+them.
 """
 
 from __future__ import annotations
@@ -22,18 +23,18 @@ import trio
 
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.store import RunStore
+from mesh.shell.storage.store import BatchStore
 
 FREE_BYTES_MIN: Final = 64 * 1024 * 1024
 """Some 250,000 taps: enough for whatever is under way, and for the logs of others that arrive meanwhile."""
 WRITE_MS_MAX: Final = 250.0
 """A tap writes twice, and has 200 ms in all; healthy flash takes 10 ms, and 40 now and then."""
-LOOK_S: Final = 1.0
-_TRIAL: Final = bytes(TAP_ID_BYTES)
+POLL_INTERVAL_S: Final = 1.0
+_PROBE_ID: Final = bytes(TAP_ID_BYTES)
 """No tap has this id. A trial is stored and dropped in one transaction."""
 
 
-class Storage:
+class DiskHealth:
     """What is known of the disk now. Until somebody looked, it is thought to be well."""
 
     def __init__(self, now_us: Callable[[], int]) -> None:
@@ -71,30 +72,30 @@ class Storage:
         return None
 
 
-async def watch(storage: Storage, device: Device, tell: Callable[[str], None]) -> None:
+async def monitor_disk(storage: DiskHealth, device: Device, tell: Callable[[str], None]) -> None:
     """Keep `storage` true between taps; `tell` staff when it begins to stand in the way, and when it no longer does.
 
     Raises `StorageError` where the disk fails: the process ends, as with a tap's own write.
     """
     free_bytes = partial(device.surroundings.free_bytes, device.identity.directory)
     stood_in_the_way = False
-    await _try_a_write(storage, device)
+    await _probe_write(storage, device)
     while True:
         if storage.was_slow:
-            await _try_a_write(storage, device)
+            await _probe_write(storage, device)
         storage.free_bytes = await device.surroundings.in_thread(free_bytes)
         obstacle = storage.obstacle()
         if stood_in_the_way != (obstacle is not None):
             stood_in_the_way = obstacle is not None
             tell(obstacle or "This reader's storage is well again: it takes orders.")
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_INTERVAL_S)
 
 
-async def _try_a_write(storage: Storage, device: Device) -> None:
-    def write(store: RunStore) -> None:
-        store.put_intent(_TRIAL, b"")
-        store.drop_intent(_TRIAL)
+async def _probe_write(storage: DiskHealth, device: Device) -> None:
+    def write(store: BatchStore) -> None:
+        store.put_intent(_PROBE_ID, b"")
+        store.drop_intent(_PROBE_ID)
 
-    await device.precedence.give_way()
+    await device.precedence.yield_to_tap()
     with storage.timed():
         await device.write_own(write)

@@ -11,47 +11,47 @@ import trio
 from mesh.core.currency import Currency
 from mesh.shell.devices.device import Device
 from mesh.shell.net.network import Endpoint
-from reader.bank_cards.worker import CardDesk
+from reader.bank_cards.worker import CardTerminalWorker
 from reader.display.panel_parts import Choice
 from reader.register.commands import Register
-from reader.register.drawer import open_drawer
-from reader.register.print_queue import Printing
+from reader.register.drawer import load_drawer
+from reader.register.print_queue import PrintQueue
 from reader.register.printer import Printer
 from reader.tap.commands import Command
-from reader.tap.events import AskTerminal
+from reader.tap.events import RequestCardPayment
 
 
 @dataclass(slots=True)
-class CounterTop:
+class Equipment:
     """All of it, wired."""
 
     register: Register
-    printing: Printing | None = None
+    printing: PrintQueue | None = None
     takes_cards: bool = False
-    ask_card_terminal: Callable[[AskTerminal], None] = lambda asked: None
+    ask_card_terminal: Callable[[RequestCardPayment], None] = lambda asked: None
     tasks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """What is to run while the reader sells."""
 
-    def takes(self) -> tuple[Choice, ...]:
+    def payment_choices(self) -> tuple[Choice, ...]:
         """What may pay besides wristbands: cash once the drawer was counted."""
         cash = (Choice.CASH,) if self.register.drawer.state.is_open else ()
         return (*cash, Choice.CARD) if self.takes_cards else cash
 
 
-async def open_counter(
+async def open_equipment(
     device: Device,
     currency: Callable[[], Currency],
     orders: trio.MemorySendChannel[Command],
     card_terminal: Endpoint | Literal["by hand"] | None,
     printer_at: str | None,
-) -> CounterTop:
+) -> Equipment:
     """As earlier runs of this device left the register; raises `LocalError` where the printer cannot be meant."""
-    printing = None if printer_at is None else Printing(Printer(printer_at))
-    counter = CounterTop(Register(device, await open_drawer(device), currency, printing), printing)
+    printing = None if printer_at is None else PrintQueue(Printer(printer_at))
+    counter = Equipment(Register(device, await load_drawer(device), currency, printing), printing)
     if printing is not None:
         counter.tasks.append(printing.run)
     if card_terminal is not None:
-        desk = CardDesk(card_terminal if isinstance(card_terminal, Endpoint) else None, currency, orders)
-        counter.takes_cards, counter.ask_card_terminal = True, desk.ask
+        desk = CardTerminalWorker(card_terminal if isinstance(card_terminal, Endpoint) else None, currency, orders)
+        counter.takes_cards, counter.ask_card_terminal = True, desk.submit
         counter.tasks.append(desk.run)
     return counter

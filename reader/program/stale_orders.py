@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from mesh.core.text import printable
-from mesh.shell.service.status_text import cut
+from mesh.shell.service.status_text import truncate
 from mesh.shell.system.alerts import Alert, Alerts
 
 _WARNING_S: Final = 3600.0
@@ -24,7 +24,7 @@ def report_stale_orders(orders: Sequence[str], show: Callable[[str], None], aler
     """Tell staff which `orders` were discarded: now through `show`, and for an hour in `tapmesh status`."""
     if not orders:
         return
-    listed = "; ".join(cut(printable(order), _ORDER_CHARS) for order in orders[:_ORDERS_SHOWN])
+    listed = "; ".join(truncate(printable(order), _ORDER_CHARS) for order in orders[:_ORDERS_SHOWN])
     if len(orders) > _ORDERS_SHOWN:
         listed += f" (+{len(orders) - _ORDERS_SHOWN})"
     notice = (

@@ -24,7 +24,7 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.core.device_name import check_device_name, same_device_name
-from mesh.core.enrolment import make_starter, parse_starter
+from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.core.text import decode_text
 from mesh.entries.catalogue import Catalogue
@@ -34,23 +34,23 @@ from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY
 from mesh.shell.office.prices import known_prices, record_prices
-from mesh.shell.office.venue import accept_answer, create_venue, enrol, starter
-from mesh.shell.service.bootstrap_import import hand_over
+from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, enrol
+from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, BadSettings
-from mesh.shell.storage.bootstrap import import_starter
-from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
-from mesh.shell.system.files import give_name, read_file, sync_directory, write_new_file
-from mesh.shell.system.lock import StoreInUse, exclusive
-from mesh.spreadsheets.prices import Priced
-from mesh.views.config.automerge_document import DocumentFields
-from reader.orders.saved_order import register_state
+from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from mesh.shell.system.files import read_file, rename_into_place, sync_directory, write_new_file
+from mesh.shell.system.lock import StoreInUse, lock_directory
+from mesh.spreadsheets.prices import PriceRow
+from mesh.views.config.automerge_document import ConfigFields
+from reader.orders.saved_order import read_register_state
 from reader.screen.page_server import LAUNCH_FILE
 
 OFFICE: Final = "office"
 ZONE: Final = "stall"
-_MANAGERS: Final = ("Office", "Manager")
+_MANAGER_NAMES: Final = ("Office", "Manager")
 """What the office's own device is called: the first that is not the stall's name."""
-_FIRST_SETTINGS: Final = b"""\
+_INITIAL_SETTINGS: Final = b"""\
 # What this stall is set to; 'tapmesh device settings' shows everything that can stand here.
 network = false
 """
@@ -60,11 +60,11 @@ class NoStall(LocalError):
     """There is no stall in the directory; nothing was changed."""
 
 
-class NotMade(LocalError):
+class StallNotCreated(LocalError):
     """A stall cannot be made there, or not like that; nothing was left behind."""
 
 
-class IsOpen(LocalError):
+class StallInUse(LocalError):
     """The stall is open already, in another program."""
 
 
@@ -89,41 +89,41 @@ def require_stall(directory: Path) -> None:
 # -- The first time ----------------------------------------------------------------------------------------------------
 
 
-async def make_stall(directory: Path, name: str, currency: Currency, prices: Sequence[Priced]) -> None:
+async def make_stall(directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow]) -> None:
     """Make a stall, or raise an error and leave nothing behind. Without `prices` it sells amounts that are typed."""
     if (problem := check_device_name(name)) is not None:
-        raise NotMade(
+        raise StallNotCreated(
             f"{name!r} cannot be the stall's name: {problem.replace('a device', 'a stall')}. Nothing was made"
         )
-    with _workshop(directory) as place:
+    with _staging_directory(directory) as place:
         register, office = place / "stall", place / "stall" / OFFICE
         asked = make_device(register, name)
-        manager = next(one for one in _MANAGERS if not same_device_name(one, name))
+        manager = next(one for one in _MANAGER_NAMES if not same_device_name(one, name))
         # One device hears of every tap, so a wristband can be spent nowhere else: no limit would protect anything.
-        fields = DocumentFields(name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"")
+        fields = ConfigFields(name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"")
         await create_venue(office, manager, fields)
         if prices:
             await record_prices(office, prices)
         _, answer = await enrol(office, asked, frozenset({Role.READER, Role.TILL}))
-        accept_answer(register, answer)
-        write_new_file(register / SETTINGS_FILE, _FIRST_SETTINGS)
-        give_name(register, directory)
+        accept_response(register, answer)
+        write_new_file(register / SETTINGS_FILE, _INITIAL_SETTINGS)
+        rename_into_place(register, directory)
 
 
 @contextmanager
-def _workshop(directory: Path) -> Iterator[Path]:
+def _staging_directory(directory: Path) -> Iterator[Path]:
     """A directory beside the stall's, for this process alone. What a power cut left in it is cleared away."""
     place = directory.with_name(f".{directory.name}.partial")
     try:
         place.mkdir(mode=0o700, exist_ok=True)
         descriptor = os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
-        raise NotMade(f"{directory} cannot be made: {error.strerror}. Nothing was changed") from error
+        raise StallNotCreated(f"{directory} cannot be made: {error.strerror}. Nothing was changed") from error
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise IsOpen(f"another program is making {directory} just now; this one did nothing") from error
+            raise StallInUse(f"another program is making {directory} just now; this one did nothing") from error
         try:
             for left in place.iterdir():
                 shutil.rmtree(left)
@@ -143,12 +143,12 @@ def _workshop(directory: Path) -> Iterator[Path]:
 
 
 def require_closed(directory: Path) -> None:
-    """Raise :class:`IsOpen`, with where its page is, while a program runs with the stall."""
+    """Raise :class:`StallInUse`, with where its page is, while a program runs with the stall."""
     try:
-        with exclusive(directory):
+        with lock_directory(directory):
             return
     except StoreInUse as error:
-        raise IsOpen(
+        raise StallInUse(
             f"the stall in {directory} is open already, and goes on selling; this program did nothing. Its page: open "
             f"{directory / LAUNCH_FILE} in the browser"
         ) from error
@@ -164,21 +164,21 @@ def drawer_is_open(directory: Path) -> bool:
     if not (directory / OWN_FILE).exists():
         return False
     try:
-        with closing(RunStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
-            return register_state(store.intents()).is_open
+        with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
+            return read_register_state(store.intents()).is_open
     except StorageError:
         return False  # The register says it itself when it opens, on its page too.
 
 
-def settings_with(directory: Path, settings: Mapping[str, str | bool]) -> str:
+def updated_settings(directory: Path, settings: Mapping[str, str | bool]) -> str:
     """The stall's settings file as it should be tomorrow; whatever else a person wrote there stays."""
-    return with_settings(decode_text(_settings_now(directory)), settings)
+    return set_toml_values(decode_text(_read_settings_file(directory)), settings)
 
 
-def keep_settings(directory: Path, text: str) -> None:
+def save_settings(directory: Path, text: str) -> None:
     """Write the settings file, if there is anything new in it."""
     path, data = directory / SETTINGS_FILE, text.encode("utf-8")
-    if data == _settings_now(directory):
+    if data == _read_settings_file(directory):
         return
     aside = path.with_name(f".{path.name}.partial")
     aside.unlink(missing_ok=True)
@@ -187,12 +187,12 @@ def keep_settings(directory: Path, text: str) -> None:
     sync_directory(directory)
 
 
-def _settings_now(directory: Path) -> bytes:
+def _read_settings_file(directory: Path) -> bytes:
     path = directory / SETTINGS_FILE
     return read_file(path, bytes_max=SETTINGS_BYTES_MAX, meaning="the settings") if path.exists() else b""
 
 
-def with_settings(text: str, settings: Mapping[str, str | bool]) -> str:
+def set_toml_values(text: str, settings: Mapping[str, str | bool]) -> str:
     """A settings file with these values, each in its line or in a new one.
 
     >>> with_settings('zone = "stall"  # ours\\n', {"zone": "stall", "printer": "/dev/usb/lp0"})
@@ -209,32 +209,32 @@ def with_settings(text: str, settings: Mapping[str, str | bool]) -> str:
             text = re.sub(written, kept, text, count=1, flags=re.MULTILINE)
         else:
             text = f"{text}\n{line}" if text and not text.endswith("\n") else text + line
-    if not _says(text, settings):
+    if not _has_values(text, settings):
         stated = ", ".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in settings.items())
         raise BadSettings(f"{SETTINGS_FILE} is written in a way that is not changed here: write {stated} into it")
     return text
 
 
-def _says(text: str, settings: Mapping[str, str | bool]) -> bool:
+def _has_values(text: str, settings: Mapping[str, str | bool]) -> bool:
     try:
         return settings.items() <= tomllib.loads(text).items()
     except tomllib.TOMLDecodeError:
         return False
 
 
-async def change_prices(directory: Path, prices: Sequence[Priced]) -> Catalogue:
+async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> Catalogue:
     """Sell by this list from now on, also while the register runs. Giving it again finishes what was broken off."""
     office = directory / OFFICE
     sold = await record_prices(office, prices)
-    data = make_starter(await starter(office))
+    data = encode_bootstrap_bundle(await build_bootstrap(office))
     try:
-        import_starter(load_identity(directory), parse_starter(data))
+        import_bootstrap(load_identity(directory), parse_bootstrap_bundle(data))
     except StoreInUse:
-        hand_over(directory, data)
+        submit_bootstrap(directory, data)
     return sold
 
 
-async def prices_of(directory: Path) -> tuple[Currency, Catalogue | None]:
+async def current_prices(directory: Path) -> tuple[Currency, Catalogue | None]:
     """The stall's currency, and what it sells by."""
     known = await known_prices(directory / OFFICE)
     return known.currency, next(iter(known.lists), None)

@@ -18,54 +18,35 @@ import trio
 from mesh.entries.latency_body import Measure
 from mesh.entries.sale import NONCE_BYTES
 from mesh.entries.tap_body import TAP_ID_BYTES
-from mesh.shell.devices.tap_priority import Precedence
-from mesh.shell.system.runtime import REAL, Surroundings
-from mesh.shell.system.tap_delays import STALLS, in_turn
+from mesh.shell.devices.tap_priority import TapPriority
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
+from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
 from reader.card import BLANK_SLOT, card_id
-from reader.chips.profile import Antenna, CardOfEvent, ChipIdentity, ChipLost, ChipProfile, ChipRefused
-from reader.orders.intent import Basket, next_part, ring
-from reader.tap.checkout import Answer, Counter, Todo
-from reader.tap.commands import CardSaid, Command, Display, Mark, Ring, TakeBack, TakeBackLast
-from reader.tap.events import (
-    Amber,
-    Arm,
-    AskTerminal,
-    CardLost,
-    CommitDurable,
-    Event,
-    Green,
-    IntentDurable,
-    Notice,
-    PayWristband,
-    ReadBack,
-    Red,
-    Screen,
-    Show,
-    SlotRead,
-    SlotWritten,
-    VoidLast,
-    WriteSlot,
-)
-from reader.tap.latency_recorder import Recorder
-from reader.tap.machine import Machine
+from reader.chips.profile import Antenna, ChipIdentity, ChipLost, ChipProfile, ChipRefused, WristbandContext
+from reader.orders.intent import Basket, new_basket, next_basket
+from reader.tap import events
+from reader.tap.checkout import Checkout, CheckoutAction, ChipResponse
+from reader.tap.commands import BankCardResult, Barrier, Command, Display, NewOrder, RefundOrder, VoidLastSale
+from reader.tap.latency_recorder import LatencyRecorder
+from reader.tap.machine import TapState
 from reader.tap.phases import Armed
-from reader.tap.ports import Identity, Keep, TapJournal, Venue
-from reader.tap.state import amber
+from reader.tap.ports import JournalTransaction, ReaderIdentity, TapJournal, TapVenue
+from reader.tap.state import order_notice
 from reader.wristbands.terms import VenueTerms
 
-REST_S: Final = 0.05
+IDLE_POLL_S: Final = 0.05
 """Between two looks at a wristband that has been dealt with and still lies there."""
 MISSES_TO_BE_GONE: Final = 2
 """Polls without an answer until a wristband counts as taken away; one may be lost on air."""
-STILL_WAITS: Final = frozenset(
+UNFINISHED_NOTICES: Final = frozenset(
     {
-        Notice.HOLD_AGAIN,
-        Notice.ANOTHER_WRISTBAND,
-        Notice.NOT_THE_ONE_THAT_PAID,
-        Notice.NOT_THE_OLD_ONE,
-        Notice.CANNOT_FOLLOW,
-        Notice.ASK_SERVED,
-        Notice.CHECK_NEEDED,
+        events.TapNotice.HOLD_AGAIN,
+        events.TapNotice.ANOTHER_WRISTBAND,
+        events.TapNotice.NOT_THE_ONE_THAT_PAID,
+        events.TapNotice.NOT_THE_OLD_ONE,
+        events.TapNotice.CANNOT_FOLLOW,
+        events.TapNotice.ASK_SERVED,
+        events.TapNotice.CHECK_NEEDED,
     }
 )
 """What is said where a wristband was there and the order is neither paid nor declined: its tap is unfinished."""
@@ -73,20 +54,20 @@ STILL_WAITS: Final = frozenset(
 _Result = TypeVar("_Result")
 
 
-class Terminal:
+class TapLoop:
     """One antenna, one machine. :meth:`run` until cancelled."""
 
     def __init__(
         self,
         radio: Antenna,
         journal: TapJournal,
-        venue: Venue,
-        identity: Identity,
+        venue: TapVenue,
+        identity: ReaderIdentity,
         display: Display,
-        surroundings: Surroundings = REAL,
+        surroundings: Runtime = SYSTEM_RUNTIME,
         *,
-        recorder: Recorder | None = None,
-        precedence: Precedence | None = None,
+        recorder: LatencyRecorder | None = None,
+        precedence: TapPriority | None = None,
     ) -> None:
         self._radio = radio
         self._journal = journal
@@ -94,27 +75,29 @@ class Terminal:
         self._display = display
         self._surroundings = surroundings
         self._now_us = surroundings.monotonic_us
-        self._counter = Counter(venue, identity, self._now_us, journal.open_intents, journal.sold, journal.cannot_save)
-        self.recorder = Recorder(self._now_us) if recorder is None else recorder
-        self._precedence = precedence or Precedence()
+        self._checkout = Checkout(
+            venue, identity, self._now_us, journal.open_intents, journal.sales_state, journal.storage_obstacle
+        )
+        self.recorder = LatencyRecorder(self._now_us) if recorder is None else recorder
+        self._precedence = precedence or TapPriority()
         self.until_painted: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """Returns when what was shown last can be seen: a tap is not over before, and all else gives way to it."""
-        self.ask_card_terminal: Callable[[AskTerminal], None] = lambda asked: None
-        """Begins to have a card charged, and sends a :class:`CardSaid` when it is over."""
+        self.ask_card_terminal: Callable[[events.RequestCardPayment], None] = lambda asked: None
+        """Begins to have a card charged, and sends a :class:`BankCardResult` when it is over."""
         self._antenna = trio.CapacityLimiter(1)
-        self._dealt_with: bytes | None = None
+        self._handled_uid: bytes | None = None
         """The uid of the wristband that lies there and needs nothing more; None once there is something for it."""
         self._misses = 0
         self._lost = False
-        self._paid: bytes | None = None
+        self._paid_uid: bytes | None = None
         """The uid of the wristband that lies there since its light went green. It leaves the reader once before it pays
         again: the next order may be another guest's."""
-        self._asks_to_leave = False
+        self._prompt_due = False
 
     @property
-    def machine(self) -> Machine:
+    def machine(self) -> TapState:
         """The state, for looking at."""
-        return self._counter.machine
+        return self._checkout.machine
 
     async def run(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         """Serve staff and wristbands. Raises `NoReaderDevice` when the antenna goes, `StorageError` when the disk does.
@@ -122,52 +105,52 @@ class Terminal:
         When the commands end (standard input closed), wristbands are still served.
         """
         try:
-            await self._carry_out(None)
+            await self._run_effects(None)
             while True:
-                await self._take_commands(commands)
-                self._counter.time_passes()
-                if self._counter.pending:
-                    await self._carry_out(None)
-                await self._look(commands)
+                await self._drain_commands(commands)
+                self._checkout.tick()
+                if self._checkout.pending:
+                    await self._run_effects(None)
+                await self._poll(commands)
         finally:
             with trio.CancelScope(shield=True):
                 await self._surroundings.in_thread(self._radio.close)
 
     # -- Staff -----------------------------------------------------------------------------------------------------
 
-    async def _take_commands(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
+    async def _drain_commands(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         while True:
             try:
                 command = commands.receive_nowait()
             except (trio.WouldBlock, trio.EndOfChannel):
                 return
-            await self._obey(command)
+            await self._handle_command(command)
 
-    async def _obey(self, command: Command) -> None:
+    async def _handle_command(self, command: Command) -> None:
         match command:
-            case Ring():
-                self._dealt_with = None if command.card else self._paid
-                self._asks_to_leave = self._dealt_with is not None
-                await self._happens(Arm(self._rung(command)))
-            case Mark(reached=reached):
+            case NewOrder():
+                self._handled_uid = None if command.card else self._paid_uid
+                self._prompt_due = self._handled_uid is not None
+                await self._dispatch(events.Arm(self._new_order(command)))
+            case Barrier(reached=reached):
                 reached.set()
-            case CardSaid(said=said, request=request):
-                self._counter.terminal_said(said, request)
-                await self._carry_out(None)
-            case PayWristband():
-                self._dealt_with = self._paid
-                await self._happens(command)
-            case TakeBack(rung=rung):
-                self._dealt_with = None
-                await self._happens(Arm(next_part(rung)))
-            case TakeBackLast():
-                self._dealt_with = None
-                await self._happens(VoidLast(self._surroundings.random_bytes(TAP_ID_BYTES)))
+            case BankCardResult(result=said, request=request):
+                self._checkout.on_terminal_result(said, request)
+                await self._run_effects(None)
+            case events.PayWristband():
+                self._handled_uid = self._paid_uid
+                await self._dispatch(command)
+            case RefundOrder(order=rung):
+                self._handled_uid = None
+                await self._dispatch(events.Arm(next_basket(rung)))
+            case VoidLastSale():
+                self._handled_uid = None
+                await self._dispatch(events.VoidLast(self._surroundings.random_bytes(TAP_ID_BYTES)))
             case _:
-                await self._happens(command)
+                await self._dispatch(command)
 
-    def _rung(self, asked: Ring) -> Basket:
-        order = ring(
+    def _new_order(self, asked: NewOrder) -> Basket:
+        order = new_basket(
             asked.operation,
             asked.amount_minor,
             self._surroundings.random_bytes(NONCE_BYTES),
@@ -179,61 +162,61 @@ class Terminal:
         )
         return replace(order, note=asked.note)
 
-    async def _rest(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
+    async def _idle(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         command: Command | None = None
-        with trio.move_on_after(REST_S):
+        with trio.move_on_after(IDLE_POLL_S):
             try:
                 command = await commands.receive()
             except trio.EndOfChannel:
-                await trio.sleep(REST_S)
+                await trio.sleep(IDLE_POLL_S)
         if command is not None:
-            await self._obey(command)
+            await self._handle_command(command)
 
-    def _ask_to_leave(self) -> None:
+    def _prompt_removal(self) -> None:
         """An order waits, and the wristband that paid the one before still lies there: say so once."""
         phase = self.machine.phase
-        if self._asks_to_leave and isinstance(phase, Armed):
-            self._display.show(amber(Notice.TAKE_AWAY, phase.basket), {})
-        self._asks_to_leave = False
+        if self._prompt_due and isinstance(phase, Armed):
+            self._display.show(order_notice(events.TapNotice.TAKE_AWAY, phase.basket), {})
+        self._prompt_due = False
 
     # -- Wristbands ------------------------------------------------------------------------------------------------
 
-    async def _look(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
+    async def _poll(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         try:
-            await self._serve(commands)
+            await self._serve_wristband(commands)
         finally:
             self._precedence.end()
 
-    async def _serve(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
+    async def _serve_wristband(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         terms = self._venue.terms()  # a changed venue document is worked out here, not in a tap
         try:
-            seen = await self._in_thread(partial(self._hold, terms))
+            seen = await self._in_thread(partial(self._poll_and_process, terms))
         except ChipLost:
             return
         except ChipRefused as error:
             self._precedence.end()
-            self._display.not_ours(str(error))
-            await self._rest(commands)
+            self._display.show_foreign_tag(str(error))
+            await self._idle(commands)
             return
         if seen is None:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
-                self._dealt_with = self._paid = None
+                self._handled_uid = self._paid_uid = None
             return
         self._misses = 0
         if isinstance(seen, bytes):
-            self._ask_to_leave()
-            await self._rest(commands)
+            self._prompt_removal()
+            await self._idle(commands)
             return
         try:
-            await self._carry_out(seen)
+            await self._run_effects(seen)
         finally:
-            self.recorder.over()
+            self.recorder.end()
         if self._lost:
-            self._dealt_with = None
+            self._handled_uid = None
         await self.until_painted()
 
-    def _hold(self, terms: VenueTerms | None) -> ChipProfile | bytes | None:
+    def _poll_and_process(self, terms: VenueTerms | None) -> ChipProfile | bytes | None:
         """In the thread: look once, and do all that a wristband sets off until there is something to be shown.
 
         None where nothing is there; the uid of one that has been dealt with.
@@ -241,39 +224,39 @@ class Terminal:
         found = self._radio.poll()
         if found is None:
             return None
-        if found.uid == self._dealt_with:
+        if found.uid == self._handled_uid:
             return found.uid
         self._precedence.begin()
         sensed_us = self._now_us()
         # A chip that is not ours is named once and then counts as dealt with, like any other.
-        self._dealt_with, self._lost = found.uid, False
-        if found.uid != self._paid:
-            self._paid = None
+        self._handled_uid, self._lost = found.uid, False
+        if found.uid != self._paid_uid:
+            self._paid_uid = None
         try:
             chip = self._radio.activate(found)
             identity = chip.select()
-            chip.enter(None if terms is None else card_of_event(terms, identity))
+            chip.enter(None if terms is None else wristband_context(terms, identity))
             slots = chip.read_slots()
         except ChipLost:
-            self._dealt_with = None
+            self._handled_uid = None
             raise
-        STALLS.set(self.recorder.begin(found.began_us))
+        TAP_DELAYS.set(self.recorder.begin(found.began_us))
         self.recorder.mark(Measure.SENSE, sensed_us)
         self.recorder.mark(Measure.READ)
-        self.recorder.radio(self._now_us() - found.began_us)
-        with in_turn(self._venue.still(), "views_us"):
-            read = self._counter.read(slots, identity.uid, identity.serial, found.began_us)
+        self.recorder.add_radio_time(self._now_us() - found.began_us)
+        with timed_lock(self._venue.locked(), "views_us"):
+            read = self._checkout.read(slots, identity.uid, identity.serial, found.began_us)
             self.recorder.mark(Measure.VERIFY)
-            self._counter.happens(read)
+            self._checkout.handle(read)
         self.recorder.mark(Measure.RISK)
-        self._work_off(chip)
+        self._run_blocking_effects(chip)
         return chip
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
         """Not abandoned on cancellation: each exchange with a chip has a time limit, and so has a tap."""
 
         def timed() -> tuple[_Result, int]:
-            STALLS.set(self.recorder.stalls)
+            TAP_DELAYS.set(self.recorder.stalls)
             return work(), self._now_us()
 
         result, done_us = await self._surroundings.in_thread(timed, limiter=self._antenna)
@@ -283,104 +266,104 @@ class Terminal:
 
     # -- The machine -----------------------------------------------------------------------------------------------
 
-    async def _happens(self, event: Event) -> None:
-        self._counter.happens(event)
-        await self._carry_out(None)
+    async def _dispatch(self, event: events.Event) -> None:
+        self._checkout.handle(event)
+        await self._run_effects(None)
 
-    async def _carry_out(self, chip: ChipProfile | None) -> None:
+    async def _run_effects(self, chip: ChipProfile | None) -> None:
         """Do all that is pending, and what follows from it.
 
         What is to be seen is shown before others hear of what was written: whoever stands at the bar comes first.
         """
         try:
-            while self._counter.pending:
-                if self._is_for_the_loop():
-                    todo = self._counter.next()
-                    if isinstance(todo, Show):
+            while self._checkout.pending:
+                if self._next_needs_event_loop():
+                    todo = self._checkout.next_action()
+                    if isinstance(todo, events.Show):
                         self._show(todo.screen)
                     else:
-                        assert isinstance(todo, AskTerminal)
+                        assert isinstance(todo, events.RequestCardPayment)
                         self.ask_card_terminal(todo)
-                    self._counter.done()
+                    self._checkout.complete_action()
                 else:
-                    self._journal.tell()
-                    await self._in_thread(partial(self._work_off, chip))
+                    self._journal.publish()
+                    await self._in_thread(partial(self._run_blocking_effects, chip))
         finally:
-            self._journal.tell()
+            self._journal.publish()
 
-    def _work_off(self, chip: ChipProfile | None) -> None:
+    def _run_blocking_effects(self, chip: ChipProfile | None) -> None:
         """In the thread: all up to what is to be shown. Nobody but disk and wristband has a say until then."""
-        while self._counter.pending and not self._is_for_the_loop():
-            answer = self._do(self._counter.next(), chip)
-            with in_turn(self._venue.still(), "views_us"):
-                self._counter.done(answer)
+        while self._checkout.pending and not self._next_needs_event_loop():
+            answer = self._perform(self._checkout.next_action(), chip)
+            with timed_lock(self._venue.locked(), "views_us"):
+                self._checkout.complete_action(answer)
 
-    def _is_for_the_loop(self) -> bool:
+    def _next_needs_event_loop(self) -> bool:
         """What is to be shown, and what a card terminal is asked."""
-        return isinstance(self._counter.pending[0], Show | AskTerminal)
+        return isinstance(self._checkout.pending[0], events.Show | events.RequestCardPayment)
 
-    def _do(self, todo: Todo, chip: ChipProfile | None) -> Answer | None:
+    def _perform(self, todo: CheckoutAction, chip: ChipProfile | None) -> ChipResponse | None:
         match todo:
-            case Keep(then=IntentDurable()):
+            case JournalTransaction(on_durable=events.IntentDurable()):
                 self.recorder.mark(Measure.SEAL)
-                self._journal.keep(todo)
+                self._journal.commit(todo)
                 self.recorder.mark(Measure.INTENT)
-            case Keep(then=CommitDurable()):
-                self._journal.keep(todo)
+            case JournalTransaction(on_durable=events.CommitDurable()):
+                self._journal.commit(todo)
                 self.recorder.mark(Measure.COMMIT)
-            case Keep():
-                self._journal.keep(todo)
-            case WriteSlot() | ReadBack():
+            case JournalTransaction():
+                self._journal.commit(todo)
+            case events.WriteSlot() | events.ReadBack():
                 assert chip is not None, "only a wristband that was just read is written"
-                return self._on_chip(todo, chip)
-            case Show() | AskTerminal():
+                return self._perform_on_chip(todo, chip)
+            case events.Show() | events.RequestCardPayment():
                 raise AssertionError("done in the event loop")
         return None
 
-    def _on_chip(self, effect: WriteSlot | ReadBack, chip: ChipProfile) -> Answer:
+    def _perform_on_chip(self, effect: events.WriteSlot | events.ReadBack, chip: ChipProfile) -> ChipResponse:
         began_us = self._now_us()
         try:
             match effect:
-                case WriteSlot(slot=slot, data=data, erases=erases):
+                case events.WriteSlot(slot=slot, data=data, erases=erases):
                     if erases:
                         # It costs milliseconds, and only where a wristband was torn.
                         chip.write_slot(slot, BLANK_SLOT)
                     chip.write_slot(slot, data)
                     self.recorder.mark(Measure.WRITE)
-                    return SlotWritten()
-                case ReadBack(slot=slot):
+                    return events.SlotWritten()
+                case events.ReadBack(slot=slot):
                     held = chip.read_slot(slot)
                     self.recorder.mark(Measure.READ_BACK)
-                    return SlotRead(held)
+                    return events.SlotRead(held)
         except (ChipLost, ChipRefused):
             self._lost = True
-            return CardLost()
+            return events.WristbandLost()
         finally:
-            self.recorder.radio(self._now_us() - began_us)
+            self.recorder.add_radio_time(self._now_us() - began_us)
 
     # -- Screens ---------------------------------------------------------------------------------------------------
 
-    def _show(self, screen: Screen) -> None:
+    def _show(self, screen: events.Screen) -> None:
         """Returns when it has been seen."""
         stages_ms = self.recorder.stages_ms()
         match screen:
-            case Green(intent=intent, already=False):
-                self.recorder.decided(intent.tap_id, Measure.TOTAL)
-            case Red(order=Basket(tap_id=tap_id)):
-                self.recorder.decided(tap_id, Measure.REFUSED)
-            case Amber(notice=notice, tap_id=tap_id) if notice in STILL_WAITS:
-                self.recorder.decided(tap_id, Measure.UNFINISHED)
-            case Amber(notice=Notice.CHECK_ANSWERED | Notice.CHECK_UNANSWERED):
+            case events.Green(intent=intent, already_paid=False):
+                self.recorder.mark_decided(intent.tap_id, Measure.TOTAL)
+            case events.Red(basket=Basket(tap_id=tap_id)):
+                self.recorder.mark_decided(tap_id, Measure.REFUSED)
+            case events.Amber(notice=notice, tap_id=tap_id) if notice in UNFINISHED_NOTICES:
+                self.recorder.mark_decided(tap_id, Measure.UNFINISHED)
+            case events.Amber(notice=events.TapNotice.CHECK_ANSWERED | events.TapNotice.CHECK_UNANSWERED):
                 # A wristband that was left on the reader need not be taken away first.
-                self._dealt_with = self._paid
+                self._handled_uid = self._paid_uid
             case _:
                 pass
         self._display.show(screen, stages_ms)
-        self.recorder.shown()
-        if isinstance(screen, Green):
-            self._paid = self._dealt_with
+        self.recorder.mark_shown()
+        if isinstance(screen, events.Green):
+            self._paid_uid = self._handled_uid
 
 
-def card_of_event(terms: VenueTerms, chip: ChipIdentity) -> CardOfEvent:
+def wristband_context(terms: VenueTerms, chip: ChipIdentity) -> WristbandContext:
     """Whose wristband this chip is, at this event."""
-    return CardOfEvent(card_id(terms.card_id_key, chip.uid, chip.serial), terms.event, terms.card_mac_key)
+    return WristbandContext(card_id(terms.card_id_key, chip.uid, chip.serial), terms.event, terms.card_mac_key)

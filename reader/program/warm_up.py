@@ -13,17 +13,17 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.entries.wristband_record import NO_PARENT, SEALED_BYTES, CardRecord, key_id
+from mesh.entries.wristband_record import NO_PARENT, SIGNED_RECORD_BYTES, WristbandRecord, key_id
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.store import RunStore
-from mesh.shell.system.garbage_collector import leave_loaded_alone
+from mesh.shell.storage.store import BatchStore
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from reader.card import BLANK_SLOT, FIRST_SEQ, card_id, seal
-from reader.chips.profile import Antenna, CardOfEvent, ChipIdentity, ChipProfile, Found, SealKind
-from reader.orders.intent import NOTHING_SOLD, OpenIntent
-from reader.program.tap_loop import Terminal
-from reader.tap.commands import Command, Ring
+from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, SealKind, WristbandContext
+from reader.orders.intent import NO_SALES, OpenIntent
+from reader.program.tap_loop import TapLoop
+from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Green, Red, Screen
-from reader.tap.ports import Identity, Keep, Venue
+from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.wristbands.terms import VenueTerms
 
 DRY_TAPS: Final = 16
@@ -33,7 +33,7 @@ BALANCE_MINOR: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class WarmUpStep:
     """One thing that was checked, in words, and how long it took."""
 
     name: str
@@ -42,10 +42,10 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Warmth:
+class WarmUpResult:
     """What was checked; `obstacle` says why this device would not sell now, if it would not."""
 
-    steps: Sequence[Step]
+    steps: Sequence[WarmUpStep]
     obstacle: str | None
 
     @property
@@ -53,15 +53,15 @@ class Warmth:
         return sum(step.ms for step in self.steps)
 
 
-async def warm(device: Device, venue: Venue, identity: Identity, antenna: Antenna | None) -> Warmth:
+async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenna: Antenna | None) -> WarmUpResult:
     """Check and use everything once; `antenna` is looked through for a wristband, if there is one."""
     now_us = device.surroundings.monotonic_us
-    steps: list[Step] = []
+    steps: list[WarmUpStep] = []
 
     async def step(name: str, work: Callable[[], Awaitable[str]]) -> None:
         began_us = now_us()
         found = await work()
-        steps.append(Step(name, found, (now_us() - began_us) / 1000))
+        steps.append(WarmUpStep(name, found, (now_us() - began_us) / 1000))
 
     async def views() -> str:
         terms = venue.terms()
@@ -85,28 +85,30 @@ async def warm(device: Device, venue: Venue, identity: Identity, antenna: Antenn
     terms = venue.terms()
     obstacle: str | None = "there is no venue document yet: let this device meet another one first"
     if terms is not None:
-        counter = _Counter()
+        counter = _DryRunRig()
 
         async def dry_taps() -> str:
             return await _dry_taps(counter, device, venue, identity, terms)
 
         await step("dry taps", dry_taps)
         obstacle = counter.refused
-    leave_loaded_alone()
-    return Warmth(steps, obstacle)
+    freeze_loaded_objects()
+    return WarmUpResult(steps, obstacle)
 
 
-async def _dry_taps(counter: _Counter, device: Device, venue: Venue, identity: Identity, terms: VenueTerms) -> str:
-    terminal = Terminal(counter, _DryJournal(device), venue, identity, counter, device.surroundings)
+async def _dry_taps(
+    counter: _DryRunRig, device: Device, venue: TapVenue, identity: ReaderIdentity, terms: VenueTerms
+) -> str:
+    terminal = TapLoop(counter, _DryJournal(device), venue, identity, counter, device.surroundings)
     operation = Operation.SALE if Role.READER in identity.roles else Operation.TOP_UP
     random_bytes = device.surroundings.random_bytes
     orders, receive = trio.open_memory_channel[Command](1)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(terminal.run, receive)
         for _ in range(DRY_TAPS):
-            await orders.send(Ring(operation, AMOUNT_MINOR))
+            await orders.send(NewOrder(operation, AMOUNT_MINOR))
             await counter.next_screen()  # the order waits for a wristband
-            counter.chip = _Chip(random_bytes(8), terms, identity, device.surroundings.monotonic_us())
+            counter.chip = _MemoryChip(random_bytes(8), terms, identity, device.surroundings.monotonic_us())
             match await counter.next_screen():
                 case Green():
                     continue
@@ -122,23 +124,23 @@ async def _dry_taps(counter: _Counter, device: Device, venue: Venue, identity: I
     return f"{len(own_ms)}, the first in {own_ms[0]:.1f} ms, the last in {own_ms[-1]:.1f} ms"
 
 
-class _Chip:
+class _MemoryChip:
     """A wristband in memory, with a balance that this device sealed; implements `ChipProfile`."""
 
-    capacity = SEALED_BYTES
+    capacity = SIGNED_RECORD_BYTES
     seal_kind = SealKind.ED25519
 
-    def __init__(self, serial: bytes, terms: VenueTerms, identity: Identity, held_us: int) -> None:
+    def __init__(self, serial: bytes, terms: VenueTerms, identity: ReaderIdentity, held_us: int) -> None:
         self.serial, self.held_us = serial, held_us
         card, reader = card_id(terms.card_id_key, serial, serial), key_id(identity.signer.public_key)
         period = terms.limits.period
-        record = CardRecord(card, terms.event, FIRST_SEQ, BALANCE_MINOR, 0, FIRST_SEQ, period, reader, NO_PARENT)
+        record = WristbandRecord(card, terms.event, FIRST_SEQ, BALANCE_MINOR, 0, FIRST_SEQ, period, reader, NO_PARENT)
         self._slots = [seal(record, identity.signer), BLANK_SLOT]
 
     def select(self) -> ChipIdentity:
         return ChipIdentity(self.serial, self.serial)
 
-    def enter(self, card: CardOfEvent | None) -> None:
+    def enter(self, card: WristbandContext | None) -> None:
         pass
 
     def read_slots(self) -> tuple[bytes, bytes]:
@@ -152,10 +154,10 @@ class _Chip:
 
 
 @dataclass(slots=True)
-class _Counter:
+class _DryRunRig:
     """Implements `Antenna` and `Display` for wristbands in memory."""
 
-    chip: _Chip | None = None
+    chip: _MemoryChip | None = None
     refused: str | None = None
     """What staff would read instead of a green light."""
     _screen: Screen | None = None
@@ -173,15 +175,15 @@ class _Counter:
         self._shown.set()
         self._shown = trio.Event()
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         raise AssertionError(f"a wristband in memory is always ours: {reason}")
 
-    def poll(self) -> Found | None:
-        return None if self.chip is None else Found(self.chip.serial, self.chip, self.chip.held_us)
+    def poll(self) -> DetectedChip | None:
+        return None if self.chip is None else DetectedChip(self.chip.serial, self.chip, self.chip.held_us)
 
-    def activate(self, found: Found) -> ChipProfile:
+    def activate(self, found: DetectedChip) -> ChipProfile:
         chip = found.target
-        assert isinstance(chip, _Chip)
+        assert isinstance(chip, _MemoryChip)
         return chip
 
     def close(self) -> None:
@@ -192,22 +194,22 @@ class _DryJournal:
     """Implements `TapJournal`: the same writes to the same disk, and nothing is left of them."""
 
     open_intents: Sequence[OpenIntent] = ()
-    sold = NOTHING_SOLD
+    sales_state = NO_SALES
 
     def __init__(self, device: Device) -> None:
         self._device = device
 
-    def cannot_save(self) -> None:
+    def storage_obstacle(self) -> None:
         return None
 
-    def keep(self, work: Keep) -> None:
-        def write(store: RunStore) -> None:
-            work.also(store)
+    def commit(self, work: JournalTransaction) -> None:
+        def write(store: BatchStore) -> None:
+            work.write_intents(store)
             for tap_id, _ in work.intents:
                 store.drop_intent(tap_id)
 
         with self._device.pen() as pen:
             pen.write(write)
 
-    def tell(self) -> None:
+    def publish(self) -> None:
         pass

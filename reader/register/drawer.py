@@ -14,50 +14,54 @@ from typing import TypeVar
 from mesh.core.chain import KnownHead
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.sale import LineKind, SaleBody, TenderKind, decode_sale
+from mesh.entries.sale import LineKind, PaymentMethod, SaleBody, decode_sale
 from mesh.entries.tap_body import TapBody, decode_tap
-from mesh.entries.till import TillBody, What, decode_till
+from mesh.entries.till import TillAction, TillBody, decode_till
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.own_logs import Pen
-from mesh.views.register.day import Day, add, day_after
-from reader.orders.order import Part
-from reader.orders.saved_order import REGISTER_KEY, RegisterState, register_state
-from reader.register.own_sales import newest_first, part_of
+from mesh.shell.storage.own_logs import LogWriter
+from mesh.views.register.day import BusinessDay, add_entry, day_after
+from reader.orders.order import OrderPayment
+from reader.orders.saved_order import REGISTER_KEY, RegisterState, read_register_state
+from reader.register.own_sales import newest_first, payment_of
 
 _Result = TypeVar("_Result")
 
 
-class CannotDo(LocalError):
+class RegisterError(LocalError):
     """The drawer is not in the state for this; nothing was written."""
 
 
 class Drawer:
-    """One device's. Make it with :func:`open_drawer`."""
+    """One device's. Make it with :func:`load_drawer`."""
 
     def __init__(self, device: Device, state: RegisterState) -> None:
         self._device, self.state = device, state
 
     async def sign_in(self, cashier: int) -> None:
         """This cashier sells from now on; 0: nobody."""
-        await self._says(TillBody(What.SIGN_IN, cashier), replace(self.state, cashier=cashier))
+        await self._append(TillBody(TillAction.SIGN_IN, cashier), replace(self.state, cashier=cashier))
 
     async def open(self, amount_minor: int) -> None:
         """Take cash from now on; so much is in the drawer."""
         if self.state.is_open:
-            raise CannotDo("the drawer is open already: what is put in is said with 'put in 20'. Nothing was changed")
-        await self._says(self._body(What.FLOAT, amount_minor), replace(self.state, is_open=True))
+            raise RegisterError(
+                "the drawer is open already: what is put in is said with 'put in 20'. Nothing was changed"
+            )
+        await self._append(self._body(TillAction.FLOAT, amount_minor), replace(self.state, is_open=True))
 
-    async def move(self, what: What, amount_minor: int, note: str) -> None:
+    async def move(self, what: TillAction, amount_minor: int, note: str) -> None:
         """Cash goes in or out, and was no sale."""
         if not self.state.is_open:
-            raise CannotDo("the drawer is not open: count what is in it first, like 'float 100'. Nothing was changed")
-        await self._says(self._body(what, amount_minor, note), self.state)
+            raise RegisterError(
+                "the drawer is not open: count what is in it first, like 'float 100'. Nothing was changed"
+            )
+        await self._append(self._body(what, amount_minor, note), self.state)
 
-    def _body(self, what: What, amount_minor: int, note: str = "") -> TillBody:
+    def _body(self, what: TillAction, amount_minor: int, note: str = "") -> TillBody:
         return TillBody(what, self.state.cashier, amount_minor, note)
 
-    async def _says(self, body: TillBody, state: RegisterState) -> None:
+    async def _append(self, body: TillBody, state: RegisterState) -> None:
         await self._device.append(
             Lane.MONEY, Kind.TILL, body.encode(), also=lambda store: store.put_intent(REGISTER_KEY, state.encode())
         )
@@ -65,29 +69,29 @@ class Drawer:
 
     # -- Reports ---------------------------------------------------------------------------------------------------
 
-    async def day(self) -> Day:
+    async def day(self) -> BusinessDay:
         """What happened since the drawer was closed last."""
-        return (await self._read())[0]
+        return (await self._read_day())[0]
 
-    async def close(self, counted_minor: int) -> Day:
+    async def close(self, counted_minor: int) -> BusinessDay:
         """Sign the day with what was counted; returns its Z report."""
         while True:
-            day, head = await self._read()
+            day, head = await self._read_day()
             if day.is_empty and not self.state.is_open:
-                raise CannotDo("nothing happened since the drawer was closed last. Nothing was changed")
-            body = TillBody(What.CLOSE, self.state.cashier, counted_minor, closing=day.closing)
+                raise RegisterError("nothing happened since the drawer was closed last. Nothing was changed")
+            body = TillBody(TillAction.CLOSE, self.state.cashier, counted_minor, closing=day.closing)
             state = replace(self.state, is_open=False)
-            if await self._device.with_pen(_unless_sold_since(head, body, state)):
+            if await self._device.with_pen(_close_if_unchanged(head, body, state)):
                 self.state = state
                 day.drawer.counted_minor, day.closed_by = counted_minor, body.cashier
                 day.closed_ms = self._device.surroundings.unix_ms()
                 return day
 
-    async def _read(self) -> tuple[Day, KnownHead | None]:
+    async def _read_day(self) -> tuple[BusinessDay, KnownHead | None]:
         """The day so far, up to this place in the money log."""
         head = await self._device.with_pen(lambda pen: pen.head(Lane.MONEY))
 
-        def since_close(entries: Iterator[Entry]) -> Day:
+        def since_close(entries: Iterator[Entry]) -> BusinessDay:
             since: list[Entry] = []
             for entry in entries:
                 if entry.kind == Kind.TILL and (till := decode_till(entry.body)).closing is not None:
@@ -95,12 +99,12 @@ class Drawer:
                     break
                 since.append(entry)
             else:
-                day = Day()
+                day = BusinessDay()
             for entry in reversed(since):
-                add(day, entry)
+                add_entry(day, entry)
             return day
 
-        return await self._newest(since_close), head
+        return await self._scan(since_close), head
 
     async def sale(self, number: int) -> tuple[Entry, SaleBody] | None:
         """The sale with this receipt number, or the last one for 0; None where there is none."""
@@ -115,23 +119,23 @@ class Drawer:
                         break
             return None
 
-        return await self._newest(found)
+        return await self._scan(found)
 
-    async def sale_with(self, nonce: bytes) -> SaleBody | None:
+    async def sale_by_nonce(self, nonce: bytes) -> SaleBody | None:
         """The sale with this nonce: one that another one takes back."""
 
         def found(entries: Iterator[Entry]) -> SaleBody | None:
             sales = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
             return next((sale for sale in sales if sale.nonce == nonce), None)
 
-        return await self._newest(found)
+        return await self._scan(found)
 
-    async def left_of(self, sale: SaleBody) -> tuple[tuple[Part, ...], Counter[tuple[LineKind, int, int]]]:
+    async def refundable(self, sale: SaleBody) -> tuple[tuple[OrderPayment, ...], Counter[tuple[LineKind, int, int]]]:
         """What paid a sale, less what went back on it since; and how many came back, by kind, product and price."""
 
-        def read(entries: Iterator[Entry]) -> tuple[tuple[Part, ...], Counter[tuple[LineKind, int, int]]]:
+        def read(entries: Iterator[Entry]) -> tuple[tuple[OrderPayment, ...], Counter[tuple[LineKind, int, int]]]:
             backs, taps, voids = list[SaleBody](), dict[bytes, TapBody](), dict[bytes, bytes]()
-            missing, seen = {one.reference for one in sale.tenders if one.kind is TenderKind.WRISTBAND}, False
+            missing, seen = {one.reference for one in sale.tenders if one.kind is PaymentMethod.WRISTBAND}, False
             for entry in entries:
                 if entry.kind == Kind.TAP:
                     tap = decode_tap(entry.body)
@@ -149,11 +153,11 @@ class Drawer:
             for back in backs:
                 for line in back.order.lines:
                     given_back[line.kind, line.product, line.unit_minor] -= line.quantity
-            return tuple(_less(sale, backs, taps, voids)), given_back
+            return tuple(_unrefunded_payments(sale, backs, taps, voids)), given_back
 
-        return await self._newest(read)
+        return await self._scan(read)
 
-    async def _newest(self, work: Callable[[Iterator[Entry]], _Result]) -> _Result:
+    async def _scan(self, work: Callable[[Iterator[Entry]], _Result]) -> _Result:
         """Run `work` in a thread on this device's own money entries, newest first."""
         logs = [self._device.node.frontier.logs[log_id] for log_id in self._device.own_logs]
         if not logs:
@@ -161,33 +165,33 @@ class Drawer:
         return await self._device.read_store(logs[0].log_id, lambda store: work(newest_first(logs, store.read_entries)))
 
 
-def _less(
+def _unrefunded_payments(
     sale: SaleBody, backs: Sequence[SaleBody], taps: Mapping[bytes, TapBody], voids: Mapping[bytes, bytes]
-) -> Iterator[Part]:
+) -> Iterator[OrderPayment]:
     """Each part that paid the sale, less what went back on it."""
     returned = [tender for back in backs for tender in back.tenders]
-    others = Counter[TenderKind]()
+    others = Counter[PaymentMethod]()
     for tender in returned:
         others[tender.kind] -= tender.amount_minor
     for tender in sale.tenders:
-        if tender.kind is TenderKind.WRISTBAND:
+        if tender.kind is PaymentMethod.WRISTBAND:
             # On the wristband, by a void of its tap; or in the ledger, which names that tap itself.
             about = {one: {one.reference, voids.get(one.reference)} for one in returned}
             gone = -sum(one.amount_minor for one in returned if tender.reference in about[one])
-            yield replace(part_of(taps[tender.reference]), amount_minor=tender.amount_minor - gone)
-        elif tender.kind is TenderKind.VOUCHER:
+            yield replace(payment_of(taps[tender.reference]), amount_minor=tender.amount_minor - gone)
+        elif tender.kind is PaymentMethod.VOUCHER:
             gone = -sum(one.amount_minor for one in returned if one.reference == tender.reference)
-            yield Part(tender.kind, tender.amount_minor - gone, tender.reference)
+            yield OrderPayment(tender.kind, tender.amount_minor - gone, tender.reference)
         else:
             gone = min(tender.amount_minor, others[tender.kind])
             others[tender.kind] -= gone
-            yield Part(tender.kind, tender.amount_minor - gone, tender.reference)
+            yield OrderPayment(tender.kind, tender.amount_minor - gone, tender.reference)
 
 
-def _unless_sold_since(head: KnownHead | None, body: TillBody, state: RegisterState) -> Callable[[Pen], bool]:
+def _close_if_unchanged(head: KnownHead | None, body: TillBody, state: RegisterState) -> Callable[[LogWriter], bool]:
     """Sign the close if the log still ends where the day was read."""
 
-    def write(pen: Pen) -> bool:
+    def write(pen: LogWriter) -> bool:
         if pen.head(Lane.MONEY) != head:
             return False
         keep = state.encode()
@@ -197,6 +201,6 @@ def _unless_sold_since(head: KnownHead | None, body: TillBody, state: RegisterSt
     return write
 
 
-async def open_drawer(device: Device) -> Drawer:
+async def load_drawer(device: Device) -> Drawer:
     """As earlier runs of this device left it."""
-    return Drawer(device, register_state(await device.read_own(lambda store: store.intents())))
+    return Drawer(device, read_register_state(await device.read_own(lambda store: store.intents())))

@@ -9,18 +9,18 @@ from __future__ import annotations
 import unicodedata
 from typing import Final
 
-from reader.register.receipt import Receipt, columns_of
+from reader.register.receipt import CustomerReceipt, display_width
 
 _CODE_PAGE: Final = "cp858"
 """Western European letters and the euro sign. Older printers keep PC437 instead, where most accented letters of French
 and German have the same codes."""
-_SPELT: Final = str.maketrans(
+_REPLACEMENTS: Final = str.maketrans(
     dict(zip("œŒẞłŁđĐı‘’‚“”„‐–—•", "oe OE SS l L d D i ' ' ' \" \" \" - - - *".split(), strict=True))
 )
 """What Unicode does not take apart by itself."""
 
 _INITIALISE: Final = b"\x1b@"
-_ONE_BYTE_A_LETTER: Final = b"\x1c."
+_SINGLE_BYTE_MODE: Final = b"\x1c."
 """Many printers take two accented letters for one Chinese character until they are told."""
 _USE_CODE_PAGE: Final = b"\x1bt\x13"
 _BOLD: Final = b"\x1bE\x01"
@@ -39,21 +39,21 @@ _OPEN_DRAWER: Final = b"\x1bp\x00\x19\xfa"
 """Pin 2 of the drawer's socket, on for 50 ms and off for 500 ms."""
 
 
-def printed(receipt: Receipt, width: int = 42) -> bytes:
+def encode_receipt(receipt: CustomerReceipt, width: int = 42) -> bytes:
     """The bytes that print a receipt on paper of so many columns: 42 on wide paper, 32 on narrow."""
-    parts = [_INITIALISE, _ONE_BYTE_A_LETTER, _USE_CODE_PAGE]
-    for row in receipt.rows(width, spelled):
+    parts = [_INITIALISE, _SINGLE_BYTE_MODE, _USE_CODE_PAGE]
+    for row in receipt.rows(width, transliterate):
         text = row.text.encode(_CODE_PAGE) + b"\n"
         parts.append(_BOLD + text + _NOT_BOLD if row.bold else text)
-    return b"".join([*parts, _CENTRE, _qr(receipt.small_text()), _LEFT, _FEED, _CUT])
+    return b"".join([*parts, _CENTRE, _qr(receipt.qr_text()), _LEFT, _FEED, _CUT])
 
 
-def open_drawer() -> bytes:
+def encode_drawer_kick() -> bytes:
     """The bytes that open the cash drawer at the printer."""
     return _INITIALISE + _OPEN_DRAWER
 
 
-def spelled(text: str) -> str:
+def transliterate(text: str) -> str:
     """The same text in characters that the printer has, each of one byte and one column.
 
     >>> spelled("Bœuf à 5 €, Żywiec, 寿司")
@@ -63,15 +63,15 @@ def spelled(text: str) -> str:
 
 
 def _letter(character: str) -> str:
-    if _is_printed(character):
+    if _is_printable(character):
         return character
-    parts = unicodedata.normalize("NFKD", character.translate(_SPELT))
+    parts = unicodedata.normalize("NFKD", character.translate(_REPLACEMENTS))
     # Accents and joiners take no column: they belong to the letter before them, which is printed without them.
-    letters = [one for one in parts if columns_of(one)]
-    return "".join(letters) if all(map(_is_printed, letters)) else "?"
+    letters = [one for one in parts if display_width(one)]
+    return "".join(letters) if all(map(_is_printable, letters)) else "?"
 
 
-def _is_printed(character: str) -> bool:
+def _is_printable(character: str) -> bool:
     return character.isprintable() and bool(character.encode(_CODE_PAGE, errors="ignore"))
 
 

@@ -11,20 +11,20 @@ from typing import Final
 
 import trio
 
-from mesh.entries.sale import TenderKind
-from reader.register.escpos import open_drawer
+from mesh.entries.sale import PaymentMethod
+from reader.register.escpos import encode_drawer_kick
 from reader.register.printer import Printer
-from reader.tap.events import Screen, Settled
+from reader.tap.events import OrderSettled, Screen
 
 JOBS_MAX: Final = 8
 
 
-class Printing:
+class PrintQueue:
     """One printer; it also looks on at the taps, and opens the drawer where cash changes hands."""
 
     def __init__(self, printer: Printer) -> None:
         self._printer = printer
-        self.complain: Callable[[str], None] = lambda said: None
+        self.on_error: Callable[[str], None] = lambda said: None
         """Told what is wrong with the printer, in a sentence for staff."""
         self._jobs, self._waiting = trio.open_memory_channel[bytes | None](JOBS_MAX)
 
@@ -32,16 +32,16 @@ class Printing:
         """Until cancelled."""
         async for job in self._waiting:
             if job is None:
-                await self._printer.print(open_drawer(), needs_paper=False)  # The drawer has a key, too.
+                await self._printer.print(encode_drawer_kick(), needs_paper=False)  # The drawer has a key, too.
             elif (said := await self._printer.print(job)) is not None:
-                self.complain(said)
+                self.on_error(said)
 
     def print(self, receipt: bytes) -> None:
         """Soon; one that the printer does not take is not printed later by itself."""
         try:
             self._jobs.send_nowait(receipt)
         except trio.WouldBlock:
-            self.complain("The printer has too much to do: print the receipt again in a moment.")
+            self.on_error("The printer has too much to do: print the receipt again in a moment.")
 
     def open_drawer(self) -> None:
         """Soon, or it is about to be."""
@@ -49,14 +49,14 @@ class Printing:
             self._jobs.send_nowait(None)
 
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
-        if isinstance(screen, Settled) and any(part.kind is TenderKind.CASH for part in screen.rung.paid):
+        if isinstance(screen, OrderSettled) and any(part.kind is PaymentMethod.CASH for part in screen.order.payments):
             self.open_drawer()
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         pass
 
-    def refused(self, reason: str) -> None:
+    def show_rejection(self, reason: str) -> None:
         pass
 
-    def told(self, told: object) -> None:
+    def show_reply(self, told: object) -> None:
         pass

@@ -23,14 +23,14 @@ from mesh.limits import DIAL_S_MAX
 
 PRINT_S_MAX: Final = 10.0
 """One job, with its wait for the jobs before it."""
-NOT_THERE: Final = "The printer is not there: check that it is switched on and connected."
+UNREACHABLE: Final = "The printer is not there: check that it is switched on and connected."
 NO_PAPER: Final = "The printer has no paper: put in a new roll, then print the receipt again."
-NOT_TAKEN: Final = "The printer does not take the receipt: switch it off and on, then print the receipt again."
-WENT_AWAY: Final = "The printer went away while it printed: check its cable, then print the receipt again."
+TIMED_OUT: Final = "The printer does not take the receipt: switch it off and on, then print the receipt again."
+DISCONNECTED: Final = "The printer went away while it printed: check its cable, then print the receipt again."
 
-_ASK_PAPER: Final = b"\x10\x04\x04"
+_QUERY_PAPER: Final = b"\x10\x04\x04"
 """DLE EOT 4: answered at once, also by a printer that has stopped."""
-_ANSWER_S: Final = 1.0
+_STATUS_TIMEOUT_S: Final = 1.0
 """Some printers never answer: they get their job after this long."""
 _QUIET_S: Final = 0.2
 """A job is taken when nothing of it waits here and the printer has been silent for this long."""
@@ -49,8 +49,8 @@ class Printer:
         self._device = where if where.startswith("/") else None
         self._address = host.strip("[]"), port
         self.patience_s = patience_s
-        self._turn = trio.Lock()
-        self._answers = False
+        self._lock = trio.Lock()
+        self._reports_status = False
         """Whether it has ever said how its paper is."""
 
     async def print(self, data: bytes, *, needs_paper: bool = True) -> str | None:
@@ -59,34 +59,34 @@ class Printer:
         A job that the printer does not take is forgotten: it does not come out later.
         """
         with trio.move_on_after(self.patience_s):
-            async with self._turn:
+            async with self._lock:
                 try:
                     async with self._connected() as stream:
                         if needs_paper and not await self._has_paper(stream):
                             return NO_PAPER
                         await stream.send_all(data)
-                        await _until_taken(stream)
+                        await _drain(stream)
                         return None
                 except trio.BrokenResourceError as error:
                     # Linux says so for a printer on USB.
                     no_paper = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.ENOSPC
-                    return NO_PAPER if no_paper else WENT_AWAY
+                    return NO_PAPER if no_paper else DISCONNECTED
                 except PermissionError:
                     return f"The printer may not be used: this program has no right to write to {self._device}."
                 except (OSError, ValueError, termios.error, trio.TooSlowError):
-                    return NOT_THERE
-        return NOT_TAKEN
+                    return UNREACHABLE
+        return TIMED_OUT
 
     @asynccontextmanager
     async def _connected(self) -> AsyncIterator[_Stream]:
         stream = await self._open()
         try:
-            if os.isatty(_file_of(stream)):
+            if os.isatty(_fileno(stream)):
                 # Otherwise the system changes bytes that look like the end of a line.
-                tty.setraw(_file_of(stream), termios.TCSANOW)
+                tty.setraw(_fileno(stream), termios.TCSANOW)
             yield stream
         except BaseException:
-            _forget(stream)
+            _discard_output(stream)
             raise
         finally:
             await trio.aclose_forcefully(stream)
@@ -99,13 +99,13 @@ class Printer:
 
     async def _has_paper(self, stream: _Stream) -> bool:
         """False only where the printer says so. One that has answered before is waited for: silent now, it hangs."""
-        await stream.send_all(_ASK_PAPER)
-        with trio.move_on_after(math.inf if self._answers else _ANSWER_S):
+        await stream.send_all(_QUERY_PAPER)
+        with trio.move_on_after(math.inf if self._reports_status else _STATUS_TIMEOUT_S):
             while True:
                 # Bits 1 and 4 are set in every answer, 0 and 7 in none; 5 and 6 say that the paper is out.
-                answers = [one for one in await _hear(stream) if one & 0b1001_0011 == 0b0001_0010]
+                answers = [one for one in await _receive(stream) if one & 0b1001_0011 == 0b0001_0010]
                 if answers:
-                    self._answers = True
+                    self._reports_status = True
                     return all(one & 0b0110_0000 != 0b0110_0000 for one in answers)
         return True
 
@@ -117,25 +117,25 @@ def _open_device(path: str) -> int:
     return os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_NOCTTY)
 
 
-async def _until_taken(stream: _Stream) -> None:
+async def _drain(stream: _Stream) -> None:
     """Return when nothing waits in this machine any more.
 
     What the printer says meanwhile is read: a connection that is closed with unread bytes loses what the other side
     has not read yet.
     """
-    await trio.lowlevel.wait_writable(_file_of(stream))  # only then does a printer on USB have the last part
+    await trio.lowlevel.wait_writable(_fileno(stream))  # only then does a printer on USB have the last part
     while True:
         try:
             with trio.move_on_after(_QUIET_S):
-                await _hear(stream)
+                await _receive(stream)
         except trio.BrokenResourceError:
-            if _waiting(stream):
+            if _unsent_bytes(stream):
                 raise
-        if not _waiting(stream):
+        if not _unsent_bytes(stream):
             return
 
 
-async def _hear(stream: _Stream) -> bytes:
+async def _receive(stream: _Stream) -> bytes:
     """What the printer says next. Many on USB say nothing: then this waits until the caller has no more patience."""
     try:
         said = await stream.receive_some(256)
@@ -150,14 +150,14 @@ async def _hear(stream: _Stream) -> bytes:
     return await trio.sleep_forever()
 
 
-def _waiting(stream: _Stream) -> int:
+def _unsent_bytes(stream: _Stream) -> int:
     """Bytes that the printer has not taken from this machine; 0 where the system does not know."""
     with suppress(OSError):
-        return int.from_bytes(fcntl.ioctl(_file_of(stream), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        return int.from_bytes(fcntl.ioctl(_fileno(stream), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
     return 0
 
 
-def _forget(stream: _Stream) -> None:
+def _discard_output(stream: _Stream) -> None:
     """Let nothing that still waits here reach the printer later, and closing wait for nothing."""
     with suppress(OSError, termios.error):
         if isinstance(stream, trio.SocketStream):
@@ -166,5 +166,5 @@ def _forget(stream: _Stream) -> None:
             termios.tcflush(stream.fileno(), termios.TCOFLUSH)
 
 
-def _file_of(stream: _Stream) -> int:
+def _fileno(stream: _Stream) -> int:
     return stream.socket.fileno() if isinstance(stream, trio.SocketStream) else stream.fileno()

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesh.core.currency import Currency
-from mesh.entries.sale import Line, LineKind, SaleBody
+from mesh.entries.sale import LineKind, OrderLine, SaleBody
 
 Say: TypeAlias = Callable[[str], str]
 """Gives an English text as people here read it (reader/display/translation.py)."""
@@ -46,7 +46,7 @@ WORDS: Final[Mapping[str, str]] = {
 }
 """Every word on a receipt."""
 
-SMALL_TEXT_BYTES_MAX: Final = 400
+QR_TEXT_BYTES_MAX: Final = 400
 """UTF-8 in the QR code: 69 modules a side at error correction L, each 1 mm on a 7-inch display."""
 _REGISTER_BYTES_MAX: Final = 64
 _SOLD_AT_BYTES_MAX: Final = 32
@@ -56,7 +56,7 @@ _LEFT_TO_RIGHT: Final = "\u200e"
 
 
 @dataclass(frozen=True, slots=True)
-class Heading:
+class ReceiptHeading:
     """What a receipt says besides the sale."""
 
     seller: str
@@ -74,7 +74,7 @@ class Heading:
 
 
 @dataclass(frozen=True, slots=True)
-class Item:
+class ReceiptItem:
     """One line. What is taken back has a negative amount."""
 
     name: str
@@ -90,7 +90,7 @@ class Item:
 
 
 @dataclass(frozen=True, slots=True)
-class Vat:
+class ReceiptVat:
     """The sum of all lines with one rate, in hundredths of a percent."""
 
     rate: int
@@ -99,7 +99,7 @@ class Vat:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class ReceiptRow:
     """One row of text, as wide as the paper at most."""
 
     text: str
@@ -107,20 +107,20 @@ class Row:
 
 
 @dataclass(frozen=True, slots=True)
-class Receipt:
+class CustomerReceipt:
     """Everything that a guest is told about a sale; texts have no control characters."""
 
-    heading: Heading
+    heading: ReceiptHeading
     number: int
     corrects: int | None
     """The number of the receipt that this one takes back, 0 where it is not known; None: it takes none back."""
-    items: tuple[Item, ...]
-    vat: tuple[Vat, ...]
+    items: tuple[ReceiptItem, ...]
+    vat: tuple[ReceiptVat, ...]
     """The highest rate first."""
     tenders: tuple[tuple[str, int], ...]
     """What was paid by each means, in the minor unit, without the change."""
     currency: Currency
-    say: Say = str
+    translate: Say = str
 
     @property
     def total_minor(self) -> int:
@@ -145,21 +145,21 @@ class Receipt:
         """For paper or a screen of 42 or 32 columns."""
         return "\n".join(row.text for row in self.rows(width))
 
-    def rows(self, width: int, spelled: Callable[[str], str] = str) -> list[Row]:
+    def rows(self, width: int, spelled: Callable[[str], str] = str) -> list[ReceiptRow]:
         """The same row by row. `spelled` writes a text with the letters that a printer has, before it is laid out."""
-        rows: list[Row] = []
+        rows: list[ReceiptRow] = []
 
         def add(text: str, amount_minor: int | None = None, *, bold: bool = False) -> None:
             amount = "" if amount_minor is None else self._amount(amount_minor)
-            rows.extend(Row(row, bold) for row in _laid_out(spelled(text), amount, width))
+            rows.extend(ReceiptRow(row, bold) for row in _wrap(spelled(text), amount, width))
 
-        line = Row("-" * width)
+        line = ReceiptRow("-" * width)
         heading = self.heading
         for text in filter(None, (heading.seller, heading.register, heading.sold_at, *self._titles())):
             add(text)
         rows.append(line)
         for item in self.items:
-            add(f"{item.quantity} {_closed(item.name)}", item.amount_minor)
+            add(f"{item.quantity} {_end_right_to_left(item.name)}", item.amount_minor)
             if details := ", ".join(self._details(item)):
                 add(details)
         rows.append(line)
@@ -173,27 +173,27 @@ class Receipt:
             add(text)
         return rows
 
-    def small_text(self) -> str:
+    def qr_text(self) -> str:
         """The whole receipt for a QR code: a phone shows it without any network.
 
-        Where it would take more than `SMALL_TEXT_BYTES_MAX`, the lines are only counted.
+        Where it would take more than `QR_TEXT_BYTES_MAX`, the lines are only counted.
         """
         heading, titles, ending = self.heading, self._titles(), self._ending()
         total = f"{self._total()} {self._amount(self.total_minor)}"
         vat = [f"{text}: {self._amount(vat_minor)}" for text, vat_minor in self._vat()]
         tenders = [f"{name} {self._amount(paid_minor)}" for name, paid_minor in self.tenders]
-        items = map(self._small_item, self.items)
+        items = map(self._qr_item, self.items)
         whole = [heading.seller, heading.register, heading.sold_at, *titles, *items, total, *vat, *tenders, *ending]
-        where = _cut(heading.register, _REGISTER_BYTES_MAX), _cut(heading.sold_at, _SOLD_AT_BYTES_MAX)
+        where = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
         summary = [*where, *titles, self._said("lines", count=len(self.items)), total]
         # With the few rates that a country has the summary fits; with only their sum it always does.
         choices = whole, [*summary, *vat, *ending], [*summary, *vat[-1:], *ending]
         texts = ("\n".join(filter(None, rows)) for rows in choices)
-        return next(text for text in texts if len(text.encode()) <= SMALL_TEXT_BYTES_MAX)
+        return next(text for text in texts if len(text.encode()) <= QR_TEXT_BYTES_MAX)
 
-    def _small_item(self, item: Item) -> str:
+    def _qr_item(self, item: ReceiptItem) -> str:
         details = ", ".join(self._details(item, net=False))
-        text = f"{item.quantity} {_closed(item.name)} {self._amount(item.amount_minor)}"
+        text = f"{item.quantity} {_end_right_to_left(item.name)} {self._amount(item.amount_minor)}"
         return f"{text} ({details})" if details else text
 
     def _titles(self) -> list[str]:
@@ -204,7 +204,7 @@ class Receipt:
             titles.append(self._said("corrects" if self.corrects else "corrects some", number=self.corrects))
         return titles
 
-    def _details(self, item: Item, *, net: bool = True) -> Iterator[str]:
+    def _details(self, item: ReceiptItem, *, net: bool = True) -> Iterator[str]:
         if item.quantity != 1 or item.discount_minor:
             yield self._said("each", amount=self._amount(item.unit_minor))
         if item.discount_minor:
@@ -228,27 +228,27 @@ class Receipt:
         return [*([self._said("offline")] if self.heading.offline else []), self._said("entry", entry=self.entry)]
 
     def _said(self, word: str, **values: str | int) -> str:
-        return self.say(WORDS[word].format(**values))
+        return self.translate(WORDS[word].format(**values))
 
     def _amount(self, amount_minor: int) -> str:
         return self.currency.format(amount_minor).removeprefix(f"{self.currency.code} ")
 
 
-def receipt(
+def build_receipt(
     sale: SaleBody,
-    heading: Heading,
-    name_of: Callable[[Line], str],
+    heading: ReceiptHeading,
+    name_of: Callable[[OrderLine], str],
     currency: Currency,
     corrects: int = 0,
     say: Say = str,
-) -> Receipt:
+) -> CustomerReceipt:
     """The receipt of a sale.
 
     `name_of` gives a line's name in the price list that it was sold by, or nothing. `corrects` is the number of the
     receipt that this sale takes back, where the caller knows it. `say` translates.
     """
     items = tuple(
-        Item(
+        ReceiptItem(
             _name(line, _one_line(name_of(line)), say),
             line.quantity,
             line.unit_minor,
@@ -269,10 +269,12 @@ def receipt(
         sold_at=_one_line(heading.sold_at),
     )
     taken_back = corrects if sale.about else None
-    return Receipt(heading, sale.number, taken_back, items, _vat_of(items), tuple(tenders.items()), currency, say)
+    return CustomerReceipt(
+        heading, sale.number, taken_back, items, _vat_of(items), tuple(tenders.items()), currency, say
+    )
 
 
-def columns_of(text: str) -> int:
+def display_width(text: str) -> int:
     """How many columns a text takes: East Asian characters and emoji two, accents and joiners none."""
     return sum(
         0 if unicodedata.category(one) in {"Mn", "Me", "Cf"} else 1 + (unicodedata.east_asian_width(one) in {"W", "F"})
@@ -280,7 +282,7 @@ def columns_of(text: str) -> int:
     )
 
 
-def _name(line: Line, name: str, say: Say) -> str:
+def _name(line: OrderLine, name: str, say: Say) -> str:
     """Goods are called by their name; a cup also says which way it goes."""
     word = say(WORDS[line.kind.name])
     if not name:
@@ -288,13 +290,13 @@ def _name(line: Line, name: str, say: Say) -> str:
     return name if line.kind is LineKind.GOODS else f"{word}: {name}"
 
 
-def _vat_of(items: tuple[Item, ...]) -> tuple[Vat, ...]:
+def _vat_of(items: tuple[ReceiptItem, ...]) -> tuple[ReceiptVat, ...]:
     sums: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
     for item in items:
         if item.rate is not None and item.net_minor is not None:
             sums[item.rate][0] += item.net_minor
             sums[item.rate][1] += item.amount_minor - item.net_minor
-    return tuple(Vat(rate, *sums[rate]) for rate in sorted(sums, reverse=True))
+    return tuple(ReceiptVat(rate, *sums[rate]) for rate in sorted(sums, reverse=True))
 
 
 def _percent(rate: int) -> str:
@@ -311,31 +313,31 @@ def _one_line(text: str) -> str:
     return "".join(one if one.isprintable() or one in _JOINERS else "\ufffd" for one in " ".join(text.split()))
 
 
-def _closed(name: str) -> str:
+def _end_right_to_left(name: str) -> str:
     """A name before an amount. After Arabic or Hebrew a screen would show the amount's digits and sign out of order."""
     from_the_right = any(unicodedata.bidirectional(one) in {"R", "AL"} for one in name)
     return name + _LEFT_TO_RIGHT if from_the_right else name
 
 
-def _cut(text: str, bytes_max: int) -> str:
+def _truncate(text: str, bytes_max: int) -> str:
     return text.encode()[:bytes_max].decode(errors="ignore")
 
 
-def _laid_out(text: str, amount: str, width: int) -> list[str]:
+def _wrap(text: str, amount: str, width: int) -> list[str]:
     """The text on as many rows as it needs, and the amount at the right end of the last one."""
     room = width - len(amount) - 1 if amount else width
     rows = [""]
     for word in text.split():
         joined = f"{rows[-1]} {word}" if rows[-1] else word
-        if columns_of(joined) <= room:
+        if display_width(joined) <= room:
             rows[-1] = joined
             continue
         if rows[-1]:
             rows.append("")
         for character in word:
-            if columns_of(rows[-1] + character) > room:
+            if display_width(rows[-1] + character) > room:
                 rows.append("")
             rows[-1] += character
     if amount:
-        rows[-1] += " " * (width - columns_of(rows[-1]) - len(amount)) + amount
+        rows[-1] += " " * (width - display_width(rows[-1]) - len(amount)) + amount
     return rows

@@ -11,7 +11,8 @@ The time of day, which anybody can set, never decides that alone:
 3. A clock that was behind before the machine went off is found out where somebody else had signed a later time. Then
    the time off is counted from that later time.
 4. What remains is a clock that was wrong when the machine went off and right when it came back, with nobody to compare
-   it with. No program can tell that from a machine that was off for long. People can: :meth:`Unsent.clock_was_wrong`.
+   it with. No program can tell that from a machine that was off for long. People can:
+   :meth:`UnsentSales.clock_was_wrong`.
 5. Without an unsent sale there is no age, however long the machine was off.
 
 Sales within :data:`GROUP_MS` count as old as the first of them.
@@ -31,63 +32,63 @@ GROUP_MS: Final = 300_000
 _VERSION: Final = 1
 
 
-class BadUnsent(PeerError):
-    """The bytes are not what :meth:`Unsent.encode` gave."""
+class BadUnsentSales(PeerError):
+    """The bytes are not what :meth:`UnsentSales.encode` gave."""
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class ClockReading:
     """What a machine's clocks show at one moment."""
 
-    start: str
+    boot_id: str
     """Names this start of the machine."""
-    on_ms: int
+    uptime_ms: int
     """How long it has been on since."""
-    day_ms: int
+    wall_ms: int
     """The time of day, since 1970: anybody can set it."""
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
+class SaleGroup:
     receipt: int
     """The last one of these sales."""
     counted_ms: int
-    """When the first of them was made, by :attr:`Unsent.counted_ms`."""
+    """When the first of them was made, by :attr:`UnsentSales.counted_ms`."""
     off_ms: int = 0
     """How long the machine was off since, before its last start."""
 
 
 @dataclass(slots=True)
-class Unsent:
-    """The unsent sales of one register. Tell it the clocks with :meth:`look` before you ask."""
+class UnsentSales:
+    """The unsent sales of one register. Tell it the clocks with :meth:`advance` before you ask."""
 
-    seen: Reading
+    last_reading: ClockReading
     receipt: int
     """The last sale that was counted. Those before the first one have no age: nobody had begun to count."""
     counted_ms: int = 0
     """Time that this machine was on, since the beginning."""
     started_ms: int = 0
     """The same at this start of the machine."""
-    left_ms: int | None = None
+    shutdown_ms: int | None = None
     """The time of day when the machine went off last, as far as it was noted."""
     last_off_ms: int = 0
     """How long it was off then: see rule 2."""
-    groups: deque[Group] = field(default_factory=deque)
+    groups: deque[SaleGroup] = field(default_factory=deque)
 
-    def look(self, now: Reading) -> None:
+    def advance(self, now: ClockReading) -> None:
         """Time passes."""
-        if now.start == self.seen.start:
-            self.counted_ms += max(0, now.on_ms - self.seen.on_ms)
+        if now.boot_id == self.last_reading.boot_id:
+            self.counted_ms += max(0, now.uptime_ms - self.last_reading.uptime_ms)
         else:
             self.groups = deque(replace(one, off_ms=self._off_of(one)) for one in self.groups)
-            self.started_ms, self.left_ms = self.counted_ms, self.seen.day_ms
-            self.last_off_ms = max(0, now.day_ms - now.on_ms - self.left_ms)
-            self.counted_ms += now.on_ms
-        if self.left_ms is not None:
-            self.last_off_ms = min(self.last_off_ms, max(0, now.day_ms - now.on_ms - self.left_ms))
-        self.seen = now
+            self.started_ms, self.shutdown_ms = self.counted_ms, self.last_reading.wall_ms
+            self.last_off_ms = max(0, now.wall_ms - now.uptime_ms - self.shutdown_ms)
+            self.counted_ms += now.uptime_ms
+        if self.shutdown_ms is not None:
+            self.last_off_ms = min(self.last_off_ms, max(0, now.wall_ms - now.uptime_ms - self.shutdown_ms))
+        self.last_reading = now
 
-    def sold(self, receipt: int) -> None:
+    def on_sold(self, receipt: int) -> None:
         """Sales up to this receipt number were made by now."""
         if receipt <= self.receipt:
             return
@@ -99,9 +100,9 @@ class Unsent:
         ):
             self.groups[-1] = replace(last, receipt=receipt)
         else:
-            self.groups.append(Group(receipt, self.counted_ms))
+            self.groups.append(SaleGroup(receipt, self.counted_ms))
 
-    def sent(self, receipt: int) -> bool:
+    def on_acknowledged(self, receipt: int) -> bool:
         """The fiscal API has every sale up to this receipt number; True where that is news."""
         before = len(self.groups)
         while self.groups and self.groups[0].receipt <= receipt:
@@ -125,22 +126,22 @@ class Unsent:
         """The part of the age for which the machine was off, as its clock has it."""
         return self._off_of(self.groups[0]) if self.groups else 0
 
-    def _off_of(self, group: Group) -> int:
+    def _off_of(self, group: SaleGroup) -> int:
         return group.off_ms + (self.last_off_ms if group.counted_ms <= self.started_ms else 0)
 
     # -- On the disk -----------------------------------------------------------------------------------------------
 
     def encode(self, heard_ms: int = 0) -> bytes:
         """For the disk. `heard_ms` is the latest time that somebody else has signed: see rule 3."""
-        seen = self.seen
+        seen = self.last_reading
         groups: list[Value] = [[one.receipt, one.counted_ms, one.off_ms] for one in self.groups]
-        clock: list[Value] = [seen.start, seen.on_ms, max(seen.day_ms, heard_ms)]
-        counted: list[Value] = [self.counted_ms, self.started_ms, self.left_ms, self.last_off_ms]
+        clock: list[Value] = [seen.boot_id, seen.uptime_ms, max(seen.wall_ms, heard_ms)]
+        counted: list[Value] = [self.counted_ms, self.started_ms, self.shutdown_ms, self.last_off_ms]
         return encode([_VERSION, self.receipt, clock, counted, groups])
 
 
-def read_unsent(data: bytes) -> Unsent:
-    """What :meth:`Unsent.encode` gave, or a `PeerError`."""
+def decode_unsent_sales(data: bytes) -> UnsentSales:
+    """What :meth:`UnsentSales.encode` gave, or a `PeerError`."""
     match decode_array(data, bytes_max=UNSENT_BYTES_MAX):
         case [
             1,
@@ -149,15 +150,15 @@ def read_unsent(data: bytes) -> Unsent:
             [int(counted), int(started), int() | None as left, int(off)],
             list(groups),
         ]:
-            clock = Reading(start, on_ms, day_ms)
-            return Unsent(clock, receipt, counted, started, left, off, deque(map(_group, groups)))
+            clock = ClockReading(start, on_ms, day_ms)
+            return UnsentSales(clock, receipt, counted, started, left, off, deque(map(_group, groups)))
         case _:
-            raise BadUnsent("the ages of unsent sales cannot be read")
+            raise BadUnsentSales("the ages of unsent sales cannot be read")
 
 
-def _group(value: Value) -> Group:
+def _group(value: Value) -> SaleGroup:
     match value:
         case [int(receipt), int(counted_ms), int(off_ms)]:
-            return Group(receipt, counted_ms, off_ms)
+            return SaleGroup(receipt, counted_ms, off_ms)
         case _:
-            raise BadUnsent("a group of unsent sales cannot be read")
+            raise BadUnsentSales("a group of unsent sales cannot be read")

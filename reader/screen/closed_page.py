@@ -16,21 +16,21 @@ from typing import Final
 
 import trio
 
-from mesh.commands.output import worst
+from mesh.commands.output import most_severe_error
 from mesh.errors import StorageError
 from mesh.shell.system.output import Output
-from mesh.shell.system.runtime import REAL
-from reader.display.translation import ENGLISH, Texts
-from reader.screen.live import Live
-from reader.screen.page_server import PageServer, open_place
-from reader.tap.machine import Machine
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from reader.display.translation import ENGLISH, Translator
+from reader.screen.live import LiveScreen
+from reader.screen.page_server import PageServer, open_loopback_endpoint
+from reader.tap.machine import TapState
 from reader.tap.phases import Idle
 from reader.tap.venue_views import NO_CURRENCY
 
 READ_S: Final = 20.0
 """For a reason that a working disk does not take away: a damaged store. Somebody must be able to read it."""
-LOOK_S: Final = 1.0
-TRIAL_BYTES: Final = 1024 * 1024
+POLL_S: Final = 1.0
+PROBE_BYTES: Final = 1024 * 1024
 ELSEWHERE: Final = "Serve at another reader: this one cannot save what it sells, and what was paid before is safe."
 UNFINISHED: Final = (
     " If the last order here was not green, do not serve it: what it may have taken off the wristband is given back "
@@ -39,48 +39,52 @@ UNFINISHED: Final = (
 
 
 @dataclass(slots=True)
-class Doors:
+class SellingProgress:
     """Whether the reader had begun to sell."""
 
-    were_open: bool = False
+    has_started: bool = False
 
 
 @contextmanager
-def reason_shown(directory: Path, page_port: int | None, output: Output, texts: Texts = ENGLISH) -> Iterator[Doors]:
+def show_storage_failures(
+    directory: Path, page_port: int | None, output: Output, texts: Translator = ENGLISH
+) -> Iterator[SellingProgress]:
     """Around a program that sells: where its store fails, the reader's page says so before the error goes on."""
-    doors = Doors()
+    doors = SellingProgress()
     try:
         yield doors
     except* StorageError as failures:
         if page_port is not None:
-            trio.run(show_closed, directory, page_port, str(worst(failures)), doors, output, texts)
+            trio.run(show_closed, directory, page_port, str(most_severe_error(failures)), doors, output, texts)
         raise
 
 
 async def show_closed(
-    directory: Path, port: int, failure: str, doors: Doors, output: Output, texts: Texts = ENGLISH
+    directory: Path, port: int, failure: str, doors: SellingProgress, output: Output, texts: Translator = ENGLISH
 ) -> None:
     """Serve the reader's page with nothing but the reason on it, until a start has a chance."""
-    why = f"{ELSEWHERE}{UNFINISHED if doors.were_open else ''} {failure}."
-    live = Live(lambda: Machine(Idle(), ()), lambda: NO_CURRENCY, tuple, REAL.monotonic_us, obstacle=lambda: why)
-    place = await open_place(directory, port)
+    why = f"{ELSEWHERE}{UNFINISHED if doors.has_started else ''} {failure}."
+    live = LiveScreen(
+        lambda: TapState(Idle(), ()), lambda: NO_CURRENCY, tuple, SYSTEM_RUNTIME.monotonic_us, obstacle=lambda: why
+    )
+    place = await open_loopback_endpoint(directory, port)
     output.emit("closed", f"CLOSED  {why}", reason=why, address=place.address, port=place.port)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(PageServer(live, live.refused, place, texts=texts).run)
+        nursery.start_soon(PageServer(live, live.show_rejection, place, texts=texts).run)
         # After a failure in mid-tap a start says more than any reason: what became of the order.
-        await trio.sleep(0 if doors.were_open else READ_S)
+        await trio.sleep(0 if doors.has_started else READ_S)
         while True:
-            if await trio.to_thread.run_sync(takes_writes, directory):
+            if await trio.to_thread.run_sync(is_writable, directory):
                 break
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_S)
         nursery.cancel_scope.cancel()
 
 
-def takes_writes(directory: Path) -> bool:
+def is_writable(directory: Path) -> bool:
     """Whether the disk keeps a megabyte that is written for it."""
     try:
         with tempfile.TemporaryFile(dir=directory) as file:
-            file.write(bytes(TRIAL_BYTES))
+            file.write(bytes(PROBE_BYTES))
             file.flush()
             os.fsync(file.fileno())
     except OSError:

@@ -9,79 +9,69 @@ from mesh.core.currency import Currency, half_width
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.views.lists.catalogue import CatalogueView
-from mesh.views.register.voucher_number import is_number, ungrouped
-from reader.display.panel_parts import Choice, typed
-from reader.orders.pricing import priced
-from reader.tap.commands import Command, Ring, TakeBackLast
-from reader.tap.events import (
-    Cancel,
-    CardCharged,
-    CardNotCharged,
-    NotServed,
-    PayCard,
-    PayCash,
-    PayVoucher,
-    PayWristband,
-    Served,
-)
+from mesh.views.register.voucher_number import is_voucher_number, strip_separators
+from reader.display.panel_parts import Choice, command_examples
+from reader.orders.pricing import parse_order
+from reader.tap import events
+from reader.tap.commands import Command, NewOrder, VoidLastSale
 from reader.tap.venue_views import NO_CURRENCY
 
 
-def plain(line: str) -> str:
+def normalise_command(line: str) -> str:
     """One line as every command is written: small ASCII letters, and one space between words."""
     return " ".join(half_width(line).lower().split())
 
 
-def commands(sells: Collection[Choice]) -> list[str]:
+def help_rows(sells: Collection[Choice]) -> list[str]:
     """The answer to `help` where this may be sold: what is typed all night, what a till does now and then, the rest."""
-    usual, rare = typed(sells)
+    usual, rare = command_examples(sells)
     return [", ".join(row) for row in ([*usual, "cancel", "void"], rare, ["status", "quit"]) if row]
 
 
-_SAID: Final[Mapping[str, Command]] = {
-    "payout": Ring(Operation.PAYOUT, 0),
-    "pay out": Ring(Operation.PAYOUT, 0),
-    "issue": Ring(Operation.ISSUE, 0),
-    "cancel": Cancel(),
-    "void": TakeBackLast(),
-    "cancel-last": TakeBackLast(),
-    "cancel last": TakeBackLast(),
-    "served": Served(),
-    "not-served": NotServed(),
-    "not served": NotServed(),
-    "cash": PayCash(),
-    "card": PayCard(),
-    "wristband": PayWristband(),
-    "voucher": PayVoucher(),
-    "charged": CardCharged(),
-    "not-charged": CardNotCharged(),
-    "not charged": CardNotCharged(),
+_FIXED_COMMANDS: Final[Mapping[str, Command]] = {
+    "payout": NewOrder(Operation.PAYOUT, 0),
+    "pay out": NewOrder(Operation.PAYOUT, 0),
+    "issue": NewOrder(Operation.ISSUE, 0),
+    "cancel": events.Cancel(),
+    "void": VoidLastSale(),
+    "cancel-last": VoidLastSale(),
+    "cancel last": VoidLastSale(),
+    "served": events.Served(),
+    "not-served": events.NotServed(),
+    "not served": events.NotServed(),
+    "cash": events.PayCash(),
+    "card": events.PayCard(),
+    "wristband": events.PayWristband(),
+    "voucher": events.PayVoucher(),
+    "charged": events.CardCharged(),
+    "not-charged": events.CardNotCharged(),
+    "not charged": events.CardNotCharged(),
 }
 
 
 def parse_command(line: str, currency: Currency, prices: CatalogueView | None = None, minute: int = 0) -> Command:
     """One line as typed, at this minute of the day; raises `LocalError` where it cannot be meant."""
-    said = plain(line)
-    if said in _SAID:
-        return _SAID[said]
+    said = normalise_command(line)
+    if said in _FIXED_COMMANDS:
+        return _FIXED_COMMANDS[said]
     match said.split():
         case ["order", *words] if prices is not None:
-            products = priced(" ".join(words), prices, currency, minute)
-            return Ring(Operation.SALE, products.total_minor, products=products)
+            products = parse_order(" ".join(words), prices, currency, minute)
+            return NewOrder(Operation.SALE, products.total_minor, products=products)
         case ["sale" | "refund" as word, *amount]:
-            return Ring(Operation[word.upper()], _amount(amount, currency))
+            return NewOrder(Operation[word.upper()], _amount(amount, currency))
         case ["topup" | "top-up", *amount] | ["top", "up", *amount]:
-            return Ring(Operation.TOP_UP, _amount(amount, currency))
+            return NewOrder(Operation.TOP_UP, _amount(amount, currency))
         case ["issue", *amount]:
-            return Ring(Operation.ISSUE, _amount(amount, currency, or_nothing=True))
+            return NewOrder(Operation.ISSUE, _amount(amount, currency, or_nothing=True))
         case ["cash", *amount]:
-            return PayCash(_amount(amount, currency))
+            return events.PayCash(_amount(amount, currency))
         case ["voucher", *number]:
-            return PayVoucher(ungrouped("".join(number)))
-        case _ if is_number(ungrouped(said)):
-            return PayVoucher(ungrouped(said))  # A scanner types the number, and no word before it.
+            return events.PayVoucher(strip_separators("".join(number)))
+        case _ if is_voucher_number(strip_separators(said)):
+            return events.PayVoucher(strip_separators(said))  # A scanner types the number, and no word before it.
         case ["part", *amount]:
-            return PayWristband(_amount(amount, currency))
+            return events.PayWristband(_amount(amount, currency))
         case _:
             raise LocalError(f"unknown command {line!r}: there are sale 6.50, cancel, void and help")
 

@@ -10,8 +10,8 @@ import trio
 
 from mesh.core.entry import decode_entry
 from mesh.shell.devices.device import Device
-from reader.register.commands import Told
-from reader.screen.live import Live
+from reader.register.commands import RegisterReply
+from reader.screen.live import LiveScreen
 from reader.tap.events import Balance, Screen
 from reader.wristbands.statement import AccountLine
 
@@ -22,10 +22,10 @@ def time_of_day(time_ms: int, now_ms: int) -> str:
     return then.strftime("%H:%M" if then.date() == now.date() else "%a %H:%M")
 
 
-class Dates:
+class StatementTimes:
     """Implements `StaffDisplay`: looks on, and tells `live` the times."""
 
-    def __init__(self, device: Device, live: Live) -> None:
+    def __init__(self, device: Device, live: LiveScreen) -> None:
         self._device, self._live = device, live
         self._send, self._receive = trio.open_memory_channel[Balance](1)
 
@@ -34,22 +34,22 @@ class Dates:
             with suppress(trio.WouldBlock):  # Wristbands come fast: this one's table stays without times.
                 self._send.send_nowait(screen)
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         """Has no time."""
 
-    def refused(self, reason: str) -> None:
+    def show_rejection(self, reason: str) -> None:
         """Has no time."""
 
-    def told(self, told: Told) -> None:
+    def show_reply(self, told: RegisterReply) -> None:
         """Has no time."""
 
     async def run(self) -> None:
         """Until cancelled."""
         async for balance in self._receive:
-            await self._device.precedence.give_way()
-            self._live.dated(balance, [await self._when(line) for line in balance.account.lines])
+            await self._device.precedence.yield_to_tap()
+            self._live.set_statement_times(balance, [await self._time_of(line) for line in balance.account.lines])
 
-    async def _when(self, line: AccountLine) -> str:
+    async def _time_of(self, line: AccountLine) -> str:
         """Empty where only the wristband tells of it, or where its log forked: then nobody can say which it was."""
         entries = await self._device.read_entry(line.log_id, line.seq) if line.log_id else []
         if len(entries) != 1:

@@ -7,17 +7,17 @@ from typing import Final, Protocol
 
 import trio
 
-from mesh.commands.node import tell_status
+from mesh.commands.node import emit_status
 from mesh.core.currency import Currency
 from mesh.shell.service.program import Program
-from mesh.views.wristbands.number import number_of
+from mesh.views.wristbands.number import wristband_number
 from reader.display import lines
 from reader.display.panel_parts import Choice
-from reader.register.commands import REGISTER, Told
-from reader.screen.command_parser import commands
+from reader.register.commands import REGISTER_HELP, RegisterReply
+from reader.screen.command_parser import help_rows
 from reader.tap.commands import Display
-from reader.tap.events import Amber, Balance, Green, Red, Refused, Screen
-from reader.tap.machine import Machine
+from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Screen
+from reader.tap.machine import TapState
 from reader.tap.phases import Armed
 from reader.tap.venue_views import VenueViews
 
@@ -27,16 +27,16 @@ TOUCHES_WAITING_MAX: Final = 16
 class StaffDisplay(Display, Protocol):
     """A display that also answers staff."""
 
-    def refused(self, reason: str) -> None:
+    def show_rejection(self, reason: str) -> None:
         """What staff asked for cannot be meant."""
         ...
 
-    def told(self, told: Told) -> None:
+    def show_reply(self, told: RegisterReply) -> None:
         """What the register did besides taps."""
         ...
 
 
-class Displays:
+class DisplayGroup:
     """Implements `StaffDisplay`: the same on each of them."""
 
     def __init__(self, *displays: StaffDisplay) -> None:
@@ -46,20 +46,20 @@ class Displays:
         for display in self._displays:
             display.show(screen, stages_ms)
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         for display in self._displays:
-            display.not_ours(reason)
+            display.show_foreign_tag(reason)
 
-    def refused(self, reason: str) -> None:
+    def show_rejection(self, reason: str) -> None:
         for display in self._displays:
-            display.refused(reason)
+            display.show_rejection(reason)
 
-    def told(self, told: Told) -> None:
+    def show_reply(self, told: RegisterReply) -> None:
         for display in self._displays:
-            display.told(told)
+            display.show_reply(told)
 
 
-class Lines:
+class LineDisplay:
     """Implements `StaffDisplay`: one line for each screen, for people or as JSON."""
 
     def __init__(self, program: Program, venue: VenueViews) -> None:
@@ -83,23 +83,23 @@ class Lines:
         event, data = lines.fields(screen)
         if event in {"green", "red"}:
             data["stages_ms"] = {name: round(milliseconds, 3) for name, milliseconds in stages_ms.items()}
-        if isinstance(screen, Amber | Refused):
+        if isinstance(screen, Amber | CommandRejected):
             data["staff"] = lines.notice_text(screen, self._venue.currency)
-        text = lines.line(screen, self._venue.currency)
+        text = lines.format_line(screen, self._venue.currency)
         if not self.takes_wristbands:
             text = text.replace("hold a wristband to the reader", "take the payment, and type 'cash' or 'card'")
         self._program.emit(event, text, **data)
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         self._program.emit("not_ours", f"AMBER  {reason}. Nothing was charged.", reason=reason)
 
-    def help(self, sells: Collection[Choice], machine: Machine) -> None:
+    def show_help(self, sells: Collection[Choice], machine: TapState) -> None:
         """What can be typed here."""
-        listed = [*commands(sells), *REGISTER]
+        listed = [*help_rows(sells), *REGISTER_HELP]
         self._program.emit("help", "\n".join(f"       {row}" for row in listed), commands=listed)
-        self.waiting(machine)
+        self.show_waiting_order(machine)
 
-    def waiting(self, machine: Machine) -> None:
+    def show_waiting_order(self, machine: TapState) -> None:
         """The order that waits for a wristband, if there is one."""
         if isinstance(machine.phase, Armed):
             basket = machine.phase.basket
@@ -107,14 +107,14 @@ class Lines:
             data = lines.order_fields(basket)
             self._program.emit("waiting", f"waiting: {order}; hold a wristband to the reader, or cancel", **data)
 
-    def status(self, machine: Machine) -> None:
+    def show_status(self, machine: TapState) -> None:
         """What this device holds and what it waits for; and taps whose wristband never came back, so that nobody knows
         whether they were charged."""
-        tell_status(self._program)
-        self.waiting(machine)
-        for one in machine.open:
+        emit_status(self._program)
+        self.show_waiting_order(machine)
+        for one in machine.open_intents:
             if not one.committed:
-                order, number = lines.order_text(one.intent, self._venue.currency), number_of(one.intent.card)
+                order, number = lines.order_text(one.intent, self._venue.currency), wristband_number(one.intent.card)
                 self._program.emit(
                     "unfinished",
                     f"unfinished: {order} on wristband {number}; whether it was charged shows when that is held here",
@@ -123,30 +123,30 @@ class Lines:
                     amount_minor=one.intent.amount_minor,
                 )
 
-    def refused(self, reason: str) -> None:
+    def show_rejection(self, reason: str) -> None:
         self._program.emit("refused", f"AMBER  {reason}", reason=reason)
 
-    def told(self, told: Told) -> None:
+    def show_reply(self, told: RegisterReply) -> None:
         self._program.emit(told.event, told.text, **told.fields)
 
-    def painted(self, tap_id: bytes, at_us: int) -> None:
+    def on_painted(self, tap_id: bytes, at_us: int) -> None:
         """The end of a tap can be seen on the page since `at_us`; told as milliseconds after it was shown here."""
         self._program.emit("painted", None, tap_id=tap_id.hex(), ms=round((at_us - self._shown_us) / 1000, 3))
 
 
-class Touches:
+class TouchQueue:
     """What staff touched on the page; each waits until the one before was looked up and passed on."""
 
-    def __init__(self, displays: Displays) -> None:
+    def __init__(self, displays: DisplayGroup) -> None:
         self._displays = displays
         self._send, self._receive = trio.open_memory_channel[str](TOUCHES_WAITING_MAX)
 
-    def touched(self, command: str) -> None:
+    def put(self, command: str) -> None:
         """It comes from outside, so it waits for nothing."""
         try:
             self._send.send_nowait(command)
         except trio.WouldBlock:
-            self._displays.refused("the reader is busy, and did not take that: touch it again")
+            self._displays.show_rejection("the reader is busy, and did not take that: touch it again")
 
     async def run(self, order: Callable[[str], Awaitable[None]]) -> None:
         """Until cancelled."""

@@ -6,7 +6,7 @@ what happens, and two answers about the bar, for which the page sends the key in
 this order:
 
 1. `Host` names this machine: a foreign name that resolves to it (DNS rebinding) is refused.
-2. `Origin` is this very address: no other page that the browser has open may connect.
+2. `AuthorityOrigin` is this very address: no other page that the browser has open may connect.
 3. The key is right: no other user of this machine may look, or ring up a top-up. Browsers keep it behind the `#` of the
    address, where it is sent to nobody.
 
@@ -34,8 +34,8 @@ from mesh.entries.catalogue import Catalogue
 from mesh.errors import PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
 from mesh.web.http import Request
-from mesh.web.pages import LOOK
-from reader.display.panel_parts import Choice, Shown
+from mesh.web.pages import STYLESHEET
+from reader.display.panel_parts import Choice, ScreenState
 
 LIVE_PATH: Final = "/live"
 PRICES_PATH: Final = "/prices"
@@ -45,7 +45,7 @@ RECEIPTS_PATH: Final = "/receipts"
 TABLETS_PATH: Final = "/tablets"
 KEY_HEADER: Final = "x-tapmesh-key"
 """No page from elsewhere can send it: a browser would ask first (CORS), and this server never says yes."""
-OFTEN: Final = 12
+FAVOURITES: Final = 12
 SCRIPTS: Final = ("card", "desk", "grid", "menus", "order", "page", "sell", "sound", "texts", "wire")
 FILES: Final = {
     "/": "page.html",
@@ -55,41 +55,41 @@ FILES: Final = {
 }
 
 
-class NotThePage(PeerError):
+class PageProtocolError(PeerError):
     """Somebody on this machine who is not our page, or a page that is broken."""
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class RequestRejection:
     """Say no, and why."""
 
     status: int
     reason: str
 
 
-def refusal(request: Request, hosts: Collection[str], scheme: str = "http") -> Refused | None:
+def check_request(request: Request, hosts: Collection[str], scheme: str = "http") -> RequestRejection | None:
     """Why somebody who asks gets nothing, if so; `hosts` are the names under which this is served."""
     host = request.headers.get("host", "")
     if host not in hosts:
-        return Refused(421, "this address is for this machine's own browser")
+        return RequestRejection(421, "this address is for this machine's own browser")
     if request.method != "GET" and (request.method, request.path) != ("POST", TABLETS_PATH):
-        return Refused(405, "there is nothing here but to look")
+        return RequestRejection(405, "there is nothing here but to look")
     if request.path != LIVE_PATH:
-        known = {*FILES, *LOOK, PRICES_PATH, ABOUT_PATH, RECEIPTS_PATH, TABLETS_PATH}
-        return None if request.path in known else Refused(404, "there is no such page")
+        known = {*FILES, *STYLESHEET, PRICES_PATH, ABOUT_PATH, RECEIPTS_PATH, TABLETS_PATH}
+        return None if request.path in known else RequestRejection(404, "there is no such page")
     if request.headers.get("upgrade", "").lower() != "websocket":
-        return Refused(426, "this is a WebSocket")
+        return RequestRejection(426, "this is a WebSocket")
     if request.headers.get("origin") != f"{scheme}://{host}":
-        return Refused(403, "another page may not look at this reader, nor tell it anything")
+        return RequestRejection(403, "another page may not look at this reader, nor tell it anything")
     return None
 
 
-def key_said(request: Request) -> str:
+def request_key(request: Request) -> str:
     """The key is all that stands behind the `?` of the WebSocket; for answers about the bar it is in a header."""
     return "".join(request.query) if request.path == LIVE_PATH else request.headers.get(KEY_HEADER, "")
 
 
-def state_text(shown: Shown, say: Callable[[str], str] = str) -> str:
+def encode_state(shown: ScreenState, say: Callable[[str], str] = str) -> str:
     """One state for the page; `ms` is how long it may be shown, 0 for as long as nothing else comes.
 
     `say` translates; a report in `sheet` was translated when it was made.
@@ -100,18 +100,18 @@ def state_text(shown: Shown, say: Callable[[str], str] = str) -> str:
         {
             "number": shown.number,
             "light": panel.light.value,
-            "word": say(panel.word),
+            "word": say(panel.title),
             "unit": unit,
             "amount": digits,
             "attendee": say(panel.attendee),
             "staff": say(panel.staff),
             "choices": [choice.value for choice in panel.choices],
             "offers": [(say(name), command) for name, command in panel.offers],
-            "part": panel.part,
+            "part": panel.progress,
             "sheet": panel.sheet,
             "qr": panel.qr,
             "table": panel.table,
-            "refuses": panel.refuses,
+            "refuses": panel.is_rejection,
             "sound": None if shown.sound is None else shown.sound.value,
             "last": say(shown.last),
             "currency": shown.currency.code,
@@ -122,13 +122,13 @@ def state_text(shown: Shown, say: Callable[[str], str] = str) -> str:
     )
 
 
-def missed_text(number: int) -> str:
+def encode_missed(number: int) -> str:
     """A command came for a state that is over."""
     return json.dumps({"missed": number})
 
 
 @dataclass(frozen=True, slots=True)
-class About:
+class RegisterInfo:
     """What stands on top of the page, and what this register may do."""
 
     name: str
@@ -159,7 +159,7 @@ class About:
 
 
 @dataclass(frozen=True, slots=True)
-class SoldLine:
+class ReceiptSummaryLine:
     """One line of a receipt; `name` is empty for an amount that was typed."""
 
     product: int
@@ -169,33 +169,33 @@ class SoldLine:
 
 
 @dataclass(frozen=True, slots=True)
-class Sold:
+class ReceiptSummary:
     """One receipt, as the page lists it."""
 
     number: int
     clock: str
     total_minor: int
     gives_back: bool
-    lines: tuple[SoldLine, ...]
+    lines: tuple[ReceiptSummaryLine, ...]
 
 
-def about_text(about: About) -> str:
+def encode_about(about: RegisterInfo) -> str:
     """For the line on top of the page."""
     said = asdict(about) | {"may": [one.value for one in about.may], "takes": [one.value for one in about.takes]}
     return json.dumps(said, ensure_ascii=False)
 
 
-def receipts_text(receipts: Sequence[Sold]) -> str:
+def encode_receipts(receipts: Sequence[ReceiptSummary]) -> str:
     """The last sales, newest first."""
     return json.dumps([asdict(one) for one in receipts], ensure_ascii=False)
 
 
-def list_name(catalogue: Catalogue | None) -> str:
+def catalogue_id(catalogue: Catalogue | None) -> str:
     """How the page names a list where it rings up by it; empty for none."""
     return "" if catalogue is None else catalogue.digest.hex()[:LIST_DIGITS]
 
 
-def prices_text(catalogue: Catalogue | None, often: Sequence[int] = ()) -> str:
+def encode_prices(catalogue: Catalogue | None, often: Sequence[int] = ()) -> str:
     """What is sold, for the page: the list's name; of each product its number, name, category, price, deposit, staff
     price and prices by the hour; and the numbers of the bar's own twelve.
 
@@ -210,9 +210,9 @@ def prices_text(catalogue: Catalogue | None, often: Sequence[int] = ()) -> str:
     ]
     deposits = {one.number for one in catalogue.deposits}
     sold = [one.number for one in catalogue.products if one.number not in deposits]
-    first = sorted(sold, key=lambda number: often.index(number) if number in often else len(often))[:OFTEN]
+    first = sorted(sold, key=lambda number: often.index(number) if number in often else len(often))[:FAVOURITES]
     said = {
-        "list": list_name(catalogue),
+        "list": catalogue_id(catalogue),
         "products": products,
         "often": [number for number in sold if number in first],
         "away": any(one.away_rate is not None for one in catalogue.products),
@@ -221,43 +221,43 @@ def prices_text(catalogue: Catalogue | None, often: Sequence[int] = ()) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
+class StateReceived:
     """The page has this state."""
 
     number: int
 
 
 @dataclass(frozen=True, slots=True)
-class Painted:
+class StatePainted:
     """People can see this state; both times are by the page's clock, which begins anywhere."""
 
     number: int
     ago_us: int
-    said_us: int
+    sent_us: int
 
 
 @dataclass(frozen=True, slots=True)
-class Do:
+class PageCommand:
     """Staff's answer to this state."""
 
     number: int
     command: str
 
 
-def parse_said(text: str) -> Taken | Painted | Do:
-    """What the page said, or :class:`NotThePage`."""
+def parse_page_message(text: str) -> StateReceived | StatePainted | PageCommand:
+    """What the page said, or :class:`PageProtocolError`."""
     match text.split(" "):
         case ["taken", number] if _is_number(number):
-            return Taken(int(number))
+            return StateReceived(int(number))
         case ["painted", number, ago, said] if _is_number(number) and _is_number(ago) and _is_number(said):
-            return Painted(int(number), int(ago), int(said))
+            return StatePainted(int(number), int(ago), int(said))
         case ["do", number, *command] if _is_number(number) and command:
-            return Do(int(number), " ".join(command))
+            return PageCommand(int(number), " ".join(command))
         case _:
-            raise NotThePage(f"the page said {text[:40]!r}, which is not understood")
+            raise PageProtocolError(f"the page said {text[:40]!r}, which is not understood")
 
 
-class Way:
+class TransitTimer:
     """How long a page's messages were on their way, so that a busy reader does not count as a slow screen.
 
     The page's clock runs as ours does, on one machine, but begins elsewhere: the message that took the shortest time
@@ -267,7 +267,7 @@ class Way:
     def __init__(self) -> None:
         self._shortest_us: int | None = None
 
-    def took_us(self, said_us: int, heard_us: int) -> int:
+    def delay_us(self, said_us: int, heard_us: int) -> int:
         """Microseconds longer than the shortest so far, of a message said by the page's clock and heard by ours."""
         apart_us = heard_us - said_us
         self._shortest_us = apart_us if self._shortest_us is None else min(self._shortest_us, apart_us)

@@ -31,44 +31,24 @@ from wsproto.frame_protocol import CloseReason
 
 from mesh.errors import LocalError
 from mesh.limits import (
-    SCREEN_ASK_S_MAX,
-    SCREEN_SAID_BYTES_MAX,
-    SCREEN_STRANGERS_MAX,
-    SCREEN_TAKE_S_MAX,
+    SCREEN_COMMAND_BYTES_MAX,
+    SCREEN_REQUEST_S_MAX,
+    SCREEN_SEND_S_MAX,
+    SCREEN_UNAUTHENTICATED_MAX,
     SCREEN_VIEWERS_MAX,
 )
-from mesh.shell.net.connection import OneConnection
+from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_listeners
 from mesh.shell.system.files import read_private_file, write_new_file
-from mesh.shell.system.output import to_the_log
-from mesh.web.connection_limit import Crowd
-from mesh.web.http import JSON, Request, Response, Switch, serve_connection
-from mesh.web.pages import HEADERS, LOOK, load_files, refused
-from reader.display.translation import ENGLISH, Texts
-from reader.screen.live import Live
-from reader.screen.page_info import Besides
-from reader.screen.page_protocol import (
-    ABOUT_PATH,
-    FILES,
-    LIVE_PATH,
-    PRICES_PATH,
-    RECEIPTS_PATH,
-    TABLETS_PATH,
-    Do,
-    NotThePage,
-    Painted,
-    Taken,
-    Way,
-    about_text,
-    key_said,
-    missed_text,
-    parse_said,
-    prices_text,
-    receipts_text,
-    refusal,
-    state_text,
-)
-from reader.screen.tablets import Guest, Tablets
+from mesh.shell.system.output import log_to_stderr
+from mesh.web.connection_limit import ConnectionLimit
+from mesh.web.http import JSON, ProtocolSwitch, Request, Response, serve_connection
+from mesh.web.pages import PAGE_HEADERS, STYLESHEET, error_response, load_files
+from reader.display.translation import ENGLISH, Translator
+from reader.screen import page_protocol
+from reader.screen.live import LiveScreen
+from reader.screen.page_info import PageInfo
+from reader.screen.tablets import AdmittedBrowser, TabletEndpoint
 
 LOOPBACK: Final = "127.0.0.1"
 KEY_FILE: Final = "screen.key"
@@ -85,7 +65,7 @@ _LAUNCH: Final = """<!doctype html>
 """
 
 
-class Entrance(Protocol):
+class PageEndpoint(Protocol):
     """Where a page is served, and who may come in."""
 
     @property
@@ -96,11 +76,11 @@ class Entrance(Protocol):
     @property
     def scheme(self) -> str: ...
 
-    def knows(self, key: str) -> bool:
+    def accepts(self, key: str) -> bool:
         """Whether whoever says this key may ask about the bar."""
         ...
 
-    async def admit(self, key: str) -> Guest | None:
+    async def admit(self, key: str) -> AdmittedBrowser | None:
         """Who looks, and sells, with this key; None for nobody."""
         ...
 
@@ -110,8 +90,8 @@ class Entrance(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """Implements `Entrance` for this machine's own browser, once its port is open."""
+class LoopbackEndpoint:
+    """Implements `PageEndpoint` for this machine's own browser, once its port is open."""
 
     listeners: list[trio.abc.Listener[trio.SocketStream]]
     port: int
@@ -122,11 +102,11 @@ class Place:
     def hosts(self) -> frozenset[str]:
         return frozenset({f"{LOOPBACK}:{self.port}", f"localhost:{self.port}"})
 
-    def knows(self, key: str) -> bool:
+    def accepts(self, key: str) -> bool:
         return compare_digest(key.encode("utf-8"), self.key.encode("ascii"))
 
-    async def admit(self, key: str) -> Guest | None:
-        return Guest() if self.knows(key) else None
+    async def admit(self, key: str) -> AdmittedBrowser | None:
+        return AdmittedBrowser() if self.accepts(key) else None
 
     async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
         await trio.serve_listeners(connection, self.listeners)
@@ -137,20 +117,20 @@ class Place:
         return f"http://{LOOPBACK}:{self.port}/#{self.key}"
 
 
-async def open_place(directory: Path, port: int) -> Place:
+async def open_loopback_endpoint(directory: Path, port: int) -> LoopbackEndpoint:
     """Listen for this machine's browser, and leave a file in the device's directory that opens the page.
 
     The key outlives restarts, so that a page that is open finds back. Raises `LocalError` if the port is taken.
     """
-    key = _key(directory / KEY_FILE)
+    key = _load_or_create_key(directory / KEY_FILE)
     try:
-        listeners, listening = await open_listeners(LOOPBACK, port, lambda text: to_the_log(f"screen: {text}"))
+        listeners, listening = await open_listeners(LOOPBACK, port, lambda text: log_to_stderr(f"screen: {text}"))
     except OSError as error:
         taken = "is taken by another program" if error.errno == errno.EADDRINUSE else f"is not to be had ({error})"
         raise LocalError(
             f"port {port} for the screen {taken}; nothing was started. Choose another with --screen PORT"
         ) from error
-    place = Place(listeners, listening, key)
+    place = LoopbackEndpoint(listeners, listening, key)
     launch, text = directory / LAUNCH_FILE, _LAUNCH.format(address=place.address).encode("ascii")
     # What is there already is left alone: a reader whose disk takes no write must be able to say so.
     if not launch.exists() or launch.read_bytes() != text:
@@ -159,7 +139,7 @@ async def open_place(directory: Path, port: int) -> Place:
     return place
 
 
-def _key(path: Path) -> str:
+def _load_or_create_key(path: Path) -> str:
     if not path.exists():
         write_new_file(path, secrets.token_urlsafe(KEY_BYTES).encode("ascii"), private=True)
     return read_private_file(path, bytes_max=64, meaning="the key of the screen").decode("ascii", "replace").strip()
@@ -170,107 +150,116 @@ class PageServer:
 
     def __init__(
         self,
-        live: Live,
+        live: LiveScreen,
         order: Callable[[str], None],
-        place: Entrance,
-        besides: Besides | None = None,
-        tablets: Tablets | None = None,
-        texts: Texts = ENGLISH,
+        place: PageEndpoint,
+        besides: PageInfo | None = None,
+        tablets: TabletEndpoint | None = None,
+        texts: Translator = ENGLISH,
     ) -> None:
         """`besides` is asked for what is sold by a list, and about the bar; None where the reader is closed.
 
         `tablets` may be let in and thrown out here.
         """
-        self._besides, self._tablets = besides, tablets
-        self._live, self._order, self._place = live, order, place
-        self._strangers = Crowd(SCREEN_STRANGERS_MAX)
+        self._info, self._tablets = besides, tablets
+        self._live, self._order, self._endpoint = live, order, place
+        self._unauthenticated = ConnectionLimit(SCREEN_UNAUTHENTICATED_MAX)
         self._viewers: deque[_Viewer] = deque()
-        self._files = load_files(__package__, FILES) | load_files("mesh.web", LOOK)
+        self._files = load_files(__package__, page_protocol.FILES) | load_files("mesh.web", STYLESHEET)
         own = self._files["/texts.js"]
         self._files["/texts.js"] = replace(own, body=texts.script(own.body.decode("utf-8")).encode("utf-8"))
-        self._say = texts.say
+        self._say = texts.translate
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        await self._place.serve(self._connection)
+        await self._endpoint.serve(self._connection)
 
-    def send_away(self, tablet: int) -> None:
+    def disconnect_tablet(self, tablet: int) -> None:
         """End what this tablet has open."""
         for viewer in self._viewers:
             if viewer.tablet == tablet:
-                viewer.leave(WRONG_KEY)
+                viewer.close(WRONG_KEY)
 
     async def _connection(self, stream: trio.abc.Stream) -> None:
         """One browser's connection; whatever is wrong with it ends it and nothing else."""
-        with OneConnection():
+        with ConnectionGuard():
             try:
                 await self._serve(stream)
-            except* (h11.ProtocolError, wsproto.utilities.ProtocolError, NotThePage):
+            except* (h11.ProtocolError, wsproto.utilities.ProtocolError, page_protocol.PageProtocolError):
                 pass  # Any program of this machine may say anything here; staff need not hear of it.
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
-        async def answer(request: Request) -> Response | Switch:
-            return await self._answer(stream, request)
+        async def answer(request: Request) -> Response | ProtocolSwitch:
+            return await self._respond(stream, request)
 
         async with stream:
-            with self._strangers.joined(SCREEN_ASK_S_MAX):
-                looking = await serve_connection(stream, answer, refused, body_bytes_max=SCREEN_SAID_BYTES_MAX)
+            with self._unauthenticated.slot(SCREEN_REQUEST_S_MAX):
+                looking = await serve_connection(
+                    stream, answer, error_response, body_bytes_max=SCREEN_COMMAND_BYTES_MAX
+                )
             if looking is not None:
                 await looking()
 
-    async def _answer(self, stream: trio.abc.Stream, request: Request) -> Response | Switch:
-        if (no := refusal(request, self._place.hosts, self._place.scheme)) is not None:
-            return refused(no.status, no.reason)
-        if request.path in {PRICES_PATH, ABOUT_PATH, RECEIPTS_PATH, TABLETS_PATH}:
-            return await self._tell(request)
-        if request.path != LIVE_PATH:
+    async def _respond(self, stream: trio.abc.Stream, request: Request) -> Response | ProtocolSwitch:
+        if (no := page_protocol.check_request(request, self._endpoint.hosts, self._endpoint.scheme)) is not None:
+            return error_response(no.status, no.reason)
+        if request.path in {
+            page_protocol.PRICES_PATH,
+            page_protocol.ABOUT_PATH,
+            page_protocol.RECEIPTS_PATH,
+            page_protocol.TABLETS_PATH,
+        }:
+            return await self._respond_with_json(request)
+        if request.path != page_protocol.LIVE_PATH:
             return self._files[request.path]
         socket = WSConnection(ConnectionType.SERVER)
         headers = [(name.encode("ascii"), value.encode("latin-1")) for name, value in request.headers.items()]
         try:
             socket.initiate_upgrade_connection(headers, request.path)
         except wsproto.utilities.RemoteProtocolError:
-            return refused(HTTPStatus.BAD_REQUEST, "this is no WebSocket handshake")
-        return Switch(partial(self._look, stream, socket, key_said(request)))
+            return error_response(HTTPStatus.BAD_REQUEST, "this is no WebSocket handshake")
+        return ProtocolSwitch(partial(self._serve_websocket, stream, socket, page_protocol.request_key(request)))
 
-    async def _tell(self, request: Request) -> Response:
+    async def _respond_with_json(self, request: Request) -> Response:
         """What the page knows besides the taps."""
-        if request.path != PRICES_PATH and not self._place.knows(key_said(request)):
-            return refused(HTTPStatus.FORBIDDEN, "this is for the reader's own page")
-        if request.path == TABLETS_PATH:
-            return self._about_tablets(request.body)
-        besides = self._besides
-        if request.path == PRICES_PATH:
-            text = prices_text(None) if besides is None else prices_text(*besides.prices())
+        if request.path != page_protocol.PRICES_PATH and not self._endpoint.accepts(page_protocol.request_key(request)):
+            return error_response(HTTPStatus.FORBIDDEN, "this is for the reader's own page")
+        if request.path == page_protocol.TABLETS_PATH:
+            return self._manage_tablets(request.body)
+        besides = self._info
+        if request.path == page_protocol.PRICES_PATH:
+            text = (
+                page_protocol.encode_prices(None) if besides is None else page_protocol.encode_prices(*besides.prices())
+            )
         elif besides is None:
-            return refused(HTTPStatus.SERVICE_UNAVAILABLE, "this reader is closed")
-        elif request.path == ABOUT_PATH:
-            text = about_text(replace(besides.about(), tablets=self._tablets is not None))
+            return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "this reader is closed")
+        elif request.path == page_protocol.ABOUT_PATH:
+            text = page_protocol.encode_about(replace(besides.about(), tablets=self._tablets is not None))
         else:
-            text = receipts_text(await besides.receipts())
-        return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=HEADERS)
+            text = page_protocol.encode_receipts(await besides.receipts())
+        return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=PAGE_HEADERS)
 
-    def _about_tablets(self, wish: bytes) -> Response:
+    def _manage_tablets(self, wish: bytes) -> Response:
         """Those that were let in, once the wish was carried out: `in` for a QR code, `out 3`, or nothing."""
         if self._tablets is None:
-            return refused(HTTPStatus.FORBIDDEN, "tablets are let in on the bar's own screen, with --tablets")
+            return error_response(HTTPStatus.FORBIDDEN, "tablets are let in on the bar's own screen, with --tablets")
         qr = ""
         match wish.split():
             case [b"in"]:
                 try:
                     qr = self._tablets.invite()
                 except LocalError as error:
-                    return refused(HTTPStatus.CONFLICT, str(error))
+                    return error_response(HTTPStatus.CONFLICT, str(error))
             case [b"out", number] if number.isdigit():
-                self._tablets.throw_out(int(number))
+                self._tablets.unpair(int(number))
             case _:
                 pass
-        said = {"qr": qr, "tablets": [{"number": one.number, "since": one.since} for one in self._tablets.listed()]}
-        return Response(HTTPStatus.OK, JSON, json.dumps(said).encode("utf-8"), headers=HEADERS)
+        said = {"qr": qr, "tablets": [{"number": one.number, "since": one.since} for one in self._tablets.paired()]}
+        return Response(HTTPStatus.OK, JSON, json.dumps(said).encode("utf-8"), headers=PAGE_HEADERS)
 
-    async def _look(self, stream: trio.abc.Stream, socket: WSConnection, key: str, behind: bytes) -> None:
-        with trio.fail_after(SCREEN_ASK_S_MAX):
-            guest = await self._place.admit(key)
+    async def _serve_websocket(self, stream: trio.abc.Stream, socket: WSConnection, key: str, behind: bytes) -> None:
+        with trio.fail_after(SCREEN_REQUEST_S_MAX):
+            guest = await self._endpoint.admit(key)
             await stream.send_all(socket.send(AcceptConnection()))
             if guest is None:
                 await stream.send_all(socket.send(CloseConnection(WRONG_KEY)))
@@ -279,13 +268,13 @@ class PageServer:
                 await stream.send_all(socket.send(TextMessage(json.dumps({"key": guest.new_key}))))
         socket.receive_data(behind)
         viewer = _Viewer(stream, socket, guest.number, self._say)
-        with self._looking(viewer):
+        with self._registered(viewer):
             await viewer.run(self._live, self._order)
 
     @contextmanager
-    def _looking(self, viewer: _Viewer) -> Iterator[None]:
+    def _registered(self, viewer: _Viewer) -> Iterator[None]:
         if len(self._viewers) >= SCREEN_VIEWERS_MAX:
-            self._viewers[0].leave(ANOTHER_VIEWER)
+            self._viewers[0].close(ANOTHER_VIEWER)
         self._viewers.append(viewer)
         try:
             yield
@@ -303,45 +292,45 @@ class _Viewer:
         self._taken = trio.Event()
         self._awaited = -1
         self._leaves, self._why = trio.Event(), 0
-        self._way = Way()
+        self._way = page_protocol.TransitTimer()
 
-    def leave(self, why: int) -> None:
+    def close(self, why: int) -> None:
         """It may not look any more; `why` is the close code."""
         self._why = why
         self._leaves.set()
 
-    async def run(self, live: Live, order: Callable[[str], None]) -> None:
+    async def run(self, live: LiveScreen, order: Callable[[str], None]) -> None:
         """Until the page goes, takes nothing any more, or says what no page of ours would say."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._show, live)
-            nursery.start_soon(self._leave_when_told, nursery.cancel_scope)
+            nursery.start_soon(self._close_on_request, nursery.cancel_scope)
             await self._listen(live, order)
             nursery.cancel_scope.cancel()
 
-    async def _show(self, live: Live) -> None:
+    async def _show(self, live: LiveScreen) -> None:
         """One state at a time: while the page has not taken it, what is over meanwhile is left out."""
         async with aclosing(live.follow(tells_when_painted=True)) as states:
             async for shown in states:
                 self._awaited, self._taken = shown.number, trio.Event()
-                with trio.fail_after(SCREEN_TAKE_S_MAX):
-                    await self._send(TextMessage(state_text(shown, self._say)))
+                with trio.fail_after(SCREEN_SEND_S_MAX):
+                    await self._send(TextMessage(page_protocol.encode_state(shown, self._say)))
                     await self._taken.wait()
 
-    async def _leave_when_told(self, scope: trio.CancelScope) -> None:
+    async def _close_on_request(self, scope: trio.CancelScope) -> None:
         await self._leaves.wait()
         with trio.move_on_after(1):
             await self._send(CloseConnection(self._why))
         scope.cancel()
 
-    async def _listen(self, live: Live, order: Callable[[str], None]) -> None:
+    async def _listen(self, live: LiveScreen, order: Callable[[str], None]) -> None:
         said = ""
         while True:
             for event in self._socket.events():
                 match event:
-                    case TextMessage(data=text) if len(said) + len(text) <= SCREEN_SAID_BYTES_MAX:
+                    case TextMessage(data=text) if len(said) + len(text) <= SCREEN_COMMAND_BYTES_MAX:
                         said += text
                         if event.message_finished:
-                            await self._hear(said, live, order)
+                            await self._on_message(said, live, order)
                             said = ""
                     case Message():
                         await self._send(CloseConnection(CloseReason.MESSAGE_TOO_BIG))
@@ -358,18 +347,18 @@ class _Viewer:
                 return
             self._socket.receive_data(received)
 
-    async def _hear(self, text: str, live: Live, order: Callable[[str], None]) -> None:
-        match parse_said(text):
-            case Taken(number=number):
+    async def _on_message(self, text: str, live: LiveScreen, order: Callable[[str], None]) -> None:
+        match page_protocol.parse_page_message(text):
+            case page_protocol.StateReceived(number=number):
                 if number == self._awaited:
                     self._taken.set()
-            case Painted(number=number, ago_us=ago_us, said_us=said_us):
-                live.was_painted(number, ago_us + self._way.took_us(said_us, round(trio.current_time() * 1_000_000)))
-            case Do(number=number, command=command):
+            case page_protocol.StatePainted(number=number, ago_us=ago_us, sent_us=said_us):
+                live.on_painted(number, ago_us + self._way.delay_us(said_us, round(trio.current_time() * 1_000_000)))
+            case page_protocol.PageCommand(number=number, command=command):
                 if number == live.number:
                     order(command)
                 else:
-                    await self._send(TextMessage(missed_text(number)))
+                    await self._send(TextMessage(page_protocol.encode_missed(number)))
 
     async def _send(self, event: Event) -> None:
         async with self._sending:

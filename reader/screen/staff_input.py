@@ -13,32 +13,32 @@ from mesh.core.kinds import Operation
 from mesh.errors import LocalError
 from mesh.shell.devices.device import Device
 from reader.display.panel_parts import Choice
-from reader.register.commands import Register, Told, minute_now
-from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, Fiscal
+from reader.register.commands import Register, RegisterReply, minute_now
+from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.quota import SalesQuota
-from reader.register.reissue import looked_up
-from reader.screen.command_parser import parse_command, plain
-from reader.screen.displays import Displays, Lines
-from reader.tap.commands import Command, Mark, Ring, TakeBack, TakeBackLast
-from reader.tap.events import Misunderstood, PayCard, PayCash, PayVoucher
+from reader.register.reissue import parse_account_command
+from reader.screen.command_parser import normalise_command, parse_command
+from reader.screen.displays import DisplayGroup, LineDisplay
+from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
+from reader.tap.events import InvalidCommand, PayCard, PayCash, PayVoucher
 
 SAME_AGAIN: Final = "same"
 _LISTED: Final = re.compile(r"@\S+ ")
 """The list that a page shows, and the minute."""
 
 
-class Orders:
+class StaffInput:
     """One reader's. `takes` says what may pay besides wristbands."""
 
     def __init__(
         self,
         device: Device,
         register: Register,
-        lines: Lines,
-        displays: Displays,
+        lines: LineDisplay,
+        displays: DisplayGroup,
         counter: trio.MemorySendChannel[Command],
         takes: Callable[[], tuple[Choice, ...]],
-        fiscal: Fiscal,
+        fiscal: FiscalDeadline,
     ) -> None:
         self._device, self._register, self._lines, self._displays = device, register, lines, displays
         self._counter, self._takes = counter, takes
@@ -46,69 +46,69 @@ class Orders:
         self._quota = SalesQuota(device)
         self._last_order = ""
 
-    async def take(self, line: str) -> None:
+    async def handle_line(self, line: str) -> None:
         """Carry out one line. What cannot be meant ends the order that waits; what the register cannot do does not."""
-        if plain(line) == CLOCK_WAS_WRONG:
-            self._displays.told(self._fiscal.clock_was_wrong())
+        if normalise_command(line) == CLOCK_WAS_WRONG:
+            self._displays.show_reply(self._fiscal.clock_was_wrong())
             return
-        if plain(line) == SAME_AGAIN:
+        if normalise_command(line) == SAME_AGAIN:
             if not self._last_order:
-                self._displays.refused("nothing was ordered here yet that could be the same again")
+                self._displays.show_rejection("nothing was ordered here yet that could be the same again")
                 return
             line = self._last_order
         try:
-            done = await self._of_register(plain(line))
+            done = await self._run_register_command(normalise_command(line))
         except LocalError as error:
-            self._displays.refused(str(error))
+            self._displays.show_rejection(str(error))
             return
-        if isinstance(done, Told):
-            self._displays.told(done)
+        if isinstance(done, RegisterReply):
+            self._displays.show_reply(done)
             return
-        command = done or await self._read(line)
-        if (why := self._quota_obstacle(command) or self._not_now(command)) is not None:
-            self._displays.refused(why)
+        command = done or await self._parse(line)
+        if (why := self._quota_obstacle(command) or self._obstacle(command)) is not None:
+            self._displays.show_rejection(why)
             return
-        if isinstance(command, Ring):
+        if isinstance(command, NewOrder):
             if command.products is not None:
                 self._last_order = _LISTED.sub("", line)  # At today's prices.
             command = replace(command, cashier=self._register.cashier)
-            if command.operation is Operation.SALE and (urgent := self._fiscal.at_sale()) is not None:
-                self._displays.told(urgent)
+            if command.operation is Operation.SALE and (urgent := self._fiscal.warning_at_sale()) is not None:
+                self._displays.show_reply(urgent)
         await self._counter.send(command)
 
-    async def _of_register(self, line: str) -> Told | TakeBack | None:
+    async def _run_register_command(self, line: str) -> RegisterReply | RefundOrder | None:
         """After all that was typed before: a report has the sale that was typed a moment ago."""
-        if not self._register.knows(line):
+        if not self._register.handles(line):
             return None
         reached = trio.Event()
-        await self._counter.send(Mark(reached))
+        await self._counter.send(Barrier(reached))
         await reached.wait()
-        return await self._register.does(line)
+        return await self._register.execute(line)
 
-    async def _read(self, line: str) -> Command:
+    async def _parse(self, line: str) -> Command:
         device = self._device
         try:
-            return await looked_up(plain(line), device, self._lines.last_seen) or parse_command(
+            return await parse_account_command(normalise_command(line), device, self._lines.last_seen) or parse_command(
                 line, self._lines.currency, device.views.catalogue, minute_now()
             )
         except LocalError as error:
-            return Misunderstood(str(error))
+            return InvalidCommand(str(error))
 
     def _quota_obstacle(self, command: Command) -> str | None:
         match command:
-            case Ring() | TakeBack() | TakeBackLast():
+            case NewOrder() | RefundOrder() | VoidLastSale():
                 return self._quota.order_obstacle()
             case PayCash() | PayCard() | PayVoucher():
                 return self._quota.payment_obstacle()
             case _:
                 return None
 
-    def _not_now(self, command: Command) -> str | None:
+    def _obstacle(self, command: Command) -> str | None:
         """Why this cannot be done before something else was."""
         match command:
-            case Ring(operation=Operation.SALE) if (closed := self._fiscal.obstacle()) is not None:
+            case NewOrder(operation=Operation.SALE) if (closed := self._fiscal.obstacle()) is not None:
                 return closed
-            case Ring(operation=Operation.SALE) if self._register.needs_sign_in:
+            case NewOrder(operation=Operation.SALE) if self._register.needs_sign_in:
                 return "nobody is signed in here: type 'sign in' and your PIN, then ring it up again"
             case PayCash() if Choice.CASH not in self._takes():
                 return "the drawer is not open, so no cash is taken: count what is in it and type it, like 'float 100'"

@@ -45,7 +45,7 @@ from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
 from mesh.shell.net.listeners import open_listeners
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import read_private_file, write_new_file
-from mesh.shell.system.output import to_the_log
+from mesh.shell.system.output import log_to_stderr
 from mesh.web.qr import qr_svg
 
 CERTIFICATE_FILE: Final = "tablets.pem"
@@ -56,7 +56,7 @@ _EVERY_ADDRESS: Final = frozenset({"0.0.0.0", "::", ""})
 
 
 @dataclass(frozen=True, slots=True)
-class Guest:
+class AdmittedBrowser:
     """A browser that was let in. `number` is the tablet's, 0 for the bar's own screen."""
 
     number: int = 0
@@ -75,8 +75,8 @@ class Tablet:
     """Date and time, as people here write them."""
 
 
-class Tablets:
-    """Implements `Entrance` for the bar's network. Make it with :func:`open_tablets`."""
+class TabletEndpoint:
+    """Implements `PageEndpoint` for the bar's network. Make it with :func:`open_tablets`."""
 
     scheme = "https"
 
@@ -85,11 +85,11 @@ class Tablets:
         self.hosts = frozenset({host})
         self._address = f"https://{host}/"
         self._invited: tuple[str, float] | None = None
-        self._tablets = {one.number: one for one in _kept(directory)}
-        self.send_away: Callable[[int], None] = lambda number: None
+        self._tablets = {one.number: one for one in _load_tablets(directory)}
+        self.on_unpaired: Callable[[int], None] = lambda number: None
         """Ends what a tablet has open here; set by what serves it."""
 
-    def listed(self) -> list[Tablet]:
+    def paired(self) -> list[Tablet]:
         """Those that may come in, by their numbers."""
         return sorted(self._tablets.values(), key=lambda one: one.number)
 
@@ -101,15 +101,15 @@ class Tablets:
         self._invited = secret, trio.current_time() + SCREEN_INVITED_S_MAX
         return qr_svg(f"{self._address}#{secret}")
 
-    def knows(self, key: str) -> bool:
+    def accepts(self, key: str) -> bool:
         """Whether this is the key of a tablet that was let in."""
         return self._tablet(key) is not None
 
-    async def admit(self, key: str) -> Guest | None:
+    async def admit(self, key: str) -> AdmittedBrowser | None:
         """Who comes with this key; whoever has the secret of the QR code gets a key, and uses the secret up."""
         if (known := self._tablet(key)) is not None:
-            return Guest(known.number)
-        if self._invited is None or not _is(key, self._invited[0]) or trio.current_time() > self._invited[1]:
+            return AdmittedBrowser(known.number)
+        if self._invited is None or not _matches(key, self._invited[0]) or trio.current_time() > self._invited[1]:
             return None
         self._invited = None
         number, new_key = max(self._tablets, default=0) + 1, secrets.token_urlsafe(KEY_BYTES)
@@ -117,18 +117,20 @@ class Tablets:
         self._tablets[number] = tablet = Tablet(number, _digest(new_key), since)
         kept = f"{tablet.digest.hex()} {since}".encode("ascii", "replace")
         # In a thread: a tap does not wait for the disk because a tablet came.
-        await trio.to_thread.run_sync(partial(write_new_file, self._directory / _name(number), kept, private=True))
-        return Guest(number, new_key)
+        await trio.to_thread.run_sync(
+            partial(write_new_file, self._directory / _key_file_name(number), kept, private=True)
+        )
+        return AdmittedBrowser(number, new_key)
 
     async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
         """Give every connection to `connection`, until cancelled."""
         await trio.serve_listeners(connection, self._listeners)
 
-    def throw_out(self, number: int) -> None:
+    def unpair(self, number: int) -> None:
         """This tablet's key is worth nothing any more."""
         if self._tablets.pop(number, None) is not None:
-            (self._directory / _name(number)).unlink(missing_ok=True)
-            self.send_away(number)
+            (self._directory / _key_file_name(number)).unlink(missing_ok=True)
+            self.on_unpaired(number)
 
     def _tablet(self, key: str) -> Tablet | None:
         digest = _digest(key)
@@ -136,8 +138,8 @@ class Tablets:
 
 
 async def open_tablets(
-    directory: Path, endpoint: Endpoint, name: str, report: Callable[[str], None] = to_the_log
-) -> Tablets:
+    directory: Path, endpoint: Endpoint, name: str, report: Callable[[str], None] = log_to_stderr
+) -> TabletEndpoint:
     """Listen for tablets; `name` is the device's, for whoever looks at its certificate.
 
     A missing address is reported to `report` and opened when it arrives. Raises `LocalError` if the port is taken.
@@ -152,26 +154,26 @@ async def open_tablets(
             f"address of this machine and a free port with --tablets HOST:PORT"
         ) from error
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(_certificate(directory / CERTIFICATE_FILE, endpoint.host, name))
+    context.load_cert_chain(_ensure_certificate(directory / CERTIFICATE_FILE, endpoint.host, name))
     host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
-    return Tablets(directory, secured, f"{host}:{port}")
+    return TabletEndpoint(directory, secured, f"{host}:{port}")
 
 
-def _name(number: int) -> str:
+def _key_file_name(number: int) -> str:
     return f"tablet-{number}.key"
 
 
-def _kept(directory: Path) -> Iterator[Tablet]:
+def _load_tablets(directory: Path) -> Iterator[Tablet]:
     """Those that earlier runs let in."""
-    for path in directory.glob(_name(0).replace("0", "*")):
+    for path in directory.glob(_key_file_name(0).replace("0", "*")):
         text = read_private_file(path, bytes_max=200, meaning="the key of a tablet").decode("ascii", "replace")
         digest, _, since = text.partition(" ")
         with suppress(ValueError):  # A file that somebody changed lets nobody in.
             yield Tablet(int(path.stem.removeprefix("tablet-")), bytes.fromhex(digest), since)
 
 
-def _certificate(path: Path, host: str, name: str) -> Path:
+def _ensure_certificate(path: Path, host: str, name: str) -> Path:
     """The certificate with its key: kept, so that a browser which was told to go on is not asked again."""
     now = datetime.now(UTC)
     try:
@@ -205,5 +207,5 @@ def _digest(key: str) -> bytes:
     return hashlib.sha256(key.encode("utf-8", "replace")).digest()
 
 
-def _is(said: str, secret: str) -> bool:
+def _matches(said: str, secret: str) -> bool:
     return compare_digest(_digest(said), _digest(secret))

@@ -19,8 +19,8 @@ from rich.text import Text
 
 from mesh.errors import LocalError
 from mesh.shell.system.standard_output import drain_standard_output
-from reader.display.panel_parts import Light, Shown, Sound, typed
-from reader.screen.live import Live
+from reader.display.panel_parts import Light, ScreenState, Sound, command_examples
+from reader.screen.live import LiveScreen
 
 TYPING_ROWS: Final = 2
 ROWS_MIN: Final = 8
@@ -63,7 +63,7 @@ class NoTerminal(LocalError):
     """Standard output is no terminal that could be filled."""
 
 
-def large(digits: str) -> list[str]:
+def large_digits(digits: str) -> list[str]:
     """An amount in five rows of blocks.
 
     >>> print("\\n".join(large("7")))
@@ -77,11 +77,11 @@ def large(digits: str) -> list[str]:
     return [" ".join(row).replace(" ", "  ").replace("#", "██") for row in rows]
 
 
-def draw(console: Console, shown: Shown, width: int, height: int) -> str:
+def draw(console: Console, shown: ScreenState, width: int, height: int) -> str:
     """The screen as so many rows of escape sequences; small terminals go without the large signs."""
     panel, style = shown.panel, STYLES[shown.panel.light]
     has_room = height >= LARGE_ROWS_MIN
-    said = [Text(" ".join(panel.word), style="bold"), Text()]
+    said = [Text(" ".join(panel.title), style="bold"), Text()]
     if has_room:
         said = [*_block(_SIGNS[panel.light], width), Text(), *said]
     if panel.amount:
@@ -89,7 +89,7 @@ def draw(console: Console, shown: Shown, width: int, height: int) -> str:
     said += [Text(panel.attendee, style="bold"), Text(), Text(panel.staff)]
     said += [Text("   ".join(filter(None, row))) for row in panel.table]
     said += [Text(f"{words}: {command}") for words, command in panel.offers]
-    usual, rare = typed(panel.choices)
+    usual, rare = command_examples(panel.choices)
     last = f"      last: {shown.last}" if shown.last else ""
     feet = [Text(f" {'   '.join(usual)}{last}", no_wrap=True, overflow="ellipsis")]
     if rare and has_room:
@@ -107,7 +107,7 @@ def draw(console: Console, shown: Shown, width: int, height: int) -> str:
 
 def _amount(amount: str, width: int) -> list[Text]:
     unit, _, digits = amount.partition(" ")
-    rows = large(digits)
+    rows = large_digits(digits)
     if len(rows[0]) + len(unit) + 2 > width:
         return [Text(amount, style="bold"), Text()]
     margins = [" " * len(unit)] * (len(rows) - 1) + [unit]
@@ -129,7 +129,7 @@ def _text_of(console: Console, row: list[Segment]) -> str:
 class TerminalView:
     """Fills standard output's terminal with what `live` shows, from :meth:`run` until it is cancelled."""
 
-    def __init__(self, live: Live) -> None:
+    def __init__(self, live: LiveScreen) -> None:
         """Raises :class:`NoTerminal` where there is none."""
         if not (sys.stdout.isatty() and sys.stdin.isatty()):
             raise NoTerminal("--view fills the terminal that it is started in, and there is none; nothing was started")
@@ -151,7 +151,7 @@ class TerminalView:
             with trio.move_on_after(1, shield=True):
                 await _write(_LEAVE)
 
-    def _frame(self, shown: Shown) -> str:
+    def _frame(self, shown: ScreenState) -> str:
         try:
             size = os.get_terminal_size(sys.stdout.fileno())
         except OSError:  # The terminal was closed; the reader keeps selling.

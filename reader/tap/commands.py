@@ -9,26 +9,13 @@ from typing import Protocol, TypeAlias
 import trio
 
 from mesh.core.kinds import Operation
-from reader.orders.order import Rung
-from reader.orders.pricing import Priced
-from reader.tap.events import (
-    Cancel,
-    CardCharged,
-    CardNotCharged,
-    CardUnknown,
-    Misunderstood,
-    NotServed,
-    PayCard,
-    PayCash,
-    PayVoucher,
-    PayWristband,
-    Screen,
-    Served,
-)
+from reader.orders.order import CheckoutOrder
+from reader.orders.pricing import PricedOrder
+from reader.tap import events
 
 
 @dataclass(frozen=True, slots=True)
-class Ring:
+class NewOrder:
     """Staff rings up an order; its tap id is minted when it is taken."""
 
     operation: Operation
@@ -37,65 +24,65 @@ class Ring:
     card: bytes = b""
     note: str = ""
     """As in :class:`reader.orders.intent.Basket`."""
-    products: Priced | None = None
+    products: PricedOrder | None = None
     """What is sold by the price list."""
     cashier: int = 0
     """Who rang it up, by their number in the venue's list of staff."""
 
 
 @dataclass(frozen=True, slots=True)
-class TakeBackLast:
+class VoidLastSale:
     """Staff takes back the last sale of this reader."""
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class Barrier:
     """Nothing for the counter: `reached` is set once all that was asked of it before is done."""
 
     reached: trio.Event
 
 
 @dataclass(frozen=True, slots=True)
-class TakeBack:
+class RefundOrder:
     """Staff takes back what this says, of an earlier sale."""
 
-    rung: Rung
+    order: CheckoutOrder
 
 
 @dataclass(frozen=True, slots=True)
-class CardSaid:
+class BankCardResult:
     """What the card terminal answered to the request with this number."""
 
-    said: CardCharged | CardNotCharged | CardUnknown
+    result: events.CardCharged | events.CardNotCharged | events.CardResultUnknown
     request: int
 
 
 Command: TypeAlias = (
-    Ring
-    | TakeBackLast
-    | TakeBack
-    | Mark
-    | Cancel
-    | Served
-    | NotServed
-    | Misunderstood
-    | PayCash
-    | PayCard
-    | PayWristband
-    | PayVoucher
-    | CardCharged
-    | CardNotCharged
-    | CardSaid
+    NewOrder
+    | VoidLastSale
+    | RefundOrder
+    | Barrier
+    | events.Cancel
+    | events.Served
+    | events.NotServed
+    | events.InvalidCommand
+    | events.PayCash
+    | events.PayCard
+    | events.PayWristband
+    | events.PayVoucher
+    | events.CardCharged
+    | events.CardNotCharged
+    | BankCardResult
 )
 
 
 class Display(Protocol):
     """Where screens go."""
 
-    def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
+    def show(self, screen: events.Screen, stages_ms: Mapping[str, float]) -> None:
         """Show it now; it has been seen when this returns. Stages are those of the tap so far, in order."""
         ...
 
-    def not_ours(self, reason: str) -> None:
+    def show_foreign_tag(self, reason: str) -> None:
         """Something else than a wristband of ours is on the reader."""
         ...

@@ -9,10 +9,10 @@ from typing import Final, TypeAlias
 from mesh.core.kinds import Operation
 from mesh.core.online_check import CheckRequest
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
-from reader.orders.order import Rung
-from reader.orders.saved_order import OpenOrder
-from reader.wristbands.authorisation import Presented, Refusal
-from reader.wristbands.statement import NOTHING_KNOWN, AccountLines
+from reader.orders.order import CheckoutOrder
+from reader.orders.saved_order import SavedOrder
+from reader.wristbands.authorisation import PresentedWristband, TapRefusal
+from reader.wristbands.statement import EMPTY_STATEMENT, MiniStatement
 
 # --- Events -----------------------------------------------------------------------------------------------------
 
@@ -25,10 +25,10 @@ class Arm:
 
 
 @dataclass(frozen=True, slots=True)
-class CardRead:
+class WristbandRead:
     """A wristband is on the reader and both slots were read; `began_us` is when sensing it began."""
 
-    presented: Presented
+    presented: PresentedWristband
     began_us: int
 
 
@@ -52,7 +52,7 @@ class SlotRead:
 
 
 @dataclass(frozen=True, slots=True)
-class CardLost:
+class WristbandLost:
     """The wristband stopped answering during a write or a read back: it may show either state."""
 
 
@@ -94,14 +94,14 @@ class NotServed:
 
 
 @dataclass(frozen=True, slots=True)
-class Misunderstood:
+class InvalidCommand:
     """Staff typed something that cannot be meant, and `why` says why not. It ends the order that waits."""
 
-    why: str
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
-class WaitedTooLong:
+class OrderTimedOut:
     """The order that waits has done so for longer than its guest would."""
 
 
@@ -145,21 +145,21 @@ class CardCharged:
 class CardNotCharged:
     """It did not. `why` is for staff, behind "The card was not charged: "."""
 
-    why: str = ""
+    reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class CardUnknown:
+class CardResultUnknown:
     """It does not say, or nobody waits for it any more."""
 
 
 Event: TypeAlias = (
     Arm
-    | CardRead
+    | WristbandRead
     | IntentDurable
     | SlotWritten
     | SlotRead
-    | CardLost
+    | WristbandLost
     | CommitDurable
     | AbortDurable
     | GreenShown
@@ -167,15 +167,15 @@ Event: TypeAlias = (
     | VoidLast
     | Served
     | NotServed
-    | Misunderstood
-    | WaitedTooLong
+    | InvalidCommand
+    | OrderTimedOut
     | PayCash
     | PayCard
     | PayWristband
     | PayVoucher
     | CardCharged
     | CardNotCharged
-    | CardUnknown
+    | CardResultUnknown
 )
 
 # --- Screens ----------------------------------------------------------------------------------------------------
@@ -189,7 +189,7 @@ class Green:
     balance_minor: int
     ms: float
     """From sensing the wristband to the durable entry."""
-    already: bool
+    already_paid: bool
     """The entry was there before this presentation (a restart, a torn tap): nothing was charged just now."""
 
 
@@ -198,15 +198,15 @@ class Red:
     """Declined; `order` is `None` when a wristband was only looked at."""
 
     card: bytes
-    order: Basket | None
-    refusal: Refusal
-    account: AccountLines = NOTHING_KNOWN
+    basket: Basket | None
+    refusal: TapRefusal
+    account: MiniStatement = EMPTY_STATEMENT
     """At a till, of a wristband that is of no use any more: the money that a new one can have."""
-    has_minor: int = 0
+    available_minor: int = 0
     """What is on it, where that is less than the order and could pay a part."""
 
 
-class Notice(Enum):
+class TapNotice(Enum):
     """Things staff must know that are neither green nor red."""
 
     ARMED = "armed"
@@ -268,7 +268,7 @@ class Notice(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Before:
+class PreviousOrder:
     """What became of the order that staff dealt with before."""
 
     ended: Basket | None = None
@@ -277,31 +277,31 @@ class Before:
     """Its wristband may show it already, and ends it when it is held here again."""
 
 
-NOTHING_BEFORE: Final = Before()
+NO_PREVIOUS_ORDER: Final = PreviousOrder()
 
 
 @dataclass(frozen=True, slots=True)
 class Amber:
     """A notice about one order."""
 
-    notice: Notice
+    notice: TapNotice
     tap_id: bytes = b""
     operation: Operation | None = None
     amount_minor: int = 0
-    before: Before = NOTHING_BEFORE
+    previous: PreviousOrder = NO_PREVIOUS_ORDER
     note: str = ""
     """As in the basket; of a card that was not charged: why; of a voucher: how many digits, where and when it was used,
     or what it is worth."""
-    rung: Rung | None = None
+    order: CheckoutOrder | None = None
     """Where a part is paid: all that is known of the order."""
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class CommandRejected:
     """What staff typed cannot be meant, and was not done."""
 
-    why: str
-    before: Before = NOTHING_BEFORE
+    reason: str
+    previous: PreviousOrder = NO_PREVIOUS_ORDER
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,25 +311,25 @@ class Balance:
     card: bytes
     seq: int
     balance_minor: int
-    account: AccountLines = NOTHING_KNOWN
+    account: MiniStatement = EMPTY_STATEMENT
 
 
 @dataclass(frozen=True, slots=True)
-class Settled:
+class OrderSettled:
     """Paid, or given back, with something else than one wristband: shown once the SALE entry was durable."""
 
-    rung: Rung
-    handed_minor: int = 0
+    order: CheckoutOrder
+    tendered_minor: int = 0
     """Cash that the guest gave for the last part; 0 where nobody said."""
     receipt: int = 0
 
     @property
     def change_minor(self) -> int:
         """Cash that the guest gets back."""
-        return max(0, self.handed_minor - self.rung.paid[-1].amount_minor) if self.rung.paid else 0
+        return max(0, self.tendered_minor - self.order.payments[-1].amount_minor) if self.order.payments else 0
 
 
-Screen: TypeAlias = Green | Red | Amber | Refused | Balance | Settled
+Screen: TypeAlias = Green | Red | Amber | CommandRejected | Balance | OrderSettled
 
 # --- Effects ----------------------------------------------------------------------------------------------------
 
@@ -343,7 +343,7 @@ class StoreIntent:
 
 @dataclass(frozen=True, slots=True)
 class WriteSlot:
-    """Write these bytes, over zeros if it `erases` first; answer :class:`SlotWritten` or :class:`CardLost`."""
+    """Write these bytes, over zeros if it `erases` first; answer :class:`SlotWritten` or :class:`WristbandLost`."""
 
     slot: int
     data: bytes
@@ -352,7 +352,7 @@ class WriteSlot:
 
 @dataclass(frozen=True, slots=True)
 class ReadBack:
-    """Read the slot; answer :class:`SlotRead` or :class:`CardLost`."""
+    """Read the slot; answer :class:`SlotRead` or :class:`WristbandLost`."""
 
     slot: int
 
@@ -379,7 +379,7 @@ class DropIntent:
 
 
 @dataclass(frozen=True, slots=True)
-class AskCheck:
+class RequestOnlineCheck:
     """Ask the settlement service about a wristband, for the sake of this order; no answer to the machine."""
 
     request: CheckRequest
@@ -387,42 +387,42 @@ class AskCheck:
 
 
 @dataclass(frozen=True, slots=True)
-class Sell:
+class RecordSale:
     """Append the SALE entry of an order that needs no tap any more, and keep it until that was seen; no answer."""
 
-    rung: Rung
+    order: CheckoutOrder
 
 
 @dataclass(frozen=True, slots=True)
-class KeepOrder:
+class SaveOrder:
     """Keep an order of which a part is paid, or may be; None: forget it. No answer."""
 
-    order: OpenOrder | None
+    saved: SavedOrder | None
 
 
 @dataclass(frozen=True, slots=True)
-class GiveUpOrder:
+class AbortOrder:
     """Append an ABORT entry for each wristband that paid a part, and keep the order until staff has seen what is to be
     handed back; no answer."""
 
-    rung: Rung
-    begun: tuple[Intent, ...]
+    order: CheckoutOrder
+    torn_voids: tuple[Intent, ...]
     """Taps that were to put it back onto the wristbands: they are given up too."""
 
 
 @dataclass(frozen=True, slots=True)
-class CreditPart:
+class RefundInLedger:
     """Give back in the ledger what was last given back of an order, for the wristband is gone; no answer.
 
     Where that was all of it, append the SALE entry too.
     """
 
-    rung: Rung
-    begun: tuple[Intent, ...]
+    order: CheckoutOrder
+    torn_voids: tuple[Intent, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class AskTerminal:
+class RequestCardPayment:
     """Have the card terminal take this much, or give it back where it is less than nothing.
 
     Answered when it says something, while other things go on, by :class:`CardCharged` and its like.
@@ -447,11 +447,11 @@ Effect: TypeAlias = (
     | CommitEntry
     | AbortEntry
     | DropIntent
-    | AskCheck
-    | Sell
-    | KeepOrder
-    | GiveUpOrder
-    | CreditPart
-    | AskTerminal
+    | RequestOnlineCheck
+    | RecordSale
+    | SaveOrder
+    | AbortOrder
+    | RefundInLedger
+    | RequestCardPayment
     | Show
 )

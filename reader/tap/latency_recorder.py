@@ -14,19 +14,19 @@ from typing import Final
 
 from mesh.entries.latency_body import Measure, TapTimes
 from mesh.limits import LATENCY_TAPS_MAX
-from mesh.shell.system.tap_delays import Stalls
+from mesh.shell.system.tap_delays import TapDelays
 
-WRITES: Final = frozenset({Measure.INTENT, Measure.COMMIT})
+STORAGE_STAGES: Final = frozenset({Measure.INTENT, Measure.COMMIT})
 """Stages in which something is stored. A tap that reached neither says nothing about the disk."""
 
 
 @dataclass(slots=True)
-class _Tap:
+class _TapTiming:
     """One presentation of a wristband."""
 
     marks: list[tuple[Measure | None, int]]
     """Which stage was through, and when; the first is the poll."""
-    stalls: Stalls
+    stalls: TapDelays
     collected_us: int
     radio_us: int = 0
     tap_id: bytes = b""
@@ -41,7 +41,7 @@ class _Tap:
     def times(self) -> TapTimes:
         total_us = self.marks[-1][1] - self.marks[0][1]
         durations = self.stages_us()
-        if durations.keys() & WRITES:
+        if durations.keys() & STORAGE_STAGES:
             durations[Measure.DISK] = self.stalls.disk_us
             durations[Measure.STORE] = self.stalls.store_us
         durations[Measure.LOOP] = self.stalls.loop_us
@@ -53,26 +53,26 @@ class _Tap:
         return TapTimes(self.tap_id, {measure: max(0, us) for measure, us in durations.items()})
 
 
-class Recorder:
+class LatencyRecorder:
     """One per terminal. `now_us` is its monotonic clock, `collected_us` says how long garbage was collected so far."""
 
     def __init__(self, now_us: Callable[[], int], collected_us: Callable[[], int] = lambda: 0) -> None:
-        self.ended: Callable[[], None] = lambda: None
+        self.on_tap_ended: Callable[[], None] = lambda: None
         """Called after each tap."""
         self._now_us, self._collected_us = now_us, collected_us
-        self._current: _Tap | None = None
-        self._taps: deque[_Tap] = deque(maxlen=LATENCY_TAPS_MAX)
+        self._current: _TapTiming | None = None
+        self._taps: deque[_TapTiming] = deque(maxlen=LATENCY_TAPS_MAX)
 
     # -- While a wristband is there --------------------------------------------------------------------------------
 
-    def begin(self, began_us: int) -> Stalls:
+    def begin(self, began_us: int) -> TapDelays:
         """A wristband answered the poll of `began_us`; returns what everything done for its tap adds its waits to."""
-        stalls = Stalls(self._now_us)
-        self._current = _Tap([(None, began_us)], stalls, self._collected_us())
+        stalls = TapDelays(self._now_us)
+        self._current = _TapTiming([(None, began_us)], stalls, self._collected_us())
         return stalls
 
     @property
-    def stalls(self) -> Stalls | None:
+    def stalls(self) -> TapDelays | None:
         """What the tap waited for so far; None where there is none."""
         return None if self._current is None else self._current.stalls
 
@@ -81,7 +81,7 @@ class Recorder:
         if self._current is not None:
             self._current.marks.append((stage, self._now_us() if at_us is None else at_us))
 
-    def radio(self, microseconds: int) -> None:
+    def add_radio_time(self, microseconds: int) -> None:
         """The antenna was busy for this long: the wristband's time, not ours."""
         if self._current is not None:
             self._current.radio_us += microseconds
@@ -91,7 +91,7 @@ class Recorder:
         stages = {} if self._current is None else self._current.stages_us()
         return {Measure(stage).name.lower(): us / 1000 for stage, us in stages.items()}
 
-    def decided(self, tap_id: bytes, ended: Measure) -> None:
+    def mark_decided(self, tap_id: bytes, ended: Measure) -> None:
         """How it ended is known, and is about to be shown: `TOTAL` (green), `REFUSED` or `UNFINISHED`."""
         tap = self._current
         if tap is not None:
@@ -99,7 +99,7 @@ class Recorder:
             self.mark(Measure.PAINTED)
             self._taps.append(tap)
 
-    def shown(self) -> None:
+    def mark_shown(self) -> None:
         """The screen was told; unless it says more, that is when it was painted."""
         tap = self._current
         if tap is not None and tap.tap_id:
@@ -107,15 +107,15 @@ class Recorder:
             tap.collected_us = self._collected_us() - tap.collected_us
             if not tap.painted:
                 tap.marks[-1] = (Measure.PAINTED, self._now_us())
-            self.ended()
+            self.on_tap_ended()
 
-    def over(self) -> None:
+    def end(self) -> None:
         """The wristband was dealt with. If no order had to do with it, it was only looked at: that is not measured."""
         self._current = None
 
     # -- Afterwards ------------------------------------------------------------------------------------------------
 
-    def painted(self, tap_id: bytes, at_us: int) -> None:
+    def mark_painted(self, tap_id: bytes, at_us: int) -> None:
         """A screen had painted how this tap ended at `at_us`, monotonic microseconds.
 
         A tap that is not known any more, or a time at which that cannot have been, changes nothing.
@@ -127,7 +127,7 @@ class Recorder:
                 return
 
     @property
-    def waiting(self) -> int:
+    def pending_count(self) -> int:
         """Taps that nobody has taken yet."""
         return len(self._taps)
 

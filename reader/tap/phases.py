@@ -9,33 +9,33 @@ from typing import Final, TypeAlias
 
 from reader.orders.intent import Basket, Intent, IntentDraft
 from reader.tap.events import (
-    NOTHING_BEFORE,
+    NO_PREVIOUS_ORDER,
     AbortDurable,
     Arm,
-    Before,
     Cancel,
     CardCharged,
-    CardLost,
     CardNotCharged,
-    CardRead,
-    CardUnknown,
+    CardResultUnknown,
     CommitDurable,
     Event,
     GreenShown,
     IntentDurable,
-    Misunderstood,
+    InvalidCommand,
     NotServed,
+    OrderTimedOut,
     PayCard,
     PayCash,
     PayVoucher,
     PayWristband,
+    PreviousOrder,
     Served,
     SlotRead,
     SlotWritten,
     VoidLast,
-    WaitedTooLong,
+    WristbandLost,
+    WristbandRead,
 )
-from reader.wristbands.authorisation import Refusal
+from reader.wristbands.authorisation import TapRefusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class Armed:
     basket: Basket
     since_us: int
     """When staff or a wristband had to do with it last."""
-    before: Before = NOTHING_BEFORE
+    previous: PreviousOrder = NO_PREVIOUS_ORDER
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +101,7 @@ class Acknowledging:
     armed: Basket | None
 
 
-class Why(Enum):
+class AbortReason(Enum):
     """Why an intent is aborted."""
 
     CANCELLED = "cancelled"
@@ -116,14 +116,14 @@ class Aborting:
     """The ABORT entry is being made durable; then `armed` goes on with the card that was `read`, if both are there."""
 
     intent: Intent
-    why: Why
+    reason: AbortReason
     armed: Basket | None = None
-    read: CardRead | None = None
-    refusal: Refusal | None = None
+    read: WristbandRead | None = None
+    refusal: TapRefusal | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Asking:
+class ConfirmingServed:
     """The card was used since: only staff knows whether the goods of this tap were handed out."""
 
     intent: Intent
@@ -139,7 +139,7 @@ class Unfinished:
 
 
 @dataclass(frozen=True, slots=True)
-class AtTerminal:
+class AwaitingTerminal:
     """The card terminal was asked for what is left of the order."""
 
     basket: Basket
@@ -148,7 +148,7 @@ class AtTerminal:
 
 
 @dataclass(frozen=True, slots=True)
-class AskingTerminal:
+class ConfirmingCharge:
     """It does not say whether the card was charged: staff reads it there. Nothing is asked of it twice."""
 
     basket: Basket
@@ -165,10 +165,10 @@ Phase: TypeAlias = (
     | Committing
     | Acknowledging
     | Aborting
-    | Asking
+    | ConfirmingServed
     | Unfinished
-    | AtTerminal
-    | AskingTerminal
+    | AwaitingTerminal
+    | ConfirmingCharge
 )
 
 _PAYS: Final = (PayCash, PayCard, PayWristband, PayVoucher)
@@ -180,20 +180,20 @@ def _stays(phase: type[Phase], *events: type[Event]) -> Mapping[type[Event], fro
     return {event: frozenset({phase}) for event in events}
 
 
-TABLE: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
+TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]] = {
     Idle: {
         Arm: frozenset({Idle, Armed}),
         Cancel: frozenset({Idle, Armed}),
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle}),
         NotServed: frozenset({Idle}),
-        Misunderstood: frozenset({Idle}),
-        WaitedTooLong: frozenset({Idle}),
+        InvalidCommand: frozenset({Idle}),
+        OrderTimedOut: frozenset({Idle}),
         PayCash: frozenset({Idle, Armed}),
-        PayCard: frozenset({Idle, AtTerminal}),
+        PayCard: frozenset({Idle, AwaitingTerminal}),
         PayWristband: frozenset({Idle, Armed}),
         PayVoucher: frozenset({Idle, Armed}),
-        CardRead: frozenset({Idle, Committing, Acknowledging, Aborting, Asking}),
+        WristbandRead: frozenset({Idle, Committing, Acknowledging, Aborting, ConfirmingServed}),
         **_stays(Idle, *_ANSWERS),
     },
     Armed: {
@@ -202,30 +202,30 @@ TABLE: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]]
         VoidLast: frozenset({Idle, Armed}),
         Served: frozenset({Idle, Armed}),
         NotServed: frozenset({Idle, Armed}),
-        Misunderstood: frozenset({Idle, Armed}),
-        WaitedTooLong: frozenset({Idle}),
+        InvalidCommand: frozenset({Idle, Armed}),
+        OrderTimedOut: frozenset({Idle}),
         PayCash: frozenset({Idle, Armed}),
-        PayCard: frozenset({Armed, AtTerminal}),
+        PayCard: frozenset({Armed, AwaitingTerminal}),
         PayWristband: frozenset({Armed}),
         PayVoucher: frozenset({Idle, Armed}),
-        CardRead: frozenset({Idle, Armed, IntentPending, Committing, Acknowledging, Aborting, Asking}),
+        WristbandRead: frozenset({Idle, Armed, IntentPending, Committing, Acknowledging, Aborting, ConfirmingServed}),
         **_stays(Armed, *_ANSWERS),
     },
     IntentPending: {IntentDurable: frozenset({Writing})},
-    Writing: {SlotWritten: frozenset({ReadingBack}), CardLost: frozenset({Unfinished})},
-    ReadingBack: {SlotRead: frozenset({Committing, Unfinished}), CardLost: frozenset({Unfinished})},
+    Writing: {SlotWritten: frozenset({ReadingBack}), WristbandLost: frozenset({Unfinished})},
+    ReadingBack: {SlotRead: frozenset({Committing, Unfinished}), WristbandLost: frozenset({Unfinished})},
     Committing: {CommitDurable: frozenset({Acknowledging, Armed})},
     Acknowledging: {GreenShown: frozenset({Idle, Armed})},
     Aborting: {AbortDurable: frozenset({Idle, Armed, IntentPending})},
-    Asking: {
-        Arm: frozenset({Asking}),
+    ConfirmingServed: {
+        Arm: frozenset({ConfirmingServed}),
         Cancel: frozenset({Aborting}),
-        VoidLast: frozenset({Asking}),
+        VoidLast: frozenset({ConfirmingServed}),
         Served: frozenset({Committing}),
         NotServed: frozenset({Aborting}),
-        Misunderstood: frozenset({Asking}),
-        CardRead: frozenset({Asking}),
-        **_stays(Asking, *_PAYS, *_ANSWERS),
+        InvalidCommand: frozenset({ConfirmingServed}),
+        WristbandRead: frozenset({ConfirmingServed}),
+        **_stays(ConfirmingServed, *_PAYS, *_ANSWERS),
     },
     Unfinished: {
         Arm: frozenset({Idle, Armed, Unfinished}),
@@ -233,21 +233,21 @@ TABLE: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phase]]]]]
         VoidLast: frozenset({Unfinished}),
         Served: frozenset({Unfinished}),
         NotServed: frozenset({Unfinished}),
-        Misunderstood: frozenset({Unfinished}),
-        CardRead: frozenset({Unfinished, Writing, Committing, Aborting, Asking}),
+        InvalidCommand: frozenset({Unfinished}),
+        WristbandRead: frozenset({Unfinished, Writing, Committing, Aborting, ConfirmingServed}),
         **_stays(Unfinished, *_PAYS, *_ANSWERS),
     },
-    AtTerminal: {
+    AwaitingTerminal: {
         CardCharged: frozenset({Idle, Armed}),
         CardNotCharged: frozenset({Idle}),
-        CardUnknown: frozenset({AskingTerminal}),
-        Cancel: frozenset({AskingTerminal}),
-        **_stays(AtTerminal, Arm, VoidLast, Served, NotServed, Misunderstood, CardRead, *_PAYS),
+        CardResultUnknown: frozenset({ConfirmingCharge}),
+        Cancel: frozenset({ConfirmingCharge}),
+        **_stays(AwaitingTerminal, Arm, VoidLast, Served, NotServed, InvalidCommand, WristbandRead, *_PAYS),
     },
-    AskingTerminal: {
+    ConfirmingCharge: {
         CardCharged: frozenset({Idle, Armed}),
         CardNotCharged: frozenset({Idle}),
-        **_stays(AskingTerminal, Arm, Cancel, VoidLast, Served, NotServed, Misunderstood, CardRead, *_PAYS),
+        **_stays(ConfirmingCharge, Arm, Cancel, VoidLast, Served, NotServed, InvalidCommand, WristbandRead, *_PAYS),
     },
 }
 """For each phase the events that may come, and the phases each may lead to. Anything else is `OutOfPlace`."""

@@ -1,8 +1,8 @@
 """What a counter needs from the device it runs on; the simulator and tests have their own.
 
 * :class:`TapJournal`: durable money. Each write returns only when the bytes survive a power cut.
-* :class:`Venue`: what the merged logs say, from memory; a tap never waits for the network or the disk here.
-* :class:`Identity`: who this device is.
+* :class:`TapVenue`: what the merged logs say, from memory; a tap never waits for the network or the disk here.
+* :class:`ReaderIdentity`: who this device is.
 """
 
 from __future__ import annotations
@@ -15,24 +15,24 @@ from typing import TYPE_CHECKING, Protocol
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.online_check import CheckRequest
-from mesh.device.own_logs import Draft
-from mesh.entries.wristband_record import CardRecord
+from mesh.device.own_logs import EntryDraft
+from mesh.entries.wristband_record import WristbandRecord
 from mesh.ports import StatementSigner
 from mesh.views.membership.trust import TrustView
-from mesh.views.register.vouchers import Use
-from mesh.views.wristbands.caps import Cash
-from mesh.views.wristbands.view import CardStanding
-from reader.orders.intent import OpenIntent, Sold
+from mesh.views.register.vouchers import Redemption
+from mesh.views.wristbands.caps import TillTotals
+from mesh.views.wristbands.view import WristbandStanding
+from reader.orders.intent import OpenIntent, SalesState
 from reader.tap.events import Event
-from reader.wristbands.offline_limits import Asked, Backing
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.terms import VenueTerms
 
 if TYPE_CHECKING:
-    from reader.wristbands.authorisation import Presented
-    from reader.wristbands.statement import AccountLines
+    from reader.wristbands.authorisation import PresentedWristband
+    from reader.wristbands.statement import MiniStatement
 
 
-class Intents(Protocol):
+class IntentStore(Protocol):
     """The part of own.db that has the taps under way."""
 
     def put_intent(self, tap_id: bytes, body: bytes) -> None: ...
@@ -41,17 +41,17 @@ class Intents(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
+class JournalTransaction:
     """One transaction: after a power cut all of it is there, or nothing."""
 
-    entries: tuple[Draft, ...]
+    entries: tuple[EntryDraft, ...]
     """To be appended to this device's logs."""
     intents: tuple[tuple[bytes, bytes | None], ...]
     """Tap ids, and what is stored of each from now on; None where it is forgotten."""
-    then: Event | None
+    on_durable: Event | None
     """What the tap machine is told once it survives a power cut."""
 
-    def also(self, store: Intents) -> None:
+    def write_intents(self, store: IntentStore) -> None:
         """Write the intents, in the transaction that appends the entries."""
         for tap_id, body in self.intents:
             if body is None:
@@ -65,26 +65,26 @@ class TapJournal(Protocol):
 
     open_intents: Sequence[OpenIntent]
     """What earlier runs of this device stored and did not drop, oldest first."""
-    sold: Sold
+    sales_state: SalesState
     """What earlier runs of this device sold last."""
 
-    def cannot_save(self) -> str | None:
+    def storage_obstacle(self) -> str | None:
         """Why no tap may begin now: the reason, what it means for the money, and what to do. None where one may."""
         ...
 
-    def keep(self, work: Keep) -> None:
+    def commit(self, work: JournalTransaction) -> None:
         """In a thread: carry it out, and return when the bytes survive a power cut."""
         ...
 
-    def tell(self) -> None:
+    def publish(self) -> None:
         """In the event loop: make visible to everybody else what was appended."""
         ...
 
 
-class Venue(Protocol):
+class TapVenue(Protocol):
     """Views over the merged logs, kept in memory."""
 
-    def still(self) -> AbstractContextManager[object]:
+    def locked(self) -> AbstractContextManager[object]:
         """For a thread: while this is entered no entry of others is taken in. The event loop waits meanwhile."""
         ...
 
@@ -98,7 +98,7 @@ class Venue(Protocol):
 
     def standing(
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
-    ) -> CardStanding:
+    ) -> WristbandStanding:
         """What is known that speaks against this card showing this record, leaving out the tap `tap_id` itself.
 
         `record_hash` is SHA-256 of the record, 32 zero bytes for a blank card; `parent` and `writer` (the key id of
@@ -107,27 +107,27 @@ class Venue(Protocol):
         """
         ...
 
-    def account_of(self, presented: Presented) -> AccountLines:
+    def account_of(self, presented: PresentedWristband) -> MiniStatement:
         """The last lines of a wristband; asked only where no order waits."""
         ...
 
-    def voucher_uses(self, number: bytes) -> Sequence[Use]:
+    def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         """The sales that this voucher paid, the first one first; `number` is its digits."""
         ...
 
-    def backing(self, card: bytes, record: CardRecord) -> Backing:
+    def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
         """How far the settlement service is known to stand behind this card showing this record now."""
         ...
 
-    def signed(self) -> Mapping[int, Cash]:
+    def till_totals(self) -> Mapping[int, TillTotals]:
         """What this device put on wristbands and paid out, by venue period, in all of its logs."""
         ...
 
-    def asked(self, request: CheckRequest, tap_id: bytes) -> None:
+    def on_check_requested(self, request: CheckRequest, tap_id: bytes) -> None:
         """The service is being asked for the sake of this order."""
         ...
 
-    def check_news(self, tap_id: bytes) -> Asked | None:
+    def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
         """ANSWERED or UNANSWERED when the check that this order waits for has become that; each is said once."""
         ...
 
@@ -137,7 +137,7 @@ class Venue(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class ReaderIdentity:
     """This device, as it was enrolled."""
 
     certificate: DeviceCertificate

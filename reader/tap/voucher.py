@@ -10,39 +10,41 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from mesh.entries.sale import TenderKind
-from mesh.views.register.voucher_number import VOUCHER_DIGITS, worth_of
+from mesh.entries.sale import PaymentMethod
+from mesh.views.register.voucher_number import VOUCHER_DIGITS, voucher_value
 from reader.orders.intent import Basket
-from reader.orders.local_time import clock
-from reader.orders.order import Part
-from reader.tap.events import Notice, PayVoucher, Show
-from reader.tap.state import Around, Machine, Offer, Step, amber
+from reader.orders.local_time import format_local_time
+from reader.orders.order import OrderPayment
+from reader.tap.events import PayVoucher, Show, TapNotice
+from reader.tap.state import PendingVoucher, TapContext, TapState, Transition, order_notice
 
 
-def voucher_part(machine: Machine, event: PayVoucher, basket: Basket, around: Around) -> Part | Step:
+def voucher_part(machine: TapState, event: PayVoucher, basket: Basket, around: TapContext) -> OrderPayment | Transition:
     """What the voucher pays of this order; or what staff is told instead."""
-    rung, terms, number = basket.rung, around.terms, event.number
+    rung, terms, number = basket.order, around.terms, event.number
 
-    def says(notice: Notice, note: str = "") -> Step:
-        return machine, (Show(replace(amber(notice, basket), note=note)),)
+    def says(notice: TapNotice, note: str = "") -> Transition:
+        return machine, (Show(replace(order_notice(notice, basket), note=note)),)
 
     assert rung is not None, "only what was rung up is paid by voucher"
-    if rung.left_minor < 0:
-        return says(Notice.NOTHING_TO_PAY)
-    if not number and machine.offered is not None and machine.offered.is_for(rung):
-        number = machine.offered.number
+    if rung.remaining_minor < 0:
+        return says(TapNotice.NOTHING_TO_PAY)
+    if not number and machine.pending_voucher is not None and machine.pending_voucher.is_for(rung):
+        number = machine.pending_voucher.number
     if len(number) != VOUCHER_DIGITS:
-        return says(Notice.VOUCHER_DIGITS, str(len(number)))
+        return says(TapNotice.VOUCHER_DIGITS, str(len(number)))
     if terms is None or terms.card_mac_key is None:
-        return says(Notice.VOUCHER_UNCHECKED)
-    worth, reference = worth_of(terms.card_mac_key, number), number.encode()
+        return says(TapNotice.VOUCHER_UNCHECKED)
+    worth, reference = voucher_value(terms.card_mac_key, number), number.encode()
     if worth is None:
-        return says(Notice.NO_VOUCHER)
-    if any(part.reference == reference for part in rung.paid):
-        return says(Notice.VOUCHER_PAYS_ALREADY)
+        return says(TapNotice.NO_VOUCHER)
+    if any(part.reference == reference for part in rung.payments):
+        return says(TapNotice.VOUCHER_PAYS_ALREADY)
     if uses := around.voucher_uses(reference):
-        return says(Notice.VOUCHER_USED, f"{around.name_of(uses[0].log_id)}, {clock(uses[0].time_ms)}")
-    if worth > rung.left_minor and event.number:
-        asks = replace(machine, offered=Offer(number, worth, rung.nonce, rung.left_minor))
-        return asks, (Show(replace(amber(Notice.VOUCHER_WORTH_MORE, basket), note=terms.currency.format(worth))),)
-    return Part(TenderKind.VOUCHER, min(worth, rung.left_minor), reference)
+        return says(TapNotice.VOUCHER_USED, f"{around.name_of(uses[0].log_id)}, {format_local_time(uses[0].time_ms)}")
+    if worth > rung.remaining_minor and event.number:
+        asks = replace(machine, pending_voucher=PendingVoucher(number, worth, rung.nonce, rung.remaining_minor))
+        return asks, (
+            Show(replace(order_notice(TapNotice.VOUCHER_WORTH_MORE, basket), note=terms.currency.format(worth))),
+        )
+    return OrderPayment(PaymentMethod.VOUCHER, min(worth, rung.remaining_minor), reference)

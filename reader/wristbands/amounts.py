@@ -11,20 +11,20 @@ from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import decode_record
-from reader.card import Shown
+from reader.card import ValidWristband
 from reader.orders.intent import Basket
-from reader.wristbands.authorisation import NOT_CHARGED, Decline, Presented, Refusal
+from reader.wristbands.authorisation import NOT_CHARGED, DeclineReason, PresentedWristband, TapRefusal
 
 _ASK_AGAIN: Final = "Please hold your wristband once more when asked."
 
 
-def amount_for(basket: Basket, presented: Presented) -> int | Refusal:
+def amount_for(basket: Basket, presented: PresentedWristband) -> int | TapRefusal:
     """The amount in minor units, or why this wristband is not to be written."""
-    record = presented.view.record if isinstance(presented.view, Shown) else None
+    record = presented.view.record if isinstance(presented.view, ValidWristband) else None
     match basket.operation:
         case Operation.PAYOUT if record is not None and record.balance == 0:
-            return Refusal(
-                Decline.NOTHING_TO_PAY_OUT,
+            return TapRefusal(
+                DeclineReason.NOTHING_TO_PAY_OUT,
                 "There is nothing left on this wristband: hand out nothing.",
                 "There is nothing left on this wristband.",
             )
@@ -36,22 +36,22 @@ def amount_for(basket: Basket, presented: Presented) -> int | Refusal:
             return basket.amount_minor
 
 
-def is_the_old_one(basket: Basket, card: bytes) -> bool:
+def is_replaced_wristband(basket: Basket, card: bytes) -> bool:
     """Whether this is the wristband whose account is to be moved to a new one."""
     return basket.operation is Operation.REISSUE and not basket.card and decode_record(basket.about).card == card
 
 
-def _correction(basket: Basket, shown: bytes, balance_minor: int) -> int | Refusal:
+def _correction(basket: Basket, shown: bytes, balance_minor: int) -> int | TapRefusal:
     if shown != basket.about:
-        return Refusal(
-            Decline.USED_SINCE,
+        return TapRefusal(
+            DeclineReason.USED_SINCE,
             "This wristband has been used since its account was looked up: hold it here once without an order, then "
             "type 'correct' again. Nothing was changed.",
             _ASK_AGAIN,
         )
     if basket.amount_minor <= balance_minor:
-        return Refusal(
-            Decline.NOTHING_TO_CORRECT,
+        return TapRefusal(
+            DeclineReason.NOTHING_TO_CORRECT,
             "This wristband shows all that the venue's ledger has for it. " + NOT_CHARGED,
             "Your wristband is right as it is.",
         )

@@ -12,15 +12,15 @@ from typing import Final
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation
 from mesh.core.offline_limits import Caps, Limit
-from mesh.core.online_check import Verdict
-from mesh.views.wristbands.caps import Cap, Cash
-from reader.wristbands.offline_limits import Asked, Backing
+from mesh.core.online_check import CheckVerdict
+from mesh.views.wristbands.caps import TillCap, TillTotals
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 
 GO_TO_TILL: Final = "This wristband needs a check. The staff of a till can help you."
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class DeclineText:
     """A text for the staff of a reader and one for its guest."""
 
     staff: str
@@ -30,41 +30,43 @@ class Said:
 # --- Caps of a till ---------------------------------------------------------------------------------------------
 
 _OPTIONS: Final = {
-    Cap.TOP_UP: "--top-up-cap",
-    Cap.PAYOUT: "--payout-cap",
-    Cap.TILL_TOP_UPS: "--till-top-ups",
-    Cap.TILL_PAYOUTS: "--till-payouts",
+    TillCap.TOP_UP: "--top-up-cap",
+    TillCap.PAYOUT: "--payout-cap",
+    TillCap.TILL_TOP_UPS: "--till-top-ups",
+    TillCap.TILL_PAYOUTS: "--till-payouts",
 }
 
 
-def above_cap(cap: Cap, operation: Operation, amount_minor: int, before: Cash, caps: Caps, currency: Currency) -> Said:
+def above_cap(
+    cap: TillCap, operation: Operation, amount_minor: int, before: TillTotals, caps: Caps, currency: Currency
+) -> DeclineText:
     """`before` is what this till signed in the period."""
     most_minor: int = getattr(caps, cap.value)
     left_minor = max(0, most_minor - getattr(before, cap.value))
     most, left, asked = (currency.format(minor) for minor in (most_minor, left_minor, amount_minor))
     office = f"The venue's office can raise that with 'tapmesh venue limits {_OPTIONS[cap]}'."
     match cap:
-        case Cap.TOP_UP:
+        case TillCap.TOP_UP:
             # An account is moved as a whole.
             do = "send the guest to the venue's office" if operation is Operation.REISSUE else "ring it up in parts"
-            return Said(
+            return DeclineText(
                 f"A till puts at most {most} on a wristband in one tap, and this is {asked}: {do}. {office}",
                 f"A till puts at most {most} on a wristband at once.",
             )
-        case Cap.PAYOUT:
-            return Said(
+        case TillCap.PAYOUT:
+            return DeclineText(
                 f"A till pays out at most {most} in one tap, and this wristband has {asked}. Hand nothing out, and "
                 f"send the guest to the venue's office. {office}",
                 f"A till pays out at most {most}. Please ask at the venue's office.",
             )
-        case Cap.TILL_TOP_UPS:
-            return Said(
+        case TillCap.TILL_TOP_UPS:
+            return DeclineText(
                 f"One till puts at most {most} on wristbands in a period, and this one has {left} left. Take no more "
                 f"money than that, and send the guest to another till. {office}",
                 "This till cannot top up that much any more. Please go to another till.",
             )
-        case Cap.TILL_PAYOUTS:
-            return Said(
+        case TillCap.TILL_PAYOUTS:
+            return DeclineText(
                 f"One till pays out at most {most} in a period, and this one has {left} left. Hand nothing out, and "
                 f"send the guest to another till. {office}",
                 "This till cannot pay out that much any more. Please go to another till.",
@@ -86,11 +88,11 @@ _CEILINGS: Final[Mapping[Operation, str]] = {
 """The first limit, where it is not a sale."""
 
 
-_VERDICTS: Final[Mapping[Verdict, str]] = {
-    Verdict.HELD: "one state of this wristband was spent twice",
-    Verdict.SPENT: "this wristband was used since: it is a copy, or was put back to an older state",
-    Verdict.OVERDRAWN: "more was spent with this wristband than was ever put on it",
-    Verdict.NOT_COUNTED: "the last tap on this wristband does not count",
+_VERDICTS: Final[Mapping[CheckVerdict, str]] = {
+    CheckVerdict.HELD: "one state of this wristband was spent twice",
+    CheckVerdict.SPENT: "this wristband was used since: it is a copy, or was put back to an older state",
+    CheckVerdict.OVERDRAWN: "more was spent with this wristband than was ever put on it",
+    CheckVerdict.NOT_COUNTED: "the last tap on this wristband does not count",
 }
 
 
@@ -128,46 +130,46 @@ _UNANSWERED: Final[Mapping[Operation, _Unanswered]] = {
 }
 
 
-def being_asked(operation: Operation, limit: Limit) -> Said:
+def check_pending(operation: Operation, limit: Limit) -> DeclineText:
     """The service is asked now, or was a moment ago."""
-    return Said(
-        f"{_reached(operation, limit)}, so the office is asked: hold the same wristband again in a moment.",
+    return DeclineText(
+        f"{_limit_text(operation, limit)}, so the office is asked: hold the same wristband again in a moment.",
         "One moment, please: your wristband is being checked.",
     )
 
 
-def without_answer(operation: Operation, limit: Limit, backing: Backing) -> Said:
+def check_unanswered(operation: Operation, limit: Limit, backing: SettlementStatus) -> DeclineText:
     """No answer has come, or can come."""
     do = _UNANSWERED.get(operation, _SALE)
-    if backing.asked is Asked.UNKNOWN_THERE:
-        return Said(
-            f"{_reached(operation, limit)}, and the office has not heard of all that was done with it: a till or a bar "
+    if backing.check_state is OnlineCheckState.UNKNOWN_THERE:
+        return DeclineText(
+            f"{_limit_text(operation, limit)}, and the office has not heard of all that was done with it: a till or a bar "
             f"is missing. {do.unknown}",
             "The venue's office has not heard of all that was done with your wristband. Please ask there.",
         )
     reason = "the office has not answered" if backing.is_reachable else "the office cannot be reached now"
-    return Said(f"{_reached(operation, limit)}, and {reason}. {do.staff}", do.attendee)
+    return DeclineText(f"{_limit_text(operation, limit)}, and {reason}. {do.staff}", do.attendee)
 
 
-def refused(operation: Operation, verdict: Verdict) -> Said:
+def check_refused(operation: Operation, verdict: CheckVerdict) -> DeclineText:
     """The service has answered, and not with a yes."""
     do = "send the guest to the till" if operation is Operation.SALE else "take no money and hand nothing out"
-    return Said(f"The venue's office says no: {_VERDICTS[verdict]}. Do not serve; {do}.", GO_TO_TILL)
+    return DeclineText(f"The venue's office says no: {_VERDICTS[verdict]}. Do not serve; {do}.", GO_TO_TILL)
 
 
-def not_in_the_books(operation: Operation, has: str) -> Said:
+def above_ledger_balance(operation: Operation, has: str) -> DeclineText:
     """The service has allowed less than the order; `has` is the amount, for people."""
     books = f"The venue's books have {has} for"
     if operation is Operation.PAYOUT:
-        return Said(
+        return DeclineText(
             f"{books} this wristband, less than is on it. Hand nothing out, and send the guest to the venue's office.",
             f"{books} your wristband, less than is on it. Please ask at the venue's office.",
         )
-    return Said(
+    return DeclineText(
         f"{books} this wristband, less than this order: a smaller one, or the till.",
         f"{books} your wristband. If that is wrong, please ask at the till.",
     )
 
 
-def _reached(operation: Operation, limit: Limit) -> str:
+def _limit_text(operation: Operation, limit: Limit) -> str:
     return _CEILINGS.get(operation, _LIMITS[limit]) if limit is Limit.CEILING else _LIMITS[limit]

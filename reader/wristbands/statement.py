@@ -11,16 +11,16 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTES, MOVED_AWAY, TapFact
-from mesh.entries.wristband_record import CardRecord, decode_record, parent_field, record_hash
-from mesh.views.wristbands.account import CardAccount
-from mesh.views.wristbands.reimbursements import Side, sides
-from mesh.views.wristbands.view import CardsView
-from reader.card import Shown
-from reader.wristbands.authorisation import Decline, Presented, Refusal
+from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.reimbursements import SpendBranch, spend_branches
+from mesh.views.wristbands.view import WristbandsView
+from reader.card import ValidWristband
+from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
 
 LINES_SHOWN: Final = 5
-RAISING: Final = CREDITS | {CORRECTED}
+_CREDITING: Final = CREDITS | {CORRECTED}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class AccountLine:
     operation: Operation | None
     """None where only the wristband tells of it."""
     change_minor: int
-    where: str
+    device_name: str
     balance_minor: int
     """What the wristband held afterwards."""
     log_id: bytes = b""
@@ -39,7 +39,7 @@ class AccountLine:
 
 
 @dataclass(frozen=True, slots=True)
-class AccountLines:
+class MiniStatement:
     """What is known of a wristband's money beyond its balance."""
 
     lines: tuple[AccountLine, ...] = ()
@@ -47,30 +47,30 @@ class AccountLines:
     """What the venue's ledger has for it."""
     sides: tuple[tuple[AccountLine, ...], ...] = ()
     """Where it was copied: what was paid on each side of the double spend. One of them is its owner's."""
-    lacks_minor: int = 0
+    shortfall_minor: int = 0
     """How much more the venue's ledger has than the wristband shows; 0 where entries are missing: nobody can tell."""
-    shown: bytes = b""
+    signed_record: bytes = b""
     """The record on the wristband, sealed: what a correction is about."""
 
 
-NOTHING_KNOWN: Final = AccountLines()
+EMPTY_STATEMENT: Final = MiniStatement()
 
 
-def nothing_known(presented: Presented) -> AccountLines:
+def empty_statement(presented: PresentedWristband) -> MiniStatement:
     """For whoever has no logs to look into."""
-    return NOTHING_KNOWN
+    return EMPTY_STATEMENT
 
 
-def account_lines(
-    presented: Presented,
-    cards: CardsView,
+def mini_statement(
+    presented: PresentedWristband,
+    cards: WristbandsView,
     name_of: Callable[[bytes], str],
-    writer_name: Callable[[CardRecord], str],
-) -> AccountLines:
+    writer_name: Callable[[WristbandRecord], str],
+) -> MiniStatement:
     """`name_of` names the author of a log, `writer_name` the device that a record names."""
     card, view = presented.card, presented.view
-    account, told = cards.account(card), _told(cards, card, name_of)
-    on_card = [r for r in (view.record, view.previous) if r is not None] if isinstance(view, Shown) else []
+    account, told = cards.account(card), _logged_lines(cards, card, name_of)
+    on_card = [r for r in (view.record, view.previous) if r is not None] if isinstance(view, ValidWristband) else []
     lines = dict(told.values())
     known = {data: decode_record(data) for data in lines} | {record.encode(): record for record in on_card}
     before = {parent_field(record.version, record_hash(data)): record for data, record in known.items()}
@@ -80,45 +80,49 @@ def account_lines(
             change = record.balance - parent.balance
             lines[record.encode()] = AccountLine(None, change, writer_name(record), record.balance)
     newest_first = sorted(lines, key=lambda data: decode_record(data).seq, reverse=True)
-    return AccountLines(
+    return MiniStatement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
         sides=side_lines(cards, card, name_of) if account.conflicts else (),
-        lacks_minor=_lacks(view.record, cards, account) if told and isinstance(view, Shown) else 0,
-        shown=view.sealed if isinstance(view, Shown) else b"",
+        shortfall_minor=_shortfall(view.record, cards, account) if told and isinstance(view, ValidWristband) else 0,
+        signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
     )
 
 
-def _told(cards: CardsView, card: bytes, name_of: Callable[[bytes], str]) -> dict[TapFact, tuple[bytes, AccountLine]]:
+def _logged_lines(
+    cards: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
+) -> dict[Transaction, tuple[bytes, AccountLine]]:
     """What the logs tell of a card: the record that each counted tap wrote, and its line."""
     counted, log_ids = set(cards.account(card).counted), cards.log_ids()
     told = {}
     for fact, written in cards.taps(card):
         if fact.operation != MOVED_AWAY and fact in counted:
-            change = fact.amount_minor if fact.operation in RAISING else -fact.amount_minor
+            change = fact.amount_minor if fact.operation in _CREDITING else -fact.amount_minor
             log_id = log_ids[fact.log]
             place = (decode_record(written).balance, log_id, fact.seq)
             told[fact] = written, AccountLine(fact.named_operation, change, name_of(log_id), *place)
     return told
 
 
-def side_lines(cards: CardsView, card: bytes, name_of: Callable[[bytes], str]) -> tuple[tuple[AccountLine, ...], ...]:
+def side_lines(
+    cards: WristbandsView, card: bytes, name_of: Callable[[bytes], str]
+) -> tuple[tuple[AccountLine, ...], ...]:
     """What was paid on each side of a copied wristband's double spends."""
-    told = _told(cards, card, name_of)
-    return tuple(tuple(told[fact][1] for fact in side.taps) for side in disputed(cards, card))
+    told = _logged_lines(cards, card, name_of)
+    return tuple(tuple(told[fact][1] for fact in side.taps) for side in disputed_sides(cards, card))
 
 
-def disputed(cards: CardsView, card: bytes) -> list[Side]:
+def disputed_sides(cards: WristbandsView, card: bytes) -> list[SpendBranch]:
     """The sides of a copied wristband's double spends, in the order in which this device heard of them.
 
     Staff names a side by its number, so what arrives in the meantime comes last and changes no number.
     """
-    found = sides(cards.account(card))
+    found = spend_branches(cards.account(card))
     heard = {fact: number for number, (fact, _) in enumerate(cards.taps(card))} if found else {}
     return sorted(found, key=lambda side: heard[side.taps[0]])
 
 
-def _lacks(shown: CardRecord, cards: CardsView, account: CardAccount) -> int:
+def _shortfall(shown: WristbandRecord, cards: WristbandsView, account: WristbandAccount) -> int:
     """Only where somebody gave up each write that no entry tells of; whether it was the right one, the till asks."""
     written = {fact.written for fact in account.counted} | {BLANK}
     read = {fact.consumed for fact in account.counted} | {record_hash(shown.encode())[:HASH_PREFIX_BYTES]}
@@ -127,29 +131,32 @@ def _lacks(shown: CardRecord, cards: CardsView, account: CardAccount) -> int:
     return max(0, account.balance_minor - shown.balance)
 
 
-HELPED: Final = frozenset(
+REISSUE_REASONS: Final = frozenset(
     {
-        Decline.HELD,
-        Decline.OLDER_STATE,
-        Decline.COPY,
-        Decline.UNVOUCHED,
-        Decline.UNKNOWN_WRITER,
-        Decline.SLOTS_DISAGREE,
-        Decline.OVERWRITTEN,
-        Decline.UNREADABLE,
-        Decline.WORN_OUT,
-        Decline.REPLACED,
+        DeclineReason.HELD,
+        DeclineReason.OLDER_STATE,
+        DeclineReason.COPY,
+        DeclineReason.UNVOUCHED,
+        DeclineReason.UNKNOWN_WRITER,
+        DeclineReason.SLOTS_DISAGREE,
+        DeclineReason.OVERWRITTEN,
+        DeclineReason.UNREADABLE,
+        DeclineReason.WORN_OUT,
+        DeclineReason.REPLACED,
     }
 )
 """Where the wristband is of no use any more, and a new one can have its money."""
 
 
-def known_of(
-    refusal: Refusal, presented: Presented, roles: Collection[Role], account_of: Callable[[Presented], AccountLines]
-) -> AccountLines:
+def statement_for_refusal(
+    refusal: TapRefusal,
+    presented: PresentedWristband,
+    roles: Collection[Role],
+    account_of: Callable[[PresentedWristband], MiniStatement],
+) -> MiniStatement:
     """What a screen shows of the money of a wristband that was refused: nothing where this device cannot move it."""
-    if Role.TILL not in roles or refusal.reason not in HELPED:
-        return NOTHING_KNOWN
+    if Role.TILL not in roles or refusal.reason not in REISSUE_REASONS:
+        return EMPTY_STATEMENT
     account = account_of(presented)
-    is_moved = refusal.reason is Decline.REPLACED and account.account_minor <= 0
-    return NOTHING_KNOWN if is_moved else account
+    is_moved = refusal.reason is DeclineReason.REPLACED and account.account_minor <= 0
+    return EMPTY_STATEMENT if is_moved else account

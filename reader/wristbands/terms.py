@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from mesh.core.currency import Currency
-from mesh.core.offline_limits import USUAL, Caps, OfflineLimits, StatedLimits
+from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class VenueTerms:
     per_tap_cap_minor: int
     document: bytes
     """SHA-256 over the sorted heads of the document, 32 bytes."""
-    stated: StatedLimits = USUAL
+    stated: ConfiguredLimits = DEFAULT_LIMITS
     card_mac_key: bytes | None = None
     """16 bytes; seals what is on small chips. None in a document that is older than them."""
 

@@ -16,12 +16,12 @@ from __future__ import annotations
 
 from enum import Enum
 
-from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, parent_field, record_hash
-from reader.card import Blank, CardView, Shown, record_of
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, parent_field, record_hash
+from reader.card import BlankWristband, CardView, ValidWristband, record_of
 from reader.orders.intent import Intent
 
 
-class Verdict(Enum):
+class TornTapVerdict(Enum):
     """See the module's table."""
 
     NOT_WRITTEN = "not written"
@@ -31,29 +31,29 @@ class Verdict(Enum):
     UNCLEAR = "unclear"
 
 
-def resolve(intent: Intent, view: CardView) -> Verdict:
+def resolve(intent: Intent, view: CardView) -> TornTapVerdict:
     """Apply the module's table; the card is already known to be the intent's card."""
     match view:
-        case Blank():
-            return Verdict.UNCLEAR if intent.witness else Verdict.NOT_WRITTEN
-        case Shown(record=record, previous=previous):
-            return _shown(intent, record, previous)
+        case BlankWristband():
+            return TornTapVerdict.UNCLEAR if intent.witness else TornTapVerdict.NOT_WRITTEN
+        case ValidWristband(record=record, previous=previous):
+            return _resolve_records(intent, record, previous)
         case _:
-            return Verdict.UNCLEAR
+            return TornTapVerdict.UNCLEAR
 
 
-def _shown(intent: Intent, record: CardRecord, previous: CardRecord | None) -> Verdict:
+def _resolve_records(intent: Intent, record: WristbandRecord, previous: WristbandRecord | None) -> TornTapVerdict:
     written = record_of(intent.written)
     read = intent.witness[:RECORD_BYTES]
     if record.encode() == read:
-        return Verdict.NOT_WRITTEN
+        return TornTapVerdict.NOT_WRITTEN
     if record == written:
-        return Verdict.WRITTEN
+        return TornTapVerdict.WRITTEN
     chain = [record] if previous is None else [record, previous]
     parent_of_written = written.parent
     hash_of_written = record_hash(intent.written)
     if any(link == written or link.parent == parent_field(link.version, hash_of_written) for link in chain):
-        return Verdict.MOVED_ON
+        return TornTapVerdict.MOVED_ON
     if any(link.parent == parent_of_written and link.seq == written.seq for link in chain):
-        return Verdict.SPENT_ELSEWHERE
-    return Verdict.UNCLEAR
+        return TornTapVerdict.SPENT_ELSEWHERE
+    return TornTapVerdict.UNCLEAR

@@ -1,6 +1,6 @@
 """One reader at a bar, on a simulated disk: opened, selling, without power, and opened again.
 
-What runs is the product from the disk to the antenna: `open_device`, `OwnJournal`, `Terminal`, and the chip's profile
+What runs is the product from the disk to the antenna: `open_device`, `DeviceJournal`, `TapLoop`, and the chip's profile
 talking to its emulator. Simulated are the disk under it, the power, and time (:mod:`mesh.testing.shell.machine`).
 """
 
@@ -19,19 +19,19 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import StorageError
 from mesh.shell.devices.device import Device, open_device
 from mesh.testing.disk import Disk, DiskVfs, Image
-from mesh.testing.shell.checkout import Band, Counter, Pull
-from mesh.testing.shell.machine import Machine
-from mesh.testing.virtual.authority import Venue
+from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
+from mesh.testing.shell.machine import SimMachine
+from mesh.testing.virtual.authority import VenueAuthority
 from mesh.testing.virtual.trace import Trace
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from reader.orders.intent import OpenIntent
 from reader.program.app import COMMANDS_WAITING_MAX, identity_of
-from reader.program.disk_check import watch
+from reader.program.disk_check import monitor_disk
 from reader.program.journal import open_journal
-from reader.program.tap_loop import Terminal
-from reader.tap.commands import Command, Ring
+from reader.program.tap_loop import TapLoop
+from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Screen
 from reader.tap.venue_views import VenueViews
 
@@ -50,8 +50,8 @@ class Life:
     """What people at the bar have before them while the program runs."""
 
     device: Device
-    terminal: Terminal
-    counter: Counter
+    terminal: TapLoop
+    counter: CheckoutHardware
     commands: trio.MemorySendChannel[Command]
     left_open: Sequence[OpenIntent]
     """What the lives before left to be resolved."""
@@ -59,14 +59,16 @@ class Life:
     async def types(self, command: Command) -> None:
         since = len(self.counter.screens)
         self.commands.send_nowait(command)
-        await self.counter.answer(since, ANSWER_S)
+        await self.counter.wait_for_screen(since, ANSWER_S)
 
-    async def holds(self, band: Band, pull: Pull | None = None, *, after_bytes: int | None = None) -> Screen | None:
+    async def holds(
+        self, band: EmulatedWristband, pull: TearPoint | None = None, *, after_bytes: int | None = None
+    ) -> Screen | None:
         """Hold a wristband to the reader until the screen says what to do; None if it says nothing."""
         since = len(self.counter.screens)
-        self.counter.hold(band, pull, after_bytes=after_bytes)
-        screen = await self.counter.verdict(since, ANSWER_S)
-        self.counter.take_away()
+        self.counter.present(band, pull, after_bytes=after_bytes)
+        screen = await self.counter.wait_for_verdict(since, ANSWER_S)
+        self.counter.remove_wristband()
         await trio.sleep(AWAY_S)
         return screen
 
@@ -83,14 +85,14 @@ class Bar:
 
     def __init__(self, vfs: DiskVfs, directory: Path) -> None:
         self._vfs = vfs
-        venue = Venue()
+        venue = VenueAuthority()
         self.enrolled = venue.device("bar A", Role.READER, Role.TILL, Role.MANAGER)
         self.other_bar = venue.device("bar B", Role.READER)
-        self.machine = Machine(
+        self.machine = SimMachine(
             1, self.enrolled.certificate, self.enrolled.write_directory(directory / "bar-a"), vfs, Trace()
         )
         self.screens: list[Screen] = []
-        """What was seen since the disk of :meth:`begin`."""
+        """What was seen since the disk of :meth:`create_state`."""
 
     @property
     def disk(self) -> Disk:
@@ -111,19 +113,19 @@ class Bar:
     async def _live(self, person: Person) -> None:
         machine = self.machine
         with trio.CancelScope() as scope:
-            machine.when_cut = scope.cancel
+            machine.on_power_cut = scope.cancel
             async with open_device(machine.directory, surroundings=machine.surroundings) as device:
                 await device.open_lane(Lane.MONEY)
-                counter = Counter(machine, random.Random(1), lambda green: None)
+                counter = CheckoutHardware(machine, random.Random(1), lambda green: None)
                 venue = VenueViews(device.views, lambda log_id: log_id.hex())
                 journal = await open_journal(device)
                 left_open = journal.open_intents
                 identity = identity_of(device)
-                terminal = Terminal(counter, journal, venue, identity, counter, machine.surroundings)
+                terminal = TapLoop(counter, journal, venue, identity, counter, machine.surroundings)
                 send, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
                 try:
                     async with trio.open_nursery() as nursery:
-                        nursery.start_soon(watch, journal.storage, device, counter.not_ours)
+                        nursery.start_soon(monitor_disk, journal.storage, device, counter.show_foreign_tag)
                         nursery.start_soon(terminal.run, receive)
                         await person(Life(device, terminal, counter, send, left_open))
                         nursery.cancel_scope.cancel()
@@ -137,16 +139,16 @@ class Evening:
 
     disk: Image
     logs: frozenset[bytes]
-    band: Band
+    band: EmulatedWristband
 
 
 def before_doors(bar: Bar, chip: Chip) -> Evening:
     """The bar is its own office and till: it publishes the venue and fills one wristband."""
-    band, logs = Band("the wristband", blank_image(b"serial 1", chip)), list[bytes]()
+    band, logs = EmulatedWristband("the wristband", blank_image(b"serial 1", chip)), list[bytes]()
 
     async def prepare(life: Life) -> None:
         control = await life.device.open_lane(Lane.CONTROL)
-        fields = DocumentFields(
+        fields = ConfigFields(
             name="Test venue",
             currency="EUR",
             exponent=2,
@@ -156,9 +158,9 @@ def before_doors(bar: Bar, chip: Chip) -> Evening:
             card_id_key=CARD_ID_KEY,
             card_mac_key=CARD_MAC_KEY,
         )
-        await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, first_document(control, fields))
+        await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(control, fields))
         await life.device.append(Lane.CONTROL, Kind.DEVICE, bar.other_bar.certificate.der)
-        await life.types(Ring(Operation.TOP_UP, START_MINOR))
+        await life.types(NewOrder(Operation.TOP_UP, START_MINOR))
         await life.holds(band)
         logs.extend(life.device.own_logs)
 

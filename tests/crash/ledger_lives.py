@@ -13,10 +13,10 @@ from functools import cache
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from gateway.settlement.results import Totals
-from gateway.settlement.service import bad_signatures
+from gateway.settlement.results import LedgerTotals
+from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Role
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs
@@ -32,7 +32,7 @@ class Night:
     """A venue's night as a gateway forwards it; None is a round of checking signatures."""
 
     venue: Venue
-    steps: tuple[tuple[OfferedRun, ...] | None, ...]
+    steps: tuple[tuple[OfferedBatch, ...] | None, ...]
 
 
 @cache
@@ -56,14 +56,14 @@ def night() -> Night:
     bands[2].sell(bars[2], 100)
     bands[0].sell(fork, 300)
     halves = len(bars[0].entries) // 2
-    front = [OfferedRun(*run) for run in bars[0].fork(halves).runs()]
-    steps: list[tuple[OfferedRun, ...] | None] = [
-        tuple(OfferedRun(*run) for run in till.runs()),
+    front = [OfferedBatch(*run) for run in bars[0].fork(halves).runs()]
+    steps: list[tuple[OfferedBatch, ...] | None] = [
+        tuple(OfferedBatch(*run) for run in till.runs()),
         tuple(front),
         None,
-        tuple(OfferedRun(*run) for log in (bars[1], bars[2]) for run in log.runs()),
-        tuple(OfferedRun(*run) for run in bars[0].runs()),
-        tuple(OfferedRun(*run) for run in fork.runs(1)),
+        tuple(OfferedBatch(*run) for log in (bars[1], bars[2]) for run in log.runs()),
+        tuple(OfferedBatch(*run) for run in bars[0].runs()),
+        tuple(OfferedBatch(*run) for run in fork.runs(1)),
         None,
     ]
     return Night(venue, tuple(steps))
@@ -77,14 +77,14 @@ def state_of(ledger: SqliteLedger) -> State:
     return (ledger.heads(), ledger.head_states(ids), totals, ledger.set_aside(99), ledger.conflicts(99))
 
 
-def take(ledger: SqliteLedger, step: tuple[OfferedRun, ...] | None) -> None:
+def take(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:
     """One step to its end; each transaction in it is durable when this returns."""
     if step is not None:
         codes = {outcome.code for outcome in ledger.accept(step)}
-        require(codes == {OutcomeCode.ACCEPTED}, "a run was not taken")
+        require(codes == {BatchStatus.ACCEPTED}, "a run was not taken")
         return
     while (work := ledger.next_unverified(512)) is not None:
-        ledger.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+        ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
 
 
 @cache
@@ -157,6 +157,6 @@ class LedgerLives:
 def _unverified(state: State) -> State:
     """A state but for how far signatures were checked."""
     heads, receipts, totals, *rest = state
-    assert isinstance(receipts, list) and isinstance(totals, Totals)
+    assert isinstance(receipts, list) and isinstance(totals, LedgerTotals)
     said = [replace(receipt, verified_up_to=0) for receipt in receipts]
     return (heads, said, replace(totals, verified=0), *rest)

@@ -15,14 +15,14 @@ from typing import Final, TypeAlias
 
 import trio
 
-from mesh.core.chain import KnownHead, check_run
+from mesh.core.chain import KnownHead, validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.device.own_logs import Draft
+from mesh.device.own_logs import EntryDraft
 from mesh.errors import StorageError
 from mesh.shell.identity.keys import LOG_KEY_FILE, Identity, load_signer
-from mesh.shell.storage.own_logs import OwnLogs, Pen
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.own_logs import LogWriter, OwnLogs
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs
 from tests.crash.sweep import Broken, require
 
@@ -36,12 +36,12 @@ CHECKPOINT_PAGES: Final = 24
 class Step:
     """One thing that a reader does and waits for: entries, writes beside them, or only those."""
 
-    entries: tuple[Draft, ...] = ()
+    entries: tuple[EntryDraft, ...] = ()
     put: tuple[tuple[bytes, bytes], ...] = ()
     drop: tuple[bytes, ...] = ()
     evidence: bytes | None = None
 
-    def beside(self, store: RunStore) -> None:
+    def beside(self, store: BatchStore) -> None:
         for tap_id, body in self.put:
             store.put_intent(tap_id, body)
         for tap_id in self.drop:
@@ -69,8 +69,8 @@ def script(life: int) -> list[Step]:
     """A short evening: two taps committed, one given up, one unknown; a proof, a histogram, a case."""
     taps = [bytes([life, number]) * 8 for number in range(4)]
 
-    def tap(number: int, kind: Kind = Kind.TAP) -> Draft:
-        return Draft(Lane.MONEY, kind, taps[number] + bytes(180))
+    def tap(number: int, kind: Kind = Kind.TAP) -> EntryDraft:
+        return EntryDraft(Lane.MONEY, kind, taps[number] + bytes(180))
 
     def intent(number: int, word: bytes) -> tuple[tuple[bytes, bytes], ...]:
         return ((taps[number], word * 60),)
@@ -79,15 +79,15 @@ def script(life: int) -> list[Step]:
         Step(put=intent(0, b"open")),
         Step((tap(0),), put=intent(0, b"done")),
         Step(put=intent(1, b"open")),
-        Step((Draft(Lane.CONTROL, Kind.FORK_PROOF, bytes([life]) * 700),)),
+        Step((EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, bytes([life]) * 700),)),
         Step((tap(1),), put=intent(1, b"done")),
         Step(evidence=bytes([life]) * 40 + bytes(9_000)),
         Step(drop=(taps[0],)),
         Step(put=intent(2, b"open")),
-        Step((Draft(Lane.TELEMETRY, Kind.DEVICE, bytes([life]) * 3_000),)),
+        Step((EntryDraft(Lane.TELEMETRY, Kind.DEVICE, bytes([life]) * 3_000),)),
         Step((tap(2, Kind.ABORT),), drop=(taps[2],)),
         Step(put=intent(3, b"open")),
-        Step((tap(3), Draft(Lane.CONTROL, Kind.FORK_PROOF, bytes([life]) * 900), tap(2)), put=intent(3, b"done")),
+        Step((tap(3), EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, bytes([life]) * 900), tap(2)), put=intent(3, b"done")),
     ]
 
 
@@ -118,7 +118,7 @@ class OwnLives:
         return True
 
     async def _live(self, works: bool) -> None:
-        store = RunStore(self.path, Durability.POWER_CUT, vfs=self.vfs.name)
+        store = BatchStore(self.path, Durability.POWER_CUT, vfs=self.vfs.name)
         try:
             for pragma in (f"PRAGMA wal_autocheckpoint={CHECKPOINT_PAGES}", *self._pragmas):
                 store._db.execute(pragma).fetchall()
@@ -141,9 +141,9 @@ class OwnLives:
         self._under_way = step
         intents, evidence = self.told.beside(step)
         if not step.entries:
-            Pen(logs).write(step.beside)
+            LogWriter(logs).write(step.beside)
         else:
-            runs = [appended.run for appended in Pen(logs).append_all(step.entries, also=step.beside)]
+            runs = [appended.run for appended in LogWriter(logs).append_all(step.entries, also=step.beside)]
             self._acknowledge(
                 {(run.log_id, seq): entry for run in runs for seq, entry in enumerate(run.entries, run.first_seq)}
             )
@@ -155,7 +155,7 @@ class OwnLives:
             require(self.shown.setdefault(place, entry) == entry, "one seq has two entries: the device convicts itself")
         self.told.entries |= entries
 
-    def _compare(self, store: RunStore) -> None:
+    def _compare(self, store: BatchStore) -> None:
         """What is found is what was acknowledged, or that and the whole step that was under way; then it is told."""
         store.check()
         whole = store._db.execute("PRAGMA integrity_check").fetchall()
@@ -182,7 +182,7 @@ class OwnLives:
         self.told.intents, self.told.evidence = beside
         self._under_way = None
 
-    def _require_all_of(self, wanted: Sequence[Draft], more: dict[Place, bytes]) -> None:
+    def _require_all_of(self, wanted: Sequence[EntryDraft], more: dict[Place, bytes]) -> None:
         decoded = [decode_entry(more[place]) for place in sorted(more)]
         found = sorted((entry.kind, entry.body) for entry in decoded if entry.kind != Kind.GENESIS)
         require(found == sorted((draft.kind, draft.body) for draft in wanted), "not all that was under way, or more")
@@ -190,18 +190,18 @@ class OwnLives:
         require(len(logs) == len({draft.lane for draft in wanted}), "entries in another number of logs")
 
 
-def held_in(store: RunStore) -> Held:
+def held_in(store: BatchStore) -> Held:
     """Everything in an own.db; each log is read as one run and its links are checked."""
     held = Held(intents=dict(store.intents()), evidence=dict(store.evidence()))
     for log in store.logs():
         require([branch.number for branch in log.branches] == [0], "a log of this device forked")
         entries = [entry for run in store.runs(log.log_id) for entry in run]
-        run = check_run(log.log_id, entries)
+        run = validate_batch(log.log_id, entries)
         require((run.first_seq, run.prev) == (0, NO_PREV), "a log without its beginning")
         require(run.tip_id == log.branches[0].head.id, "a head that is not the newest entry")
         held.entries |= {(log.log_id, seq): entry for seq, entry in enumerate(entries)}
     return held
 
 
-def known_heads(store: RunStore) -> list[KnownHead]:
+def known_heads(store: BatchStore) -> list[KnownHead]:
     return [KnownHead(log.log_id, log.branches[0].head.seq, log.branches[0].head.id) for log in store.logs()]

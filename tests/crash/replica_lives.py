@@ -12,15 +12,15 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.kinds import Kind, Role
 from mesh.errors import PeerError, StorageError
 from mesh.replication.events import Accepted, AppendProof, Attached, Effect, Event, Relabel
 from mesh.replication.frontier import Frontier
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs
 from tests.crash.sweep import Broken, require
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.harness import TICK_S, Mote, Puppet, World, runs_of
 
 CHECKPOINT_PAGES: Final = 8
@@ -55,7 +55,7 @@ ARRIVALS: Final = [
 class StoredMote(Mote):
     """A node whose effects are written to replica.db: all that one event brings, in one transaction."""
 
-    def __init__(self, world: World, device: VenueDevice, disk: RunStore) -> None:
+    def __init__(self, world: World, device: EnrolledDevice, disk: BatchStore) -> None:
         super().__init__(world, device, "")
         self.disk = disk
         self.digests = {EMPTY}
@@ -68,9 +68,9 @@ class StoredMote(Mote):
             for branch in log.branches:
                 tip = branch.prev
                 seq = branch.from_seq
-                for run in self.disk.stored_runs(log.log_id):
+                for run in self.disk.stored_batches(log.log_id):
                     if run.branch == branch.number:
-                        checked = check_run(log.log_id, split_run(run.last_seq - run.first_seq + 1, run.blob))
+                        checked = validate_batch(log.log_id, split_batch(run.last_seq - run.first_seq + 1, run.blob))
                         require((checked.first_seq, checked.prev) == (seq, tip), "a branch with a hole")
                         tip, seq = checked.tip_id, checked.last_seq + 1
                         self.store._branches.setdefault((log.log_id, branch.number), []).append(checked)
@@ -102,13 +102,13 @@ class StoredMote(Mote):
                 pass
 
 
-def _write_run(store: RunStore, accepted: Accepted) -> None:
+def _write_run(store: BatchStore, accepted: Accepted) -> None:
     run = accepted.run
     store.add_log(run.log_id, accepted.genesis.entry)
     store.add_branch(
         run.log_id, accepted.branch, run.first_seq, run.prev, parent=accepted.parent, attached=accepted.attached
     )
-    store.append_run(run, accepted.branch, verified=accepted.signatures_verified)
+    store.append_batch(run, accepted.branch, verified=accepted.signatures_verified)
 
 
 def feed(mote: Mote) -> None:
@@ -156,7 +156,7 @@ class ReplicaLives:
         return True
 
     def _live(self, works: bool) -> None:
-        store = RunStore(self.path, Durability.PROCESS, vfs=self.vfs.name)
+        store = BatchStore(self.path, Durability.PROCESS, vfs=self.vfs.name)
         try:
             store._db.execute(f"PRAGMA wal_autocheckpoint={CHECKPOINT_PAGES}").fetchall()
             store.check()

@@ -11,7 +11,7 @@ from typing import Final, Self
 import trio
 import trio.testing
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
@@ -19,14 +19,14 @@ from mesh.entries.tap_body import TAP_ID_BYTES, TapBody, decode_abort, decode_ta
 from mesh.entries.wristband_record import key_id
 from mesh.testing.disk import Disk, Error, Failure, Fate, Image
 from mesh.testing.medium import Medium
-from mesh.testing.shell.checkout import Band, Counter, Pull
-from mesh.testing.shell.invariants import whole_logs
-from mesh.views.wristbands.view import CardsView
-from reader.card import Shown, card_id, next_record, read_card, seal
-from reader.chips.profile import CardOfEvent, ChipProfile
+from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband, TearPoint
+from mesh.testing.shell.invariants import read_all_logs
+from mesh.views.wristbands.view import WristbandsView
+from reader.card import ValidWristband, card_id, next_record, read_card, seal
+from reader.chips.profile import ChipProfile, WristbandContext
 from reader.orders.intent import OpenIntent
-from reader.tap.commands import Ring
-from reader.tap.events import Amber, Cancel, Green, Notice, NotServed, Screen, Served
+from reader.tap.commands import NewOrder
+from reader.tap.events import Amber, Cancel, Green, NotServed, Screen, Served, TapNotice
 from tests.crash.bar_lives import AWAY_S, CARD_ID_KEY, CARD_MAC_KEY, EVENT, START_MINOR, Bar, Evening, Life
 from tests.factory import NO_DOCUMENT, LogWriter
 
@@ -113,7 +113,7 @@ class Tap:
     def __init__(self, bar: Bar, evening: Evening, case: Case, *, lies_about_sync: bool = False) -> None:
         self._bar, self._evening, self._case = bar, evening, case
         self._lies_about_sync = lies_about_sync
-        self._band = Band("the wristband", evening.band.image)
+        self._band = EmulatedWristband("the wristband", evening.band.image)
         self._elsewhere = LogWriter(bar.other_bar)
         self._paid_elsewhere = 0
         self._tap_id = b""
@@ -157,18 +157,18 @@ class Tap:
 
     async def _order(self, life: Life) -> None:
         """A sale, a wristband that is pulled away, and held again."""
-        await life.types(Ring(Operation.SALE, SALE_MINOR))
+        await life.types(NewOrder(Operation.SALE, SALE_MINOR))
         self._tap_id = life.terminal.machine.tap_id
         disk, before = self._bar.disk, self._bar.disk.operations
         at, torn_after = self._case.at, self._case.torn_after
         if at is None:
-            await life.holds(self._band, Pull.WRITING_WITHOUT_POWER, after_bytes=torn_after)
+            await life.holds(self._band, TearPoint.WRITING_WITHOUT_POWER, after_bytes=torn_after)
             return
         if isinstance(self._case.trouble, Error):
             disk.failure = Failure(before + at, self._case.trouble, lasts=True)
         else:
             disk.cut_power_in(at)
-        await life.holds(self._band, Pull.WRITING, after_bytes=torn_after)
+        await life.holds(self._band, TearPoint.WRITING, after_bytes=torn_after)
         await life.holds(self._band)
         self.operations = disk.operations - before
 
@@ -196,14 +196,14 @@ class Tap:
             case Ending.ELSEWHERE_SERVED | Ending.ELSEWHERE_NOT_SERVED as ending:
                 self._buy_elsewhere()
                 screen = await life.holds(self._band)
-                if isinstance(screen, Amber) and screen.notice is Notice.ASK_SERVED:
+                if isinstance(screen, Amber) and screen.notice is TapNotice.ASK_SERVED:
                     await life.types(Served() if ending is Ending.ELSEWHERE_SERVED else NotServed())
         # Whatever came of it, the guest is a guest like any other.
         await self._buy(life, LAST_MINOR)
 
     async def _buy(self, life: Life, amount_minor: int) -> None:
         """An order and its green light; one that only says that the tap before was paid is not the one."""
-        await life.types(Ring(Operation.SALE, amount_minor))
+        await life.types(NewOrder(Operation.SALE, amount_minor))
         screens = [await life.holds(self._band)]
         if isinstance(screens[0], Green) and screens[0].intent.tap_id == self._tap_id:
             screens.append(await life.holds(self._band))
@@ -221,18 +221,18 @@ class Tap:
         assert shows_written or view.sealed == left_open[0].intent.witness, "it shows r or w, and nothing else"
         return Found.WRITTEN if shows_written else Found.READ
 
-    def _shown(self) -> tuple[ChipProfile, Shown]:
+    def _shown(self) -> tuple[ChipProfile, ValidWristband]:
         """The wristband as another bar reads it."""
-        elsewhere = Counter(self._bar.machine, random.Random(1), lambda green: None)
-        elsewhere.hold(self._band)
+        elsewhere = CheckoutHardware(self._bar.machine, random.Random(1), lambda green: None)
+        elsewhere.present(self._band)
         found = elsewhere.poll()
         assert found is not None
         chip = elsewhere.activate(found)
         identity = chip.select()
-        chip.enter(CardOfEvent(card_id(CARD_ID_KEY, identity.uid, identity.serial), EVENT, CARD_MAC_KEY))
+        chip.enter(WristbandContext(card_id(CARD_ID_KEY, identity.uid, identity.serial), EVENT, CARD_MAC_KEY))
         writers = [self._bar.enrolled.public_key, self._bar.other_bar.public_key]
         view = read_card(chip.read_slots(), lambda wanted: [k for k in writers if key_id(k) == wanted], CARD_MAC_KEY)
-        assert isinstance(view, Shown), "the wristband can be read whatever a tear left on it"
+        assert isinstance(view, ValidWristband), "the wristband can be read whatever a tear left on it"
         return chip, view
 
     def _buy_elsewhere(self) -> None:
@@ -253,7 +253,7 @@ class Tap:
     async def _books(self, life: Life) -> None:
         """What must hold of the set of entries, the wristband, and what was shown."""
         paid = shown_as_paid(self._bar.screens)
-        charged, given_up, ledger = self._entries(await whole_logs(life.device))
+        charged, given_up, ledger = self._entries(await read_all_logs(life.device))
         assert len(charged) == len(set(charged)), "a tap is charged once"
         assert not set(charged) & set(given_up), "what is charged is not given up"
         assert set(charged) == paid.keys(), "what was shown as paid is charged, and nothing else is"
@@ -271,11 +271,11 @@ class Tap:
         taken_in_vain = SALE_MINOR if self.found is Found.WRITTEN and end is not End.TAP else 0
         assert view.record.balance == account.balance_minor - taken_in_vain, "the wristband shows what is left"
 
-    def _entries(self, own: Mapping[bytes, list[bytes]]) -> tuple[list[bytes], list[bytes], CardsView]:
+    def _entries(self, own: Mapping[bytes, list[bytes]]) -> tuple[list[bytes], list[bytes], WristbandsView]:
         """Tap ids charged and given up at this bar since the doors opened, and the ledger with the other bar's."""
-        ledger, charged, given_up = CardsView(), list[bytes](), list[bytes]()
+        ledger, charged, given_up = WristbandsView(), list[bytes](), list[bytes]()
         for log_id, log in [*own.items(), (self._elsewhere.log_id, self._elsewhere.entries)]:
-            run = check_run(log_id, log)  # unbroken from its genesis on, or an error
+            run = validate_batch(log_id, log)  # unbroken from its genesis on, or an error
             ledger.open_log(log_id, parse_genesis(log[0], self._bar.enrolled.venue.root))
             ledger.fold(run)
             if log_id in own.keys() - self._evening.logs:
@@ -292,7 +292,7 @@ def shown_as_paid(screens: Sequence[Screen]) -> dict[bytes, int]:
         match screen:
             case Green(intent=intent):
                 paid[intent.tap_id] = intent.amount_minor
-            case Amber(notice=Notice.PAID_BEFORE_RESTART, tap_id=tap_id, amount_minor=amount):
+            case Amber(notice=TapNotice.PAID_BEFORE_RESTART, tap_id=tap_id, amount_minor=amount):
                 paid[tap_id] = amount
             case _:
                 pass

@@ -13,9 +13,10 @@ from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
 from mesh.shell.identity.keys import Identity
-from mesh.shell.storage.own_logs import OwnLogs, Pen
+from mesh.shell.storage.own_logs import LogWriter as Pen
+from mesh.shell.storage.own_logs import OwnLogs
 from mesh.shell.storage.replica import Replica
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure
 from tests.factory import LogWriter, Venue
 from tests.harness import runs_of
@@ -32,7 +33,7 @@ async def test_own_store_takes_no_second_entry_after_a_failed_one(
     vfs: DiskVfs, tmp_path: Path, identity: Identity
 ) -> None:
     vfs.insert(Disk())
-    store = RunStore(tmp_path / "own.db", Durability.POWER_CUT, vfs=vfs.name)
+    store = BatchStore(tmp_path / "own.db", Durability.POWER_CUT, vfs=vfs.name)
     pen = Pen(OwnLogs(identity, store, []))
     pen.append(Lane.MONEY, Kind.TAP, b"first")
     fail_once(vfs.disk)
@@ -48,18 +49,18 @@ async def test_own_store_takes_no_second_entry_after_a_failed_one(
 async def test_replica_that_could_not_write_a_run_writes_none_that_follow_it(vfs: DiskVfs, tmp_path: Path) -> None:
     vfs.insert(Disk())
     path = tmp_path / "replica.db"
-    writer = RunStore(path, Durability.PROCESS, vfs=vfs.name)
-    reader = RunStore(path, Durability.PROCESS, vfs=vfs.name, read_only=True)
+    writer = BatchStore(path, Durability.PROCESS, vfs=vfs.name)
+    reader = BatchStore(path, Durability.PROCESS, vfs=vfs.name, read_only=True)
     replica = Replica(writer, reader)
     log = LogWriter(Venue().device("bar A", Role.READER))
     for number in range(20):
         log.append(Kind.ABORT, bytes([number]) * 300)
 
-    def write(store: RunStore, first: int, last: int) -> None:
+    def write(store: BatchStore, first: int, last: int) -> None:
         if first == 0:
             store.add_log(log.log_id, log.entries[0])
             store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-        store.append_run(runs_of(log, first, last)[0], 0, verified=True)
+        store.append_batch(runs_of(log, first, last)[0], 0, verified=True)
 
     replica.put(partial(write, first=0, last=4), 1)
     with pytest.raises(ExceptionGroup) as raised:  # noqa: PT012 - the failure arrives in the background
@@ -73,8 +74,8 @@ async def test_replica_that_could_not_write_a_run_writes_none_that_follow_it(vfs
     replica.close()
     assert vfs.open_files == 0
     vfs.insert(Disk(vfs.disk.next_process()))
-    again = RunStore(path, Durability.PROCESS, vfs=vfs.name)
-    assert [(run.first_seq, run.last_seq) for run in again.stored_runs(log.log_id)] == [(0, 4)]
+    again = BatchStore(path, Durability.PROCESS, vfs=vfs.name)
+    assert [(run.first_seq, run.last_seq) for run in again.stored_batches(log.log_id)] == [(0, 4)]
     again.close()
 
 

@@ -17,7 +17,7 @@ from mesh.core.kinds import Kind, Role
 from mesh.errors import StorageError
 from mesh.limits import REPLICA_SYNC_S
 from mesh.shell.storage.replica import Heights, Replica
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from tests.factory import LogWriter, Venue
 from tests.harness import runs_of
@@ -45,11 +45,11 @@ async def at_once(work: Callable[[], _Result], *, limiter: trio.CapacityLimiter 
     return work()
 
 
-def write(store: RunStore, log: LogWriter, first: int) -> None:
+def write(store: BatchStore, log: LogWriter, first: int) -> None:
     if first == 0:
         store.add_log(log.log_id, log.entries[0])
         store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-    store.append_run(runs_of(log, first, first + STEP - 1)[0], 0, verified=True)
+    store.append_batch(runs_of(log, first, first + STEP - 1)[0], 0, verified=True)
 
 
 class Life:
@@ -67,11 +67,11 @@ class Life:
             assert disk.is_off
 
     async def _run(self) -> None:
-        writer = RunStore(self._path, Durability.PROCESS, vfs=self._vfs.name)
-        reader = RunStore(self._path, Durability.PROCESS, vfs=self._vfs.name, read_only=True)
+        writer = BatchStore(self._path, Durability.PROCESS, vfs=self._vfs.name)
+        reader = BatchStore(self._path, Durability.PROCESS, vfs=self._vfs.name, read_only=True)
         replica = Replica(writer, reader, at_once)
-        replica.grown = lambda: dict(self.put)
-        replica.durable = self.said.update
+        replica.take_changed_heights = lambda: dict(self.put)
+        replica.on_durable = self.said.update
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(replica.run)
@@ -92,7 +92,7 @@ def held_after(vfs: DiskVfs, path: Path, disk: Disk, fate: Fate) -> Heights:
     """What is in the file when the power is back."""
     vfs.insert(Disk(disk.after_power_cut(fate)))
     try:
-        with closing(RunStore(path, Durability.PROCESS, vfs=vfs.name)) as store:
+        with closing(BatchStore(path, Durability.PROCESS, vfs=vfs.name)) as store:
             store.check()
             return {log.log_id: log.branches[0].head.seq for log in store.logs()}
     except StorageError:

@@ -13,18 +13,18 @@ import apsw
 import pytest
 import trio
 
-from mesh.core.chain import check_run
+from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.storage.damage import StoreGone, open_own
-from mesh.shell.storage.quarantine import NothingToSetAside, set_replica_aside
-from mesh.shell.storage.salvage import Carried
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.damage import StoreMissing, open_own_store
+from mesh.shell.storage.quarantine import NothingToQuarantine, quarantine_replica
+from mesh.shell.storage.salvage import SalvageCounts
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.lock import StoreInUse
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.ondisk.reading import OWN, REPLICA, describe
 from tests.programs import run
 
@@ -95,18 +95,18 @@ class Bar:
 
     def __init__(self, directory: Path) -> None:
         venue = Venue()
-        device: VenueDevice = venue.device("bar A", Role.READER)
+        device: EnrolledDevice = venue.device("bar A", Role.READER)
         self.root = venue.root
         self.directory = device.write_directory(directory / "bar-a")
         self.other = LogWriter(venue.device("bar B", Role.READER))
         for _ in range(9):
             self.other.append(Kind.ABORT, bytes(400))
         trio.run(self._sell)
-        store = RunStore(self.directory / REPLICA, Durability.PROCESS)
+        store = BatchStore(self.directory / REPLICA, Durability.PROCESS)
         with store.transaction():
             store.add_log(self.other.log_id, self.other.entries[0])
             store.add_branch(self.other.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-            store.append_run(check_run(self.other.log_id, self.other.entries), 0, verified=True)
+            store.append_batch(validate_batch(self.other.log_id, self.other.entries), 0, verified=True)
         store.close()
 
     async def _sell(self) -> None:
@@ -145,7 +145,7 @@ def test_damaged_replica_that_is_set_aside_is_kept_and_the_device_starts_with_al
     kept = {}
     for number in (1, 2):
         content = bar.damage(REPLICA)
-        assert set_replica_aside(bar.directory, bar.root).path.name == f"replica.db.damaged-{number}"
+        assert quarantine_replica(bar.directory, bar.root).path.name == f"replica.db.damaged-{number}"
         kept[f"replica.db.damaged-{number}"] = content
         assert bar.start() == 6
     assert {name: (bar.directory / name).read_bytes() for name in kept} == kept
@@ -164,19 +164,19 @@ def test_new_replica_has_each_log_up_to_its_first_damage(tmp_path: Path, damage:
     venue = Venue()
     hurt, whole = (LogWriter(venue.device(name, Role.READER)) for name in ("bar B", "bar C"))
     directory = venue.device("bar A", Role.READER).write_directory(tmp_path / "bar-a")
-    with closing(RunStore(directory / REPLICA, Durability.PROCESS)) as store, store.transaction():
+    with closing(BatchStore(directory / REPLICA, Durability.PROCESS)) as store, store.transaction():
         for log in (hurt, whole):
             for _ in range(8):
                 log.append(Kind.ABORT, bytes(400))
             store.add_log(log.log_id, log.entries[0])
             store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
             for at in (0, 3, 6):
-                store.append_run(check_run(log.log_id, log.entries[at : at + 3]), 0, verified=True)
+                store.append_batch(validate_batch(log.log_id, log.entries[at : at + 3]), 0, verified=True)
     with closing(apsw.Connection(str(directory / REPLICA))) as database:
         database.execute(f"{damage} AND log = 1")
-    done = set_replica_aside(directory, venue.root)
-    assert done.carried == Carried(1 + (carried > 0), 9 + carried)
-    with closing(RunStore(directory / REPLICA, Durability.PROCESS)) as store:
+    done = quarantine_replica(directory, venue.root)
+    assert done.salvaged == SalvageCounts(1 + (carried > 0), 9 + carried)
+    with closing(BatchStore(directory / REPLICA, Durability.PROCESS)) as store:
         assert [log.branches[0].head.seq + 1 for log in store.logs()] == [*([carried] if carried else []), 9]
 
 
@@ -193,7 +193,7 @@ def test_lone_device_without_its_replica_has_the_venue_document(tmp_path: Path, 
     if left is not None:
         (bar / REPLICA).write_bytes(left)
     if left:
-        set_replica_aside(bar, load_identity(bar).root)
+        quarantine_replica(bar, load_identity(bar).root)
 
     async def cap() -> int | None:
         async with open_device(bar) as device:
@@ -207,7 +207,7 @@ def test_replica_set_aside_keeps_its_log_with_it(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     bar.damage(REPLICA)
     (bar.directory / f"{REPLICA}-wal").write_bytes(b"its newest part")
-    aside = set_replica_aside(bar.directory, bar.root).path
+    aside = quarantine_replica(bar.directory, bar.root).path
     assert aside.with_name(f"{aside.name}-wal").read_bytes() == b"its newest part"
     assert not (bar.directory / f"{REPLICA}-wal").exists()
 
@@ -215,20 +215,20 @@ def test_replica_set_aside_keeps_its_log_with_it(tmp_path: Path) -> None:
 def test_whole_replica_and_a_missing_one_are_not_set_aside(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     before = (bar.directory / REPLICA).read_bytes()
-    with pytest.raises(NothingToSetAside, match="is whole"):
-        set_replica_aside(bar.directory, bar.root)
+    with pytest.raises(NothingToQuarantine, match="is whole"):
+        quarantine_replica(bar.directory, bar.root)
     assert (bar.directory / REPLICA).read_bytes() == before
     for path in bar.directory.glob(f"{REPLICA}*"):
         path.unlink()
-    with pytest.raises(NothingToSetAside, match="is not there"):
-        set_replica_aside(bar.directory, bar.root)
+    with pytest.raises(NothingToQuarantine, match="is not there"):
+        quarantine_replica(bar.directory, bar.root)
 
 
 async def test_replica_of_a_device_that_runs_is_not_set_aside(tmp_path: Path) -> None:
     bar = await trio.to_thread.run_sync(Bar, tmp_path)
     async with open_device(bar.directory):
         with pytest.raises(StoreInUse):
-            set_replica_aside(bar.directory, bar.root)
+            quarantine_replica(bar.directory, bar.root)
 
 
 def test_damaged_own_store_is_named_and_never_replaced(tmp_path: Path) -> None:
@@ -236,8 +236,8 @@ def test_damaged_own_store_is_named_and_never_replaced(tmp_path: Path) -> None:
     content = bar.damage(OWN)
     with pytest.raises(StoreDamaged, match=r"own\.db .*what this device sold.*nothing replaces it"):
         bar.start()
-    with pytest.raises(NothingToSetAside):
-        set_replica_aside(bar.directory, bar.root)
+    with pytest.raises(NothingToQuarantine):
+        quarantine_replica(bar.directory, bar.root)
     assert (bar.directory / OWN).read_bytes() == content
 
 
@@ -249,7 +249,7 @@ def test_own_store_that_is_gone_is_missed_and_not_made_anew(tmp_path: Path, left
             path.unlink()
     if left is not None:
         (bar.directory / OWN).write_bytes(left)
-    with pytest.raises(StoreGone, match=r"own\.db is gone or empty.*put the file back"):
+    with pytest.raises(StoreMissing, match=r"own\.db is gone or empty.*put the file back"):
         bar.start()
     assert not (bar.directory / OWN).exists() or (bar.directory / OWN).stat().st_size == 0
     (bar.directory / "own.db.made").unlink()
@@ -260,7 +260,7 @@ def test_power_cut_in_the_very_first_start_is_no_loss(tmp_path: Path) -> None:
     """own.db may be there and empty before anything was ever said; its mark is not."""
     bar = Venue().device("bar C", Role.READER).write_directory(tmp_path / "bar-c")
     (bar / OWN).touch()
-    store = open_own(bar / OWN)
+    store = open_own_store(bar / OWN)
     store.close()
     assert (bar / "own.db.made").exists()
 

@@ -1,6 +1,6 @@
 """A whole reader on a simulated disk: the journal's taps, both stores, and every start from what a power cut left.
 
-Nothing is stepped around here: `open_device`, `OwnJournal` and their threads run as they do at a bar.
+Nothing is stepped around here: `open_device`, `DeviceJournal` and their threads run as they do at a bar.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import Device, open_device
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from reader.orders.intent import Intent, IntentDraft, OpenIntent
-from reader.program.journal import OwnJournal, open_journal
-from reader.tap.checkout import aborting, committing, forgetting, opening
-from tests.factory import NO_DOCUMENT, LogWriter, Venue, VenueDevice, Wristband
+from reader.program.journal import DeviceJournal, open_journal
+from reader.tap.checkout import abort_transaction, commit_transaction, drop_intent_transaction, intent_transaction
+from tests.factory import NO_DOCUMENT, EnrolledDevice, LogWriter, Venue, Wristband
 
 CUTS_APART = 9
 
@@ -39,7 +39,7 @@ class Bar:
     """One reader, what it told people, and what its peers have seen of it."""
 
     vfs: DiskVfs
-    device: VenueDevice
+    device: EnrolledDevice
     directory: Path
     band: Wristband
     lives: int = 0
@@ -65,22 +65,22 @@ class Bar:
             for number in range(3 if sells else 0):
                 await self._sell(journal, device, self._intent(number))
 
-    async def _sell(self, journal: OwnJournal, device: Device, intent: Intent) -> None:
+    async def _sell(self, journal: DeviceJournal, device: Device, intent: Intent) -> None:
         opened = OpenIntent(intent, committed=False)
-        journal.keep(opening(opened))
+        journal.commit(intent_transaction(opened))
         if intent.amount_minor == 102:
-            journal.keep(aborting(intent))
+            journal.commit(abort_transaction(intent))
         else:
-            journal.keep(committing(opened, 1))
+            journal.commit(commit_transaction(opened, 1))
             self.greens.add(intent.tap_id)
-            journal.keep(forgetting(intent.tap_id))
+            journal.commit(drop_intent_transaction(intent.tap_id))
         await device.append(Lane.TELEMETRY, Kind.DEVICE, bytes(500))
         await self._show(device)
 
     async def _compare(self, device: Device) -> None:
         await self._show(device)
         assert self.greens <= self.taps(), "a green light whose sale is not on the disk"
-        assert not device.node.contested_from, "an honest device accuses itself"
+        assert not device.node.untrusted_from, "an honest device accuses itself"
 
     async def _show(self, device: Device) -> None:
         """A peer takes everything that this device would send it now."""
@@ -101,7 +101,7 @@ class Bar:
         band.tap(LogWriter(self.device, number=99), Operation.SALE, amount, tap_id=tap_id)
         record = decode_record(band.sealed[:RECORD_BYTES])
         draft = IntentDraft(tap_id, band.card, Operation.SALE, amount, self.band.sealed, record, 1, NO_DOCUMENT)
-        return draft.sealed_as(band.sealed)
+        return draft.to_intent(band.sealed)
 
 
 @pytest.mark.proves("S1.17")

@@ -9,7 +9,7 @@ import apsw
 import pytest
 
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation
-from mesh.testing.medium import FLASH_SECTOR_BYTES, SECTOR_BYTES, Medium, Resized, Written
+from mesh.testing.medium import FLASH_SECTOR_BYTES, SECTOR_BYTES, FileResize, FileWrite, Medium
 
 OLD, NEW = b"o" * 3 * FLASH_SECTOR_BYTES, b"n" * 3 * FLASH_SECTOR_BYTES
 
@@ -21,8 +21,8 @@ def outcomes(fate: Fate, *, seeds: int = 200) -> list[bytes]:
         medium = Medium({"/file": OLD})
         inode = medium.names["/file"]
         half = len(NEW) // 2
-        inode.change(Written(0, NEW[:half]))
-        inode.change(Written(half, NEW[half:]))
+        inode.change(FileWrite(0, NEW[:half]))
+        inode.change(FileWrite(half, NEW[half:]))
         found.append(medium.after_power_cut(fate, random.Random(seed))["/file"])
     return found
 
@@ -53,7 +53,7 @@ def test_torn_keeps_or_drops_each_small_sector_whole() -> None:
 
 def test_flash_may_turn_a_whole_sector_into_garbage_and_what_was_synced_in_it_with_it() -> None:
     medium = Medium({"/file": OLD})
-    medium.names["/file"].change(Written(FLASH_SECTOR_BYTES + 7, b"tiny"))
+    medium.names["/file"].change(FileWrite(FLASH_SECTOR_BYTES + 7, b"tiny"))
     found = {medium.after_power_cut(Fate.FLASH, random.Random(seed))["/file"] for seed in range(50)}
     assert {content[:FLASH_SECTOR_BYTES] for content in found} == {OLD[:FLASH_SECTOR_BYTES]}
     hit = {content[FLASH_SECTOR_BYTES : 2 * FLASH_SECTOR_BYTES] for content in found}
@@ -64,7 +64,7 @@ def test_flash_may_turn_a_whole_sector_into_garbage_and_what_was_synced_in_it_wi
 
 def test_directory_forgets_what_was_not_synced_in_it() -> None:
     medium = Medium({"/old": b"1"})
-    medium.create("/new").change(Written(0, b"2"))
+    medium.create("/new").change(FileWrite(0, b"2"))
     medium.names["/new"].sync()
     medium.delete("/old")
     assert medium.after_power_cut(Fate.DROPPED, random.Random(0)) == {"/old": b"1"}
@@ -74,7 +74,7 @@ def test_directory_forgets_what_was_not_synced_in_it() -> None:
 
 def test_truncation_that_was_not_synced_may_come_undone() -> None:
     medium = Medium({"/file": b"content"})
-    medium.names["/file"].change(Resized(0))
+    medium.names["/file"].change(FileResize(0))
     assert medium.at_rest() == {"/file": b""}
     assert medium.after_power_cut(Fate.DROPPED, random.Random(0)) == {"/file": b"content"}
 

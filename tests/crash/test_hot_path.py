@@ -13,13 +13,13 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.core.kinds import Operation as Money
-from mesh.core.offline_limits import StatedLimits
+from mesh.core.offline_limits import ConfiguredLimits
 from mesh.testing.disk import DiskVfs, Operation
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.timing import Chip
 from reader.program.app import identity_of
 from reader.program.warm_up import warm
-from reader.tap.commands import Ring
+from reader.tap.commands import NewOrder
 from reader.tap.events import Green
 from reader.tap.venue_views import VenueViews
 from tests.crash.bar_lives import CARD_ID_KEY, EVENT, Bar, Life, before_doors
@@ -49,7 +49,7 @@ def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
         # The first opens this start's log, as a reader that warms up does before doors.
         history: Sums[Operation] = Sums()
         for amount in (100, 200):
-            await life.types(Ring(Money.SALE, amount))
+            await life.types(NewOrder(Money.SALE, amount))
             asked.clear()
             before = bar.disk.operations
             assert isinstance(await life.holds(evening.band), Green)
@@ -68,12 +68,12 @@ def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
 def test_reader_whose_limits_let_nobody_pay_offline_says_so_before_doors(vfs: DiskVfs, tmp_path: Path) -> None:
     """The first dry tap asks for a check, so there is no green one to say the time of."""
     bar = Bar(vfs, tmp_path)
-    nobody = StatedLimits(offline_taps_max=0)
+    nobody = ConfiguredLimits(offline_taps_max=0)
 
     async def opens(life: Life) -> None:
         control = await life.device.open_lane(Lane.CONTROL)
-        fields = DocumentFields("Test venue", "EUR", 2, ("north",), 5_000, EVENT, CARD_ID_KEY, nobody)
-        await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, first_document(control, fields))
+        fields = ConfigFields("Test venue", "EUR", 2, ("north",), 5_000, EVENT, CARD_ID_KEY, nobody)
+        await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(control, fields))
         venue = VenueViews(life.device.views, lambda log_id: log_id.hex())
         warmth = await warm(life.device, venue, identity_of(life.device), None)
         assert warmth.obstacle is not None and "without the settlement service" in warmth.obstacle

@@ -9,7 +9,7 @@ import apsw
 import pytest
 
 from mesh.errors import StorageError
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import SCHEMA_VERSION, StoreDamaged
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation
 
@@ -21,7 +21,7 @@ def test_disk_that_refuses_to_open_a_store_is_not_called_damage_and_lets_go_of_t
     vfs: DiskVfs, tmp_path: Path, error: Error
 ) -> None:
     whole = vfs.insert(Disk())
-    RunStore(tmp_path / "own.db", Durability.POWER_CUT, vfs=vfs.name).close()
+    BatchStore(tmp_path / "own.db", Durability.POWER_CUT, vfs=vfs.name).close()
     for at in range(1, whole.operations + 1):
         disk = vfs.insert(Disk(failure=Failure(at, error)))
         refused = refusal_to_open(vfs, tmp_path / "own.db")
@@ -32,7 +32,7 @@ def test_disk_that_refuses_to_open_a_store_is_not_called_damage_and_lets_go_of_t
 
 def refusal_to_open(vfs: DiskVfs, path: Path) -> StorageError | None:
     try:
-        RunStore(path, Durability.POWER_CUT, vfs=vfs.name).close()
+        BatchStore(path, Durability.POWER_CUT, vfs=vfs.name).close()
     except StorageError as refused:
         return refused
     return None
@@ -40,7 +40,7 @@ def refusal_to_open(vfs: DiskVfs, path: Path) -> StorageError | None:
 
 def test_store_of_a_newer_version_that_was_killed_keeps_every_byte_of_both_files(tmp_path: Path) -> None:
     running, found = tmp_path / "running.db", tmp_path / "own.db"
-    store = RunStore(running, Durability.POWER_CUT)
+    store = BatchStore(running, Durability.POWER_CUT)
     store._db.execute(f"PRAGMA user_version={SCHEMA_VERSION + 1}")
     files = {found: running, Path(f"{found}-wal"): Path(f"{running}-wal")}
     for copy, original in files.items():
@@ -48,7 +48,7 @@ def test_store_of_a_newer_version_that_was_killed_keeps_every_byte_of_both_files
     before = {copy: copy.read_bytes() for copy in files}
     store.close()
     with pytest.raises(StoreDamaged, match="has version 2, this program reads 1; left as it is"):
-        RunStore(found, Durability.POWER_CUT)
+        BatchStore(found, Durability.POWER_CUT)
     assert {copy: copy.read_bytes() for copy in files} == before
     assert all(before.values())
 
@@ -59,16 +59,16 @@ def test_store_of_a_newer_version_that_was_killed_keeps_every_byte_of_both_files
 def killed_by_a_failed_commit(vfs: DiskVfs, path: Path) -> Disk:
     """A machine on which a process died because the sync of a commit failed: the cache still shows what it wrote."""
     counting = vfs.insert(Disk())
-    put_evidence(RunStore(path, Durability.POWER_CUT, vfs=vfs.name))
+    put_evidence(BatchStore(path, Durability.POWER_CUT, vfs=vfs.name))
     last_sync = max(number for number, done in enumerate(counting.history, 1) if done is Operation.SYNC)
     disk = vfs.insert(Disk(seed=3, failure=Failure(last_sync, Error.EIO, lasts=True)))
-    store = RunStore(path, Durability.POWER_CUT, vfs=vfs.name)
+    store = BatchStore(path, Durability.POWER_CUT, vfs=vfs.name)
     with pytest.raises(StorageError, match=r"simulated EIO at operation \d+ \(sync\)"):
         put_evidence(store)
     return disk
 
 
-def put_evidence(store: RunStore) -> None:
+def put_evidence(store: BatchStore) -> None:
     """What a device does whenever it sees the double spend, also for the second time."""
     try:
         with store.transaction():
@@ -81,7 +81,7 @@ def put_evidence(store: RunStore) -> None:
 def evidence_after_power_cut(vfs: DiskVfs, path: Path, disk: Disk) -> list[tuple[bytes, bytes]]:
     disk.cut_power()
     vfs.insert(Disk(disk.after_power_cut(Fate.DROPPED)))
-    store = RunStore(path, Durability.POWER_CUT, vfs=vfs.name)
+    store = BatchStore(path, Durability.POWER_CUT, vfs=vfs.name)
     found = store.evidence()
     store.close()
     return found
@@ -92,7 +92,7 @@ def test_retry_after_a_failed_commit_is_durable_because_opening_wrote_everything
 ) -> None:
     path = tmp_path / "own.db"
     again = vfs.insert(Disk(killed_by_a_failed_commit(vfs, path).medium))
-    store = RunStore(path, Durability.POWER_CUT, vfs=vfs.name)
+    store = BatchStore(path, Durability.POWER_CUT, vfs=vfs.name)
     assert store.evidence() == [(b"digest", CASE)], "the cache shows what never reached the medium"
     put_evidence(store)
     assert evidence_after_power_cut(vfs, path, again) == [(b"digest", CASE)]

@@ -14,9 +14,15 @@ from typing import Final
 import pytest
 
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from mesh.testing.shell.checkout import Band
-from mesh.testing.shell.split_payments import CardReader, InParts, Place, Staff, Way
-from mesh.views.register.voucher_number import make_number
+from mesh.testing.shell.checkout import EmulatedWristband
+from mesh.testing.shell.split_payments import (
+    InstantCardTerminal,
+    RunningCheckout,
+    ScriptedOrder,
+    ScriptedPayment,
+    SimCashier,
+)
+from mesh.views.register.voucher_number import make_voucher_number
 from reader.chips.timing import Chip
 from reader.tap.events import PayCard, PayCash, PayVoucher, Screen
 from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, Evening, Life, before_doors
@@ -24,14 +30,14 @@ from tests.crash.bar_lives import CARD_ID_KEY, CARD_MAC_KEY, START_MINOR, Bar, E
 AMOUNT_MINOR: Final = 1000
 PART_MINOR: Final = 300
 FATES: Final = tuple(Fate)
-VOUCHER: Final = make_number(CARD_MAC_KEY, 200, 7)
+VOUCHER: Final = make_voucher_number(CARD_MAC_KEY, 200, 7)
 
 
 @dataclass(frozen=True)
 class Kind:
     """How the three parts follow each other."""
 
-    ways: Callable[[Band], Sequence[Way]]
+    ways: Callable[[EmulatedWristband], Sequence[ScriptedPayment]]
     by_band_minor: int
     in_cash_minor: int
     goes_back: bool = False
@@ -60,13 +66,13 @@ class Story:
 
     def __init__(self, bar: Bar, evening: Evening, kind: Kind) -> None:
         self.bar, self.evening, self.kind = bar, evening, kind
-        self.band = Band("the wristband", evening.band.image)
-        self.staff = Staff(CARD_ID_KEY, cards=CardReader(says=lambda: not kind.is_silent))
-        self.staff.till.cash_minor = START_MINOR  # For what is on the wristband.
+        self.band = EmulatedWristband("the wristband", evening.band.image)
+        self.staff = SimCashier(CARD_ID_KEY, card_terminal=InstantCardTerminal(responds=lambda: not kind.is_silent))
+        self.staff.drawer.cash_minor = START_MINOR  # For what is on the wristband.
         ways = kind.ways(self.band)
-        self.todo = [InParts(AMOUNT_MINOR, ways, PART_MINOR)]
+        self.todo = [ScriptedOrder(AMOUNT_MINOR, ways, PART_MINOR)]
         if kind.goes_back:
-            self.todo.append(InParts(AMOUNT_MINOR, ways, PART_MINOR, is_back=True))
+            self.todo.append(ScriptedOrder(AMOUNT_MINOR, ways, PART_MINOR, is_void=True))
         self.life: Life | None = None
         bar.screens.clear()
 
@@ -76,11 +82,11 @@ class Story:
 
     async def staff_goes_on(self, life: Life) -> None:
         self.life = life
-        place = Place(life.terminal, life.counter, life.commands.send_nowait)
+        place = RunningCheckout(life.terminal, life.counter, life.commands.send_nowait)
         for order in self.todo:
             if not order.is_over or order is self.todo[-1]:
-                assert await order.see_through(place, self.staff, self.screens), "it comes to an end"
-        self.books = await self.staff.disagrees(life.device)
+                assert await order.complete(place, self.staff, self.screens), "it comes to an end"
+        self.books = await self.staff.reconcile(life.device)
         (account,) = [life.device.cards.account(card) for card in life.device.cards.cards()]
         self.balance = account.balance_minor
 
@@ -103,8 +109,8 @@ class Story:
         assert self.books == [], "drawer, card terminal, receipts and log agree"
         assert self.balance == START_MINOR - by_band_minor, "the wristband paid its part once"
         assert all(order.is_over for order in self.todo), "the order is not lost"
-        assert self.staff.asked_for_minor == self.kind.in_cash_minor, "nobody is asked for cash twice"
-        assert self.staff.till.on_counter_minor == 0, "what a guest put down counts"
+        assert self.staff.cash_requested_minor == self.kind.in_cash_minor, "nobody is asked for cash twice"
+        assert self.staff.drawer.on_counter_minor == 0, "what a guest put down counts"
         return operations
 
 

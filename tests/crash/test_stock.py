@@ -9,14 +9,14 @@ import pytest
 
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock import Wanted
+from gateway.settlement.stock import ShopOrderRequest
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from tests.factory import Venue
 from tests.stocked import Office, Register, offered
 
 VENUE = Venue("Stock")
-ORDERS = [Wanted(f"web-{number}", "Bar A", "Beer", 2) for number in range(3)]
+ORDERS = [ShopOrderRequest(f"web-{number}", "Bar A", "Beer", 2) for number in range(3)]
 
 
 def work(ledger: SqliteLedger, answers: list[OrderRow]) -> None:

@@ -10,13 +10,13 @@ import trio
 
 from mesh.core.kinds import Operation
 from mesh.testing.disk import Disk, DiskVfs
-from mesh.testing.shell.checkout import Band, Pull
+from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
-from reader.program.disk_check import FREE_BYTES_MIN, LOOK_S
-from reader.tap.commands import Ring
+from reader.program.disk_check import FREE_BYTES_MIN, POLL_INTERVAL_S
+from reader.tap.commands import NewOrder
 from reader.tap.events import Green, Red
-from reader.wristbands.authorisation import Decline
+from reader.wristbands.authorisation import DeclineReason
 from tests.crash.bar_lives import START_MINOR, Bar, Evening, Life, before_doors
 
 WELL_S: Final = (0.001, 0.012)
@@ -36,18 +36,18 @@ def evening(bar: Bar) -> Evening:
     return made
 
 
-async def refused(life: Life, band: Band) -> str:
+async def refused(life: Life, band: EmulatedWristband) -> str:
     """Ring an order up, hold the wristband, and return what staff reads; nothing may have happened to the wristband."""
     before = band.image
-    await life.types(Ring(Operation.SALE, SALE_MINOR))
+    await life.types(NewOrder(Operation.SALE, SALE_MINOR))
     screen = await life.holds(band)
-    assert isinstance(screen, Red) and screen.refusal.reason is Decline.CANNOT_SAVE
+    assert isinstance(screen, Red) and screen.refusal.reason is DeclineReason.CANNOT_SAVE
     assert band.image == before
     return screen.refusal.staff
 
 
-async def sold(life: Life, band: Band) -> None:
-    await life.types(Ring(Operation.SALE, SALE_MINOR))
+async def sold(life: Life, band: EmulatedWristband) -> None:
+    await life.types(NewOrder(Operation.SALE, SALE_MINOR))
     assert isinstance(await life.holds(band), Green)
 
 
@@ -56,11 +56,11 @@ def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening
     async def night(life: Life) -> None:
         await sold(life, evening.band)
         bar.machine.free_bytes = FREE_BYTES_MIN - 1
-        await trio.sleep(2 * LOOK_S)
+        await trio.sleep(2 * POLL_INTERVAL_S)
         said = await refused(life, evening.band)
         assert "storage is full" in said and "Nothing was charged" in said and "another reader" in said
         bar.machine.free_bytes = FREE_BYTES_MIN
-        await trio.sleep(2 * LOOK_S)
+        await trio.sleep(2 * POLL_INTERVAL_S)
         await sold(life, evening.band)
 
     assert bar.live(night)
@@ -68,10 +68,10 @@ def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening
 
 def test_tap_that_was_under_way_is_finished_on_full_storage(bar: Bar, evening: Evening) -> None:
     async def night(life: Life) -> None:
-        await life.types(Ring(Operation.SALE, SALE_MINOR))
-        await life.holds(evening.band, Pull.WRITING, after_bytes=60)
+        await life.types(NewOrder(Operation.SALE, SALE_MINOR))
+        await life.holds(evening.band, TearPoint.WRITING, after_bytes=60)
         bar.machine.free_bytes = 0
-        await trio.sleep(2 * LOOK_S)
+        await trio.sleep(2 * POLL_INTERVAL_S)
         assert isinstance(await life.holds(evening.band), Green)
 
     assert bar.live(night)
@@ -85,7 +85,7 @@ def test_storage_that_takes_half_a_second_takes_no_order_until_it_is_quick_again
         said = await refused(life, evening.band)
         assert "too slow" in said and "Nothing was charged" in said and "another reader" in said
         bar.machine.sync_s = WELL_S
-        await trio.sleep(3 * LOOK_S)
+        await trio.sleep(3 * POLL_INTERVAL_S)
         await sold(life, evening.band)
 
     assert bar.live(night)
@@ -95,7 +95,7 @@ def test_storage_that_is_slow_from_the_start_takes_no_first_order(bar: Bar, even
     bar.machine.sync_s = SLOW_S
 
     async def night(life: Life) -> None:
-        await trio.sleep(2 * LOOK_S)
+        await trio.sleep(2 * POLL_INTERVAL_S)
         await refused(life, evening.band)
 
     assert bar.live(night)
@@ -115,13 +115,13 @@ def test_more_open_taps_than_a_reader_can_mean_refuse_the_next_order_and_end_no_
     bar: Bar, evening: Evening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("reader.tap.machine.OPEN_INTENTS_MAX", 1)
-    other = Band("another guest's", blank_image(b"serial 2"))
+    other = EmulatedWristband("another guest's", blank_image(b"serial 2"))
 
     async def night(life: Life) -> None:
-        await life.types(Ring(Operation.TOP_UP, START_MINOR))
+        await life.types(NewOrder(Operation.TOP_UP, START_MINOR))
         assert isinstance(await life.holds(other), Green)
-        await life.types(Ring(Operation.SALE, SALE_MINOR))
-        await life.holds(evening.band, Pull.WRITING, after_bytes=60)
+        await life.types(NewOrder(Operation.SALE, SALE_MINOR))
+        await life.holds(evening.band, TearPoint.WRITING, after_bytes=60)
         assert "unresolved" in await refused(life, other)
         await sold(life, evening.band)  # which ends the tap that was open
         await sold(life, other)

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.core.offline_limits import USUAL_VELOCITY_TAPS
+from mesh.core.offline_limits import DEFAULT_VELOCITY_TAPS
 from mesh.entries.latency_body import Measure
 from mesh.testing.disk import DiskVfs
-from mesh.testing.shell.checkout import Pull
+from mesh.testing.shell.checkout import TearPoint
 from reader.chips.timing import Chip
-from reader.tap.commands import Ring
-from reader.tap.events import Amber, Green, Notice
-from reader.tap.latency_recorder import Recorder
+from reader.tap.commands import NewOrder
+from reader.tap.events import Amber, Green, TapNotice
+from reader.tap.latency_recorder import LatencyRecorder
 from tests.crash.bar_lives import Bar, Life, before_doors
 
 WAIT_US = 2_000
@@ -29,9 +29,9 @@ def test_a_torn_tap_is_told_as_unfinished_with_the_stages_it_reached(vfs: DiskVf
     evening = before_doors(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:
-        await life.types(Ring(Operation.SALE, 100))
-        torn = await life.holds(evening.band, Pull.WRITING, after_bytes=7)
-        assert isinstance(torn, Amber) and torn.notice is Notice.HOLD_AGAIN
+        await life.types(NewOrder(Operation.SALE, 100))
+        torn = await life.holds(evening.band, TearPoint.WRITING, after_bytes=7)
+        assert isinstance(torn, Amber) and torn.notice is TapNotice.HOLD_AGAIN
         assert isinstance(await life.holds(evening.band), Green)
         first, second = life.terminal.recorder.take()
         assert first.tap_id == second.tap_id == torn.tap_id
@@ -48,13 +48,13 @@ def test_a_tap_that_waits_for_the_settlement_service_is_told_as_unfinished(vfs: 
     evening = before_doors(bar, Chip.ISO_DEP)
 
     async def sells(life: Life) -> None:
-        for _ in range(USUAL_VELOCITY_TAPS):
-            await life.types(Ring(Operation.SALE, 1))
+        for _ in range(DEFAULT_VELOCITY_TAPS):
+            await life.types(NewOrder(Operation.SALE, 1))
             assert isinstance(await life.holds(evening.band), Green)
         life.terminal.recorder.take()
-        await life.types(Ring(Operation.SALE, 1))
+        await life.types(NewOrder(Operation.SALE, 1))
         asked = await life.holds(evening.band)
-        assert isinstance(asked, Amber) and asked.notice is Notice.CHECK_NEEDED
+        assert isinstance(asked, Amber) and asked.notice is TapNotice.CHECK_NEEDED
         (tap,) = life.terminal.recorder.take()
         assert {Measure.VERIFY, Measure.RISK, Measure.UNFINISHED} < tap.durations_us.keys()
         assert not {Measure.DISK, Measure.TOTAL, Measure.REFUSED} & tap.durations_us.keys()
@@ -73,8 +73,8 @@ def test_a_tap_tells_how_long_it_waited_until_others_entries_were_taken_in(vfs: 
             clock_us[0] += WAIT_US
 
     async def sells(life: Life) -> None:
-        await life.types(Ring(Operation.SALE, 100))
-        life.terminal.recorder = Recorder(lambda: clock_us[0])
+        await life.types(NewOrder(Operation.SALE, 100))
+        life.terminal.recorder = LatencyRecorder(lambda: clock_us[0])
         life.device.views.changing = HeldByOthers()
         assert isinstance(await life.holds(evening.band), Green)
         (tap,) = life.terminal.recorder.take()

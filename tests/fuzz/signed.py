@@ -11,7 +11,7 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from mesh.core.acknowledgement import verify_receipt
+from mesh.core.acknowledgement import verify_acknowledgement
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.codec import NotCanonical, decode_array, encode
 from mesh.core.enrolment import make_request, parse_request
@@ -22,13 +22,13 @@ from mesh.core.signing import Domain
 from mesh.entries.automerge_change import HASH_BYTES, parse_change
 from mesh.entries.table import body_fields
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.tap_validation import CountedTap, author_of, read_tap
-from mesh.entries.wristband_record import RECORD_BYTES, SEALED_BYTES, key_id
-from mesh.views.config.automerge_document import DocumentFields, Edit, first_document, make_change
-from mesh.views.config.document import VenueDocumentView
-from mesh.views.wristbands.evidence import check_case
-from reader.card import Blank, Shown, is_child, read_card
-from tests.factory import VenueDevice, seal
+from mesh.entries.tap_validation import ValidTap, author_of, read_tap
+from mesh.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, key_id
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.views.config.document import VenueConfigView
+from mesh.views.wristbands.evidence import verify_proof
+from reader.card import BlankWristband, ValidWristband, is_child, read_card
+from tests.factory import EnrolledDevice, seal
 from tests.fuzz.targets import RECEIPT, WORLD, A, B, Target
 from tests.vectors.make import BAR_A, BAR_B, SETTLEMENT, TILL, VENUE, payload_of, resigned
 
@@ -37,9 +37,9 @@ _AUTHOR: Final = author_of(BAR_A.certificate)
 _ED25519: Final = bytes.fromhex("300506032b6570")
 _MAGIC: Final = bytes.fromhex("856f4a83")
 _MANAGERS_LOG: Final = b"M" * 16
-_FIELDS: Final = DocumentFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
-_FIRST: Final = first_document(_MANAGERS_LOG, _FIELDS)
-_SECOND: Final = make_change([_FIRST], b"N" * 16, Edit(name="Lakeside"))
+_FIELDS: Final = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+_FIRST: Final = make_initial_change(_MANAGERS_LOG, _FIELDS)
+_SECOND: Final = make_change([_FIRST], b"N" * 16, ConfigEdit(name="Lakeside"))
 
 
 def _der(tag: int, content: bytes) -> bytes:
@@ -91,17 +91,17 @@ def reread_fork(data: bytes) -> bytes:
 def reread_case(data: bytes) -> bytes:
     """Two payloads, one signed by each bar."""
     payloads = _payloads(data)
-    devices: tuple[tuple[bytes, VenueDevice], ...] = ((A[0], BAR_A), (B[0], BAR_B))
+    devices: tuple[tuple[bytes, EnrolledDevice], ...] = ((A[0], BAR_A), (B[0], BAR_B))
     pairs = [(genesis, resigned(bar, payload)) for (genesis, bar), payload in zip(devices, payloads, strict=True)]
     pairs.sort(key=lambda pair: entry_id(pair[1]))
-    case = check_case(encode([1, VENUE.root.der, [list(pair) for pair in pairs]]), VENUE.root)
+    case = verify_proof(encode([1, VENUE.root.der, [list(pair) for pair in pairs]]), VENUE.root)
     assert len({tap.tap.fact.written for tap in case.taps}) == 2
     assert {tap.tap.fact.consumed for tap in case.taps} == {case.consumed}
     return encode(list(payloads))
 
 
 def reread_receipt(data: bytes) -> bytes:
-    signed = verify_receipt(data + SETTLEMENT.sign(Domain.RECEIPT, data), VENUE.root)
+    signed = verify_acknowledgement(data + SETTLEMENT.sign(Domain.RECEIPT, data), VENUE.root)
     assert signed.signer == SETTLEMENT.certificate
     return signed.data[:-SIGNATURE_BYTES]
 
@@ -126,8 +126,8 @@ def reread_slots(data: bytes) -> bytes:
     """Two slots as a chip answers them; the first byte says which of them get the seal of an enrolled reader."""
     if not data:
         raise NotCanonical("no slots")
-    middle = 1 + SEALED_BYTES
-    slots = [data[1:middle], data[middle : middle + SEALED_BYTES]]
+    middle = 1 + SIGNED_RECORD_BYTES
+    slots = [data[1:middle], data[middle : middle + SIGNED_RECORD_BYTES]]
     for index, device in ((0, BAR_A), (1, TILL)):
         if data[0] >> index & 1 and len(slots[index]) >= RECORD_BYTES:
             record = slots[index][:RECORD_BYTES]
@@ -135,10 +135,10 @@ def reread_slots(data: bytes) -> bytes:
     known = {key_id(device.public_key): [device.public_key] for device in (BAR_A, TILL)}
     view = read_card((slots[0], slots[1]), lambda reader: known.get(reader, ()))
     match view:
-        case Shown(shown, sealed, idle, previous):
+        case ValidWristband(shown, sealed, idle, previous):
             assert sealed == slots[1 - idle] and shown.encode() == sealed[:RECORD_BYTES]
             assert previous is None or is_child(shown, previous)
-        case Blank(idle):
+        case BlankWristband(idle):
             assert idle in {0, 1} and not (any(slots[0]) and any(slots[1]))
         case _:
             pass
@@ -148,7 +148,7 @@ def reread_slots(data: bytes) -> bytes:
 def reread_counted(data: bytes) -> bytes:
     """A tap's body under every rule: it counts, or there is a reason; and what counts is a well-formed body."""
     read = read_tap(data, _AUTHOR, entry_id=bytes(32), log=0, seq=1)
-    if isinstance(read, CountedTap):
+    if isinstance(read, ValidTap):
         assert decode_tap(data).encode() == data
         assert read.fact.author == key_id(BAR_A.public_key)
     return data
@@ -181,7 +181,7 @@ def reread_change(data: bytes) -> bytes:
 
 def reread_document(data: bytes) -> bytes:
     """A change of a manager whose log id is whatever actor the change names, beside a document that is in order."""
-    view = VenueDocumentView()
+    view = VenueConfigView()
     view.fold(_MANAGERS_LOG, 1, b"first", {Role.MANAGER}, _FIRST)
     raw = change_of(data)
     change = parse_change(raw)
@@ -205,11 +205,11 @@ SIGNED: Final = {
     "card slots": Target(
         reread_slots,
         (
-            b"\x00" + bytes(2 * SEALED_BYTES),
-            b"\x03" + WORLD.band.sealed + bytes(SEALED_BYTES),
+            b"\x00" + bytes(2 * SIGNED_RECORD_BYTES),
+            b"\x03" + WORLD.band.sealed + bytes(SIGNED_RECORD_BYTES),
             b"\x02" + WORLD.band.sealed + seal(TILL, WORLD.band._next(WORLD.band.record, TILL, 1, 5)),  # type: ignore[arg-type]
         ),
-        bytes_max=1 + 2 * SEALED_BYTES + 8,
+        bytes_max=1 + 2 * SIGNED_RECORD_BYTES + 8,
     ),
     "counted tap": Target(reread_counted, (decode_entry(A[1]).body,), bytes_max=512),
     "shown body": Target(

@@ -10,32 +10,16 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesh.core.chain import check_run, encode_run
+from mesh.core.chain import encode_batch, validate_batch
 from mesh.core.codec import encode
 from mesh.core.entry import Position, entry_id
 from mesh.errors import PeerError
 from mesh.limits import BRANCHES_PER_LOG_MAX, FRAME_BYTES_MAX, HELLO_FRAME_BYTES_MAX
-from mesh.replication.events import (
-    Accepted,
-    Attached,
-    Close,
-    Compared,
-    Contested,
-    Effect,
-    Event,
-    LinkDown,
-    LinkUp,
-    Located,
-    OwnAppended,
-    ReadBack,
-    Received,
-    Relabel,
-    Serve,
-    Tick,
-)
-from mesh.replication.frontier import Island, LogSummary
+from mesh.replication import events
+from mesh.replication.frontier import DetachedSegment, LogSummary
 from mesh.replication.messages import (
     Announce,
+    BatchMessage,
     Buckets,
     Bye,
     Digest,
@@ -43,13 +27,12 @@ from mesh.replication.messages import (
     Hello,
     Message,
     Missing,
-    Plan,
-    RunMessage,
+    TransferPlan,
     Want,
     encode_message,
 )
 from mesh.replication.node import Node
-from mesh.replication.session import Session, State
+from mesh.replication.session import Session, SessionState
 from tests.factory import LogWriter
 from tests.fuzz.targets import WORLD, Target
 from tests.harness import MemoryStore
@@ -71,10 +54,10 @@ class _Heard:
 def _listen(stream: bytes, sizes: bytes) -> _Heard:
     """Feed a session chunk by chunk, `sizes` over and over; stop at an error or a bye, as a link does."""
     session, heard, at, turn = Session(VENUE.root.venue_id), _Heard(), 0, 0
-    while at < len(stream) and session.state is not State.CLOSED:
+    while at < len(stream) and session.state is not SessionState.CLOSED:
         size = sizes[turn % len(sizes)] + 1
         wanted = session.wanted_bytes
-        expecting_hello = session.state is State.EXPECT_HELLO
+        expecting_hello = session.state is SessionState.EXPECT_HELLO
         chunk = stream[at : at + size]
         at, turn = at + size, turn + 1
         try:
@@ -145,36 +128,36 @@ class _Theatre:
     def __init__(self) -> None:
         self.node = Node(COURIER.certificate, VENUE.root, "north")
         self.store = MemoryStore()
-        self.questions: deque[ReadBack] = deque()
-        self.wanted: deque[Serve] = deque()
+        self.questions: deque[events.ReadBack] = deque()
+        self.wanted: deque[events.Serve] = deque()
         self.links: dict[int, int] = {}
         self.opened = 0
         self.now = 0.0
         self.own_entries = 0
 
-    def post(self, event: Event) -> None:
+    def post(self, event: events.Event) -> None:
         for effect in self.node.handle(event, self.now):
             self._carry_out(effect)
-        offers = sum(len(wanted.offers) for wanted in self.node._wants._logs.values())
-        known = len(self.node._wants._logs)
+        offers = sum(len(wanted.offers) for wanted in self.node._fetches._logs.values())
+        known = len(self.node._fetches._logs)
         assert offers <= known * BRANCHES_PER_LOG_MAX * max(1, len(self.links))
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _carry_out(self, effect: events.Effect) -> None:
         match effect:
-            case Accepted(run=run):
+            case events.Accepted(run=run):
                 assert set(run.entries) <= _SIGNED or run.log_id == _OWN.log_id, "an entry that nobody signed"
                 self.store.add(effect)
-            case Relabel(log_id, branch, into):
+            case events.Relabel(log_id, branch, into):
                 self.store.relabel(log_id, branch, into)
-            case Attached():
+            case events.Attached():
                 pass
-            case ReadBack():
+            case events.ReadBack():
                 self.questions.append(effect)
-            case Serve():
+            case events.Serve():
                 self.wanted.append(effect)
-            case Close(link):
+            case events.Close(link):
                 self.links.pop(link, None)
-            case Contested(log_id, seq):
+            case events.LogUntrusted(log_id, seq):
                 assert (log_id, seq) == (_FORKED, 3), "a log that did not fork is accused"
             case _:
                 pass
@@ -183,27 +166,27 @@ class _Theatre:
         if self.questions:
             question = self.questions.popleft()
             pieces = [self.store.read(question.log_id, piece) for piece in question.pieces]
-            self.post(Compared(question.token, pieces))
+            self.post(events.ReadBackDone(question.token, pieces))
 
     def locate(self, which: int) -> None:
         if self.wanted:
             effect = self.wanted.popleft()
             after = effect.locator[which % len(effect.locator)] if effect.locator else None
-            self.post(Located(effect.link, effect.log_id, effect.locator, after))
+            self.post(events.Located(effect.link, effect.log_id, effect.locator, after))
 
     def open(self, peer: int) -> None:
         if self.opened < _LINKS_MAX:
             self.opened += 1
             self.links[self.opened] = peer
-            self.post(LinkUp(self.opened, _PEERS[peer]))
-            self.post(Received(self.opened, _HELLO))
+            self.post(events.LinkUp(self.opened, _PEERS[peer]))
+            self.post(events.Received(self.opened, _HELLO))
 
     def append(self) -> None:
         if self.own_entries < len(_OWN.entries):
             entry = _OWN.entries[self.own_entries]
             self.own_entries += 1
-            run = check_run(_OWN.log_id, [entry])
-            self.post(OwnAppended(run))
+            run = validate_batch(_OWN.log_id, [entry])
+            self.post(events.OwnAppended(run))
 
 
 def _position(script: _Script, log: LogWriter) -> Position:
@@ -225,7 +208,7 @@ def _run(script: _Script) -> Message:
     if damage & 0x80:
         at = script.byte() * 5 % len(entries[-1])
         entries = [*entries[:-1], entries[-1][:at] + bytes([entries[-1][at] ^ 1 << damage % 8]) + entries[-1][at + 1 :]]
-    return RunMessage(log.log_id, len(entries) + (damage & 0x7F == 1), encode_run(entries), hops=damage)
+    return BatchMessage(log.log_id, len(entries) + (damage & 0x7F == 1), encode_batch(entries), hops=damage)
 
 
 def _message(script: _Script) -> Message:
@@ -243,7 +226,7 @@ def _message(script: _Script) -> Message:
         case 5:
             log = _log(script)
             heads = tuple(_position(script, log) for _ in range(script.byte() % 3))
-            islands = tuple(Island(0, _position(script, log)) for _ in range(script.byte() % 3))
+            islands = tuple(DetachedSegment(0, _position(script, log)) for _ in range(script.byte() % 3))
             return FrontierPart((LogSummary(log.log_id, heads, islands),))
         case 6:
             return Digest(bytes([script.byte()]) * 32)
@@ -251,7 +234,7 @@ def _message(script: _Script) -> Message:
             return Buckets((bytes([script.byte()]) * 16,) * 64)
         case _:
             log = _log(script)
-            return Missing(log.log_id, _position(script, log)) if script.byte() % 2 else Plan(log.log_id, 3, 9)
+            return Missing(log.log_id, _position(script, log)) if script.byte() % 2 else TransferPlan(log.log_id, 3, 9)
 
 
 def reread_node(data: bytes) -> bytes:
@@ -262,10 +245,10 @@ def reread_node(data: bytes) -> bytes:
         match script.byte() % 10:
             case 0 | 1 | 2 | 3:
                 link = script.byte() % (stage.opened + 1)
-                stage.post(Received(link, encode_message(_message(script))))
+                stage.post(events.Received(link, encode_message(_message(script))))
             case 4:
                 stage.now += script.byte() / 32
-                stage.post(Tick())
+                stage.post(events.Tick())
             case 5:
                 stage.answer()
             case 6:
@@ -275,13 +258,13 @@ def reread_node(data: bytes) -> bytes:
             case 8:
                 link = script.byte() % (stage.opened + 1)
                 if stage.links.pop(link, None) is not None:
-                    stage.post(LinkDown(link))
+                    stage.post(events.LinkDown(link))
             case _:
                 if script.byte() % 2:
                     stage.append()
                 else:
                     body = encode([script.byte() % 11, script.take(script.byte() % 40)])
-                    stage.post(Received(script.byte() % 3, len(body).to_bytes(4, "big") + body))
+                    stage.post(events.Received(script.byte() % 3, len(body).to_bytes(4, "big") + body))
     while stage.questions:
         stage.answer()
     ids = {entry_id(entry) for entry in stage.store.everything()}

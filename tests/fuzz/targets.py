@@ -15,55 +15,62 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from gateway.settlement_api import (
-    HeadsAnswer,
+    BatchResult,
+    BatchStatus,
+    HeadsResponse,
     LogHeads,
-    OfferedRun,
-    Outcome,
-    OutcomeCode,
-    ReceiptsAnswer,
-    RunsAnswer,
+    OfferedBatch,
+    StatementPage,
     SuccessionRequest,
-    decode_answer,
+    UploadResponse,
     decode_heads,
-    decode_receipts,
-    decode_runs,
+    decode_statement_page,
     decode_succession_request,
-    encode_answer,
+    decode_upload,
+    decode_upload_response,
     encode_heads,
-    encode_receipts,
-    encode_runs,
+    encode_statement_page,
     encode_succession_request,
+    encode_upload,
+    encode_upload_response,
 )
-from mesh.core.acknowledgement import Receipt, decode_receipt, sign_receipt
+from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, sign_acknowledgement
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
-from mesh.core.chain import KnownHead, check_run, encode_genesis, encode_run, parse_genesis, split_run
+from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode, encode
-from mesh.core.enrolment import make_answer, make_request, make_starter, parse_answer, parse_request, parse_starter
+from mesh.core.enrolment import (
+    encode_bootstrap_bundle,
+    make_request,
+    make_response,
+    parse_bootstrap_bundle,
+    parse_request,
+    parse_response,
+)
 from mesh.core.entry import LOG_ID_BYTES, SIGNATURE_BYTES, Entry, Position, decode_entry, entry_id
 from mesh.core.fiscal_mark import Begun, FiscalState, decode_mark, sign_mark
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Operation, Role
 from mesh.core.offline_limits import Limit
 from mesh.core.online_check import (
-    CheckAnswer,
     CheckRequest,
-    Verdict,
-    decode_check_answer,
+    CheckResponse,
+    CheckVerdict,
     decode_check_request,
-    sign_check_answer,
+    decode_check_response,
+    sign_check_response,
 )
 from mesh.core.succession import sign_succession, verify_succession
-from mesh.entries.end import EndBody, Unfinished, decode_end
-from mesh.entries.reimbursement import BorneBody, decode_borne
-from mesh.entries.rules import NEWEST, decode_rules, encode_rules
-from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind, decode_sale, open_line
+from mesh.entries.end import EndBody, UnfinishedTap, decode_end
+from mesh.entries.reimbursement import ReimbursementBody, decode_reimbursement
+from mesh.entries.rules import RULES_LATEST, decode_rules, encode_rules
+from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender, decode_sale, open_amount_line
 from mesh.entries.stock import Delivery, decode_delivery
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.errors import PeerError
 from mesh.limits import FRAME_BYTES_MAX
 from mesh.replication.messages import decode_message, encode_message
-from mesh.views.wristbands.evidence import check_case, make_case
+from mesh.views.wristbands.evidence import make_proof, verify_proof
 from reader.bank_cards import caisse_ap
 from tests.vectors.fiscal_marks import OUTAGE, RECORD, mark_about
 from tests.vectors.make import BAR_A, SETTLEMENT, TILL, VENUE, World, messages
@@ -71,12 +78,12 @@ from tests.vectors.make import BAR_A, SETTLEMENT, TILL, VENUE, World, messages
 WORLD: Final = World()
 A, B = WORLD.bar_a.entries, WORLD.bar_b.entries
 LOG_ID: Final = WORLD.bar_a.log_id
-RECEIPT: Final = sign_receipt(
+RECEIPT: Final = sign_acknowledgement(
     SETTLEMENT.sign,
-    Receipt(LOG_ID, 3, A[3][:32], 4, 650, 4, 1, (A[1][:32],), bytes(16), SETTLEMENT.certificate.der),
+    Acknowledgement(LOG_ID, 3, A[3][:32], 4, 650, 4, 1, (A[1][:32],), bytes(16), SETTLEMENT.certificate.der),
 )
-CHECK_ANSWER: Final = sign_check_answer(
-    SETTLEMENT.sign, CheckAnswer(bytes(8), bytes(32), Verdict.ALLOWED, 650, 9, SETTLEMENT.certificate.der)
+CHECK_ANSWER: Final = sign_check_response(
+    SETTLEMENT.sign, CheckResponse(bytes(8), bytes(32), CheckVerdict.ALLOWED, 650, 9, SETTLEMENT.certificate.der)
 )
 FISCAL_MARK: Final = sign_mark(
     SETTLEMENT.sign,
@@ -91,14 +98,18 @@ REQUEST: Final = make_request(
     sign_link=lambda domain, message: BAR_A.link_key.sign(domain.value + message),
     sign_log=BAR_A.sign,
 )
-STARTER_RUN: Final = encode([WORLD.earlier.log_id, 1, encode_run(WORLD.earlier.entries)])
-END: Final = EndBody(KnownHead(bytes(16), 3, bytes(32)), (Unfinished(bytes(16), Operation.SALE, 650, bytes(8)),))
+STARTER_RUN: Final = encode([WORLD.earlier.log_id, 1, encode_batch(WORLD.earlier.entries)])
+END: Final = EndBody(KnownHead(bytes(16), 3, bytes(32)), (UnfinishedTap(bytes(16), Operation.SALE, 650, bytes(8)),))
 ORDER: Final = Order(
-    bytes(32), 1, 2, 1_780_000_000_000, (open_line(650), Line(LineKind.CUP_BACK, 7, -2, 100, 0, 0, 2000, -200, -167))
+    bytes(32),
+    1,
+    2,
+    1_780_000_000_000,
+    (open_amount_line(650), OrderLine(LineKind.CUP_BACK, 7, -2, 100, 0, 0, 2000, -200, -167)),
 )
-SALE: Final = SaleBody(406, bytes(16), ORDER, (Tender(TenderKind.WRISTBAND, 450, bytes(16)),), bytes(16), 3)
-CARD_REQUEST: Final = caisse_ap.Request(650, "978").fields()
-CASE: Final = make_case(VENUE.root, [(A[0], A[1]), (B[0], B[1])]).data
+SALE: Final = SaleBody(406, bytes(16), ORDER, (Tender(PaymentMethod.WRISTBAND, 450, bytes(16)),), bytes(16), 3)
+CARD_REQUEST: Final = caisse_ap.PaymentRequest(650, "978").fields()
+CASE: Final = make_proof(VENUE.root, [(A[0], A[1]), (B[0], B[1])]).data
 
 
 @dataclass(frozen=True)
@@ -136,12 +147,12 @@ def entry_bytes(entry: Entry) -> bytes:
 
 def reread_run(data: bytes) -> bytes:
     """The first byte is how many entries there are said to be."""
-    entries = split_run(data[0] if data else 0, data[1:])
+    entries = split_batch(data[0] if data else 0, data[1:])
     log_id = entry_id(entries[0])[:LOG_ID_BYTES] if decode_entry(entries[0]).seq == 0 else LOG_ID
-    run = check_run(log_id, entries)
+    run = validate_batch(log_id, entries)
     for entry, fields in zip(run.entries, run.fields, strict=True):
         assert encode(list(fields)) == entry[:-SIGNATURE_BYTES]
-    return bytes([len(run.ids)]) + encode_run(run.entries)
+    return bytes([len(run.ids)]) + encode_batch(run.entries)
 
 
 def reread_genesis(data: bytes) -> bytes:
@@ -153,17 +164,17 @@ def reread_genesis(data: bytes) -> bytes:
 
 
 def reread_case(data: bytes) -> bytes:
-    case = check_case(data, VENUE.root)
+    case = verify_proof(data, VENUE.root)
     assert len(case.taps) >= 2
     return encode(decode(data, bytes_max=len(data)))
 
 
 def reread_receipt(data: bytes) -> bytes:
-    return sign_receipt(lambda *_: data[-SIGNATURE_BYTES:], decode_receipt(data))
+    return sign_acknowledgement(lambda *_: data[-SIGNATURE_BYTES:], decode_acknowledgement(data))
 
 
 def reread_check_answer(data: bytes) -> bytes:
-    return sign_check_answer(lambda *_: data[-SIGNATURE_BYTES:], decode_check_answer(data))
+    return sign_check_response(lambda *_: data[-SIGNATURE_BYTES:], decode_check_response(data))
 
 
 def reread_fiscal_mark(data: bytes) -> bytes:
@@ -185,8 +196,8 @@ def reread_request(data: bytes) -> bytes:
 
 def reread_answer(data: bytes) -> bytes:
     certificate = BAR_A.certificate
-    answer = parse_answer(data, certificate.link_key, certificate.log_key)
-    return make_answer(answer.root, answer.certificate, answer.starter)
+    answer = parse_response(data, certificate.link_key, certificate.log_key)
+    return make_response(answer.root, answer.certificate, answer.starter)
 
 
 def reread_binding(data: bytes) -> bytes:
@@ -202,7 +213,7 @@ def reread_binding(data: bytes) -> bytes:
 
 def reread_settlement_answer(data: bytes) -> bytes:
     """The first byte is how many runs the answer is for."""
-    return data[:1] + encode_answer(decode_answer(data[1:], data[0] if data else 0))
+    return data[:1] + encode_upload_response(decode_upload_response(data[1:], data[0] if data else 0))
 
 
 def reread_card_terminal(data: bytes) -> bytes:
@@ -210,7 +221,7 @@ def reread_card_terminal(data: bytes) -> bytes:
     reader = caisse_ap.MessageReader()
     reader.feed(data[: len(data) // 2])
     reader.feed(data[len(data) // 2 :])
-    if not reader.may_be_whole:
+    if not reader.may_be_complete:
         raise PeerError("it breaks off")
     return caisse_ap.encode_message(reader.fields)
 
@@ -221,7 +232,7 @@ PLAIN: Final = {
         (encode([1, b"a", "b", None, [True]]), encode([-1, 2**63, [[[[[[[]]]]]]], "\U0010ffff", b"\x00" * 300])),
     ),
     "entry": Target(lambda data: entry_bytes(decode_entry(data)), tuple(A)),
-    "run": Target(reread_run, (bytes([3]) + encode_run(A[1:4]), bytes([len(A)]) + encode_run(A))),
+    "run": Target(reread_run, (bytes([3]) + encode_batch(A[1:4]), bytes([len(A)]) + encode_batch(A))),
     "genesis": Target(reread_genesis, (A[0], WORLD.earlier.entries[0])),
     "message": Target(
         lambda data: encode_message(decode_message(data))[4:],
@@ -238,8 +249,8 @@ PLAIN: Final = {
     ),
     "abort": Target(lambda data: decode_abort(data).encode(), (decode_entry(A[2]).body,), bytes_max=256),
     "borne": Target(
-        lambda data: decode_borne(data).encode(),
-        (BorneBody(b"c" * 8, b"r" * 16, b"t" * 16, 200).encode(),),
+        lambda data: decode_reimbursement(data).encode(),
+        (ReimbursementBody(b"c" * 8, b"r" * 16, b"t" * 16, 200).encode(),),
         bytes_max=256,
     ),
     "end": Target(lambda data: decode_end(data).encode(), (END.encode(), EndBody(None, ()).encode()), bytes_max=512),
@@ -249,7 +260,7 @@ PLAIN: Final = {
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),
         bytes_max=512,
     ),
-    "rules": Target(lambda data: encode_rules(decode_rules(data)), (encode_rules(NEWEST),), bytes_max=64),
+    "rules": Target(lambda data: encode_rules(decode_rules(data)), (encode_rules(RULES_LATEST),), bytes_max=64),
     "card record": Target(lambda data: decode_record(data).encode(), (WORLD.band.sealed[:RECORD_BYTES],), bytes_max=64),
     "receipt": Target(reread_receipt, (RECEIPT,)),
     "check request": Target(
@@ -285,32 +296,37 @@ PLAIN: Final = {
         bytes_max=512,
     ),
     "request": Target(reread_request, (REQUEST,), bytes_max=512),
-    "answer": Target(reread_answer, (make_answer(VENUE.root, BAR_A.certificate, (STARTER_RUN,)),)),
-    "starter": Target(lambda data: make_starter(parse_starter(data)), (make_starter((STARTER_RUN, b"")),)),
+    "answer": Target(reread_answer, (make_response(VENUE.root, BAR_A.certificate, (STARTER_RUN,)),)),
+    "starter": Target(
+        lambda data: encode_bootstrap_bundle(parse_bootstrap_bundle(data)),
+        (encode_bootstrap_bundle((STARTER_RUN, b"")),),
+    ),
     "settlement runs": Target(
-        lambda data: encode_runs(decode_runs(data)), (encode_runs([OfferedRun(LOG_ID, 2, encode_run(A[:2]))]),)
+        lambda data: encode_upload(decode_upload(data)),
+        (encode_upload([OfferedBatch(LOG_ID, 2, encode_batch(A[:2]))]),),
     ),
     "settlement answer": Target(
         reread_settlement_answer,
         (
             b"\x02"
-            + encode_answer(
-                RunsAnswer(
+            + encode_upload_response(
+                UploadResponse(
                     bytes(16),
-                    (Outcome(OutcomeCode.ACCEPTED, 3, 1, 1), Outcome(OutcomeCode.REFUSED, sentence="no")),
+                    (BatchResult(BatchStatus.ACCEPTED, 3, 1, 1), BatchResult(BatchStatus.REFUSED, sentence="no")),
                     (RECEIPT,),
                 )
             ),
-            b"\x01" + encode_answer(RunsAnswer(bytes(16), (Outcome(OutcomeCode.NEED, need_from=7),), ())),
+            b"\x01"
+            + encode_upload_response(UploadResponse(bytes(16), (BatchResult(BatchStatus.NEED, need_from=7),), ())),
         ),
     ),
     "settlement heads": Target(
         lambda data: encode_heads(decode_heads(data)),
-        (encode_heads(HeadsAnswer(bytes(16), (LogHeads(LOG_ID, (Position(3, A[3][:32]),)),))),),
+        (encode_heads(HeadsResponse(bytes(16), (LogHeads(LOG_ID, (Position(3, A[3][:32]),)),))),),
     ),
     "settlement receipts": Target(
-        lambda data: encode_receipts(decode_receipts(data)),
-        (encode_receipts(ReceiptsAnswer(bytes(16), 9, True, (RECEIPT,))),),
+        lambda data: encode_statement_page(decode_statement_page(data)),
+        (encode_statement_page(StatementPage(bytes(16), 9, True, (RECEIPT,))),),
     ),
 }
 """Bytes as they arrive."""

@@ -14,22 +14,8 @@ from hypothesis import strategies as st
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import HOPS_MAX, WANT_RETRY_S
-from mesh.replication.frontier import Island, LogSummary
-from mesh.replication.messages import (
-    Announce,
-    BucketLogs,
-    Buckets,
-    Digest,
-    FrontierPart,
-    Kept,
-    Message,
-    Missing,
-    Plan,
-    Quiet,
-    RunMessage,
-    Tell,
-    Want,
-)
+from mesh.replication import messages
+from mesh.replication.frontier import DetachedSegment, LogSummary
 from tests.factory import LogWriter, Venue
 from tests.harness import Puppet, World, runs_of
 
@@ -64,8 +50,8 @@ SHORT = st.binary(min_size=16, max_size=16)
 POSITION = PLACE.map(lambda place: place[1])
 
 
-def island(start: int, tip: Position) -> Island:
-    return Island(min(start, tip.seq), tip)
+def island(start: int, tip: Position) -> DetachedSegment:
+    return DetachedSegment(min(start, tip.seq), tip)
 
 
 SUMMARY = st.builds(
@@ -74,32 +60,38 @@ SUMMARY = st.builds(
     st.lists(POSITION, max_size=4).map(tuple),
     st.lists(st.builds(island, st.integers(0, 9), POSITION), max_size=4).map(tuple),
 )
-MESSAGE: st.SearchStrategy[Message] = st.one_of(
-    st.builds(lambda place, locator: Want(place[0], place[1], tuple(locator)), PLACE, st.lists(POSITION, max_size=5)),
-    st.builds(lambda place: Quiet(place[0]), PLACE),
+MESSAGE: st.SearchStrategy[messages.Message] = st.one_of(
     st.builds(
-        lambda buckets, digests: BucketLogs(buckets, tuple(digests)),
+        lambda place, locator: messages.Want(place[0], place[1], tuple(locator)), PLACE, st.lists(POSITION, max_size=5)
+    ),
+    st.builds(lambda place: messages.Prune(place[0]), PLACE),
+    st.builds(
+        lambda buckets, digests: messages.BucketLogs(buckets, tuple(digests)),
         st.frozensets(st.integers(0, 63), max_size=64),
         st.lists(SHORT, max_size=6),
     ),
-    st.builds(lambda digests: Tell(tuple(digests)), st.lists(SHORT, max_size=6)),
-    st.builds(lambda heads, hops: Announce(tuple(heads), hops), st.lists(PLACE, max_size=6), st.integers(0, HOPS_MAX)),
-    st.builds(FrontierPart, st.lists(SUMMARY, max_size=4).map(tuple)),
-    st.builds(lambda place: Missing(place[0], place[1]), PLACE),
-    st.builds(lambda place: Plan(place[0], 2**40, 2**60), PLACE),
-    st.builds(lambda place, seq: Kept(((place[0], seq),)), PLACE, st.integers(0, 2**32 - 1)),
-    st.just(Buckets((bytes(16),) * 64)),
-    st.builds(Digest, st.binary(min_size=32, max_size=32), SHORT),
-    st.builds(lambda place, blob: RunMessage(place[0], 2, blob), PLACE, st.binary(max_size=20)),
+    st.builds(lambda digests: messages.SummaryRequest(tuple(digests)), st.lists(SHORT, max_size=6)),
+    st.builds(
+        lambda heads, hops: messages.Announce(tuple(heads), hops), st.lists(PLACE, max_size=6), st.integers(0, HOPS_MAX)
+    ),
+    st.builds(messages.FrontierPart, st.lists(SUMMARY, max_size=4).map(tuple)),
+    st.builds(lambda place: messages.Missing(place[0], place[1]), PLACE),
+    st.builds(lambda place: messages.TransferPlan(place[0], 2**40, 2**60), PLACE),
+    st.builds(lambda place, seq: messages.DurableAck(((place[0], seq),)), PLACE, st.integers(0, 2**32 - 1)),
+    st.just(messages.Buckets((bytes(16),) * 64)),
+    st.builds(messages.Digest, st.binary(min_size=32, max_size=32), SHORT),
+    st.builds(lambda place, blob: messages.BatchMessage(place[0], 2, blob), PLACE, st.binary(max_size=20)),
 )
 
 
 @st.composite
-def pieces(draw: st.DrawFn) -> Message:
+def pieces(draw: st.DrawFn) -> messages.Message:
     log = draw(st.sampled_from(LOGS))
     first = draw(st.integers(0, log.head_seq))
     run = runs_of(log, first, draw(st.integers(first, log.head_seq)))[0]
-    return RunMessage(run.log_id, len(run.entries), b"".join(blob for _, _, blob in _blobs(log, first, run.last_seq)))
+    return messages.BatchMessage(
+        run.log_id, len(run.entries), b"".join(blob for _, _, blob in _blobs(log, first, run.last_seq))
+    )
 
 
 def _blobs(log: LogWriter, first: int, last: int) -> list[tuple[bytes, int, bytes]]:
@@ -112,7 +104,7 @@ STEPS = st.lists(st.tuples(st.integers(0, 6), st.one_of(pieces(), pieces(), MESS
 
 @given(STEPS)
 def test_node_survives_whatever_enrolled_peers_say_and_still_serves_its_friends(
-    steps: list[tuple[int, Message]],
+    steps: list[tuple[int, messages.Message]],
 ) -> None:
     world = World()
     mote = world.join(SELF)

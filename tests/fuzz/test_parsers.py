@@ -18,7 +18,7 @@ from mesh.entries.tap_body import decode_tap, decode_taps
 from mesh.errors import PeerError
 from mesh.limits import HELLO_FRAME_BYTES_MAX
 from mesh.replication.messages import WIRE_VERSION, decode_message
-from mesh.views.wristbands.evidence import check_case
+from mesh.views.wristbands.evidence import verify_proof
 from tests.fuzz.catalogue import check
 from tests.fuzz.signed import SIGNED
 from tests.fuzz.targets import PLAIN, A
@@ -156,7 +156,7 @@ def test_no_byte_of_a_case_can_be_changed(bit: int) -> None:
     (case,) = PARSERS["case"].valid
     for at in range(len(case)):
         with pytest.raises(PeerError):
-            check_case(case[:at] + bytes([case[at] ^ bit]) + case[at + 1 :], VENUE.root)
+            verify_proof(case[:at] + bytes([case[at] ^ bit]) + case[at + 1 :], VENUE.root)
     for end in range(len(case)):
         with pytest.raises(PeerError):
-            check_case(case[:end], VENUE.root)
+            verify_proof(case[:end], VENUE.root)

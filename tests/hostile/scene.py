@@ -17,12 +17,12 @@ import trio
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.tap_body import AbortBody
-from mesh.replication.messages import WIRE_VERSION, Hello, Message, RunMessage, Want, decode_message, encode_message
-from mesh.shell.devices.device import Device, Notice, PeerParted, open_device
+from mesh.replication.messages import WIRE_VERSION, BatchMessage, Hello, Message, Want, decode_message, encode_message
+from mesh.shell.devices.device import Device, DeviceNotice, PeerDisconnected, open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 
 PATIENCE_S: Final = 30
 """Only a node that hangs is ended by this."""
@@ -57,7 +57,7 @@ class Scene:
             if patience.cancelled_caught:
                 raise AssertionError(f"the victim never said {fragment!r}, only {self.remarks}")
 
-    def attacker(self, *roles: Role) -> VenueDevice:
+    def attacker(self, *roles: Role) -> EnrolledDevice:
         """A device that is enrolled and has turned against the others."""
         return self.venue.device("mallory", *(roles or (Role.READER,)))
 
@@ -72,7 +72,7 @@ class Scene:
         for stream in self._connections:
             stream.socket.close()
 
-    async def link(self, device: VenueDevice) -> Raw:
+    async def link(self, device: EnrolledDevice) -> Raw:
         """TLS with this device's certificate; nothing of the protocol has been said."""
         directory = device.write_directory(self.directory / f"raw-{device.certificate.serial}")
         return Raw(await self.tls(client_context(load_identity(directory))), device)
@@ -81,7 +81,7 @@ class Scene:
         """TLS as this context has it."""
         return trio.SSLStream(await self.tcp(), context)
 
-    async def greeted(self, device: VenueDevice) -> Raw:
+    async def greeted(self, device: EnrolledDevice) -> Raw:
         """A link on which the attacker has behaved so far: it has said hello, and so has the victim."""
         raw = await self.link(device)
         await raw.say(hello(self.venue))
@@ -115,7 +115,7 @@ class Raw:
     """One authenticated stream on which its owner says whatever it likes."""
 
     stream: trio.SSLStream[trio.SocketStream]
-    device: VenueDevice
+    device: EnrolledDevice
     _buffer: bytearray = field(default_factory=bytearray)
 
     async def say(self, data: bytes) -> None:
@@ -164,7 +164,7 @@ def hello(venue: Venue, *, digest: bytes = bytes(32), version: int = WIRE_VERSIO
 
 def runs(log: LogWriter, first_seq: int = 0) -> list[Message]:
     """What a sender of this log says from `first_seq` on."""
-    return [RunMessage(*piece) for piece in log.runs(first_seq)]
+    return [BatchMessage(*piece) for piece in log.runs(first_seq)]
 
 
 @asynccontextmanager
@@ -182,7 +182,7 @@ async def scene(directory: Path) -> AsyncIterator[Scene]:
             for index in range(OWN_ENTRIES - 1):
                 body = AbortBody(index.to_bytes(16, "big"), bytes(32)).encode()
                 await victim.append(Lane.MONEY, Kind.ABORT, body)
-            network = Network(victim, Settings(_LOOPBACK, mdns=False))
+            network = Network(victim, NetworkSettings(_LOOPBACK, mdns=False))
             set_up = Scene(venue, directory, victim, network, other, [])
             network.report = set_up.tell
             async with trio.open_nursery() as nursery:
@@ -197,14 +197,14 @@ async def scene(directory: Path) -> AsyncIterator[Scene]:
                 nursery.cancel_scope.cancel()
 
 
-def _dialling(port: int) -> Settings:
-    return Settings(_LOOPBACK, (Endpoint("127.0.0.1", port),), mdns=False)
+def _dialling(port: int) -> NetworkSettings:
+    return NetworkSettings(_LOOPBACK, (Endpoint("127.0.0.1", port),), mdns=False)
 
 
-async def _watch(notices: trio.MemoryReceiveChannel[Notice], set_up: Scene) -> None:
+async def _watch(notices: trio.MemoryReceiveChannel[DeviceNotice], set_up: Scene) -> None:
     async for notice in notices:
         match notice:
-            case PeerParted(peer, reason):
+            case PeerDisconnected(peer, reason):
                 set_up.tell(f"{peer.name}: {reason}")
             case _:
                 pass

@@ -41,8 +41,8 @@ async def test_bad_signature_below_a_good_one_is_found_behind_and_contested(tmp_
         await raw.say_messages(runs(log))
         while log.log_id not in at.victim.node.frontier.logs:
             await trio.lowlevel.checkpoint()
-        await at.victim.verifier.idle()
-        assert at.victim.node.contested_from == {log.log_id: 2}
+        await at.victim.verifier.wait_idle()
+        assert at.victim.node.untrusted_from == {log.log_id: 2}
 
 
 async def test_slow_loris_holds_no_more_than_one_frame(tmp_path: Path) -> None:

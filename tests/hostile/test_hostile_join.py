@@ -10,7 +10,7 @@ import pytest
 import trio
 from cryptography import x509
 
-from mesh.core.join import JoinRefused, encode_ask
+from mesh.core.join import JoinRefused, encode_secret
 from mesh.core.join_code import JoinCode, issue_welcome
 from mesh.core.kinds import Role
 from mesh.limits import JOIN_WRONG_CODES_PER_ADDRESS_MAX
@@ -28,7 +28,7 @@ async def _tell(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:
     joining = JoinStream(trio.SSLStream(stream, device_context()))
     try:
         await joining.open()
-        await joining.send(encode_ask(secret), patience_s=PATIENCE_S)
+        await joining.send(encode_secret(secret), patience_s=PATIENCE_S)
         return (await joining.receive(bytes_max=4096, patience_s=PATIENCE_S)).decode("utf-8", "replace")
     except ConnectionLost:
         return ""

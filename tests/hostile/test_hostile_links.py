@@ -10,24 +10,16 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.core.chain import encode_run
+from mesh import limits
+from mesh.core.chain import encode_batch
 from mesh.core.codec import encode
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.limits import (
-    ANNOUNCE_LOGS_PER_FRAME_MAX,
-    BRANCHES_PER_LOG_MAX,
-    FRAME_BYTES_MAX,
-    HELLO_FRAME_BYTES_MAX,
-    LOGS_MAX,
-    RUN_ENTRIES_MAX,
-    WANTS_IN_FLIGHT_PER_LINK_MAX,
-)
-from mesh.replication.messages import Announce, Buckets, Digest, Hello, Message, Plan, RunMessage, Want, encode_message
-from mesh.shell.devices.device import Planned
+from mesh.replication import messages
+from mesh.shell.devices.device import DownloadPlanned
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.hostile.scene import Raw, Scene, hello, runs, scene
 
 pytestmark = pytest.mark.proves("M7")
@@ -97,9 +89,9 @@ def _frame(body: bytes) -> bytes:
 _TYPE_OF_DIGEST = 8
 _BEFORE_HELLO = {
     "garbage": (b"\xff" * 64, "a frame of 4294967295 bytes where at most 1024"),
-    "frame over the bound of a hello": (_frame(bytes(HELLO_FRAME_BYTES_MAX + 1)), "at most 1024"),
+    "frame over the bound of a hello": (_frame(bytes(limits.HELLO_FRAME_BYTES_MAX + 1)), "at most 1024"),
     "message before the hello": (
-        encode_message(Digest(bytes(32))),
+        messages.encode_message(messages.Digest(bytes(32))),
         "Digest is not allowed while the link is EXPECT_HELLO",
     ),
     "hello of another venue": (hello(Venue("Last year")), "belongs to another venue"),
@@ -107,7 +99,7 @@ _BEFORE_HELLO = {
     "hello from another zone": (hello(Venue(), zone="south"), "only from couriers and gateways"),
 }
 _AFTER_HELLO = {
-    "frame over its bound": ((FRAME_BYTES_MAX + 1).to_bytes(4, "big"), "at most 1048576"),
+    "frame over its bound": ((limits.FRAME_BYTES_MAX + 1).to_bytes(4, "big"), "at most 1048576"),
     "empty frame": (_frame(b""), "not CBOR that is allowed here"),
     "frame that is no CBOR": (_frame(b"\xff\xff"), "not CBOR that is allowed here"),
     "number that is not in its shortest form": (
@@ -153,7 +145,7 @@ async def test_frame_cut_off_by_the_end_of_the_link_changes_nothing(tmp_path: Pa
         mallory = at.attacker()
         raw = await at.greeted(mallory)
         (message,) = runs(_log(mallory, 10))
-        await raw.say(encode_message(message)[:-1])
+        await raw.say(messages.encode_message(message)[:-1])
         await raw.hang_up()
         await at.until_told("mallory: the peer went away")
         assert at.network.refused == 0
@@ -166,7 +158,7 @@ async def test_frames_that_come_byte_by_byte_are_understood(tmp_path: Path) -> N
         raw = await at.greeted(mallory)
         log = _log(mallory, 2)
         (message,) = runs(log)
-        for byte in encode_message(message):
+        for byte in messages.encode_message(message):
             await raw.say(bytes([byte]))
         while log.log_id not in at.victim.node.frontier.logs:
             await trio.lowlevel.checkpoint()
@@ -176,37 +168,37 @@ async def test_frames_that_come_byte_by_byte_are_understood(tmp_path: Path) -> N
 # -- With the certificate of an enrolled device: logs ------------------------------------------------------------------
 
 
-def _log(device: VenueDevice, entries: int, number: int = 0) -> LogWriter:
+def _log(device: EnrolledDevice, entries: int, number: int = 0) -> LogWriter:
     log = LogWriter(device, number=number)
     for index in range(entries):
         log.append(Kind.ABORT, b"entry %d" % index)
     return log
 
 
-def _run(log: LogWriter, entries: list[bytes]) -> Message:
-    return RunMessage(log.log_id, len(entries), encode_run(entries))
+def _run(log: LogWriter, entries: list[bytes]) -> messages.Message:
+    return messages.BatchMessage(log.log_id, len(entries), encode_batch(entries))
 
 
-def _without_genesis(log: LogWriter) -> Message:
+def _without_genesis(log: LogWriter) -> messages.Message:
     return _run(log, log.entries[1:])
 
 
-def _with_a_gap(log: LogWriter) -> Message:
+def _with_a_gap(log: LogWriter) -> messages.Message:
     return _run(log, [*log.entries[:2], *log.entries[3:]])
 
 
-def _with_a_broken_link(log: LogWriter) -> Message:
+def _with_a_broken_link(log: LogWriter) -> messages.Message:
     other = log.fork(2)
     other.append(Kind.ABORT, b"another")
     return _run(log, [*log.entries[:2], other.entries[2], *log.entries[3:]])
 
 
-def _with_a_bad_last_signature(log: LogWriter) -> Message:
+def _with_a_bad_last_signature(log: LogWriter) -> messages.Message:
     last = log.entries[-1]
     return _run(log, [*log.entries[:-1], last[:-1] + bytes([last[-1] ^ 1])])
 
 
-def _with_a_bad_genesis_signature(log: LogWriter) -> Message:
+def _with_a_bad_genesis_signature(log: LogWriter) -> messages.Message:
     forged = log.fork(0)
     forged.log_id = b""
     forged.append_forged(Kind.GENESIS, decode_entry(log.entries[0]).body)
@@ -215,29 +207,29 @@ def _with_a_bad_genesis_signature(log: LogWriter) -> Message:
     return _run(forged, forged.entries)
 
 
-def _under_another_name(log: LogWriter) -> Message:
-    return RunMessage(secrets.token_bytes(16), len(log.entries), encode_run(log.entries))
+def _under_another_name(log: LogWriter) -> messages.Message:
+    return messages.BatchMessage(secrets.token_bytes(16), len(log.entries), encode_batch(log.entries))
 
 
-def _empty(log: LogWriter) -> Message:
-    return RunMessage(log.log_id, 0, b"")
+def _empty(log: LogWriter) -> messages.Message:
+    return messages.BatchMessage(log.log_id, 0, b"")
 
 
-def _counted_wrong(log: LogWriter) -> Message:
-    return RunMessage(log.log_id, len(log.entries) - 1, encode_run(log.entries))
+def _counted_wrong(log: LogWriter) -> messages.Message:
+    return messages.BatchMessage(log.log_id, len(log.entries) - 1, encode_batch(log.entries))
 
 
-def _longer_than_a_run(log: LogWriter) -> Message:
-    while len(log.entries) <= RUN_ENTRIES_MAX:
+def _longer_than_a_run(log: LogWriter) -> messages.Message:
+    while len(log.entries) <= limits.BATCH_ENTRIES_MAX:
         log.append(Kind.ABORT, b"x")
     return _run(log, log.entries)
 
 
-def _not_canonical(log: LogWriter) -> Message:
+def _not_canonical(log: LogWriter) -> messages.Message:
     return _run(log, [*log.entries[:-1], log.entries[-1][:-64] + b"\x00" + log.entries[-1][-64:]])
 
 
-_BAD_RUNS: dict[str, tuple[Callable[[LogWriter], Message], str]] = {
+_BAD_RUNS: dict[str, tuple[Callable[[LogWriter], messages.Message], str]] = {
     "run of an unknown log without its genesis": (
         _without_genesis,
         "a piece of a log whose beginning is not held here",
@@ -247,9 +239,12 @@ _BAD_RUNS: dict[str, tuple[Callable[[LogWriter], Message], str]] = {
     "run with a broken link": (_with_a_broken_link, "does not follow the one before it"),
     "run with a bad last signature": (_with_a_bad_last_signature, "signature does not verify"),
     "run with a bad genesis signature": (_with_a_bad_genesis_signature, "signature does not verify"),
-    "empty run": (_empty, f"a run has 1 to {RUN_ENTRIES_MAX} entries, not 0"),
+    "empty run": (_empty, f"a run has 1 to {limits.BATCH_ENTRIES_MAX} entries, not 0"),
     "run that is counted wrong": (_counted_wrong, "a run is a sequence of canonical byte strings"),
-    "run over its bound": (_longer_than_a_run, f"a run has 1 to {RUN_ENTRIES_MAX} entries, not {RUN_ENTRIES_MAX + 1}"),
+    "run over its bound": (
+        _longer_than_a_run,
+        f"a run has 1 to {limits.BATCH_ENTRIES_MAX} entries, not {limits.BATCH_ENTRIES_MAX + 1}",
+    ),
     "entry that is not canonical": (_not_canonical, "deterministic CBOR"),
 }
 
@@ -283,7 +278,7 @@ async def test_sale_altered_by_a_relay_ends_the_relays_link_and_is_taken_from_an
         honest = _log(at.venue.device("honest", Role.READER), 3)
         target = Position(honest.head_seq, honest.head_id)
         raw = await at.greeted(at.attacker(Role.COURIER))
-        await raw.say_messages([Announce(((honest.log_id, target),))])
+        await raw.say_messages([messages.Announce(((honest.log_id, target),))])
         await raw.hear_want(honest.log_id)
         altered = bytearray(honest.entries[-1])
         altered[-70] ^= 1
@@ -291,7 +286,7 @@ async def test_sale_altered_by_a_relay_ends_the_relays_link_and_is_taken_from_an
         await at.until_told("signature does not verify")
 
         good = await at.greeted(at.venue.device("good courier", Role.COURIER))
-        await good.say_messages([Announce(((honest.log_id, target),))])
+        await good.say_messages([messages.Announce(((honest.log_id, target),))])
         await good.hear_want(honest.log_id)
         await good.say_messages(runs(honest))
         await _until_held(at, honest.log_id, target)
@@ -313,10 +308,10 @@ async def test_announcer_that_never_serves_does_not_keep_the_log_from_others(tmp
         honest = _log(at.venue.device("honest", Role.READER), 3)
         target = Position(honest.head_seq, honest.head_id)
         liar = await at.greeted(at.attacker(Role.COURIER))
-        await liar.say_messages([Announce(((honest.log_id, target),))])
+        await liar.say_messages([messages.Announce(((honest.log_id, target),))])
         await liar.hear_want(honest.log_id)
         good = await at.greeted(at.venue.device("good courier", Role.COURIER))
-        await good.say_messages([Announce(((honest.log_id, target),))])
+        await good.say_messages([messages.Announce(((honest.log_id, target),))])
         await good.hear_want(honest.log_id)
         await good.say_messages(runs(honest))
         await _until_held(at, honest.log_id, target)
@@ -327,8 +322,8 @@ async def test_storm_of_wants_ends_the_link(tmp_path: Path) -> None:
     async with scene(tmp_path) as at:
         raw = await at.greeted(at.attacker())
         (log,) = at.victim.node.frontier.logs.values()
-        want = encode_message(Want(log.log_id, log.heads()[0], ()))
-        await raw.say(want * (2 * WANTS_IN_FLIGHT_PER_LINK_MAX))
+        want = messages.encode_message(messages.Want(log.log_id, log.heads()[0], ()))
+        await raw.say(want * (2 * limits.WANTS_IN_FLIGHT_PER_LINK_MAX))
         await at.until_told("wants open at once")
         await at.expect_unharmed()
 
@@ -342,9 +337,9 @@ async def test_device_that_forks_its_own_log_keeps_its_link_and_is_proven(tmp_pa
         other.append(Kind.ABORT, b"another story")
         await raw.say_messages(runs(one))
         await raw.say_messages(runs(other, first_seq=3))
-        while at.victim.node.contested_from.get(one.log_id) != 3:
+        while at.victim.node.untrusted_from.get(one.log_id) != 3:
             await trio.lowlevel.checkpoint()
-        while at.neighbour.node.contested_from.get(one.log_id) != 3:
+        while at.neighbour.node.untrusted_from.get(one.log_id) != 3:
             await trio.lowlevel.checkpoint()
         assert mallory.certificate.serial in {peer.serial for peer in at.victim.node.links.values()}
         assert at.network.refused == 0
@@ -355,7 +350,7 @@ async def test_attacks_one_after_the_other_leave_a_node_that_serves(tmp_path: Pa
         for data, _ in _AFTER_HELLO.values():
             raw = await at.link(at.attacker())
             await raw.say(hello(at.venue) + data)
-            await raw.hear(Hello)
+            await raw.hear(messages.Hello)
             await _until_gone(at, raw.device)
         await at.expect_unharmed()
 
@@ -365,7 +360,7 @@ async def _until_held(at: Scene, log_id: bytes, target: Position) -> None:
         await trio.lowlevel.checkpoint()
 
 
-async def _until_gone(at: Scene, device: VenueDevice) -> None:
+async def _until_gone(at: Scene, device: EnrolledDevice) -> None:
     while any(link.peer.serial == device.certificate.serial for link in at.network.links.values()):
         await trio.lowlevel.checkpoint()
 
@@ -376,11 +371,11 @@ async def test_flood_of_made_up_logs_ends_the_link_before_it_fills_the_memory(tm
         raw = await at.greeted(at.attacker(Role.COURIER))
         made_up = 0
         while not at.network.refused:
-            names = [secrets.token_bytes(48) for _ in range(ANNOUNCE_LOGS_PER_FRAME_MAX)]
-            await raw.say_messages([Announce(tuple((name[:16], Position(7, name[16:])) for name in names))])
+            names = [secrets.token_bytes(48) for _ in range(limits.ANNOUNCE_LOGS_PER_FRAME_MAX)]
+            await raw.say_messages([messages.Announce(tuple((name[:16], Position(7, name[16:])) for name in names))])
             made_up += len(names)
             await trio.lowlevel.checkpoint()
-            assert made_up < 4 * LOGS_MAX
+            assert made_up < 4 * limits.LOGS_MAX
         await at.until_told("speaks of more than")
         assert at.victim.node.pending_logs == 0
         await at.expect_unharmed()
@@ -392,12 +387,12 @@ async def test_flood_of_made_up_heads_of_one_log_is_kept_short(tmp_path: Path) -
         raw = await at.greeted(at.attacker(Role.COURIER))
         log_id = secrets.token_bytes(16)
         for _ in range(8):
-            heads = [(log_id, Position(7, secrets.token_bytes(32))) for _ in range(ANNOUNCE_LOGS_PER_FRAME_MAX)]
-            await raw.say_messages([Announce(tuple(heads))])
-        await raw.say_messages([Digest(bytes(32))])
-        await raw.hear(Buckets)
-        offers = [len(wanted.offers) for wanted in at.victim.node._wants._logs.values()]
-        assert sum(offers) <= BRANCHES_PER_LOG_MAX
+            heads = [(log_id, Position(7, secrets.token_bytes(32))) for _ in range(limits.ANNOUNCE_LOGS_PER_FRAME_MAX)]
+            await raw.say_messages([messages.Announce(tuple(heads))])
+        await raw.say_messages([messages.Digest(bytes(32))])
+        await raw.hear(messages.Buckets)
+        offers = [len(wanted.offers) for wanted in at.victim.node._fetches._logs.values()]
+        assert sum(offers) <= limits.BRANCHES_PER_LOG_MAX
         await at.expect_unharmed()
 
 
@@ -405,11 +400,11 @@ async def test_plans_that_answer_no_want_are_not_shown_to_anybody(tmp_path: Path
     async with scene(tmp_path) as at:
         notices = at.victim.subscribe()
         raw = await at.greeted(at.attacker())
-        await raw.say_messages([Plan(secrets.token_bytes(16), 10**9, 10**12)] * 1000)
-        await raw.say_messages([Digest(bytes(32))])
-        await raw.hear(Buckets)
+        await raw.say_messages([messages.TransferPlan(secrets.token_bytes(16), 10**9, 10**12)] * 1000)
+        await raw.say_messages([messages.Digest(bytes(32))])
+        await raw.hear(messages.Buckets)
         waiting = notices.statistics().current_buffer_used
         seen = [notices.receive_nowait() for _ in range(waiting)]
         assert waiting < 10
-        assert not [notice for notice in seen if isinstance(notice, Planned)]
+        assert not [notice for notice in seen if isinstance(notice, DownloadPlanned)]
         await at.expect_unharmed()

@@ -38,7 +38,7 @@ async def bring(at: Scene, rival: LogWriter, seq: int) -> None:
 
 
 async def until_contested(device: Device, log_id: bytes, seq: int) -> None:
-    while device.node.contested_from.get(log_id) != seq:
+    while device.node.untrusted_from.get(log_id) != seq:
         await trio.lowlevel.checkpoint()
 
 
@@ -61,7 +61,7 @@ async def test_branch_signed_with_ones_own_key_is_kept_on_disk_and_passed_on(tmp
         assert rival.entries[3] in await at.victim.read_entry(rival.log_id, 3)
     async with open_device(tmp_path / "victim", zone=ZONE) as again:
         assert heads(again, rival.log_id) == both
-        assert again.node.contested_from[rival.log_id] == 2
+        assert again.node.untrusted_from[rival.log_id] == 2
         assert rival.entries[5] in await again.read_entry(rival.log_id, 5)
 
 
@@ -71,7 +71,7 @@ async def test_branch_that_goes_on_from_ones_own_head_never_takes_its_place(tmp_
         await bring(at, rival, seq=OWN_ENTRIES)
         while heads(at.neighbour, rival.log_id) != heads(at.victim, rival.log_id):
             await trio.lowlevel.checkpoint()
-        assert not at.victim.node.contested_from, "nobody has signed twice yet"
+        assert not at.victim.node.untrusted_from, "nobody has signed twice yet"
         appended = await at.victim.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
         assert appended.seq == OWN_ENTRIES
         for device in (at.victim, at.neighbour):
@@ -81,7 +81,7 @@ async def test_branch_that_goes_on_from_ones_own_head_never_takes_its_place(tmp_
             await trio.lowlevel.checkpoint()
     async with open_device(tmp_path / "victim", zone=ZONE) as again:
         assert heads(again, rival.log_id) == both
-        assert again.node.contested_from[rival.log_id] == OWN_ENTRIES
+        assert again.node.untrusted_from[rival.log_id] == OWN_ENTRIES
 
 
 async def test_branch_signed_with_ones_own_key_that_comes_end_first_is_joined_and_kept(tmp_path: Path) -> None:
@@ -92,12 +92,12 @@ async def test_branch_signed_with_ones_own_key_that_comes_end_first_is_joined_an
         await courier.say_messages([Announce(((rival.log_id, Position(rival.head_seq, rival.head_id)),))])
         await courier.hear_want(rival.log_id)
         await courier.say_messages(runs(rival, first_seq=5))
-        while not at.victim.node.frontier.logs[rival.log_id].islands():
+        while not at.victim.node.frontier.logs[rival.log_id].detached():
             await trio.lowlevel.checkpoint()
         del rival.entries[5:]
         await courier.say_messages(runs(rival, first_seq=2))
         await until_contested(at.victim, rival.log_id, 2)
-        while at.victim.node.frontier.logs[rival.log_id].islands():
+        while at.victim.node.frontier.logs[rival.log_id].detached():
             await trio.lowlevel.checkpoint()
         appended = await at.victim.append(Lane.MONEY, Kind.ABORT, AbortBody(bytes(16), bytes(32)).encode())
         both = sorted([Position(5, rival.ids[5]), Position(appended.seq, appended.id)])

@@ -19,17 +19,17 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from gateway.settlement.service import bad_signatures
+from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
-from mesh.core.chain import check_run
+from gateway.settlement_api import OfferedBatch
+from mesh.core.chain import validate_batch
 from mesh.core.codec import encode
 from mesh.core.entry import NO_PREV
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.wristband_record import decode_record
-from mesh.shell.storage.store import Durability, RunStore
-from mesh.views.wristbands.evidence import make_case
+from mesh.shell.storage.store import BatchStore, Durability
+from mesh.views.wristbands.evidence import make_proof
 from reader.orders.intent import IntentDraft
 from tests.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
 from tests.harness import runs_of
@@ -82,7 +82,9 @@ class Night:
     def case(self) -> bytes:
         """The proof that wristband 0 was spent twice."""
         one, other = self.today, self.copied
-        return make_case(self.venue.root, [(one.entries[0], one.entries[1]), (other.entries[0], other.entries[1])]).data
+        return make_proof(
+            self.venue.root, [(one.entries[0], one.entries[1]), (other.entries[0], other.entries[1])]
+        ).data
 
     def intents(self) -> list[tuple[bytes, bytes]]:
         """Two taps whose wristbands have not come back, as the reader's journal stores them."""
@@ -101,22 +103,22 @@ class Night:
                 1,
                 NO_DOCUMENT,
             )
-            rows.append((body.tap_id, encode([order, committed, draft.sealed_as(band.sealed).encode()])))
+            rows.append((body.tap_id, encode([order, committed, draft.to_intent(band.sealed).encode()])))
         return rows
 
 
-def put(store: RunStore, log: LogWriter, first: int, last: int, branch: int = 0, parent: int | None = None) -> None:
+def put(store: BatchStore, log: LogWriter, first: int, last: int, branch: int = 0, parent: int | None = None) -> None:
     """A part of a log as one run; a branch other than 0 without a parent is an island."""
-    run = check_run(log.log_id, log.entries[first : last + 1])
+    run = validate_batch(log.log_id, log.entries[first : last + 1])
     store.add_log(log.log_id, log.entries[0])
     prev = log.ids[first - 1] if first else NO_PREV
     store.add_branch(log.log_id, branch, first, prev, parent=parent, attached=branch == 0 or parent is not None)
-    store.append_run(run, branch, verified=branch == 0)
+    store.append_batch(run, branch, verified=branch == 0)
 
 
-def write_own(path: Path, night: Night) -> RunStore:
+def write_own(path: Path, night: Night) -> BatchStore:
     """own.db, still open: its newest part is in the write-ahead log only."""
-    store = RunStore(path, Durability.POWER_CUT)
+    store = BatchStore(path, Durability.POWER_CUT)
     with store.transaction():
         for log in (night.yesterday, night.today):
             for run in runs_of(log, length=2):
@@ -132,7 +134,7 @@ def write_own(path: Path, night: Night) -> RunStore:
 
 
 def write_replica(path: Path, night: Night) -> None:
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     with store.transaction():
         put(store, night.till, 0, night.till.head_seq)
         put(store, night.copied, 0, 1)
@@ -147,11 +149,11 @@ def write_replica(path: Path, night: Night) -> None:
 def write_ledger(path: Path, night: Night) -> None:
     ledger = SqliteLedger(path, night.venue.root)
     logs = (night.till, night.yesterday, night.today, night.copied, night.lost, night.control)
-    ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+    ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
     work = ledger.next_unverified(512)
     assert work is not None
-    ledger.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
-    ledger.accept([OfferedRun(*run) for run in night.fork.runs(2)])
+    ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
+    ledger.accept([OfferedBatch(*run) for run in night.fork.runs(2)])
     ledger.close()
 
 

@@ -1,6 +1,6 @@
 """A small evening that 13490da booked otherwise than readers count it. Its ledger is in `003_old_books/`.
 
-That program made it, in a checkout of 13490da, with this file copied there::
+It was recorded in a checkout of 13490da, with the version of this file that is in 68aeeda::
 
     python -m tests.ondisk.old_books DIRECTORY
 """
@@ -16,9 +16,9 @@ from mesh.core.allowance import Limit
 from mesh.core.check import CheckRequest
 from mesh.views.card_record import record_hash
 
-from gateway.settlement.service import bad_signatures
+from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
+from gateway.settlement_api import OfferedBatch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from tests.factory import LogWriter, Venue, Wristband
@@ -62,9 +62,9 @@ def book(path: Path) -> SqliteLedger:
     """A new ledger of that evening, with every signature checked."""
     venue, logs = evening()
     ledger = SqliteLedger(path, venue.root, random_bytes=lambda count: EPOCH[:count])
-    ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+    ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
     while (work := ledger.next_unverified(512)) is not None:
-        ledger.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+        ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
     return ledger
 
 

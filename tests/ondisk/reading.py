@@ -13,7 +13,7 @@ from mesh.replication.events import Revoked
 from mesh.shell.devices.device import Device
 from mesh.shell.identity.keys import Identity, create_key_file, read_certificate
 from mesh.shell.storage.replica import Replica
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from reader.orders.intent import decode_open_intents
 
 OWN: Final = "own.db"
@@ -30,12 +30,12 @@ def describe(directory: Path) -> dict[str, Words]:
     root = parse_venue_root(read_certificate(directory / ROOT, "the root"))
     certificate = parse_device_certificate(read_certificate(directory / DEVICE, "the device"), root)
     identity = Identity(directory, root, certificate, create_key_file(directory / "unused.key"))
-    own = RunStore(directory / OWN, Durability.POWER_CUT)
+    own = BatchStore(directory / OWN, Durability.POWER_CUT)
     own.check()
-    own_reader = RunStore(directory / OWN, Durability.POWER_CUT, read_only=True)
-    writer = RunStore(directory / REPLICA, Durability.PROCESS)
+    own_reader = BatchStore(directory / OWN, Durability.POWER_CUT, read_only=True)
+    writer = BatchStore(directory / REPLICA, Durability.PROCESS)
     writer.check()
-    reader = RunStore(directory / REPLICA, Durability.PROCESS, read_only=True)
+    reader = BatchStore(directory / REPLICA, Durability.PROCESS, read_only=True)
     with closing(own), closing(own_reader), closing(Replica(writer, reader)) as replica:
         device = Device(identity, own, own_reader, replica, "")
         for effect in device.load(own, writer):
@@ -45,14 +45,14 @@ def describe(directory: Path) -> dict[str, Words]:
             "frontier": device.node.frontier.digest().hex(),
             "entries": device.entries_held,
             "own logs": sorted(log_id.hex() for log_id in device.own_logs),
-            "contested": {log_id.hex(): seq for log_id, seq in device.node.contested_from.items()},
+            "contested": {log_id.hex(): seq for log_id, seq in device.node.untrusted_from.items()},
             "unverified": writer.unverified_entries(),
             "cards": {card.hex(): _card(device, card) for card in device.cards.cards()},
             "evidence": [digest.hex() for digest, _ in own.evidence()],
             "revoked": [[str(serial), _counted_to(device, serial)] for serial in device.trust.revocations.serials()],
             "statements": [digest.hex() for digest, _ in own.statements()],
             "intents": [
-                [one.order, one.committed, one.intent.tap_id.hex(), one.intent.amount_minor]
+                [one.sequence, one.committed, one.intent.tap_id.hex(), one.intent.amount_minor]
                 for one in decode_open_intents(body for _, body in own.intents())
             ],
             "ledger": _ledger(directory),

@@ -11,11 +11,11 @@ from typing import Any, Final
 import apsw
 import pytest
 
-from gateway.settlement.audit import BookedByAnEarlierVersion, audit
-from gateway.settlement.rebuild import RULES
+from gateway.settlement.audit import LedgerOutdated, audit
+from gateway.settlement.rebuild import POSTING_RULES_VERSION
 from gateway.settlement.report import ledger_report
 from gateway.settlement.rows import LedgerDamaged
-from gateway.settlement.show import shown
+from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, Fate, simulated_disk
@@ -85,7 +85,7 @@ def test_one_with_the_keys_of_the_earlier_program_is_booked_anew_whatever_rules_
 ) -> None:
     with closing(apsw.Connection(str(path))) as database:
         database.execute("CREATE TABLE rules (number INTEGER NOT NULL, changed INTEGER NOT NULL)")
-        database.execute("INSERT INTO rules SELECT ?, max(changed) FROM log", (RULES,))
+        database.execute("INSERT INTO rules SELECT ?, max(changed) FROM log", (POSTING_RULES_VERSION,))
     with closing(SqliteLedger(path, ROOT)) as ledger:
         assert said(ledger) == said(new)
     assert keys_of(path) == keys_of(path.with_name("new.db")) != keys_of(OLD)
@@ -101,10 +101,10 @@ def keys_of(path: Path) -> set[tuple[Any, ...]]:
 def test_until_then_it_is_shown_as_it_is_and_verify_calls_nothing_wrong(path: Path) -> None:
     before = path.read_bytes()
     with closing(SqliteLedger(path, ROOT, read_only=True)) as ledger:
-        lines = list(shown(ledger, now_ms=0))
+        lines = list(format_ledger(ledger, now_ms=0))
     assert "earlier version" in lines[0] and "start the settlement service" in lines[0]
     assert "the books balance" in lines
-    with pytest.raises(BookedByAnEarlierVersion, match="Its entries are all there"):
+    with pytest.raises(LedgerOutdated, match="Its entries are all there"):
         audit(path.parent, ROOT)
     assert path.read_bytes() == before
     SqliteLedger(path, ROOT).close()

@@ -14,8 +14,8 @@ from gateway.settlement.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.certificate import parse_venue_root
 from mesh.shell.identity.keys import read_certificate
-from mesh.shell.storage.read_only import look_into
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.read_only import inspect_directory
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from tests.ondisk.reading import LEDGER, OWN, REPLICA, ROOT, describe
 
@@ -51,7 +51,7 @@ def test_stores_of_an_earlier_program_say_it_again_after_they_were_opened(kept: 
 
 
 def test_stores_of_an_earlier_program_can_be_looked_into(kept: Path) -> None:
-    look = look_into(kept)
+    look = inspect_directory(kept)
     assert sum(log.entries for log in look.logs()) == expected(kept)["entries"]
     assert look.problems == []
 
@@ -68,7 +68,7 @@ def make_newer(path: Path, version: int) -> bytes:
 def test_store_of_a_newer_program_is_refused_by_its_version_and_keeps_every_byte(kept: Path, name: str) -> None:
     before = make_newer(kept / name, 2)
     with pytest.raises(StoreDamaged, match=rf"{name} .*version 2.*reads (version )?1"):
-        RunStore(kept / name, Durability.POWER_CUT)
+        BatchStore(kept / name, Durability.POWER_CUT)
     assert (kept / name).read_bytes() == before
 
 

@@ -16,11 +16,11 @@ from typing import Final
 import cbor2
 from hypothesis import strategies as st
 
-from mesh.core.chain import Run, parse_genesis
+from mesh.core.chain import EntryBatch, parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.tap_body import TapBody
-from mesh.views.wristbands.view import CardStatus, CardsView, Conflict
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from mesh.views.wristbands.view import Conflict, WristbandStatus, WristbandsView
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import runs_of
 
 VENUE: Final = Venue("Cards")
@@ -226,10 +226,10 @@ def errands(
     errand: str,
     band: Wristband,
     bands: Sequence[Wristband],
-    said: Sequence[tuple[TapBody, VenueDevice]],
-    logs: dict[VenueDevice, LogWriter],
-    device: VenueDevice,
-) -> list[tuple[TapBody, VenueDevice]]:
+    said: Sequence[tuple[TapBody, EnrolledDevice]],
+    logs: dict[EnrolledDevice, LogWriter],
+    device: EnrolledDevice,
+) -> list[tuple[TapBody, EnrolledDevice]]:
     """What else may be done with a wristband, by whoever may and by others."""
     sales = [(tap, by) for tap, by in said if tap.operation in {2, 3}]
     lost = [one for one in bands if one.sealed]
@@ -259,7 +259,7 @@ def evenings(draw: st.DrawFn) -> Evening:
     all_logs = list(logs.values())
     bands = [Wristband(VENUE, number) for number in range(2)]
     shown: list[tuple[Wristband, bytes]] = [(band, b"") for band in bands]
-    said: list[tuple[TapBody, VenueDevice]] = []
+    said: list[tuple[TapBody, EnrolledDevice]] = []
     evening = Evening(all_logs)
     for band in bands[: draw(st.integers(0, 2))]:
         said.append((band.issue(logs[TILL], 5000), TILL))
@@ -318,17 +318,17 @@ class Contest:
     seq: int
 
 
-def pieces(evening: Evening, data: st.DataObject) -> list[Run | Contest]:
+def pieces(evening: Evening, data: st.DataObject) -> list[EntryBatch | Contest]:
     """The evening as it may arrive: runs of any length, some twice, in any order."""
-    found: list[Run | Contest] = [Contest(log_id, seq) for log_id, seq in evening.contested.items()]
+    found: list[EntryBatch | Contest] = [Contest(log_id, seq) for log_id, seq in evening.contested.items()]
     for log in evening.logs:
         found += runs_of(log, length=data.draw(st.integers(1, 4)))
     found += data.draw(st.lists(st.sampled_from(found), max_size=4))
     return data.draw(st.permutations(found))
 
 
-def view_of(arrived: Iterable[Run | Contest], logs: Sequence[LogWriter]) -> tuple[CardsView, list[bytes]]:
-    view, reported = CardsView(), list[bytes]()
+def view_of(arrived: Iterable[EntryBatch | Contest], logs: Sequence[LogWriter]) -> tuple[WristbandsView, list[bytes]]:
+    view, reported = WristbandsView(), list[bytes]()
     genesis_of = {log.log_id: log.entries[0] for log in logs}
     for piece in arrived:
         view.open_log(piece.log_id, parse_genesis(genesis_of[piece.log_id], VENUE.root))
@@ -336,7 +336,7 @@ def view_of(arrived: Iterable[Run | Contest], logs: Sequence[LogWriter]) -> tupl
     return view, reported
 
 
-def reports(view: CardsView, arrived: Iterable[Run | Contest]) -> list[bytes]:
+def reports(view: WristbandsView, arrived: Iterable[EntryBatch | Contest]) -> list[bytes]:
     """The cards that a view reports while these arrive."""
     told = (view.contest(p.log_id, p.seq) if isinstance(p, Contest) else view.fold(p) for p in arrived)
     return [card for cards in told for card in cards]
@@ -346,7 +346,7 @@ def places(conflict: Conflict) -> frozenset[tuple[bytes, int]]:
     return frozenset((tap.log_id, tap.seq) for tap in conflict.taps)
 
 
-def assert_as_expected(view: CardsView, expected: Expected) -> None:
+def assert_as_expected(view: WristbandsView, expected: Expected) -> None:
     assert {card: view.account(card).balance_minor for card in view.cards()} == expected.balances
     for card in view.cards():
         conflicts = view.conflicts(card)
@@ -358,6 +358,6 @@ def assert_as_expected(view: CardsView, expected: Expected) -> None:
         assert sum(conflict.at_risk_minor for conflict in own) == expected.at_risk.get(card, 0)
         standing = view.standing(card, bytes(32), b"nothing!", bytes(16))
         is_held = card in expected.conflicts or card in expected.doubled or card in expected.apart
-        assert standing.status is (CardStatus.HELD if is_held else CardStatus.OPEN)
+        assert standing.status is (WristbandStatus.HELD if is_held else WristbandStatus.OPEN)
         assert (standing.replaced_by is not None) == (card in expected.dead)
     assert {conflict.card for conflict in view.all_conflicts()} == set(expected.conflicts)

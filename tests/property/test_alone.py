@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.acknowledgement import Receipt, sign_receipt
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.tap_body import AbortBody, TapBody
-from mesh.views.monitoring.money_at_risk import Alone, alone_of
-from mesh.views.settlement.acknowledgements import ReceiptsView
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from tests.factory import LogWriter, Venue
 
 VENUE: Final = Venue()
@@ -48,7 +48,7 @@ def test_sums_are_those_of_a_plain_count_however_the_log_is_read(
     log = log_of(entries)
     safe = data.draw(st.integers(-1, log.head_seq), label="kept elsewhere up to")
     middle = data.draw(st.integers(safe, log.head_seq), label="read in two parts")
-    alone = alone_of(log.entries[safe + 1 : middle + 1]) + alone_of(log.entries[middle + 1 :])
+    alone = sum_money_at_risk(log.entries[safe + 1 : middle + 1]) + sum_money_at_risk(log.entries[middle + 1 :])
     rest = [(seq, *entry) for seq, entry in enumerate(entries, 1) if seq > safe and isinstance(entry, tuple)]
     counts, amounts = Counter[Operation](), Counter[Operation]()
     for _, operation, amount in rest:
@@ -63,7 +63,7 @@ def test_sums_are_those_of_a_plain_count_however_the_log_is_read(
 
 
 def test_nothing_is_alone_where_everything_is_kept() -> None:
-    assert alone_of([]) == Alone() == Alone() + Alone()
+    assert sum_money_at_risk([]) == MoneyAtRisk() == MoneyAtRisk() + MoneyAtRisk()
 
 
 # -- Receipts ------------------------------------------------------------------------------------------------------
@@ -74,7 +74,7 @@ STRANGERS: Final = LogWriter(CROOK)
 
 def receipt(head_seq: int, epoch: int = 0, *, log: LogWriter = LOG, signer: str = "settlement") -> bytes:
     device = SETTLEMENT if signer == "settlement" else CROOK
-    said = Receipt(
+    said = Acknowledgement(
         log_id=log.log_id,
         head_seq=head_seq,
         head_id=log.ids[head_seq],
@@ -86,11 +86,11 @@ def receipt(head_seq: int, epoch: int = 0, *, log: LogWriter = LOG, signer: str 
         store_epoch=bytes([epoch]) * 16,
         certificate=device.certificate.der,
     )
-    return sign_receipt(device.sign, said)
+    return sign_acknowledgement(device.sign, said)
 
 
 def safe_after(*bodies: bytes) -> int:
-    view = ReceiptsView(VENUE.root, {LOG.log_id})
+    view = AcknowledgementsView(VENUE.root, {LOG.log_id})
     for body in bodies:
         view.fold(body)
     return view.safe_seq(LOG.log_id)

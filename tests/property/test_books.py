@@ -19,15 +19,15 @@ import pytest
 from gateway.settlement.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement_api import OfferedRun
-from mesh.core.chain import encode_run, parse_genesis
+from gateway.settlement_api import OfferedBatch
+from mesh.core.chain import encode_batch, parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.fork import check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.reimbursement import BorneBody
+from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.tap_body import decode_abort, decode_tap
 from mesh.entries.wristband_record import decode_record, is_parent, is_writer, key_id, record_hash
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.memory_rows import MemoryRows
@@ -111,7 +111,7 @@ class Evening:
         least = min(band.balance, 200)
         taps = [band.sell(bar, least), copy.sell(self.chance.choice(self.bars), least // 2)]
         for till, tap in zip(self.tills, taps, strict=True):
-            till.append(Kind.BORNE, BorneBody(band.card, consumed, tap.tap_id, 250).encode())
+            till.append(Kind.BORNE, ReimbursementBody(band.card, consumed, tap.tap_id, 250).encode())
 
     def lose(self, band: Wristband, bar: LogWriter) -> None:
         """A till dies with a top-up that no other device has."""
@@ -127,9 +127,9 @@ class Evening:
 # -- The readers' side ---------------------------------------------------------------------------------------------
 
 
-def readers(evening: Evening) -> Views:
+def readers(evening: Evening) -> DeviceViews:
     """What a reader counts that holds all of it."""
-    views, at = Views(evening.venue.root), dict[tuple[bytes, int], set[bytes]]()
+    views, at = DeviceViews(evening.venue.root), dict[tuple[bytes, int], set[bytes]]()
     for log in evening.logs:
         for seq, entry in enumerate(log.entries):
             at.setdefault((log.log_id, seq), set()).add(entry)
@@ -146,7 +146,7 @@ def readers(evening: Evening) -> Views:
     return views
 
 
-def cards_with_holes(evening: Evening, views: Views) -> set[bytes]:
+def cards_with_holes(evening: Evening, views: DeviceViews) -> set[bytes]:
     """Cards of which a tap read a record that nobody is known to have written, nor to have given up."""
     money = [log for log in evening.logs if log is not evening.control]
     written: defaultdict[bytes, set[bytes]] = defaultdict(set)
@@ -177,7 +177,7 @@ def cards_with_holes(evening: Evening, views: Views) -> set[bytes]:
 # -- The ledger's --------------------------------------------------------------------------------------------------
 
 
-def booked(evening: Evening, arriving: Iterable[Sequence[OfferedRun]]) -> dict[str, Any]:
+def booked(evening: Evening, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
     with (
         tempfile.TemporaryDirectory() as directory,
         closing(SqliteLedger(Path(directory) / "settlement.db", evening.venue.root)) as ledger,
@@ -185,7 +185,7 @@ def booked(evening: Evening, arriving: Iterable[Sequence[OfferedRun]]) -> dict[s
         return booked_by(ledger, arriving)
 
 
-def booked_by(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedRun]]) -> dict[str, Any]:
+def booked_by(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedBatch]]) -> dict[str, Any]:
     for batch in arriving:
         ledger.accept(batch)
     report = ledger_report(ledger)
@@ -193,14 +193,14 @@ def booked_by(ledger: VenueLedger, arriving: Iterable[Sequence[OfferedRun]]) -> 
     return report
 
 
-def pieces(evening: Evening) -> list[OfferedRun]:
+def pieces(evening: Evening) -> list[OfferedBatch]:
     """Short runs of every log, in order."""
     runs = [run for log in evening.logs for run in runs_of(log, length=evening.chance.randint(1, 4))]
-    return [OfferedRun(run.log_id, len(run.entries), encode_run(run.entries)) for run in runs]
+    return [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in runs]
 
 
 @cache
-def booked_in_order(seed: int) -> tuple[Evening, list[OfferedRun], dict[str, Any]]:
+def booked_in_order(seed: int) -> tuple[Evening, list[OfferedBatch], dict[str, Any]]:
     evening = Evening(seed)
     in_order = pieces(evening)
     return evening, in_order, booked(evening, [in_order])
@@ -214,7 +214,7 @@ def test_the_ledger_books_what_readers_count_in_any_order_of_arrival(seed: int) 
     # Every other time the first run of a log is there last: then all that follows it has to be sent again.
     shuffled = evening.chance.sample([*in_order, *in_order[:5]], len(in_order) + min(5, len(in_order)))
     logs = evening.chance.sample(evening.logs, len(evening.logs))
-    by_log = [[OfferedRun(*run) for run in log.runs()] for log in logs]
+    by_log = [[OfferedBatch(*run) for run in log.runs()] for log in logs]
     assert booked(evening, [*([run] for run in shuffled), *by_log]) == books
     accounts = {card: views.cards.account(card) for card in views.cards.cards()}
     unclear = cards_with_holes(evening, views)

@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind, Role
-from mesh.entries.reimbursement import BorneBody
+from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.tap_body import AbortBody, TapBody
 from mesh.entries.wristband_record import RECORD_BYTES
-from mesh.views.wristbands.reissues import record_after
-from mesh.views.wristbands.view import CardStatus, CardsView
+from mesh.views.wristbands.reissues import record_after_reissue
+from mesh.views.wristbands.view import WristbandStatus, WristbandsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
 from tests.property.card_evenings import BARS, TILL, VENUE, evenings, pieces, taps_in, view_of
@@ -35,11 +35,11 @@ class Copied:
 
     def disown(self, log: LogWriter, tap: TapBody, amount_minor: int) -> bytes:
         consumed = hashlib.sha256(tap.witness[:RECORD_BYTES]).digest()[:16]
-        return log.append(Kind.BORNE, BorneBody(self.band.card, consumed, tap.tap_id, amount_minor).encode())
+        return log.append(Kind.BORNE, ReimbursementBody(self.band.card, consumed, tap.tap_id, amount_minor).encode())
 
 
-def is_held(view: CardsView, band: Wristband) -> bool:
-    return view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is CardStatus.HELD
+def is_held(view: WristbandsView, band: Wristband) -> bool:
+    return view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
 
 
 @pytest.mark.proves("C3")
@@ -74,7 +74,7 @@ def test_a_guest_who_remembers_after_the_reissue_gets_the_rest_as_well() -> None
     scene = Copied()
     scene.new.reissue(scene.till, scene.band, 1700)
     scene.disown(scene.till, scene.stolen, 200)
-    scene.band.sealed = record_after(scene.band.sealed)
+    scene.band.sealed = record_after_reissue(scene.band.sealed)
     scene.new.reissue(scene.till, scene.band, 200)
     for order in permutations([scene.till, scene.one, scene.other]):
         view, _ = view_of([run for log in order for run in runs_of(log, 1)], order)
@@ -127,7 +127,7 @@ def test_what_turns_up_after_a_reissue_follows_and_holds_nobody() -> None:
     lost.top_up(cut_off, 5000)
     known = lost.sealed
     new.reissue(till, lost, 1000)
-    lost.sealed = record_after(known)
+    lost.sealed = record_after_reissue(known)
     new.reissue(till, lost, 5000)
     for view, _ in every_order(till, cut_off):
         assert (balance(view, lost), balance(view, new), is_held(view, new)) == (0, 6000, False)
@@ -141,7 +141,7 @@ def test_two_nodes_agree_about_what_the_venue_bears_whatever_tills_say(data: st.
     taps = [tap for log in evening.logs for entry in log.entries[1:] for tap in taps_in(entry, log)]
     for tap in data.draw(st.lists(st.sampled_from(taps), max_size=4)) if taps else []:
         by = data.draw(st.sampled_from(evening.logs))
-        body = BorneBody(tap.card, tap.consumed, tap.tap_id, data.draw(st.integers(1, 2000)))
+        body = ReimbursementBody(tap.card, tap.consumed, tap.tap_id, data.draw(st.integers(1, 2000)))
         by.append(Kind.BORNE, body.encode())
     one, _ = view_of(pieces(evening, data), evening.logs)
     other, _ = view_of(pieces(evening, data), evening.logs)

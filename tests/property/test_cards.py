@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.views.wristbands.view import CardStatus, CardsView
+from mesh.views.wristbands.view import WristbandStatus, WristbandsView
 from tests.factory import LogWriter, Wristband
 from tests.harness import runs_of
 from tests.property.card_evenings import (
@@ -60,9 +60,11 @@ def test_two_nodes_that_got_the_evening_in_different_ways_agree_about_everything
 # -- Small sets, every order ---------------------------------------------------------------------------------------
 
 
-def every_order(*logs: LogWriter, contested: dict[bytes, int] | None = None) -> Iterable[tuple[CardsView, list[bytes]]]:
+def every_order(
+    *logs: LogWriter, contested: dict[bytes, int] | None = None
+) -> Iterable[tuple[WristbandsView, list[bytes]]]:
     """The view of these logs for each permutation of their entries, one by one."""
-    steps: list[Run | Contest] = [run for log in logs for run in runs_of(log, 1, length=1)]
+    steps: list[EntryBatch | Contest] = [run for log in logs for run in runs_of(log, 1, length=1)]
     steps += [Contest(log_id, seq) for log_id, seq in (contested or {}).items()]
     assert len(steps) <= 6
     for order in permutations(steps):
@@ -73,7 +75,7 @@ def writers(*numbers: int) -> list[LogWriter]:
     return [LogWriter(DEVICES[number]) for number in numbers]
 
 
-def balance(view: CardsView, band: Wristband) -> int:
+def balance(view: WristbandsView, band: Wristband) -> int:
     return view.account(band.card).balance_minor
 
 
@@ -270,7 +272,7 @@ def test_old_record_and_unknown_sibling_speak_against_a_card_and_ones_own_intent
     old = hashlib.sha256(issued[:42]).digest()
     standing = view.standing(band.card, old, bytes(8), bytes(16))
     assert standing.consumed_by is not None
-    assert (standing.consumed_by.tap_id, standing.status) == (tap.tap_id, CardStatus.OPEN)
+    assert (standing.consumed_by.tap_id, standing.status) == (tap.tap_id, WristbandStatus.OPEN)
     assert view.standing(band.card, old, bytes(8), tap.tap_id).consumed_by is None
     clone.sell(LogWriter(BARS[1]), 10)
     copy = view.standing(band.card, hashlib.sha256(clone.sealed[:42]).digest(), old[:8], bytes(16))
@@ -317,7 +319,7 @@ def test_lost_wristband_used_after_its_reissue_is_a_conflict_and_the_new_one_is_
         assert reported == [lost.card] and not view.conflicts(new.card)
         assert (balance(view, lost), balance(view, new)) == (-650, 1900)
         assert view.standing(lost.card, bytes(32), bytes(8), bytes(16)).replaced_by is not None
-        assert view.standing(new.card, bytes(32), bytes(8), bytes(16)).status is CardStatus.OPEN
+        assert view.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
 
 
 def test_one_account_moved_twice_holds_both_new_wristbands() -> None:
@@ -328,7 +330,7 @@ def test_one_account_moved_twice_holds_both_new_wristbands() -> None:
     new[1].reissue(desk, lost, 2000)
     for view, _ in every_order(till, desk):
         for band in (lost, *new):
-            assert view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is CardStatus.HELD
+            assert view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
             assert {conflict.card for conflict in view.conflicts(band.card)} == {lost.card}
 
 
@@ -344,5 +346,5 @@ def test_another_reissue_does_not_wash_off_that_one_account_was_moved_twice() ->
     after_other.reissue(desk, other, 2000)
     for view, _ in every_order(till, desk):
         for band in (one, other, after_one, after_other):
-            assert view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is CardStatus.HELD
+            assert view.standing(band.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
             assert {conflict.card for conflict in view.conflicts(band.card)} == {lost.card}

@@ -14,11 +14,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane, Role
 from mesh.replication.messages import Announce, Digest, Hello
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import Mote, Puppet, World, runs_of
 
 VENUE: Final = Venue("Convergence")
@@ -41,7 +41,7 @@ def first_forks(written: set[bytes]) -> dict[bytes, int]:
     return forks
 
 
-def push(mote: Mote, author: VenueDevice, run: Run) -> bool:
+def push(mote: Mote, author: EnrolledDevice, run: EntryBatch) -> bool:
     """The author comes by, pushes one run of its log and goes; False if it was thrown out."""
     puppet = Puppet(mote, author)
     puppet.send_run(run)
@@ -57,9 +57,9 @@ def assert_converged(world: World) -> None:
     for mote in world.motes:
         assert mote.store.everything() == world.written
         assert mote.contested == forks
-        assert mote.node.contested_from == forks
+        assert mote.node.untrusted_from == forks
         assert [close for close in mote.closed if close.blame_peer] == []
-        assert all(not log.islands() for log in mote.node.frontier.logs.values())
+        assert all(not log.detached() for log in mote.node.frontier.logs.values())
     assert len({mote.node.frontier.digest() for mote in world.motes}) == 1
     proven = {proof.log_id for mote in world.motes for proof in mote.proofs}
     assert proven == set(forks)

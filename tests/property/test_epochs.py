@@ -4,13 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.acknowledgement import Receipt, decode_receipt, sign_receipt
+from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Role
-from mesh.core.revocation import parse_statement
+from mesh.core.revocation import parse_revocation
 from mesh.core.succession import sign_succession
 from mesh.limits import STORE_EPOCHS_MAX
 from mesh.views.membership.trust import TrustView
-from mesh.views.settlement.acknowledgements import ReceiptsView
+from mesh.views.settlement.acknowledgements import AcknowledgementsView
 from tests.factory import Venue
 
 VENUE = Venue()
@@ -25,7 +25,7 @@ def epoch(number):
 
 def receipt(signer, number, log_id, seq):
     fields = (log_id, seq, bytes(32), seq + 1, 0, seq + 1, 0, (), epoch(number), signer.certificate.der)
-    return sign_receipt(signer.sign, Receipt(*fields))
+    return sign_acknowledgement(signer.sign, Acknowledgement(*fields))
 
 
 def succession(signer, number, superseded):
@@ -44,11 +44,11 @@ service_numbers, epoch_numbers = st.sampled_from([0, 0, 1]), st.integers(0, 2)
 )
 def test_log_is_settled_as_far_as_every_live_epoch_acknowledged_it(receipts, successions, revoked, data):
     trust = TrustView()
-    view = ReceiptsView(VENUE.root, {OWN}, trust)
+    view = AcknowledgementsView(VENUE.root, {OWN}, trust)
     events = [
         *((view.fold, receipt(SERVICES[s], e, log, seq)) for s, e, seq in receipts for log in (OWN, OTHER)),
         *((view.fold_succession, succession(SERVICES[s], e, old - {e})) for s, e, old in successions),
-        *((trust.revoke, parse_statement(VENUE.revocation(SERVICES[s]), VENUE.root)) for s in revoked),
+        *((trust.revoke, parse_revocation(VENUE.revocation(SERVICES[s]), VENUE.root)) for s in revoked),
         (view.verify, OTHER),
     ]
     for apply, argument in data.draw(st.permutations(events)):
@@ -67,7 +67,7 @@ def test_log_is_settled_as_far_as_every_live_epoch_acknowledged_it(receipts, suc
 
 @pytest.mark.parametrize("signer", [SERVICES[1], GATEWAY], ids=["another service", "a gateway"])
 def test_only_its_own_service_supersedes_an_epoch(signer):
-    view = ReceiptsView(VENUE.root, {OWN})
+    view = AcknowledgementsView(VENUE.root, {OWN})
     view.fold(receipt(SERVICES[0], 0, OWN, 3))
     view.fold(receipt(signer, 1, OWN, 8))
     view.fold_succession(succession(signer, 1, [0]))
@@ -76,17 +76,17 @@ def test_only_its_own_service_supersedes_an_epoch(signer):
 
 def test_stolen_service_cannot_use_up_the_epochs_of_its_replacement():
     trust = TrustView()
-    view = ReceiptsView(VENUE.root, {OWN}, trust)
+    view = AcknowledgementsView(VENUE.root, {OWN}, trust)
     for number in range(2 * STORE_EPOCHS_MAX):
         view.fold(receipt(SERVICES[0], number, OWN, 99))
     view.fold(receipt(SERVICES[1], 999, OWN, 5))
-    trust.revoke(parse_statement(VENUE.revocation(SERVICES[0]), VENUE.root))
+    trust.revoke(parse_revocation(VENUE.revocation(SERVICES[0]), VENUE.root))
     assert view.safe_seq(OWN) == 5
 
 
 def test_receipt_of_a_new_epoch_is_not_redundant():
-    view = ReceiptsView(VENUE.root, {OWN})
+    view = AcknowledgementsView(VENUE.root, {OWN})
     view.fold(receipt(SERVICES[0], 0, OWN, 8))
-    assert view.is_redundant(decode_receipt(receipt(SERVICES[0], 0, OWN, 3)))
-    assert not view.is_redundant(decode_receipt(receipt(SERVICES[0], 1, OWN, 3)))
-    assert not view.is_redundant(decode_receipt(receipt(SERVICES[1], 0, OWN, 3)))
+    assert view.is_redundant(decode_acknowledgement(receipt(SERVICES[0], 0, OWN, 3)))
+    assert not view.is_redundant(decode_acknowledgement(receipt(SERVICES[0], 1, OWN, 3)))
+    assert not view.is_redundant(decode_acknowledgement(receipt(SERVICES[1], 0, OWN, 3)))

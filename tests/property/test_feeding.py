@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from mesh.core.kinds import Lane, Role
 from mesh.replication.announcements import REMIND_PAUSE_S
-from mesh.replication.messages import Quiet, RunMessage
+from mesh.replication.messages import BatchMessage, Prune
 from tests.factory import LogWriter, Venue
 from tests.harness import Mote, Puppet, World, runs_of
 
@@ -109,13 +109,13 @@ def test_in_a_quiet_mesh_each_entry_enters_each_node_once(seed: int, extra: int)
         author.append(log, KIND, b"a tree is found")
         world.settle()
     assert len({mote.node.frontier.digest() for mote in motes}) == 1
-    before, asked = said(world, RunMessage), said(world, Quiet)
+    before, asked = said(world, BatchMessage), said(world, Prune)
     for _ in range(5):
         author.append(log, KIND, b"on the tree")
         world.settle()
     assert len({mote.node.frontier.digest() for mote in motes}) == 1
-    assert said(world, RunMessage) - before == 5 * (len(motes) - 1)
-    assert said(world, Quiet) == asked
+    assert said(world, BatchMessage) - before == 5 * (len(motes) - 1)
+    assert said(world, Prune) == asked
     assert asked <= 4 * len(world.ends)
 
 
@@ -135,5 +135,5 @@ def test_trees_become_as_short_as_the_graph_lets_them(seed: int, extra: int) -> 
         for _ in range(4):
             world.tick(REMIND_PAUSE_S)
             world.settle()
-    hops = {mote.device.certificate.name: mote.node._feeders.hops(log.log_id) for mote in motes}
+    hops = {mote.device.certificate.name: mote.node._trees.hops(log.log_id) for mote in motes}
     assert hops == distances(author)

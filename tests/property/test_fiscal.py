@@ -15,16 +15,16 @@ from typing import Any, Final
 import pytest
 
 from gateway.fiscal.chain import HOUR_MS, step
-from gateway.fiscal.order import MoneyLog, in_order
-from gateway.fiscal.phases import Accepted, Connected, Due, Live, NoAnswer, NotSent, Outage, Stopped
-from gateway.fiscal.records import FiscalRecord, Place, Step, records_of
-from gateway.fiscal.requests import Request
+from gateway.fiscal.ordering import MoneyLog, order_sales
+from gateway.fiscal.phases import ApiReachable, Due, Live, NotSent, Outage, RecordAccepted, ResponseLost, Stopped
+from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep, records_of
+from gateway.fiscal.requests import RecordRequest
 from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.state import Chain
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import Line, SaleBody
+from mesh.entries.sale import OrderLine, SaleBody
 from tests.factory import LogWriter, Venue
 from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
 
@@ -37,13 +37,13 @@ SALES: Final = 14
 class Server:
     """It accepts everything once."""
 
-    answers: dict[str, tuple[bytes, Accepted]] = field(default_factory=dict)
-    taken: list[tuple[Accepted, Request]] = field(default_factory=list)
+    answers: dict[str, tuple[bytes, RecordAccepted]] = field(default_factory=dict)
+    taken: list[tuple[RecordAccepted, RecordRequest]] = field(default_factory=list)
 
-    def post(self, request: Request) -> Accepted:
+    def post(self, request: RecordRequest) -> RecordAccepted:
         key = request.headers["X-Idempotency-Key"]
         if key not in self.answers:
-            answer = Accepted(f"id{len(self.taken)}", f"signature{len(self.taken)}")
+            answer = RecordAccepted(f"id{len(self.taken)}", f"signature{len(self.taken)}")
             self.answers[key] = request.body, answer
             self.taken.append((answer, request))
         body, answer = self.answers[key]
@@ -76,7 +76,7 @@ class Register:
         self.sold.append(f"{log.log_id.hex()}/{log.head_seq}")
 
 
-def _reversed(line: Line) -> Line:
+def _reversed(line: OrderLine) -> OrderLine:
     net = None if line.net_minor is None else -line.net_minor
     return replace(line, quantity=-line.quantity, gross_minor=-line.gross_minor, net_minor=net)
 
@@ -87,7 +87,7 @@ class Agent:
     def __init__(self, server: Server, chance: random.Random) -> None:
         self.server, self.chance = server, chance
         self.stored = encode_chain(Chain("system"))
-        self.accepted = set[Place]()
+        self.accepted = set[RecordSource]()
         self.by_sale: dict[bytes, str] = {}
         self.arrived: dict[bytes, tuple[bytes, dict[int, Entry]]] = {}
         self.sales: tuple[tuple[Entry, SaleBody], ...] = ()
@@ -105,14 +105,14 @@ class Agent:
                 MoneyLog(parse_genesis(genesis, VENUE.root), list(entries.values()))
                 for genesis, entries in self.arrived.values()
             ]
-            self.sales, self.has_news = in_order(logs).sales, False
+            self.sales, self.has_news = order_sales(logs).sales, False
         left = [one for one in self.sales if one[1].nonce not in self.by_sale]
         if not left:
             return None, 0
         entry, sale = left[0]
         original = next((one for _, one in self.sales if one.nonce == sale.about), None)
         records = records_of(entry, sale, DECLARED, PRICES, original)
-        is_begun = records[0].place in self.accepted
+        is_begun = records[0].source in self.accepted
         return records[is_begun], 2 * len(left) - 1 - is_begun
 
     def works(self, now_ms: int, *, is_up: bool, is_calm: bool = False) -> bool:
@@ -120,8 +120,8 @@ class Agent:
         chain = decode_chain(self.stored)
         first, behind = self.waiting()
         if isinstance(chain.phase, Outage) and is_up:
-            chain = step(chain, Connected(), DECLARED)
-        about_id = self.by_sale[first.about] if first is not None and first.about else ""
+            chain = step(chain, ApiReachable(), DECLARED)
+        about_id = self.by_sale[first.original_nonce] if first is not None and first.original_nonce else ""
         chain = step(chain, Due(now_ms, now_ms, first, behind, about_id), DECLARED)
         assert not isinstance(chain.phase, Stopped)
         self.stored = encode_chain(chain)
@@ -134,9 +134,9 @@ class Agent:
         match fate:
             case "answered":
                 answer = self.server.post(chain.request)
-                place = chain.sending.place
+                place = chain.sending.source
                 self.accepted.add(place)
-                if first is not None and place == first.place and place.step is Step.TRANSACTION:
+                if first is not None and place == first.source and place.step is RecordStep.TRANSACTION:
                     self.by_sale[first.sale] = answer.record_id
                 chain = step(chain, answer, DECLARED)
             case "not sent":
@@ -145,7 +145,7 @@ class Agent:
                 if fate == "lost answer" or (fate == "crash" and self.chance.random() < 0.5):
                     self.server.post(chain.request)
                 # A program that starts again says the same as one that waited in vain.
-                chain = step(decode_chain(self.stored), NoAnswer(), DECLARED)
+                chain = step(decode_chain(self.stored), ResponseLost(), DECLARED)
         self.stored = encode_chain(chain)
         return True
 

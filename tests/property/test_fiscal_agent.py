@@ -12,8 +12,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from gateway.fiscal.lookup import held_records
-from gateway.fiscal.pending import OtherAgent
+from gateway.fiscal.lookup import fetch_remote_records
+from gateway.fiscal.pending import TakeoverState
 from tests.fiscal_world import HOUR_MS, Agent, Api, Register
 
 SALES = 12
@@ -121,10 +121,10 @@ async def test_what_an_earlier_system_had_is_not_sent_to_the_next_one(tmp_path: 
     register.arrives(whole=True)
     while await agent.works():
         pass
-    held = await held_records(agent.client)
+    held = await fetch_remote_records(agent.client)
     assert isinstance(held, list)
     agent.directory = tmp_path / "1"
     agent.starts()
-    agent.system.take_over(OtherAgent([], {one.entry: one for one in held}, {}))
+    agent.system.take_over(TakeoverState([], {one.entry: one for one in held}, {}))
     assert agent.system.waiting == 0
     agent.close()

@@ -12,7 +12,7 @@ from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.fiscal_mark import FiscalMark, FiscalState, sign_mark
 from mesh.core.kinds import Role
 from mesh.limits import FISCAL_CLAIMS_MAX
-from mesh.views.settlement.fiscal_marks import FiscalMarksView
+from mesh.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from tests.factory import Venue
 from tests.vectors.fiscal_marks import mark_about
 from tests.vectors.make import STRANGERS
@@ -45,7 +45,7 @@ def test_newest_mark_that_holds_is_known_in_whatever_order_they_come(
     serials = {SERVICES[index].certificate.serial for index in revoked}
     holding = [(mark.place, data, mark) for mark, signer, data in found if signer in {0, 1} - revoked]
     for asks_between in (False, True):
-        view = FiscalMarksView(VENUE.root, serials.__contains__)
+        view = FiscalAcknowledgementsView(VENUE.root, serials.__contains__)
         for _, _, data in found:
             view.fold(data)
             if asks_between:
@@ -59,7 +59,7 @@ def test_newest_mark_that_holds_is_known_in_whatever_order_they_come(
 
 def test_a_flood_of_forged_marks_displaces_no_genuine_one() -> None:
     mark, der = mark_about(BARS[0]), SERVICES[0].certificate.der
-    view = FiscalMarksView(VENUE.root)
+    view = FiscalAcknowledgementsView(VENUE.root)
     view.fold(sign_mark(SERVICES[0].sign, mark, der))
     for receipt in range(3 * FISCAL_CLAIMS_MAX):
         view.fold(sign_mark(BARS[1].sign, replace(mark, receipt=1000 + receipt), der))

@@ -11,26 +11,26 @@ from uuid import UUID
 
 import pytest
 
-from gateway.fiscal.canonical import canonical
-from gateway.fiscal.formats import stamp
+from gateway.fiscal.canonical import canonical_json
+from gateway.fiscal.formats import format_timestamp
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import records_of
 from gateway.fiscal.settings import Settings, WristbandPayment
-from gateway.fiscal_trial.initial_state import begin, set_up_venue
+from gateway.fiscal_trial.initial_state import create_state, set_up_venue
 from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
-from gateway.fiscal_trial.rules import Around, answer
-from gateway.fiscal_trial.wire import Request
+from gateway.fiscal_trial.rules import TrialContext, handle_request
+from gateway.fiscal_trial.wire import TrialRequest
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
 from mesh.limits import SALE_LINES_MAX, SALE_TENDERS_MAX
-from mesh.views.register.vat import nets
+from mesh.views.register.vat import net_amounts
 from tests.unit.gateway.fiscal.test_fiscal_records import DECLARED, PRICES, SOLD_MS
 
 RATES: Final = {1: 2000, 2: 1000, 3: None, 5: 550}
 
 
-def order(chance: random.Random) -> tuple[Line, ...]:
+def order(chance: random.Random) -> tuple[OrderLine, ...]:
     """Any order that a register takes: goods, gifts, cups either way, tips, alone or together."""
     raw = []
     for _ in range(chance.choice((1, 2, 3, 8, SALE_LINES_MAX))):
@@ -41,20 +41,20 @@ def order(chance: random.Random) -> tuple[Line, ...]:
         unit = chance.choice((0, 1, 350, 650, 99_999))
         discount = chance.choice((0, unit * quantity, unit * quantity // 3)) if kind is LineKind.GOODS else 0
         raw.append((kind, product, quantity, unit, discount, RATES.get(product), quantity * unit - discount))
-    found = nets([(gross, rate) for *_, rate, gross in raw])
+    found = net_amounts([(gross, rate) for *_, rate, gross in raw])
     return tuple(
-        Line(kind, product, quantity, unit, discount, Reason.GIFT if discount else 0, rate, gross, net)
+        OrderLine(kind, product, quantity, unit, discount, DiscountReason.GIFT if discount else 0, rate, gross, net)
         for (kind, product, quantity, unit, discount, rate, gross), net in zip(raw, found, strict=True)
     )
 
 
 def tenders(chance: random.Random, total: int) -> tuple[Tender, ...]:
     references = {
-        TenderKind.WRISTBAND: bytes(range(16)),
-        TenderKind.CARD: chance.choice((b"", b"5017############12 123", b"************1234 AB", "é".encode())),
-        TenderKind.VOUCHER: chance.choice((b"", b"V 12", b"\xff\x00")),
+        PaymentMethod.WRISTBAND: bytes(range(16)),
+        PaymentMethod.CARD: chance.choice((b"", b"5017############12 123", b"************1234 AB", "é".encode())),
+        PaymentMethod.VOUCHER: chance.choice((b"", b"V 12", b"\xff\x00")),
     }
-    kinds = [chance.choice(list(TenderKind)) for _ in range(chance.choice((1, 2, SALE_TENDERS_MAX)))]
+    kinds = [chance.choice(list(PaymentMethod)) for _ in range(chance.choice((1, 2, SALE_TENDERS_MAX)))]
     parts = [total // len(kinds)] * len(kinds)
     parts[0] += total - sum(parts)
     return tuple(Tender(kind, part, references.get(kind, b"")) for kind, part in zip(kinds, parts, strict=True))
@@ -65,9 +65,9 @@ def tenders(chance: random.Random, total: int) -> tuple[Tender, ...]:
 def test_trial_server_takes_whatever_a_register_signs(wristband: WristbandPayment) -> None:
     chance = random.Random(wristband.value)
     now = datetime.fromtimestamp(SOLD_MS / 1000, UTC)
-    state, group = begin(bytes(32), now)
+    state, group = create_state(bytes(32), now)
     state, key, (system,) = set_up_venue(state, group, 1, now)
-    state = replace(state, settings=state.settings.with_one("sums", "checked"))
+    state = replace(state, settings=state.settings.with_value("sums", "checked"))
     declared = replace(
         DECLARED,
         codes=vat_codes(VAT_RATES, str(VAT_EXEMPTIONS[0]["code"])),
@@ -83,12 +83,14 @@ def test_trial_server_takes_whatever_a_register_signs(wristband: WristbandPaymen
             "x-idempotency-key": str(UUID(int=calls, version=4)),
             "authorization": f"Bearer {bearer}",
         }
-        given, state = answer(state, Request("POST", path, headers, canonical({"content": content})), Around(now))
+        given, state = handle_request(
+            state, TrialRequest("POST", path, headers, canonical_json({"content": content})), TrialContext(now)
+        )
         assert given.status == 200, (given.body, json.dumps(content)[:3000])
         return given.body["content"]
 
     bearer = post("/tokens", {"type": "API_KEY", "key": key.key, "secret": key.secret})["authentication"]["bearer"]
-    at = stamp(SOLD_MS, declared.zone)
+    at = format_timestamp(SOLD_MS, declared.zone)
     for number in range(1, 120):
         lines = order(chance)
         total = sum(line.gross_minor for line in lines)

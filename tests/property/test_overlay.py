@@ -10,21 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.limits import DIALS_MAX
+from mesh.replication import overlay_events
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, LINKS_WANTED, ROTATE_S, Overlay
-from mesh.replication.overlay_events import (
-    Dial,
-    DialFailed,
-    Drop,
-    Effect,
-    Event,
-    Found,
-    InStep,
-    Linked,
-    Lost,
-    Met,
-    Parted,
-    Tick,
-)
 from tests.overlays import SILENCE_S, Overlays
 
 MOST = 2 * LINKS_WANTED
@@ -65,8 +52,8 @@ def test_no_device_becomes_the_middle_of_a_star_though_all_hear_of_it_first() ->
     first = world.add()
     others = world.all_together(100)
     for node in others:
-        world.feed(node, Found(first.name, first.zone))
-        world.feed(first, Found(node.name, node.zone))
+        world.feed(node, overlay_events.CandidateFound(first.name, first.zone))
+        world.feed(first, overlay_events.CandidateFound(node.name, node.zone))
     world.run(10)
     assert len(world.parts()) == 1
     assert len(first.links) <= MOST
@@ -178,50 +165,50 @@ class Stage:
         self.links: dict[int, str] = {}
         self.numbers = 0
 
-    def event(self) -> Event:
+    def event(self) -> overlay_events.Event:
         chance, link = self.chance, self.chance.choice(sorted(self.links)) if self.links else 0
-        happenings: list[Callable[[], Event]] = [
-            lambda: Found(chance.choice(NAMES), chance.choice(ZONES)),
-            lambda: Found(chance.choice(NAMES), chance.choice(ZONES)),
-            lambda: Lost(chance.choice(NAMES)),
+        happenings: list[Callable[[], overlay_events.Event]] = [
+            lambda: overlay_events.CandidateFound(chance.choice(NAMES), chance.choice(ZONES)),
+            lambda: overlay_events.CandidateFound(chance.choice(NAMES), chance.choice(ZONES)),
+            lambda: overlay_events.CandidateLost(chance.choice(NAMES)),
             self._answer,
             self._answer,
             lambda: self._linked(None),
-            lambda: Met(link, chance.choice(ZONES)),
-            lambda: InStep(link),
+            lambda: overlay_events.LinkReady(link, chance.choice(ZONES)),
+            lambda: overlay_events.LinkInSync(link),
             lambda: self._parted(link),
-            Tick,
+            overlay_events.Tick,
         ]
         return chance.choice(happenings)()
 
-    def _answer(self) -> Event:
+    def _answer(self) -> overlay_events.Event:
         if not self.dialling:
-            return Tick()
+            return overlay_events.Tick()
         candidate = self.dialling.pop(self.chance.randrange(len(self.dialling)))
         if self.chance.random() < 0.5:
-            return DialFailed(candidate, self.chance.choice([None, *NAMES]))
+            return overlay_events.DialFailed(candidate, self.chance.choice([None, *NAMES]))
         return self._linked(candidate)
 
-    def _linked(self, candidate: str | None) -> Event:
+    def _linked(self, candidate: str | None) -> overlay_events.Event:
         node = self.chance.choice(NAMES) if candidate is None or candidate in ADDRESSES else candidate
         bridges = self.chance.random() < 0.2
         if not self.overlay.has_room(node, self.now, bridges=bridges, candidate=candidate):
-            return Tick() if candidate is None else DialFailed(candidate, node)
+            return overlay_events.Tick() if candidate is None else overlay_events.DialFailed(candidate, node)
         self.numbers += 1
         self.links[self.numbers] = node
-        return Linked(self.numbers, node, bridges, candidate)
+        return overlay_events.LinkOpened(self.numbers, node, bridges, candidate)
 
-    def _parted(self, link: int) -> Event:
+    def _parted(self, link: int) -> overlay_events.Event:
         self.links.pop(link, None)
-        return Parted(link, self.chance.random() < 0.3)
+        return overlay_events.LinkClosed(link, self.chance.random() < 0.3)
 
-    def carry_out(self, effect: Effect) -> None:
+    def carry_out(self, effect: overlay_events.Effect) -> None:
         match effect:
-            case Dial(candidate):
+            case overlay_events.Dial(candidate):
                 assert candidate not in self.dialling
                 assert candidate not in self.links.values()
                 self.dialling.append(candidate)
-            case Drop(link):
+            case overlay_events.Drop(link):
                 assert link in self.links
 
 

@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement_api import OfferedRun
+from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Lane
-from mesh.replication.events import Brought
+from mesh.replication.events import BatchImported
 from mesh.replication.messages import Digest, FrontierPart
 from tests.factory import LogWriter, Wristband
 from tests.harness import World, runs_of
@@ -76,8 +76,8 @@ def test_verdict_and_everything_within_quota_are_independent_of_order(shapes, ra
         log, runs = random.choice(queues)
         run = runs.pop(0)
         for _ in range(random.randint(1, 2)):
-            mote.post(Brought(genesis_of(log), run))
-            ledger.accept([OfferedRun(run.log_id, len(run.ids), run.blob)])
+            mote.post(BatchImported(genesis_of(log), run))
+            ledger.accept([OfferedBatch(run.log_id, len(run.ids), run.blob)])
     check_node(logs, mote.node)
     check_replica(logs, ledger.quotas, {log.log_id: log.heads[0].seq for log in ledger.heads()})
     assert ledger.quotas.all() == [usage for usage in mote.node.quotas.all() if usage.logs]

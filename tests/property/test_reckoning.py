@@ -23,20 +23,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.settlement.report import ledger_report
-from gateway.settlement.service import bad_signatures
+from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import Run, check_run, encode_run, parse_genesis
+from mesh.core.chain import EntryBatch, encode_batch, parse_genesis, validate_batch
 from mesh.core.entry import BadSignature, Entry, decode_entry
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.revocation import parse_statement
-from mesh.entries.rules import FIRST, NEWEST
+from mesh.core.revocation import parse_revocation
+from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.entries.wristband_record import key_id
-from mesh.views.config.automerge_document import DocumentFields, first_document
-from mesh.views.device_views import Views
-from mesh.views.wristbands.reissues import record_after
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.reissues import record_after_reissue
 from tests.factory import LogWriter, Venue, Wristband
 from tests.property.card_evenings import VENUE, evenings
 from tests.property.test_books import Evening
@@ -45,7 +45,7 @@ from tests.property.test_revocation import CONTROL, words
 PROGRAM: Final = Path(__file__).resolve().parents[2] / "experiments/016_reckoning/run.py"
 MAC_KEY: Final = bytes(16)
 SALES: Final = {Operation.SALE, Operation.VOID, Operation.REFUND}
-RULES: Final = st.sampled_from([FIRST, NEWEST])
+RULES: Final = st.sampled_from([RULES_INITIAL, RULES_LATEST])
 GOES_ON: Final = (
     "sell sell copy top_up give_up take_back fork prove void reissue bear bear lose "
     "refund pay_out correct follow void_twice sign_twice restart restart forge revoke"
@@ -110,7 +110,7 @@ class Busy(Evening):
         """A reissue, and another one for what is believed to have turned up since."""
         new, till = Wristband(self.venue, 100 + len(self.bands)), self.chance.choice(self.tills)
         new.reissue(till, band, band.balance)
-        band.sealed = record_after(band.sealed)
+        band.sealed = record_after_reissue(band.sealed)
         new.reissue(till, band, 100)
         self.bands.append(new)
 
@@ -164,12 +164,12 @@ def nights(draw: st.DrawFn) -> Night:
 def document(venue: Venue, rules: int) -> LogWriter:
     """A manager says by which rules of money the event goes."""
     log = LogWriter(venue.device("manager of rules", Role.MANAGER), Lane.CONTROL)
-    fields = DocumentFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16), rules=rules)
-    log.append(Kind.VENUE_CHANGE, first_document(log.log_id, fields))
+    fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16), rules=rules)
+    log.append(Kind.VENUE_CHANGE, make_initial_change(log.log_id, fields))
     return log
 
 
-def cut(logs: Sequence[LogWriter], chance: random.Random) -> list[Run]:
+def cut(logs: Sequence[LogWriter], chance: random.Random) -> list[EntryBatch]:
     """What arrived: each log whole or up to somewhere, in runs, none of which ends with a bad signature."""
     runs = []
     for log in logs:
@@ -178,8 +178,8 @@ def cut(logs: Sequence[LogWriter], chance: random.Random) -> list[Run]:
         piece: list[bytes] = []
         for seq, entry in enumerate(log.entries[:length], 1):
             piece.append(entry)
-            if (len(piece) >= step or seq == length) and not bad_signatures(0, [entry], log.device.public_key):
-                runs.append(check_run(log.log_id, piece))
+            if (len(piece) >= step or seq == length) and not find_bad_signatures(0, [entry], log.device.public_key):
+                runs.append(validate_batch(log.log_id, piece))
                 piece = []
     return runs
 
@@ -190,13 +190,13 @@ def cut(logs: Sequence[LogWriter], chance: random.Random) -> list[Run]:
 class Arrived:
     """Runs in some order; the first one of each log is among them."""
 
-    def __init__(self, root: VenueRoot, runs: Sequence[Run]) -> None:
+    def __init__(self, root: VenueRoot, runs: Sequence[EntryBatch]) -> None:
         self.root, self.runs = root, runs
         self.genesis_of = {run.log_id: parse_genesis(run.entries[0], root) for run in runs if not run.first_seq}
         self.forged: list[tuple[bytes, int]] = []
         for run in runs:
             log_key = self.genesis_of[run.log_id].certificate.log_key
-            self.forged += [(run.log_id, seq) for seq in bad_signatures(run.first_seq, run.entries, log_key)]
+            self.forged += [(run.log_id, seq) for seq in find_bad_signatures(run.first_seq, run.entries, log_key)]
 
     def contested(self) -> dict[bytes, int]:
         """What the node of a device tells its views: which logs forked or have a bad signature, and from where."""
@@ -215,27 +215,27 @@ class Arrived:
 
 
 def ledger_says(arrived: Arrived) -> dict[str, Any]:
-    offered = [OfferedRun(run.log_id, len(run.entries), encode_run(run.entries)) for run in arrived.runs]
+    offered = [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in arrived.runs]
     with (
         tempfile.TemporaryDirectory() as directory,
         closing(SqliteLedger(Path(directory) / "settlement.db", arrived.root)) as ledger,
     ):
         for _ in offered:
             # What came before its predecessor is asked for again.
-            if all(outcome.code is not OutcomeCode.NEED for outcome in ledger.accept(offered)):
+            if all(outcome.code is not BatchStatus.NEED for outcome in ledger.accept(offered)):
                 break
         while arrived.forged and (work := ledger.next_unverified(1000)):
-            ledger.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+            ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
         return ledger_report(ledger)
 
 
-def device_says(arrived: Arrived) -> Views:
-    views, contested = Views(arrived.root), arrived.contested()
+def device_says(arrived: Arrived) -> DeviceViews:
+    views, contested = DeviceViews(arrived.root), arrived.contested()
     for run in sorted(arrived.runs, key=lambda run: run.first_seq > 0):
         genesis = arrived.genesis_of[run.log_id]
         views.fold(run, genesis, contested.get(run.log_id))
     for entry in arrived.said(Kind.REVOCATION):
-        views.cards.revoke(parse_statement(entry.body, arrived.root))
+        views.cards.revoke(parse_revocation(entry.body, arrived.root))
     return views
 
 
@@ -268,7 +268,7 @@ def assert_as_the_ledger_says(books: Any, report: dict[str, Any]) -> None:
     }
 
 
-def assert_as_a_device_says(books: Any, views: Views) -> None:
+def assert_as_a_device_says(books: Any, views: DeviceViews) -> None:
     assert books.balances == Counter({card: views.cards.account(card).balance_minor for card in views.cards.cards()})
     sold, sales = Counter[bytes](), Counter[bytes]()
     for fact in views.cards.counted():

@@ -13,11 +13,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.chain import Run, check_run, parse_genesis
+from mesh.core.chain import EntryBatch, parse_genesis, validate_batch
 from mesh.core.kinds import Operation, Role
 from mesh.views.membership.devices import DevicesView
-from mesh.views.monitoring.lost_devices import RecoveredView
-from mesh.views.wristbands.view import CardsView
+from mesh.views.monitoring.lost_devices import RecoveryView
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 
 VENUE: Final = Venue("Recovered")
@@ -71,20 +71,20 @@ def evenings(draw: st.DrawFn) -> Evening:
     return Evening(logs, taps)
 
 
-def left_over(evening: Evening, lost: set[tuple[int, int]]) -> list[Run]:
+def left_over(evening: Evening, lost: set[tuple[int, int]]) -> list[EntryBatch]:
     """What is held, one entry a run."""
     return [
-        check_run(log.log_id, [entry])
+        validate_batch(log.log_id, [entry])
         for device, log in enumerate(evening.logs)
         for seq, entry in enumerate(log.entries)
         if (device, seq) not in lost
     ]
 
 
-def view_of(evening: Evening, runs: list[Run], cards: CardsView | None = None) -> RecoveredView:
+def view_of(evening: Evening, runs: list[EntryBatch], cards: WristbandsView | None = None) -> RecoveryView:
     """The view of these runs; `cards` is what it takes the accounts from, for who asks it too."""
-    cards, devices = cards or CardsView(), DevicesView(VENUE.root)
-    view = RecoveredView(cards, devices, VENUE.root)
+    cards, devices = cards or WristbandsView(), DevicesView(VENUE.root)
+    view = RecoveryView(cards, devices, VENUE.root)
     for log in evening.logs:
         genesis = parse_genesis(log.entries[0], VENUE.root)
         cards.open_log(log.log_id, genesis)
@@ -176,7 +176,7 @@ def test_account_is_off_by_exactly_the_holes_and_holds_nobody(data: st.DataObjec
     """The ledger counts signed entries only. With the holes it says what the wristband showed when last seen."""
     evening = data.draw(evenings())
     lost = losses(data, evening)
-    cards = CardsView()
+    cards = WristbandsView()
     shown = view_of(evening, left_over(evening, lost), cards).all_shown()
     assert cards.all_conflicts() == []
     for card in cards.cards():

@@ -23,14 +23,14 @@ from hypothesis import strategies as st
 from gateway.settlement.ledger import Account
 from gateway.settlement.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun, OutcomeCode
-from mesh.core.chain import Run, encode_run, parse_genesis
+from gateway.settlement_api import BatchStatus, OfferedBatch
+from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import parse_statement, sign_statement
+from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.views.membership.trust import TrustView
-from mesh.views.wristbands.view import CardsView
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from mesh.views.wristbands.view import WristbandsView
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import Mote, World, runs_of
 from tests.property.card_evenings import (
     DEVICES,
@@ -56,7 +56,7 @@ Trusted = Callable[[bytes, LogWriter], bool]
 class Word:
     """One statement of the authority, as the oracle sees it."""
 
-    device: VenueDevice
+    device: EnrolledDevice
     number: int
     cut: dict[bytes, tuple[int, bytes]]
     body: bytes
@@ -124,20 +124,20 @@ def words(draw: st.DrawFn, evening: Evening) -> list[Word]:
     return said
 
 
-def word(device: VenueDevice, number: int, cut: dict[bytes, tuple[int, bytes]]) -> Word:
+def word(device: EnrolledDevice, number: int, cut: dict[bytes, tuple[int, bytes]]) -> Word:
     positions = {log_id: Position(*place) for log_id, place in cut.items()}
     serial = device.certificate.serial
-    return Word(device, number, cut, sign_statement(VENUE._key.sign, serial=serial, number=number, cut=positions))
+    return Word(device, number, cut, sign_revocation(VENUE._key.sign, serial=serial, number=number, cut=positions))
 
 
-def arrive(view: CardsView, piece: Run | Contest | Word, genesis_of: dict[bytes, bytes]) -> list[bytes]:
+def arrive(view: WristbandsView, piece: EntryBatch | Contest | Word, genesis_of: dict[bytes, bytes]) -> list[bytes]:
     match piece:
         case Word(body=body):
-            return view.revoke(parse_statement(body, VENUE.root))
+            return view.revoke(parse_revocation(body, VENUE.root))
         case Contest(log_id, seq):
             view.open_log(log_id, parse_genesis(genesis_of[log_id], VENUE.root))
             return view.contest(log_id, seq)
-        case Run():
+        case EntryBatch():
             view.open_log(piece.log_id, parse_genesis(genesis_of[piece.log_id], VENUE.root))
             return view.fold(piece)
 
@@ -160,15 +160,15 @@ def trimmed(evening: Evening, held: set[bytes]) -> list[LogWriter]:
 def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(data: st.DataObject) -> None:
     evening = data.draw(evenings())
     said = data.draw(words(evening))
-    arriving: list[Run | Contest | Word] = [*pieces(evening, data), *said]
+    arriving: list[EntryBatch | Contest | Word] = [*pieces(evening, data), *said]
     arriving = data.draw(st.permutations([*arriving, *data.draw(st.lists(st.sampled_from(arriving), max_size=3))]))
     stop = data.draw(st.integers(0, len(arriving)))
     genesis_of = {log.log_id: log.entries[0] for log in evening.logs}
-    view, reported = CardsView(), list[bytes]()
+    view, reported = WristbandsView(), list[bytes]()
     for part in (arriving[:stop], arriving):
         for piece in part:
             reported += arrive(view, piece, genesis_of)
-        held = {entry for piece in part if isinstance(piece, Run) for entry in piece.entries}
+        held = {entry for piece in part if isinstance(piece, EntryBatch) for entry in piece.entries}
         contested = {piece.log_id: piece.seq for piece in part if isinstance(piece, Contest)}
         trusted = trusted_by([piece for piece in part if isinstance(piece, Word)], held, contested)
         logs = trimmed(evening, held)
@@ -182,7 +182,7 @@ def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(da
         assert reported.count(card) < len(account.counted) + len(account.uncounted)
 
 
-def assert_counts(view: CardsView, logs: Sequence[LogWriter], held: set[bytes], trusted: Trusted) -> None:
+def assert_counts(view: WristbandsView, logs: Sequence[LogWriter], held: set[bytes], trusted: Trusted) -> None:
     """Entry by entry, whatever its kind."""
     for log in logs:
         for data in set(log.entries) & held:
@@ -208,7 +208,7 @@ def test_pieces_of_a_log_with_many_branches_in_any_order_give_the_chain_of_the_c
     cut_branch = data.draw(st.sampled_from(branches))
     seq = data.draw(st.integers(0, cut_branch.head_seq))
     said = word(device, 1, {log_id: (seq, cut_branch.ids[seq])})
-    arriving: list[Run | Word] = [said]
+    arriving: list[EntryBatch | Word] = [said]
     for branch in branches:
         arriving += runs_of(branch, length=data.draw(st.integers(1, 3)))
     arriving = data.draw(st.permutations(arriving))
@@ -217,7 +217,7 @@ def test_pieces_of_a_log_with_many_branches_in_any_order_give_the_chain_of_the_c
     held: set[bytes] = set()
     for piece in arriving:
         if isinstance(piece, Word):
-            trust.revoke(parse_statement(piece.body, VENUE.root))
+            trust.revoke(parse_revocation(piece.body, VENUE.root))
         else:
             trust.fold(piece)
             held.update(piece.entries)
@@ -231,12 +231,12 @@ def test_pieces_of_a_log_with_many_branches_in_any_order_give_the_chain_of_the_c
 # -- Settlement ----------------------------------------------------------------------------------------------------
 
 
-def books(batches: Iterable[Sequence[OfferedRun]]) -> dict[str, object]:
+def books(batches: Iterable[Sequence[OfferedBatch]]) -> dict[str, object]:
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory) / "settlement.db"
         store = SqliteLedger(path, VENUE.root)
         for batch in batches:
-            assert all(o.code is not OutcomeCode.REFUSED for o in store.accept(list(batch)))
+            assert all(o.code is not BatchStatus.REFUSED for o in store.accept(list(batch)))
         before = ledger_report(store)
         store.close()
         again = SqliteLedger(path, VENUE.root)
@@ -258,7 +258,9 @@ def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_rea
     for one in said:
         office.append(Kind.REVOCATION, one.body)
     logs = [office, *evening.logs]
-    runs = [OfferedRun(r.log_id, len(r.entries), encode_run(r.entries)) for log in logs for r in runs_of(log, length=3)]
+    runs = [
+        OfferedBatch(r.log_id, len(r.entries), encode_batch(r.entries)) for log in logs for r in runs_of(log, length=3)
+    ]
     shuffled = data.draw(st.permutations(runs))
     first = books([runs])
     assert books([shuffled[: len(shuffled) // 2], shuffled, runs, shuffled]) == first
@@ -327,7 +329,7 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
                 cut = {} if rng.random() < 0.2 else {stolen.log_id: (seq, stolen.ids[seq])}
                 positions = {log_id: Position(*place) for log_id, place in cut.items()}
                 serial, number = gone.certificate.serial, len(said) + 1
-                body = sign_statement(venue._key.sign, serial=serial, number=number, cut=positions)
+                body = sign_revocation(venue._key.sign, serial=serial, number=number, cut=positions)
                 said.append(Word(gone, number, cut, body))
                 motes[0].append(control, Kind.REVOCATION, body)
     for one, other in pairwise(motes):
@@ -348,7 +350,7 @@ def disturb(world: World, motes: list[Mote], thief: Mote) -> None:
         world.cut(rng.choice(world.ends))
 
 
-def assert_mote(mote: Mote, logs: list[LogWriter], said: list[Word], gone: VenueDevice) -> None:
+def assert_mote(mote: Mote, logs: list[LogWriter], said: list[Word], gone: EnrolledDevice) -> None:
     held = mote.store.everything()
     trusted = trusted_by(said, held, {})
     known = []

@@ -12,11 +12,11 @@ from typing import Final
 
 import pytest
 
-from gateway.settlement.stock import OrderState, Wanted
+from gateway.settlement.stock import ShopOrderRequest, ShopOrderState
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.entries.sale import SaleBody
 from mesh.entries.stock import Delivery
-from mesh.views.lists.stock import left_at
+from mesh.views.lists.stock import stock_levels_at
 from tests.factory import LogWriter, Venue
 from tests.memory_rows import MemoryRows
 from tests.stocked import PRODUCTS, Office, Register, offered
@@ -38,7 +38,7 @@ class Evening:
         self.sales: dict[str, list[SaleBody]] = {"Bar A": [], "Bar B": []}
         self.back = Counter[tuple[bytes, int]]()
         """By sale and product: what came back."""
-        self.orders: dict[str, Wanted] = {}
+        self.orders: dict[str, ShopOrderRequest] = {}
         """What the shop was given, in this order."""
         for again in range(self.chance.randint(1, 3)):
             self.deliver(again)
@@ -105,11 +105,11 @@ def ask(evening: Evening, ledger: VenueLedger) -> None:
     shelf = next((one for one in ledger.stock() if (one.bar, one.product) == place), None)
     if shelf is None:
         return  # The office has not been heard yet.
-    wanted = Wanted(f"order {chance.random()} {number}", *place, chance.randint(1, 2))
+    wanted = ShopOrderRequest(f"order {chance.random()} {number}", *place, chance.randint(1, 2))
     answer = ledger.order(wanted)
-    assert (answer.state == OrderState.TAKEN) == (shelf.left >= wanted.quantity)
+    assert (answer.state == ShopOrderState.TAKEN) == (shelf.left >= wanted.quantity)
     assert ledger.order(wanted) == answer
-    if answer.state == OrderState.TAKEN:
+    if answer.state == ShopOrderState.TAKEN:
         evening.orders[wanted.order] = wanted
 
 
@@ -154,6 +154,6 @@ def test_register_knows_the_same_of_its_own_bar_as_long_as_the_shop_took_nothing
     ledger.accept(offered(evening.logs))
     signed = [sale for bar in evening.bars if bar.name == "Bar A" for sale in bar.sales]
     delivered = Delivery(evening.delivered).places
-    known = left_at("Bar A", delivered, [*signed, *signed[:2]])
+    known = stock_levels_at("Bar A", delivered, [*signed, *signed[:2]])
     told = {shelf.product: (shelf.left, sum(shelf.lacked)) for shelf in ledger.stock() if shelf.bar == "Bar A"}
     assert {NAMES[product]: (level.left, level.oversold) for product, level in known.items()} == told

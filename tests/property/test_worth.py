@@ -15,13 +15,13 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.backends.event import Event
-from gateway.backends.local_ledger import DeviceBooks, open_books
+from gateway.backends.event import BackendEvent
+from gateway.backends.local_ledger import LocalLedger, open_local_ledger
 from gateway.settlement.ledger import Account
-from gateway.settlement.posted_amounts import LOSS, Worth
-from gateway.settlement.service import bad_signatures
-from gateway.settlement_api import OfferedRun, OutcomeCode
-from mesh.core.chain import Run, encode_run
+from gateway.settlement.posted_amounts import LOSS, PostedAmount
+from gateway.settlement.service import find_bad_signatures
+from gateway.settlement_api import BatchStatus, OfferedBatch
+from mesh.core.chain import EntryBatch, encode_batch
 from tests.property.test_reckoning import Night, cut, nights
 
 AT_ONCE = 1000
@@ -31,15 +31,15 @@ class Receiver:
     """Keeps the highest revision of each tap, and adds up, as docs/BACKENDS.md says."""
 
     def __init__(self) -> None:
-        self.taps: dict[str, Event] = {}
+        self.taps: dict[str, BackendEvent] = {}
 
-    def hears(self, books: DeviceBooks, sender: str) -> None:
-        page = books.untold(sender, AT_ONCE)
+    def hears(self, books: LocalLedger, sender: str) -> None:
+        page = books.next_page(sender, AT_ONCE)
         for event in page.events:
             if event.tap not in self.taps or self.taps[event.tap].revision < event.revision:
                 self.taps[event.tap] = event
         if page.events:
-            books.taken(sender, page)
+            books.mark_delivered(sender, page)
 
     def sums(self) -> Counter[str]:
         sums = Counter[str]()
@@ -49,21 +49,21 @@ class Receiver:
         return sums
 
 
-def take(books: DeviceBooks, runs: Sequence[Run]) -> None:
+def take(books: LocalLedger, runs: Sequence[EntryBatch]) -> None:
     """Offer runs, and check the signatures of what was stored."""
-    offered = [OfferedRun(run.log_id, len(run.entries), encode_run(run.entries)) for run in runs]
+    offered = [OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries)) for run in runs]
     for _ in offered:
-        if all(outcome.code is not OutcomeCode.NEED for outcome in books.accept(offered)):
+        if all(outcome.code is not BatchStatus.NEED for outcome in books.accept(offered)):
             break
     while work := books.next_unverified(AT_ONCE):
-        books.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+        books.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
 
 
-def ledger_of(books: DeviceBooks) -> Counter[str]:
+def ledger_of(books: LocalLedger) -> Counter[str]:
     """The ledger's accounts; money of which entries are missing is still on the wristband's."""
     accounts = books.totals().accounts
     missing_minor = 0
-    for card in {worth.card for worth in told_of(books)}:
+    for card in {worth.wristband for worth in told_of(books)}:
         known = books.card(card)
         if known.books.has_holes:
             missing_minor += max(0, -known.books.account.balance_minor)
@@ -78,11 +78,11 @@ def ledger_of(books: DeviceBooks) -> Counter[str]:
     )
 
 
-def told_of(books: DeviceBooks) -> list[Worth]:
-    return [change.worth for change in books.outbox.untold("somebody who was never told anything", 100 * AT_ONCE)]
+def told_of(books: LocalLedger) -> list[PostedAmount]:
+    return [change.posted for change in books.outbox.queued("somebody who was never told anything", 100 * AT_ONCE)]
 
 
-def worths_of(books: DeviceBooks) -> set[tuple[object, ...]]:
+def worths_of(books: LocalLedger) -> set[tuple[object, ...]]:
     """Without logs' numbers, which are each device's own, and without losses that are none."""
     return {worth[:8] for worth in told_of(books) if worth.operation != LOSS or worth.debit_minor}
 
@@ -97,7 +97,7 @@ def test_the_highest_revision_of_each_tap_is_the_ledgers_whoever_died_after_tell
     receiver = Receiver()
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         devices = [
-            stack.enter_context(closing(open_books(Path(directory) / f"{number}.db", night.root)))
+            stack.enter_context(closing(open_local_ledger(Path(directory) / f"{number}.db", night.root)))
             for number in range(chance.randint(2, 3))
         ]
         for books in devices:

@@ -16,18 +16,18 @@ from typing import Final
 
 import click
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Role
 from mesh.planning import contacts
-from mesh.planning.clone import Sample
-from mesh.planning.figures import Quantiles, draw
-from mesh.planning.plan import Courier, Money, Plan, Thief, Zone, format_length
+from mesh.planning.clone import CloneSample
+from mesh.planning.figures import Quantiles, draw_samples
+from mesh.planning.plan import CourierRoute, PlannedZone, SpendingModel, ThiefModel, VenuePlan, format_length
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.run import Outcome, play
+from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Scenario
-from mesh.testing.sweep import cores, players
-from mesh.testing.venue_sim.ground_truth import Paid
-from mesh.testing.venue_sim.phones import Stay
+from mesh.testing.sweep import available_cores, worker_pool
+from mesh.testing.venue_sim.ground_truth import ObservedPayment
+from mesh.testing.venue_sim.phones import ZoneStay
 from mesh.testing.venue_sim.world import World
 
 SAMPLES: Final = 4_000
@@ -48,21 +48,23 @@ class Delays:
         return Quantiles.of(self.to_gateway), Quantiles.of(self.refused)
 
 
-def venue_of(scenario: Scenario) -> Plan:
+def venue_of(scenario: Scenario) -> VenuePlan:
     """The scenario's venue as somebody would describe it to the plan: phones are couriers who wander."""
     phones = scenario.phones
-    return Plan(
-        zones=tuple(Zone(zone.name, zone.readers + zone.tills, gateway=zone.gateways > 0) for zone in scenario.zones),
+    return VenuePlan(
+        zones=tuple(
+            PlannedZone(zone.name, zone.readers + zone.tills, gateway=zone.gateways > 0) for zone in scenario.zones
+        ),
         networks=(),
-        couriers=(Courier((), phones.dwell_s + phones.walk_s, phones.dwell_s),) * phones.count,
-        money=Money(balance_minor=5000, sale_minor=800, sales_per_reader_minute=1.5),
-        thief=Thief(pace_s=60.0, travel_s=300.0),
+        couriers=(CourierRoute((), phones.dwell_s + phones.walk_s, phones.dwell_s),) * phones.count,
+        money=SpendingModel(balance_minor=5000, sale_minor=800, sales_per_reader_minute=1.5),
+        thief=ThiefModel(pace_s=60.0, travel_s=300.0),
     )
 
 
 def planned(scenario: Scenario) -> Delays:
     """What the plan draws for the same venue. Clones that their first bar refuses are none that two bars sold to."""
-    samples: Sequence[Sample] = list(draw(venue_of(scenario), 1, SAMPLES))
+    samples: Sequence[CloneSample] = list(draw_samples(venue_of(scenario), 1, SAMPLES))
     return Delays(
         [sample.settled_s for sample in samples],
         [sample.every_reader_s for sample in samples if not sample.refused_at_once],
@@ -73,7 +75,7 @@ def planned(scenario: Scenario) -> Delays:
 class Evening:
     """One evening to its end, with every check of the simulator."""
 
-    outcome: Outcome
+    outcome: SimulationResult
     simulated: Delays
     foreseen: Delays
     """What the plan's model says of the same taps when phones walk as they did: the same luck, and no program."""
@@ -95,11 +97,13 @@ def evening(scenario: Scenario, seed: int) -> Evening:
         gate = next(at for at, zone in enumerate(scenario.zones) if zone.gateways)
         for tap in taps:
             simulated.to_gateway.append(tap.settled_s - tap.at_s)
-            foreseen.to_gateway.append(model.spread(tap.zone, tap.at_s)[gate] - tap.at_s)
+            foreseen.to_gateway.append(model.earliest_arrivals(tap.zone, tap.at_s)[gate] - tap.at_s)
         for card, (first, second) in _sold_twice(world).items():
             readers = [device for device in world.honest if device.sells]
-            simulated.refused.append(max(world.truth.surfaced[reader.name][card] for reader in readers) - second.at_s)
-            known = [model.spread(world.devices[paid.device].zone, paid.at_s) for paid in (first, second)]
+            simulated.refused.append(
+                max(world.truth.proven_conflicts[reader.name][card] for reader in readers) - second.at_s
+            )
+            known = [model.earliest_arrivals(world.devices[paid.device].zone, paid.at_s) for paid in (first, second)]
             last = max(max(one[at] for one in known) for at in range(len(scenario.zones)))
             foreseen.refused.append(last - second.at_s)
 
@@ -109,7 +113,7 @@ def evening(scenario: Scenario, seed: int) -> Evening:
 
 def evenings(scenario: Scenario, seeds: Iterable[int]) -> list[Evening]:
     """The same for several seeds, on every core."""
-    with players(cores()) as pool:
+    with worker_pool(available_cores()) as pool:
         return list(pool.map(partial(evening, scenario), seeds))
 
 
@@ -134,19 +138,19 @@ class Tap:
 def _watch(taps: list[Tap], world: World) -> None:
     sold: dict[tuple[bytes, int], tuple[str, float]] = {}
 
-    def took_in(device: str, run: Run, is_own: bool) -> None:
+    def took_in(device: str, run: EntryBatch, is_own: bool) -> None:
         found = [(run.log_id, fields[2]) for fields in run.fields if fields[5] == Kind.TAP]
         if is_own:
             sold.update(dict.fromkeys(found, (world.devices[device].zone, world.clock.now)))
         elif Role.GATEWAY in world.devices[device].certificate.roles:
             taps.extend(Tap(*sold.pop(tap), world.clock.now) for tap in found if tap in sold)
 
-    world.watches.append(took_in)
+    world.observers.append(took_in)
 
 
-def _sold_twice(world: World) -> dict[bytes, tuple[Paid, Paid]]:
+def _sold_twice(world: World) -> dict[bytes, tuple[ObservedPayment, ObservedPayment]]:
     """By wristband: the first two taps that were paid with one state of it."""
-    found: dict[bytes, tuple[Paid, Paid]] = {}
+    found: dict[bytes, tuple[ObservedPayment, ObservedPayment]] = {}
     for (later, first), card in world.truth.double_spent.items():
         pair = world.truth.paid[first], world.truth.paid[later]
         if card not in found or pair[1].at_s < found[card][1].at_s:
@@ -157,16 +161,16 @@ def _sold_twice(world: World) -> dict[bytes, tuple[Paid, Paid]]:
 class Stays:
     """When one phone was in one zone, for the plan's model."""
 
-    def __init__(self, stays: Iterable[Stay]) -> None:
+    def __init__(self, stays: Iterable[ZoneStay]) -> None:
         self._stays = list(stays)
 
     def interval(self, at_s: float) -> tuple[float, float]:
         return next(((stay.start_s, stay.end_s) for stay in self._stays if stay.end_s > at_s), (inf, inf))
 
 
-def model_of(world: World) -> contacts.World:
+def model_of(world: World) -> contacts.ContactGraph:
     """The plan's model of the venue, with phones that walk as they did in this world."""
-    model = contacts.World(venue_of(world.scenario), 1)
+    model = contacts.ContactGraph(venue_of(world.scenario), 1)
     model._edges = [[] for _ in model._edges]
     for node, phone in enumerate(world.phones, len(model.zones)):
         for at, zone in enumerate(model.zones):

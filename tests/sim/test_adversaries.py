@@ -16,10 +16,10 @@ from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication.frontier import LogState, Segment
-from mesh.testing.run import Outcome, play
+from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Adversary, Scenario, parse_scenario
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
 from tests.tiers import first_is_quick
 
@@ -62,24 +62,24 @@ def evening_with(kind: Adversary, seed: int) -> World:
     return worlds[0]
 
 
-def processes(world: World) -> Iterator[Process]:
+def processes(world: World) -> Iterator[SimProcess]:
     """The honest devices' programs as they ran at the end; at least six."""
     running = [device.process for device in world.honest if device.process is not None]
     assert len(running) >= 6
     yield from running
 
 
-def crooked(world: World) -> Device:
-    ((_, enrolled),) = world.crooked
+def crooked(world: World) -> SimDevice:
+    ((_, enrolled),) = world.adversaries
     return world.devices[enrolled.certificate.name]
 
 
-def logs_of(process: Process, author: Device) -> dict[bytes, LogState]:
+def logs_of(process: SimProcess, author: SimDevice) -> dict[bytes, LogState]:
     serial = author.certificate.serial
     return {i: log for i, log in process.node.frontier.logs.items() if log.genesis.certificate.serial == serial}
 
 
-def forks_proven(process: Process) -> set[bytes]:
+def forks_proven(process: SimProcess) -> set[bytes]:
     """The logs that fork proofs convict which are held here, each checked from the venue's root alone."""
     proven = set()
     for log in process.node.frontier.logs.values():
@@ -100,7 +100,7 @@ def test_equivocator_is_convicted_at_every_device_and_both_its_branches_are_kept
         forked = [log for log in logs_of(process, crooked(world)).values() if len(log.heads()) > 1]
         assert forked, "somebody showed it the other branch"
         for log in forked:
-            assert log.log_id in process.node.contested_from
+            assert log.log_id in process.node.untrusted_from
             assert log.log_id in forks_proven(process)
 
 
@@ -121,14 +121,14 @@ def test_forged_tap_holds_the_card_everywhere_and_names_the_forger(seed: int) ->
 def test_liar_about_its_frontier_keeps_nothing_from_anybody(seed: int) -> None:
     world = evening_with(Adversary.FRONTIER_LIAR, seed)
     assert world.fired["frontier_liar"] > 20
-    assert world.together_at is not None
+    assert world.converged_at is not None
     assert len({process.node.frontier.digest() for process in processes(world)}) == 1
 
 
 @pytest.mark.full
 def test_announcer_that_never_serves_delays_and_loses_nothing(seed: int) -> None:
     world = evening_with(Adversary.SILENT_ANNOUNCER, seed)
-    assert world.together_at is not None
+    assert world.converged_at is not None
     for process in processes(world):
         assert logs_of(process, crooked(world)) == {}, "it served its own log to somebody"
 
@@ -146,11 +146,11 @@ def test_flooder_is_hung_up_on_and_costs_nobody_a_sale(seed: int) -> None:
 @pytest.mark.full
 def test_brancher_fills_its_own_room_and_no_other(seed: int) -> None:
     world = evening_with(Adversary.BRANCHER, seed)
-    overflowing = world.overflowing()
+    overflowing = world.overflowing_logs()
     assert overflowing
     for process in processes(world):
         for log_id in overflowing & process.node.frontier.logs.keys():
-            assert log_id in process.node.contested_from
+            assert log_id in process.node.untrusted_from
             assert len(process.node.frontier.logs[log_id].branches) <= BRANCHES_PER_LOG_MAX
 
 
@@ -174,10 +174,10 @@ def test_revoked_device_that_goes_on_is_out_everywhere_and_its_later_sales_count
 def test_restored_backup_convicts_nobody_and_gets_back_what_others_held(seed: int) -> None:
     world = evening_with(Adversary.RESTORED_BACKUP, seed)
     restored = crooked(world)
-    assert restored.is_honest and restored.lives.boots >= 2
+    assert restored.is_honest and restored.stats.boots >= 2
     for process in processes(world):
         assert len([log for log in logs_of(process, restored).values() if log.genesis.lane is Lane.MONEY]) >= 2
-        assert process.node.contested_from == {}
+        assert process.node.untrusted_from == {}
     assert len({process.node.frontier.digest() for process in processes(world)}) == 1
 
 
@@ -186,7 +186,7 @@ def test_card_storage_that_runs_twice_opens_two_logs_behind_one_and_convicts_nob
     world = evening_with(Adversary.CLONED_CARD_STORAGE, seed)
     assert len([device for device in world.honest if device.certificate == crooked(world).certificate]) == 2
     for process in processes(world):
-        assert process.node.contested_from == {}
+        assert process.node.untrusted_from == {}
         named: list[KnownHead] = [
             head for log in logs_of(process, crooked(world)).values() for head in log.genesis.known_heads
         ]
@@ -204,6 +204,6 @@ def test_gateway_that_withholds_keeps_no_sale_from_the_ledger(seed: int) -> None
 
 @pytest.mark.full
 def test_all_of_them_together_break_no_rule(seed: int) -> None:
-    outcome: Outcome = play(parse_scenario(WITH_ONE + EVERY_KIND), seed)
+    outcome: SimulationResult = play(parse_scenario(WITH_ONE + EVERY_KIND), seed)
     assert outcome.violations == ()
     assert {kind.value for kind in Adversary} <= outcome.fired.keys()

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from mesh.core.chain import check_run
+from mesh.core.chain import validate_batch
 from mesh.core.entry import Position, entry_id, sign_entry
 from mesh.core.kinds import Lane, Operation
 from mesh.limits import (
@@ -28,16 +28,16 @@ from mesh.limits import (
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
 from mesh.replication.frontier import Branch, Segment
-from mesh.testing.invariants.checks import CHECKS, Check, examine
+from mesh.testing.invariants.checks import CHECKERS, Invariant, check_invariants
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.ground_truth import Paid
-from mesh.testing.venue_sim.people import card_of
-from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.ground_truth import ObservedPayment
+from mesh.testing.venue_sim.people import wristband_id_of
+from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
 from mesh.testing.virtual.store import MemoryStore
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 from tests.programs import run
 
 SEEDS: Final = range(1, 30)
@@ -71,17 +71,17 @@ link_reset = 2
 Break = Callable[[World], None]
 
 
-def seller(world: World) -> Device:
+def seller(world: World) -> SimDevice:
     """A bar that has sold something."""
     return world.devices[next(iter(sorted(paid.device for paid in world.truth.paid.values())))]
 
 
-def running(device: Device) -> Process:
+def running(device: SimDevice) -> SimProcess:
     assert device.process is not None
     return device.process
 
 
-def own_log(device: Device) -> bytes:
+def own_log(device: SimDevice) -> bytes:
     """The log of a device that has the most entries."""
     ids = device.storage.own.entry_ids()
     return max(ids, key=lambda log_id: len(ids[log_id]))
@@ -94,7 +94,7 @@ def sends_before_its_disk_has_it(world: World) -> None:
     bar, log_id = seller(world), own_log(seller(world))
     height = bar.storage.own.height(log_id)
     assert height is not None
-    world.sends_run(bar.name, "office", log_id, height + 1, 1)
+    world.on_batch_sent(bar.name, "office", log_id, height + 1, 1)
 
 
 def loses_the_newest_entry_of_a_log(world: World) -> None:
@@ -105,7 +105,7 @@ def loses_the_newest_entry_of_a_log(world: World) -> None:
     def forget(store: MemoryStore) -> None:
         branch = store._logs[log_id][0]
         assert branch.tail is not None
-        store._set(log_id, 0, replace(branch, tail=branch.tail.before))
+        store._set_branch(log_id, 0, replace(branch, tail=branch.tail.previous))
 
     replica.transact(forget)
 
@@ -123,7 +123,7 @@ def entry_on_a_disk_reaches_nobody(world: World) -> None:
 
 def shows_as_paid_what_no_log_has(world: World) -> None:
     bar = seller(world)
-    world.truth.paid[bytes(16)] = Paid(bar.name, bytes(16), Operation.SALE, 500, 1.0)
+    world.truth.paid[bytes(16)] = ObservedPayment(bar.name, bytes(16), Operation.SALE, 500, 1.0)
 
 
 def shows_another_amount_than_is_counted(world: World) -> None:
@@ -148,28 +148,28 @@ def settlement_service_stays_down(world: World) -> None:
 
 
 def device_did_not_prove_a_conflict(world: World) -> None:
-    assert world.truth.surfaced, "there is a conflict in this run"
+    assert world.truth.proven_conflicts, "there is a conflict in this run"
     proven = running(world.office).prover.proven
     proven.remove(min(proven))
 
 
 def card_that_nobody_copied_is_held(world: World) -> None:
-    world.truth.copied_cards.clear()
+    world.truth.cloned_wristbands.clear()
 
 
 def honest_log_is_contested_everywhere(world: World) -> None:
     log_id = own_log(seller(world))
     for device in world.devices.values():
-        running(device).node.contested_from[log_id] = 3
+        running(device).node.untrusted_from[log_id] = 3
 
 
 def honest_device_hung_up_on_another(world: World) -> None:
-    world.broke_a_rule("office", seller(world).name, "it sent something that breaks a rule")
+    world.on_peer_blamed("office", seller(world).name, "it sent something that breaks a rule")
 
 
 def device_lost_its_views(world: World) -> None:
     process = running(world.devices["till south 1"])
-    process.views = Views(process.root)
+    process.views = DeviceViews(process.root)
 
 
 def every_entry_was_sent_ten_times(world: World) -> None:
@@ -178,11 +178,11 @@ def every_entry_was_sent_ten_times(world: World) -> None:
 
 
 def outbox_was_over_its_bound(world: World) -> None:
-    running(world.office).most_outbox_bytes = OUTBOX_BYTES_MAX + 1
+    running(world.office).peak_outbox_bytes = OUTBOX_BYTES_MAX + 1
 
 
 def more_logs_were_served_than_may_be_asked_for(world: World) -> None:
-    running(world.office).most_jobs = 2 * WANTS_IN_FLIGHT_PER_LINK_MAX + 1
+    running(world.office).peak_jobs = 2 * WANTS_IN_FLIGHT_PER_LINK_MAX + 1
 
 
 def log_has_too_many_branches_everywhere(world: World) -> None:
@@ -208,11 +208,11 @@ def fault_never_happened(world: World) -> None:
 
 
 def venue_never_came_together(world: World) -> None:
-    world.together_at = None
+    world.converged_at = None
 
 
 def link_to_a_liar_was_kept(world: World) -> None:
-    world.truth.let_pass.append(("office", "bar south 1", "left an entry out"))
+    world.truth.tolerated_violations.append(("office", "bar south 1", "left an entry out"))
 
 
 def revoked_device_still_has_its_links(world: World) -> None:
@@ -230,7 +230,7 @@ def fork_that_no_view_was_told_of(world: World) -> None:
     bar.is_honest = False
     genesis = bar.storage.own.read_entries(log_id, Segment(0, 0, 0))
     rival = sign_entry(
-        bar.enrolled.sign_anything,
+        bar.enrolled.sign_raw,
         log_id=log_id,
         seq=1,
         prev=entry_id(genesis[0]),
@@ -238,11 +238,11 @@ def fork_that_no_view_was_told_of(world: World) -> None:
         kind=UNKNOWN_KIND,
         body=b"",
     )
-    run = check_run(log_id, [rival])
+    run = validate_batch(log_id, [rival])
 
     def write(store: MemoryStore) -> None:
         store.add_branch(log_id, 99, 1, run.prev, parent=0, attached=True)
-        store.append_run(run, 99, verified=True)
+        store.append_batch(run, 99, verified=True)
 
     for device in world.honest:
         device.storage.replica.transact(write)
@@ -269,11 +269,13 @@ def receipt_says_a_cent_too_much(world: World) -> None:
 def wristband_is_unreadable(world: World) -> None:
     spoilt = world.truth.bands[0]
     spoilt.slots[:] = [bytes([1]) * len(slot) for slot in spoilt.slots]
-    world.truth.copied_cards -= {card_of(spoilt)}
+    world.truth.cloned_wristbands -= {wristband_id_of(spoilt)}
 
 
 def rule_breaker_was_not_hung_up_on(world: World) -> None:
-    world.truth.let_pass.append((seller(world).name, "rule breaker 1", "sent a frame of a kind that there is not"))
+    world.truth.tolerated_violations.append(
+        (seller(world).name, "rule breaker 1", "sent a frame of a kind that there is not")
+    )
 
 
 def bar_sold_to_a_forged_wristband(world: World) -> None:
@@ -301,29 +303,31 @@ def receipt_is_published_that_the_service_did_not_sign(world: World) -> None:
 
 
 def wristband_holds_nothing_that_can_be_read(world: World) -> None:
-    band = next(band for band in world.truth.bands if any(map(any, band.slots)) and card_of(band) not in copied(world))
+    band = next(
+        band for band in world.truth.bands if any(map(any, band.slots)) and wristband_id_of(band) not in copied(world)
+    )
     for slot, data in enumerate(band.slots):
         band.write(slot, bytes([255] * len(data)))
 
 
 def copied(world: World) -> set[bytes]:
-    return world.truth.copied_cards
+    return world.truth.cloned_wristbands
 
 
 def wristband_went_on_past_its_ceiling(world: World) -> None:
-    world.truth.past_limits.append((seller(world).name, "sold on where 99999 was spent offline"))
+    world.truth.limit_violations.append((seller(world).name, "sold on where 99999 was spent offline"))
 
 
 def drawer_has_a_cent_too_much(world: World) -> None:
-    world.truth.tills[seller(world).name].cash_minor += 1
+    world.truth.drawers[seller(world).name].cash_minor += 1
 
 
 def card_was_charged_and_nobody_told(world: World) -> None:
-    seller(world).cards.by_hand(650)
+    seller(world).card_terminal.charge_manually(650)
 
 
 def order_was_served_that_no_log_has(world: World) -> None:
-    world.truth.tills[seller(world).name].served[bytes(16)] = 650
+    world.truth.drawers[seller(world).name].served[bytes(16)] = 650
 
 
 def new_sale_was_never_acknowledged(world: World) -> None:
@@ -331,46 +335,46 @@ def new_sale_was_never_acknowledged(world: World) -> None:
     world.truth.stalled.append(f"{seller(world).name} has no acknowledgement of its new sale")
 
 
-BREAKS: Final[list[tuple[Break, set[Check]]]] = [
-    (sends_before_its_disk_has_it, {Check.DURABLE_BEFORE_VISIBLE}),
-    (loses_the_newest_entry_of_a_log, {Check.NOTHING_ACKNOWLEDGED_IS_LOST, Check.CONVERGENCE}),
-    (entry_on_a_disk_reaches_nobody, {Check.NOTHING_ACKNOWLEDGED_IS_LOST}),
-    (shows_as_paid_what_no_log_has, {Check.NOTHING_ACKNOWLEDGED_IS_LOST, Check.MONEY_CONSERVED}),
-    (shows_another_amount_than_is_counted, {Check.MONEY_CONSERVED}),
-    (counts_a_debit_that_nobody_was_shown, {Check.MONEY_CONSERVED}),
-    (ledger_books_a_cent_too_much, {Check.MONEY_CONSERVED}),
-    (settlement_service_stays_down, {Check.MONEY_CONSERVED}),
-    (device_did_not_prove_a_conflict, {Check.CONFLICTS_SURFACED}),
-    (card_that_nobody_copied_is_held, {Check.NOBODY_FRAMED}),
-    (honest_log_is_contested_everywhere, {Check.NOBODY_FRAMED}),
-    (honest_device_hung_up_on_another, {Check.NOBODY_FRAMED}),
-    (device_lost_its_views, {Check.CONVERGENCE}),
-    (every_entry_was_sent_ten_times, {Check.REDUNDANCY}),
-    (outbox_was_over_its_bound, {Check.BOUNDED}),
-    (more_logs_were_served_than_may_be_asked_for, {Check.BOUNDED}),
-    (log_has_too_many_branches_everywhere, {Check.BOUNDED}),
-    (too_many_taps_are_open, {Check.BOUNDED}),
-    (fault_never_happened, {Check.FAULTS_FIRED}),
-    (venue_never_came_together, {Check.IN_TIME}),
-    (rule_breaker_was_not_hung_up_on, {Check.RULES_ENFORCED}),
-    (bar_sold_to_a_forged_wristband, {Check.RULES_ENFORCED}),
-    (liar_whose_cut_is_empty_counts, {Check.COUNTED_RIGHTLY}),
-    (case_is_kept_with_a_signature_that_is_none, {Check.EVIDENCE_SIGNED}),
-    (receipt_is_published_that_the_service_did_not_sign, {Check.SETTLED_WHOLE}),
-    (wristband_holds_nothing_that_can_be_read, {Check.WRISTBANDS_GOOD}),
-    (link_to_a_liar_was_kept, {Check.RULES_ENFORCED}),
-    (revoked_device_still_has_its_links, {Check.RULES_ENFORCED}),
-    (wristband_that_no_reader_sealed_was_good_for_money, {Check.RULES_ENFORCED}),
-    (fork_that_no_view_was_told_of, {Check.COUNTED_RIGHTLY}),
-    (case_holds_what_nobody_signed, {Check.EVIDENCE_SIGNED}),
-    (service_signed_none_of_its_receipts, {Check.SETTLED_WHOLE}),
-    (receipt_says_a_cent_too_much, {Check.SETTLED_WHOLE}),
-    (wristband_is_unreadable, {Check.WRISTBANDS_GOOD}),
-    (wristband_went_on_past_its_ceiling, {Check.LIMITS_KEPT}),
-    (drawer_has_a_cent_too_much, {Check.REGISTERS_AGREE}),
-    (card_was_charged_and_nobody_told, {Check.REGISTERS_AGREE}),
-    (order_was_served_that_no_log_has, {Check.REGISTERS_AGREE}),
-    (new_sale_was_never_acknowledged, {Check.LIVENESS}),
+BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
+    (sends_before_its_disk_has_it, {Invariant.DURABLE_BEFORE_VISIBLE}),
+    (loses_the_newest_entry_of_a_log, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST, Invariant.CONVERGENCE}),
+    (entry_on_a_disk_reaches_nobody, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST}),
+    (shows_as_paid_what_no_log_has, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST, Invariant.MONEY_CONSERVED}),
+    (shows_another_amount_than_is_counted, {Invariant.MONEY_CONSERVED}),
+    (counts_a_debit_that_nobody_was_shown, {Invariant.MONEY_CONSERVED}),
+    (ledger_books_a_cent_too_much, {Invariant.MONEY_CONSERVED}),
+    (settlement_service_stays_down, {Invariant.MONEY_CONSERVED}),
+    (device_did_not_prove_a_conflict, {Invariant.CONFLICTS_SURFACED}),
+    (card_that_nobody_copied_is_held, {Invariant.NOBODY_FRAMED}),
+    (honest_log_is_contested_everywhere, {Invariant.NOBODY_FRAMED}),
+    (honest_device_hung_up_on_another, {Invariant.NOBODY_FRAMED}),
+    (device_lost_its_views, {Invariant.CONVERGENCE}),
+    (every_entry_was_sent_ten_times, {Invariant.REDUNDANCY}),
+    (outbox_was_over_its_bound, {Invariant.BOUNDED}),
+    (more_logs_were_served_than_may_be_asked_for, {Invariant.BOUNDED}),
+    (log_has_too_many_branches_everywhere, {Invariant.BOUNDED}),
+    (too_many_taps_are_open, {Invariant.BOUNDED}),
+    (fault_never_happened, {Invariant.FAULTS_FIRED}),
+    (venue_never_came_together, {Invariant.IN_TIME}),
+    (rule_breaker_was_not_hung_up_on, {Invariant.RULES_ENFORCED}),
+    (bar_sold_to_a_forged_wristband, {Invariant.RULES_ENFORCED}),
+    (liar_whose_cut_is_empty_counts, {Invariant.COUNTED_RIGHTLY}),
+    (case_is_kept_with_a_signature_that_is_none, {Invariant.EVIDENCE_SIGNED}),
+    (receipt_is_published_that_the_service_did_not_sign, {Invariant.SETTLED_WHOLE}),
+    (wristband_holds_nothing_that_can_be_read, {Invariant.WRISTBANDS_GOOD}),
+    (link_to_a_liar_was_kept, {Invariant.RULES_ENFORCED}),
+    (revoked_device_still_has_its_links, {Invariant.RULES_ENFORCED}),
+    (wristband_that_no_reader_sealed_was_good_for_money, {Invariant.RULES_ENFORCED}),
+    (fork_that_no_view_was_told_of, {Invariant.COUNTED_RIGHTLY}),
+    (case_holds_what_nobody_signed, {Invariant.EVIDENCE_SIGNED}),
+    (service_signed_none_of_its_receipts, {Invariant.SETTLED_WHOLE}),
+    (receipt_says_a_cent_too_much, {Invariant.SETTLED_WHOLE}),
+    (wristband_is_unreadable, {Invariant.WRISTBANDS_GOOD}),
+    (wristband_went_on_past_its_ceiling, {Invariant.LIMITS_KEPT}),
+    (drawer_has_a_cent_too_much, {Invariant.REGISTERS_AGREE}),
+    (card_was_charged_and_nobody_told, {Invariant.REGISTERS_AGREE}),
+    (order_was_served_that_no_log_has, {Invariant.REGISTERS_AGREE}),
+    (new_sale_was_never_acknowledged, {Invariant.LIVENESS}),
 ]
 
 
@@ -402,7 +406,7 @@ def tell(name: str, said: Said) -> None:
 
 def break_copies(world: World) -> None:
     """Fork for each break if there was a conflict; this world stays as it is."""
-    if not world.truth.surfaced:
+    if not world.truth.proven_conflicts:
         return
     settlement = world.settlement
     assert settlement.ledger is not None
@@ -417,7 +421,7 @@ def break_copies(world: World) -> None:
                 settlement._path = shutil.copyfile(settlement._path, settlement._path.with_name(breaks.__name__))
                 settlement.start()
                 breaks(world)
-                said = [[violation.check.value, violation.sentence] for violation in examine(world)]
+                said = [[violation.check.value, violation.sentence] for violation in check_invariants(world)]
             finally:
                 if sys.exc_info()[0] is not None:
                     said = [["error", traceback.format_exc()]]
@@ -441,7 +445,7 @@ def test_run_that_is_broken_below_holds(noticed: dict[str, Said]) -> None:
 
 @pytest.mark.parametrize(("breaks", "checks"), BREAKS, ids=lambda value: getattr(value, "__name__", ""))
 def test_what_is_broken_on_purpose_is_noticed_by_its_check_alone(
-    noticed: dict[str, Said], breaks: Break, checks: set[Check]
+    noticed: dict[str, Said], breaks: Break, checks: set[Invariant]
 ) -> None:
     said = noticed[breaks.__name__]
     assert {check for check, _ in said} == {check.value for check in checks}, said
@@ -449,4 +453,4 @@ def test_what_is_broken_on_purpose_is_noticed_by_its_check_alone(
 
 
 def test_every_check_is_seen_to_speak() -> None:
-    assert {check for _, checks in BREAKS for check in checks} == set(CHECKS) == set(Check)
+    assert {check for _, checks in BREAKS for check in checks} == set(CHECKERS) == set(Invariant)

@@ -6,15 +6,15 @@ from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
-from reader.tap.machine import ORDER_WAITS_S
+from reader.tap.machine import ORDER_TIMEOUT_S
 from reader.tap.phases import Armed, Idle
 from tests.sim.test_determinism import SHORT
 
 
 def _sold_last(world: World) -> dict[str, bytes]:
-    counters = {device.name: device.counter for device in world.honest if device.counter is not None}
+    counters = {device.name: device.checkout for device in world.honest if device.checkout is not None}
     last = {name: counter.machine.last_sale for name, counter in counters.items()}
-    return {name: sale.paid[-1].reference for name, sale in last.items() if sale is not None}
+    return {name: sale.payments[-1].reference for name, sale in last.items() if sale is not None}
 
 
 def test_restarted_bar_knows_what_it_sold_last() -> None:
@@ -31,12 +31,12 @@ def test_restarted_bar_knows_what_it_sold_last() -> None:
 
 def test_order_that_nobody_comes_for_ends_by_itself() -> None:
     def forget(world: World) -> None:
-        bar = next(device for device in world.honest if device.counter is not None)
-        assert bar.counter is not None
-        bar.counter.ring(Operation.SALE, 100)
-        world.clock.run_until(world.clock.now + ORDER_WAITS_S - 1)
-        assert isinstance(bar.counter.machine.phase, Armed)
+        bar = next(device for device in world.honest if device.checkout is not None)
+        assert bar.checkout is not None
+        bar.checkout.ring_up(Operation.SALE, 100)
+        world.clock.run_until(world.clock.now + ORDER_TIMEOUT_S - 1)
+        assert isinstance(bar.checkout.machine.phase, Armed)
         world.clock.run_until(world.clock.now + 3)
-        assert isinstance(bar.counter.machine.phase, Idle)
+        assert isinstance(bar.checkout.machine.phase, Idle)
 
     assert play(parse_scenario(SHORT), 1, after=forget).holds

@@ -12,7 +12,7 @@ from typing import Final
 import pytest
 
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.run import Outcome, play
+from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Scenario
 
 OF_THE_WRISTBAND: Final = frozenset({"not_enough_balance", "no_balance_yet", "held", "older_state", "copy"})
@@ -35,7 +35,7 @@ def an_hour_of_it(scenario: Scenario) -> Scenario:
     )
 
 
-def holds(outcome: Outcome) -> None:
+def holds(outcome: SimulationResult) -> None:
     assert [str(violation) for violation in outcome.violations] == []
     assert set(outcome.declined) <= OF_THE_WRISTBAND
     assert outcome.checked == 0, "the usual limits stop nobody while a zone is without a network"

@@ -10,22 +10,22 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.kinds import Role
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.shrink import shrink
-from mesh.testing.invariants.checks import Check
+from mesh.testing.invariants.checks import Invariant
 from mesh.testing.run import play
-from mesh.testing.scenario import Action, Zone, drawn
+from mesh.testing.scenario import OperatorAction, ZoneConfig, sample_scenario
 from mesh.testing.sweep import replay_command
-from mesh.testing.venue_sim.office import Office
-from mesh.testing.venue_sim.phones import Place
-from mesh.testing.virtual.coroutines import drive, sleep
-from mesh.views.config.document import VenueDocumentView
-from mesh.views.settlement.acknowledgements import ReceiptsView
+from mesh.testing.venue_sim.office import SimOffice
+from mesh.testing.venue_sim.phones import SimChunkServer
+from mesh.testing.virtual.coroutines import run_coroutine, sleep
+from mesh.views.config.document import VenueConfigView
+from mesh.views.settlement.acknowledgements import AcknowledgementsView
 
 SCENARIO = find_scenario("operator-actions")
 SEEDS = range(1, 31)
 QUICK_SEEDS = SEEDS[:2]
 SMALL = replace(
     SCENARIO,
-    zones=(Zone("north", readers=0, gateways=1), Zone("forest", readers=1, tills=0, connected=False)),
+    zones=(ZoneConfig("north", readers=0, gateways=1), ZoneConfig("forest", readers=1, tills=0, connected=False)),
     duration_s=20,
     settle_s=20,
     liveness_s=40,
@@ -40,7 +40,7 @@ def play_small(**actions):
     return play(replace(SMALL, actions=actions), 1)
 
 
-def reported(outcome, check=Check.LIVENESS):
+def reported(outcome, check=Invariant.LIVENESS):
     return "\n".join(violation.sentence for violation in outcome.violations if violation.check is check)
 
 
@@ -52,8 +52,8 @@ def test_operator_actions_violate_no_check(seed):
 
 
 def test_tested_seeds_draw_every_action_several_times():
-    performed = [name for seed in SEEDS for name in drawn(SCENARIO, seed).actions]
-    assert min(performed.count(action.value) for action in Action) >= 5
+    performed = [name for seed in SEEDS for name in sample_scenario(SCENARIO, seed).actions]
+    assert min(performed.count(action.value) for action in OperatorAction) >= 5
 
 
 @pytest.mark.full
@@ -76,7 +76,7 @@ def test_idle_logs_are_acknowledged_after_the_ledger_file_moves_to_a_new_service
     """The epoch and the change numbers stay the same, so only the signer shows that all receipts are needed again."""
 
     async def move(world):
-        settlement, office = world.settlement, Office(world, world.office)
+        settlement, office = world.settlement, SimOffice(world, world.office)
         await sleep(world.clock, 8)
         world.devices["till north 1"].restart()  # Its first log never grows again.
         await sleep(world.clock, 6)
@@ -86,7 +86,9 @@ def test_idle_logs_are_acknowledged_after_the_ledger_file_moves_to_a_new_service
         settlement.start()
         await office.revoke(old)
 
-    assert play(SMALL, 1, before=lambda world: drive(move(world), lambda: True, lambda _: None)).violations == ()
+    assert (
+        play(SMALL, 1, before=lambda world: run_coroutine(move(world), lambda: True, lambda _: None)).violations == ()
+    )
 
 
 def test_shrinking_removes_irrelevant_actions():
@@ -98,14 +100,14 @@ def test_shrinking_removes_irrelevant_actions():
 
 
 def test_missing_acknowledgement_is_reported(monkeypatch):
-    monkeypatch.setattr(ReceiptsView, "fold_succession", lambda view, body: None)
+    monkeypatch.setattr(AcknowledgementsView, "fold_succession", lambda view, body: None)
     outcome = play_small(restore_ledger=1)
     assert "bar forest 1 has no acknowledgement of its new sale" in reported(outcome)
     assert "office does not count all sales of bar forest 1, till north 1 as settled" in reported(outcome)
 
 
 def test_offline_limits_that_do_not_renew_are_reported(monkeypatch):
-    monkeypatch.setattr("reader.wristbands.authorisation._is_backed", lambda backing: False)
+    monkeypatch.setattr("reader.wristbands.authorisation._is_confirmed", lambda backing: False)
     assert "bar forest 1 has not renewed the offline limits" in reported(play_small())
 
 
@@ -124,7 +126,7 @@ def test_sale_posted_twice_is_reported(monkeypatch):
 
 @pytest.mark.full
 def test_zone_that_phones_no_longer_serve_is_reported(monkeypatch):
-    monkeypatch.setattr(Place, "give", lambda place, name: None)
+    monkeypatch.setattr(SimChunkServer, "download", lambda place, name: None)
     problems = reported(play_small(replace_service=1, rename_zone=1))
     assert "has not posted the new sale of bar forest 1" in problems
     assert "bar forest 1 lacks 1 of 1 revocations" in problems
@@ -134,8 +136,8 @@ def test_zone_that_phones_no_longer_serve_is_reported(monkeypatch):
 
 @pytest.mark.full
 def test_edits_that_every_device_ignores_are_reported(monkeypatch):
-    fold = VenueDocumentView.fold
-    monkeypatch.setattr(VenueDocumentView, "fold", lambda view, *entry: view.changes() or fold(view, *entry))
+    fold = VenueConfigView.fold
+    monkeypatch.setattr(VenueConfigView, "fold", lambda view, *entry: view.changes() or fold(view, *entry))
     problems = reported(play_small(edit_limits=1, rename_zone=1))
     assert "bar forest 1 lacks the edit of offline_ceiling_minor" in problems
     assert "bar forest 1 has the zones forest, north instead of" in problems
@@ -146,5 +148,5 @@ def test_acknowledged_entries_that_the_ledger_lost_are_reported():
         world.settlement.replace_ledger(None)
         world.settlement.start()
 
-    problems = reported(play(SMALL, 1, after=lose_the_ledger), Check.SETTLED_WHOLE)
+    problems = reported(play(SMALL, 1, after=lose_the_ledger), Invariant.SETTLED_WHOLE)
     assert "bar forest 1 counts entry 0 of a log of till north 1 as settled, but the ledger lacks it" in problems

@@ -8,19 +8,19 @@ from typing import Final
 
 import pytest
 
-from mesh.core.chain import Run, check_run, parse_genesis, split_run
+from mesh.core.chain import EntryBatch, parse_genesis, split_batch, validate_batch
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.tap_body import TapBody, decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, decode_record
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.invariants.checks import connected
+from mesh.testing.invariants.checks import running_devices
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault, Scenario
-from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
 from mesh.views.membership.devices import DevicesView
-from mesh.views.monitoring.lost_devices import RecoveredView
-from mesh.views.wristbands.view import CardsView
+from mesh.views.monitoring.lost_devices import RecoveryView
+from mesh.views.wristbands.view import WristbandsView
 
 SEEDS: Final = range(1, 13)
 LOST: Final = 3
@@ -48,20 +48,20 @@ def scenario() -> Scenario:
     return replace(packaged, faults=faults, zones=zones, people=people, real_signatures=1.0, duration_s=120.0)
 
 
-def runs_of(device: Device) -> Iterator[tuple[bytes, Run]]:
+def runs_of(device: SimDevice) -> Iterator[tuple[bytes, EntryBatch]]:
     """The genesis of each log that a device holds, with each piece of it."""
     for store in (device.storage.own, device.storage.replica):
         for log in store.logs():
-            for row in store.stored_runs(log.log_id):
-                entries = split_run(row.last_seq - row.first_seq + 1, row.blob)
-                yield log.genesis, check_run(log.log_id, entries)
+            for row in store.stored_batches(log.log_id):
+                entries = split_batch(row.last_seq - row.first_seq + 1, row.blob)
+                yield log.genesis, validate_batch(log.log_id, entries)
 
 
-def view_at(world: World, device: Device) -> RecoveredView:
+def view_at(world: World, device: SimDevice) -> RecoveryView:
     """What this device can tell."""
-    root = world.venue.root
-    cards, devices = CardsView(), DevicesView(root)
-    view = RecoveredView(cards, devices, root)
+    root = world.authority.root
+    cards, devices = WristbandsView(), DevicesView(root)
+    view = RecoveryView(cards, devices, root)
     for other in world.devices.values():
         devices.add(other.certificate)
     for data, run in runs_of(device):
@@ -74,7 +74,7 @@ def view_at(world: World, device: Device) -> RecoveredView:
     return view
 
 
-def taps_in(device: Device, *, own: bool) -> dict[bytes, TapBody]:
+def taps_in(device: SimDevice, *, own: bool) -> dict[bytes, TapBody]:
     """The taps that a device holds, or only those that it signed, by entry id."""
     logs = device.storage.own.log_ids()
     return {
@@ -86,11 +86,11 @@ def taps_in(device: Device, *, own: bool) -> dict[bytes, TapBody]:
     }
 
 
-def written(tap: TapBody) -> CardRecord:
+def written(tap: TapBody) -> WristbandRecord:
     return decode_record(tap.written[:RECORD_BYTES])
 
 
-def without_amount(last: CardRecord, survived: dict[bytes, TapBody]) -> range:
+def without_amount(last: WristbandRecord, survived: dict[bytes, TapBody]) -> range:
     """The writes that a hole ending with `last` hides, if no record can say how much they were.
 
     So it is where the card's allowance was renewed among them: the sum of what was spent began anew.
@@ -103,12 +103,12 @@ def without_amount(last: CardRecord, survived: dict[bytes, TapBody]) -> range:
 
 def examine(world: World, told: Told) -> None:
     """Hold what a survivor tells of each dead reader against the dead reader's own disk."""
-    survivor = next(device for device in connected(world) if device.sells)
+    survivor = next(device for device in running_devices(world) if device.sells)
     view, survived = view_at(world, survivor), taps_in(survivor, own=False)
     newest: dict[bytes, int] = {}
     for tap in survived.values():
         newest[written(tap).card] = max(written(tap).seq, newest.get(written(tap).card, 0))
-    for dead in (device for device in world.devices.values() if device.gone):
+    for dead in (device for device in world.devices.values() if device.is_lost):
         gone = {entry: tap for entry, tap in taps_in(dead, own=True).items() if entry not in survived}
         left = view.recover({dead.certificate.serial})
         told.held += sum(held.taps for held in left.held)

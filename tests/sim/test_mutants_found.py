@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.command.packaged import packaged
+from mesh.testing.command.packaged import list_packaged
 from mesh.testing.scenario import Adversary, Fault
 from mesh.testing.shell.run import run_shell
 from tools.mutants import MUTANTS, read_mutant
@@ -36,7 +36,7 @@ def test_mutant_names_a_scenario_that_there_is_or_says_why_none_finds_it(path: P
         assert len(where.removeprefix(NOT_CONCERNED).split()) > 4
         return
     scenario, *besides = where.split(", ")
-    assert scenario == "shell" or scenario in packaged()
+    assert scenario == "shell" or scenario in list_packaged()
     assert set(besides) <= (SHELL if scenario == "shell" else NAMES)
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from mesh.planning.plan import MEETING_S
+from mesh.planning.plan import CONTACT_SETUP_S
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import Scenario, parse_scenario
@@ -58,7 +58,7 @@ def test_no_tap_comes_later_to_the_gateway_than_the_plan_computes_for_the_same_w
     assert found.outcome.violations == ()
     assert len(found.later) == found.outcome.paid
     assert len(found.simulated.refused) == found.outcome.conflicts > 3
-    assert -5 * MEETING_S < min(found.later) <= max(found.later) <= 0
+    assert -5 * CONTACT_SETUP_S < min(found.later) <= max(found.later) <= 0
     assert all(map(le, found.simulated.refused, found.foreseen.refused))
     assert all(
         one.p99 <= plan.p99 for one, plan in zip(found.simulated.figures, planned(scenario).figures, strict=True)

@@ -9,28 +9,28 @@ from typing import Final
 
 import pytest
 
-from mesh.testing.command.packaged import find_scenario, packaged, packaged_text
+from mesh.testing.command.packaged import find_scenario, list_packaged, read_packaged
 from mesh.testing.command.scenario_text import as_toml
-from mesh.testing.invariants.checks import Check
+from mesh.testing.invariants.checks import Invariant
 from mesh.testing.scenario import (
-    Action,
     Adversary,
     BadScenario,
-    Courier,
-    Disk,
+    CourierConfig,
+    DiskConfig,
     Fault,
-    People,
-    Phones,
-    Quality,
+    LinkQuality,
+    OperatorAction,
+    PeopleConfig,
+    PhonesConfig,
     Scenario,
-    Zone,
+    ZoneConfig,
     load_scenario,
     parse_scenario,
 )
 
 TREE: Final = Path(__file__).resolve().parents[2]
 PAGE: Final = (TREE / "docs" / "SIMULATOR.md").read_text(encoding="utf-8")
-NAMES: Final = list(packaged())
+NAMES: Final = list(list_packaged())
 SMALL: Final = """
 name = "small"
 [[zones]]
@@ -44,7 +44,7 @@ COURIER: Final = '[[couriers]]\nroute = ["north", "south"]\n'
 @pytest.mark.parametrize("name", NAMES)
 def test_packaged_scenario_is_called_as_its_file_and_says_what_it_is(name: str) -> None:
     assert find_scenario(name).name == name
-    assert len(packaged()[name].split()) > 5
+    assert len(list_packaged()[name].split()) > 5
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -60,7 +60,7 @@ def test_text_of_a_scenario_escapes_what_toml_needs() -> None:
 
 def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
     path = tmp_path / "mine.toml"
-    path.write_text(packaged_text("two-zones"), encoding="utf-8")
+    path.write_text(read_packaged("two-zones"), encoding="utf-8")
     assert load_scenario(path) == find_scenario(str(path)) == find_scenario("two-zones")
 
 
@@ -126,13 +126,13 @@ def test_file_that_is_no_scenario_is_named(tmp_path: Path, content: bytes | None
 # -- The page ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("kind", [*Fault, *Adversary, *Action], ids=lambda kind: kind.value)
-def test_every_fault_and_adversary_has_a_line_on_the_page(kind: Fault | Adversary | Action) -> None:
+@pytest.mark.parametrize("kind", [*Fault, *Adversary, *OperatorAction], ids=lambda kind: kind.value)
+def test_every_fault_and_adversary_has_a_line_on_the_page(kind: Fault | Adversary | OperatorAction) -> None:
     assert re.search(rf"^\| `{kind.value}` \| .{{20,}} \|$", PAGE, re.MULTILINE)
 
 
-@pytest.mark.parametrize("check", Check, ids=lambda check: check.value)
-def test_every_check_has_a_page_of_its_own(check: Check) -> None:
+@pytest.mark.parametrize("check", Invariant, ids=lambda check: check.value)
+def test_every_check_has_a_page_of_its_own(check: Invariant) -> None:
     assert f"(checks/{check.value}.md)" in PAGE
     page = (TREE / "docs" / "checks" / f"{check.value}.md").read_text(encoding="utf-8")
     assert page.startswith(f"# {check.value}\n")
@@ -141,7 +141,7 @@ def test_every_check_has_a_page_of_its_own(check: Check) -> None:
 
 
 def test_every_page_in_the_folder_is_about_a_check() -> None:
-    assert {path.stem for path in (TREE / "docs" / "checks").glob("*.md")} == {check.value for check in Check}
+    assert {path.stem for path in (TREE / "docs" / "checks").glob("*.md")} == {check.value for check in Invariant}
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -150,7 +150,11 @@ def test_every_packaged_scenario_is_on_the_page(name: str) -> None:
 
 
 def test_every_key_of_a_scenario_is_on_the_page() -> None:
-    keys = {one.name for table in (Scenario, Zone, Courier, Phones, People, Quality, Disk) for one in fields(table)}
+    keys = {
+        one.name
+        for table in (Scenario, ZoneConfig, CourierConfig, PhonesConfig, PeopleConfig, LinkQuality, DiskConfig)
+        for one in fields(table)
+    }
     assert len(keys) > 30
     assert {key for key in keys if f"`{key}`" not in PAGE} == set()
 

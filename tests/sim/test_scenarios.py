@@ -13,9 +13,9 @@ from typing import Any, Final
 import pytest
 
 from mesh.testing.command.packaged import find_scenario
-from mesh.testing.run import Outcome, play
-from mesh.testing.scenario import Adversary, Fault, Scenario, drawn, parse_scenario
-from mesh.testing.sweep import Played, cores, replay_command, sweep
+from mesh.testing.run import SimulationResult, play
+from mesh.testing.scenario import Adversary, Fault, Scenario, parse_scenario, sample_scenario
+from mesh.testing.sweep import SeedResult, available_cores, replay_command, sweep
 from tests.sim.golden import PLAYED, committed
 
 FAILED: Final = Path(__file__).with_name("failed_seeds.toml")
@@ -33,7 +33,7 @@ MOVED: Final = (
 OTHERS: Final = ("two-zones", "couriers-only", "slow-links", "one-bar", "tight-limits")
 
 
-def played(name: str, seeds: range) -> list[Outcome]:
+def played(name: str, seeds: range) -> list[SimulationResult]:
     """The outcomes of these seeds, played here, if every check holds in all of them."""
     outcomes = []
     for seed in seeds:
@@ -42,22 +42,22 @@ def played(name: str, seeds: range) -> list[Outcome]:
         except BaseException as error:
             error.add_note(replay_command(name, seed))
             raise
-    return all_hold(name, [Played(outcome.seed, outcome) for outcome in outcomes])
+    return all_hold(name, [SeedResult(outcome.seed, outcome) for outcome in outcomes])
 
 
-def swept(name: str, seeds: range) -> list[Outcome]:
+def swept(name: str, seeds: range) -> list[SimulationResult]:
     """The same on every core at once, for many seeds in one test."""
-    return all_hold(name, list(sweep(find_scenario(name), seeds, at_once=cores())))
+    return all_hold(name, list(sweep(find_scenario(name), seeds, at_once=available_cores())))
 
 
-def are_golden(name: str, outcomes: list[Outcome]) -> bool:
+def are_golden(name: str, outcomes: list[SimulationResult]) -> bool:
     """Whether the seeds whose trace is committed play the run that they always played."""
     golden = committed()[name]
     traces = {str(outcome.seed): outcome.trace_hash for outcome in outcomes}
     return {seed: traces[seed] for seed in golden.keys() & traces.keys()}.items() <= golden.items()
 
 
-def all_hold(name: str, found: list[Played]) -> list[Outcome]:
+def all_hold(name: str, found: list[SeedResult]) -> list[SimulationResult]:
     failed = [one for one in found if not one.holds]
     said = [
         "\n".join([f"{replay_command(name, one.seed)}     (--shrink looks for a smaller one)", *one.sentences()])
@@ -84,7 +84,7 @@ def test_first_seed_of_full_chaos_violates_nothing_and_matches_its_golden_trace(
 def test_ten_of_two_hundred_venues_in_full_chaos_violate_nothing(first: int) -> None:
     outcomes = played("full-chaos", range(first, first + SEEDS_IN_A_TEST))
     for outcome in outcomes:
-        asked = drawn(find_scenario("full-chaos"), outcome.seed)
+        asked = sample_scenario(find_scenario("full-chaos"), outcome.seed)
         assert {kind for kind, count in outcome.fired.items() if count} >= set(asked.faults) | set(asked.adversaries)
     assert sum(outcome.conflicts for outcome in outcomes) > len(outcomes) / 10
     assert min(outcome.paid for outcome in outcomes) > 20
@@ -151,11 +151,13 @@ def test_full_chaos_has_every_kind_of_fault_and_adversary(full_chaos: Scenario) 
 
 
 def test_every_adversary_comes_often_in_two_hundred_seeds(full_chaos: Scenario) -> None:
-    come = [kind for seed in SEEDS for kind in drawn(full_chaos, seed).adversaries]
+    come = [kind for seed in SEEDS for kind in sample_scenario(full_chaos, seed).adversaries]
     assert min(come.count(kind) for kind in full_chaos.adversaries) >= 5
-    assert {kind for seed in SEEDS_IN_EVERY_RUN for kind in drawn(full_chaos, seed).adversaries} == {*come}
+    assert {kind for seed in SEEDS_IN_EVERY_RUN for kind in sample_scenario(full_chaos, seed).adversaries} == {*come}
 
 
 def test_who_comes_follows_from_name_and_seed(full_chaos: Scenario) -> None:
-    assert [drawn(full_chaos, seed) for seed in SEEDS] == [drawn(full_chaos, seed) for seed in SEEDS]
-    assert drawn(drawn(full_chaos, 5), 5) == drawn(full_chaos, 5)
+    assert [sample_scenario(full_chaos, seed) for seed in SEEDS] == [
+        sample_scenario(full_chaos, seed) for seed in SEEDS
+    ]
+    assert sample_scenario(sample_scenario(full_chaos, 5), 5) == sample_scenario(full_chaos, 5)

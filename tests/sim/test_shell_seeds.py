@@ -14,7 +14,7 @@ from typing import Final
 import pytest
 
 from mesh.testing.shell.invariants import DURABLE_BEFORE_VISIBLE
-from mesh.testing.shell.run import Violation, run_shell
+from mesh.testing.shell.run import InvariantError, run_shell
 from tests.tiers import first_is_quick
 
 GOLDEN: Final[dict[str, str]] = json.loads(Path(__file__).with_name("shell_golden.json").read_text(encoding="utf-8"))
@@ -30,13 +30,13 @@ TORN_AT_TWO_BARS: Final = 811
 @pytest.mark.parametrize("seed", first_is_quick(SEEDS))
 def test_venue_of_real_shells_keeps_every_rule(seed: int) -> None:
     outcome = run_shell(seed)
-    assert outcome.greens > 0 and outcome.looks > 0
+    assert outcome.approvals > 0 and outcome.durability_checks > 0
     assert outcome.trace_hash == GOLDEN.get(str(seed), outcome.trace_hash)
 
 
 def test_disk_that_syncs_nothing_is_found_by_the_first_thing_that_is_shown() -> None:
     """That a seed can fail: what devices show is not what their disks would hold."""
-    with pytest.raises(Violation) as broken:
+    with pytest.raises(InvariantError) as broken:
         run_shell(1, lies_about_sync=True)
     assert broken.value.rule == DURABLE_BEFORE_VISIBLE
 

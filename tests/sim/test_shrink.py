@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.scenario_text import as_toml
 from mesh.testing.command.shrink import reductions, shrink
-from mesh.testing.scenario import BadScenario, Fault, Scenario, check, parse_scenario
+from mesh.testing.scenario import BadScenario, Fault, Scenario, parse_scenario, validate_scenario
 
 Breaks = Callable[[Scenario], bool]
 
@@ -33,16 +33,16 @@ def full_chaos() -> Scenario:
 )
 def test_smaller_scenario_has_only_what_breaks_the_rule(breaks: Breaks) -> None:
     found = shrink(full_chaos(), breaks, tries=1_000)
-    assert not found.given_up
+    assert not found.out_of_tries
     assert breaks(found.scenario)
     for reduction in reductions(found.scenario):
         smaller = reduction.change(found.scenario)
-        assert smaller == found.scenario or not (breaks(smaller) and is_valid(smaller)), reduction.what
+        assert smaller == found.scenario or not (breaks(smaller) and is_valid(smaller)), reduction.description
 
 
 def is_valid(scenario: Scenario) -> bool:
     try:
-        check(scenario)
+        validate_scenario(scenario)
     except BadScenario:
         return False
     return True
@@ -59,7 +59,7 @@ def test_fault_that_matters_is_all_that_is_left() -> None:
 def test_where_everything_matters_nothing_is_taken() -> None:
     whole = full_chaos()
     found = shrink(whole, lambda scenario: scenario == whole, tries=1_000)
-    assert (found.scenario, found.kept, found.given_up) == (whole, (), False)
+    assert (found.scenario, found.applied, found.out_of_tries) == (whole, (), False)
 
 
 def test_bound_of_runs_ends_the_search_and_says_so() -> None:
@@ -70,7 +70,7 @@ def test_bound_of_runs_ends_the_search_and_says_so() -> None:
         return "power_cut" in scenario.faults
 
     found = shrink(full_chaos(), breaks, tries=9)
-    assert found.given_up
+    assert found.out_of_tries
     assert found.tried == len(runs) == 9
     assert breaks(found.scenario)
 
@@ -91,7 +91,7 @@ def test_what_is_tried_is_told_before_it_is_played() -> None:
     told: list[tuple[int, str]] = []
     found = shrink(full_chaos(), lambda scenario: True, tries=30, tell=lambda tried, what: told.append((tried, what)))
     assert [number for number, _ in told] == list(range(1, found.tried + 1))
-    assert [what for _, what in told] == list(found.kept)
+    assert [what for _, what in told] == list(found.applied)
 
 
 @given(st.sets(st.sampled_from([kind.value for kind in Fault if kind.value in full_chaos().faults])))

@@ -14,13 +14,13 @@ import pytest
 from click.testing import CliRunner, Result
 
 from mesh.testing.command.cli import sim
-from mesh.testing.command.packaged import packaged, packaged_text
-from mesh.testing.command.report import Shown, as_json, in_words, shrunk_text
-from mesh.testing.command.shrink import Shrunk
-from mesh.testing.invariants.checks import Check, Violation
-from mesh.testing.run import Outcome, play
+from mesh.testing.command.packaged import list_packaged, read_packaged
+from mesh.testing.command.report import SimReport, as_json, format_report, format_shrunk
+from mesh.testing.command.shrink import ShrinkResult
+from mesh.testing.invariants.checks import Invariant, Violation
+from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Scenario, parse_scenario
-from mesh.testing.sweep import Played, players, result
+from mesh.testing.sweep import SeedResult, wait_for_result, worker_pool
 
 TREE: Final = Path(__file__).resolve().parents[2]
 QUICK: Final = """
@@ -62,11 +62,11 @@ def figures(*arguments: str) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def outcome() -> Outcome:
+def outcome() -> SimulationResult:
     return play(parse_scenario(QUICK), 4)
 
 
-def test_run_that_holds_says_so_with_its_figures(quick: str, outcome: Outcome) -> None:
+def test_run_that_holds_says_so_with_its_figures(quick: str, outcome: SimulationResult) -> None:
     done = run(quick)
     assert (done.exit_code, done.stderr) == (0, "")
     assert done.stdout.startswith(f"{quick}, seed 4: every check holds\n")
@@ -74,7 +74,7 @@ def test_run_that_holds_says_so_with_its_figures(quick: str, outcome: Outcome) -
     assert outcome.trace_hash in done.stdout
 
 
-def test_seed_of_the_command_goes_before_the_files(quick: str, outcome: Outcome) -> None:
+def test_seed_of_the_command_goes_before_the_files(quick: str, outcome: SimulationResult) -> None:
     assert figures(quick)["runs"][0]["trace_hash"] == outcome.trace_hash
     assert figures(quick, "--seed", "4")["runs"][0]["trace_hash"] == outcome.trace_hash
     assert figures(quick, "--seed", "5")["runs"][0]["trace_hash"] != outcome.trace_hash
@@ -147,7 +147,7 @@ def test_trace_has_a_line_for_what_happens(quick: str, tmp_path: Path) -> None:
 
 def test_list_names_every_packaged_scenario_with_what_it_is() -> None:
     lines = run("--list").stdout.splitlines()
-    assert [line.split("  ")[0] for line in lines] == list(packaged())
+    assert [line.split("  ")[0] for line in lines] == list(list_packaged())
     assert all(len(line.split()) > 6 for line in lines)
 
 
@@ -189,44 +189,44 @@ def test_command_is_installed_and_plays_a_packaged_scenario() -> None:
         cwd=TREE,
     )
     assert done.stdout.startswith("two-zones, seed 2: every check holds")
-    assert packaged_text("two-zones").startswith("# ")
+    assert read_packaged("two-zones").startswith("# ")
 
 
 # -- Errors of the program ---------------------------------------------------------------------------------------------
 
 
-def fails_in_the_middle(scenario: Scenario, seed: int) -> Outcome:
+def fails_in_the_middle(scenario: Scenario, seed: int) -> SimulationResult:
     """Stands for a run that ends with a mistake of the program."""
     return play(scenario, seed, after=lambda world: world.devices["nobody"].boot())
 
 
 @pytest.mark.full
 def test_error_of_the_program_is_a_finding_with_its_traceback() -> None:
-    with players(1) as pool:
-        played = result(4, pool.submit(fails_in_the_middle, parse_scenario(QUICK), 4))
+    with worker_pool(1) as pool:
+        played = wait_for_result(4, pool.submit(fails_in_the_middle, parse_scenario(QUICK), 4))
     assert not played.holds
     assert played.broken == {"KeyError in <lambda> (test_sim_command.py)"}
     (line, *_) = played.sentences()[0].splitlines()
     assert line == "the program ended with KeyError in <lambda> (test_sim_command.py)"
-    shown = Shown("quick", parse_scenario(QUICK), [played], 1.0)
+    shown = SimReport("quick", parse_scenario(QUICK), [played], 1.0)
     (one,) = as_json(shown)["runs"]
     assert "KeyError: 'nobody'" in one["program_error"]
     assert one["trace_hash"] is None
-    assert any("Replay it: tapmesh sim quick --seed 4" in line for line in in_words(shown))
+    assert any("Replay it: tapmesh sim quick --seed 4" in line for line in format_report(shown))
 
 
-def test_what_was_violated_is_compared_without_who_and_how_much(outcome: Outcome) -> None:
+def test_what_was_violated_is_compared_without_who_and_how_much(outcome: SimulationResult) -> None:
     def broken(sentence: str) -> frozenset[str]:
-        violations = (Violation(Check.CONVERGENCE, sentence),)
-        return Played(1, replace(outcome, violations=violations)).broken
+        violations = (Violation(Invariant.CONVERGENCE, sentence),)
+        return SeedResult(1, replace(outcome, violations=violations)).broken
 
     assert broken("bar north 1 and office differ in logs") == broken("till south 12 and bar x 2 (copy) differ in logs")
     assert broken("card 0011223344556677 is held 3 times") == broken("card ffeeddccbbaa9988 is held 20 times")
     assert broken("bar north 1 and office differ in logs") != broken("bar north 1 and office differ in balances")
 
 
-def test_smaller_scenario_says_whether_the_search_was_over(outcome: Outcome) -> None:
-    failed = Played(4, replace(outcome, violations=(Violation(Check.IN_TIME, "never"),)))
-    over = Shrunk(parse_scenario(QUICK), 30, ("no crash",), given_up=False)
-    assert "nothing more could go" in shrunk_text(over, failed)
-    assert "--tries allows more" in shrunk_text(replace(over, given_up=True), failed)
+def test_smaller_scenario_says_whether_the_search_was_over(outcome: SimulationResult) -> None:
+    failed = SeedResult(4, replace(outcome, violations=(Violation(Invariant.IN_TIME, "never"),)))
+    over = ShrinkResult(parse_scenario(QUICK), 30, ("no crash",), out_of_tries=False)
+    assert "nothing more could go" in format_shrunk(over, failed)
+    assert "--tries allows more" in format_shrunk(replace(over, out_of_tries=True), failed)

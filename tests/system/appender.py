@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import click
 
-from mesh.commands.output import errors_shown
+from mesh.commands.output import exit_on_error
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.tap_body import AbortBody
-from mesh.shell.service.program import Options, Program, device_options, run_program
+from mesh.shell.service.program import Program, ProgramOptions, device_options, run_program
 
 
 @click.command()
 @device_options
-def appender(options: Options) -> None:
+def appender(options: ProgramOptions) -> None:
     """Append until killed."""
-    with errors_shown():
+    with exit_on_error():
         run_program(options, _append_for_ever)
 
 

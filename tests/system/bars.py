@@ -12,7 +12,7 @@ from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.entries.tap_body import decode_tap
-from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.read_only import inspect_directory
 from tests.programs import Line, Program, run
 from tests.system.lan import Host
 from tests.system.processes import status
@@ -207,7 +207,7 @@ def held(bar: Bar) -> dict[str, list[str]]:
 
     Without what a reader says when it is stopped, when others may have gone: where its logs end, and its taps' speed.
     """
-    look = look_into(bar.directory)
+    look = inspect_directory(bar.directory)
     logs = {
         log.log_id.hex(): [
             seen.data.hex()
@@ -222,7 +222,7 @@ def held(bar: Bar) -> dict[str, list[str]]:
 
 def taps_held(bar: Bar) -> set[str]:
     """The ids of all taps in its stores."""
-    look = look_into(bar.directory)
+    look = inspect_directory(bar.directory)
     entries = [seen.entry for log in look.logs() for seen in look.entries(log)]
     assert look.problems == []
     return {decode_tap(e.body).tap_id.hex() for e in entries if e is not None and e.kind == Kind.TAP}

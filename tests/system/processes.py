@@ -36,8 +36,8 @@ def own_venue() -> Venue:
 class Enrolled:
     """A device on disk that no program has opened yet."""
 
-    def __init__(self, venue: issued.Venue, directory: Path, name: str, *roles: Role) -> None:
-        self.device: issued.VenueDevice = venue.device(name, *roles)
+    def __init__(self, venue: issued.VenueAuthority, directory: Path, name: str, *roles: Role) -> None:
+        self.device: issued.EnrolledDevice = venue.device(name, *roles)
         self.directory = self.device.write_directory(directory / name.replace(" ", "-"))
 
     def append(self, *entries: tuple[Kind, bytes]) -> None:

@@ -20,8 +20,8 @@ import trio
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.tap_body import TapBody
 from mesh.shell.devices.device import open_device
-from mesh.testing.virtual.authority import Venue
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.testing.virtual.authority import VenueAuthority
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.factory import Wristband
 from tests.programs import PATIENCE_S, TREE
 from tests.system.processes import Enrolled
@@ -34,7 +34,7 @@ BAR: Final = 'Bar "À côté" 東京 😀'
 class Bar(Enrolled):
     """One device with every role, so that it can sell, and forward, without any other."""
 
-    def __init__(self, venue: Venue, directory: Path, name: str = BAR) -> None:
+    def __init__(self, venue: VenueAuthority, directory: Path, name: str = BAR) -> None:
         super().__init__(venue, directory, name, Role.READER, Role.TILL, Role.GATEWAY, Role.MANAGER)
         self.venue = venue
         self.expected: Counter[str] = Counter()
@@ -42,12 +42,12 @@ class Bar(Enrolled):
 
     def open_event(self) -> None:
         """Say what the venue's currency is."""
-        fields = DocumentFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
+        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
 
         async def work() -> None:
             async with open_device(self.directory) as device:
                 log_id = await device.open_lane(Lane.CONTROL)
-                await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, first_document(log_id, fields))
+                await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(log_id, fields))
 
         trio.run(work)
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from mesh.courier.poster import NoAccessPoint, poster
+from mesh.courier.poster import BadAccessPointConfig, render_poster
 from mesh.shell.service.program import ACCESS_POINT
 from tests.programs import PATIENCE_S, TREE
 from tests.system.lan import INTERFACE, Host, Lan
@@ -74,8 +74,8 @@ def test_hostapd_understands_each_line(tmp_path: Path, require_program: Callable
 
 
 def test_poster_has_the_name_that_the_access_points_have_whatever_is_in_it() -> None:
-    assert "Bars" in poster((FILES / "wlan0.conf").read_text("utf-8"))
-    page = poster('ssid=Bar; "A" <b>\nwpa_passphrase=a:b\\c,d12\n')
+    assert "Bars" in render_poster((FILES / "wlan0.conf").read_text("utf-8"))
+    page = render_poster('ssid=Bar; "A" <b>\nwpa_passphrase=a:b\\c,d12\n')
     assert "Bar; &quot;A&quot; &lt;b&gt;" in page and "http://192.168.84.1" in page
-    with pytest.raises(NoAccessPoint, match=r"no poster was made"):
-        poster("ssid=Bars\n")
+    with pytest.raises(BadAccessPointConfig, match=r"no poster was made"):
+        render_poster("ssid=Bars\n")

@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 
 from gateway.backends import postgres as backend
-from gateway.backends.delivery import Answer, Kind
-from gateway.backends.event import Event
-from gateway.backends.postgres import PostgresTable
+from gateway.backends.delivery import BackendResponse, DeliveryStatus
+from gateway.backends.event import BackendEvent
+from gateway.backends.postgres import PostgresBackend
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.core.currency import currency_of
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 from tests.system.postgres import Server, postgres
 from tests.system.processes import own_venue
 from tests.system.shop import BAR, PAGE, Bar
@@ -34,16 +34,16 @@ def server(require_program: Callable[[str], str]) -> Iterator[Server]:
         yield server
 
 
-def tap(name: str, amount: int, revision: int = 1) -> Event:
+def tap(name: str, amount: int, revision: int = 1) -> BackendEvent:
     """A sale with as little as it may have."""
     now = datetime(2031, 7, 3, tzinfo=UTC)
-    return Event(name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry")
+    return BackendEvent(name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry")
 
 
-async def tell(table: PostgresTable, *events: Event) -> Answer:
-    document = VenueDocument.__new__(VenueDocument)
+async def tell(table: PostgresBackend, *events: BackendEvent) -> BackendResponse:
+    document = VenueConfig.__new__(VenueConfig)
     object.__setattr__(document, "currency", currency_of("EUR"))
-    return await table.tell(document, events, 0, 0.0)
+    return await table.deliver(document, events, 0, 0.0)
 
 
 def test_table_has_every_tap_once_though_the_server_lost_power_and_was_told_again(
@@ -68,34 +68,34 @@ def test_table_has_every_tap_once_though_the_server_lost_power_and_was_told_agai
 @pytest.mark.full
 async def test_user_without_rights_is_told_what_to_run_and_the_page_has_it_too(server: Server) -> None:
     server.does("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
-    table = PostgresTable(PostgresAddress(server.address("taps")))
+    table = PostgresBackend(PostgresAddress(server.address("taps")))
     answer = await tell(table, tap("a", 650))
-    assert answer.kind is Kind.BLOCKED and backend.TABLE in answer.sentence
+    assert answer.kind is DeliveryStatus.MISCONFIGURED and backend.TABLE in answer.message
     *_, statements = re.findall(r"^```sql\n(.*?)^```", PAGE.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE)
     create, grant = statements.split(";\n", 1)
     assert create == backend.TABLE
     server.does(create)
     answer = await tell(table, tap("a", 650))
-    assert answer.kind is Kind.BLOCKED and "GRANT SELECT, INSERT, UPDATE" in answer.sentence
+    assert answer.kind is DeliveryStatus.MISCONFIGURED and "GRANT SELECT, INSERT, UPDATE" in answer.message
     server.does(grant)
-    assert (await tell(table, tap("a", 650), tap("a", 0, 3), tap("a", 650, 2))).kind is Kind.TAKEN
+    assert (await tell(table, tap("a", 650), tap("a", 0, 3), tap("a", 650, 2))).kind is DeliveryStatus.ACCEPTED
     assert server.does("SELECT revision, amount FROM tapmesh_tap") == [(3, 0)]
     server.does("ALTER TABLE tapmesh_tap ADD CHECK (amount < 1000)")
-    assert (await tell(table, tap("b", 5000))).kind is Kind.REFUSED
+    assert (await tell(table, tap("b", 5000))).kind is DeliveryStatus.REFUSED
     await table.close()
 
 
 @pytest.mark.full
 async def test_server_that_stalls_holds_nobody_up(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    table = PostgresTable(PostgresAddress(server.address()))
-    assert (await tell(table, tap("a", 650))).kind is Kind.TAKEN
+    table = PostgresBackend(PostgresAddress(server.address()))
+    assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
     ((process,),) = server.does("SELECT pid FROM pg_stat_activity WHERE application_name = 'tapmesh'")
     os.kill(process, signal.SIGSTOP)
     try:
-        monkeypatch.setattr(backend, "PATIENCE_S", 0.0)
-        assert (await tell(table, tap("b", 900))).kind is Kind.SLOW
+        monkeypatch.setattr(backend, "BATCH_TIMEOUT_S", 0.0)
+        assert (await tell(table, tap("b", 900))).kind is DeliveryStatus.TIMED_OUT
         monkeypatch.undo()
-        assert (await tell(table, tap("b", 900))).kind is Kind.TAKEN
+        assert (await tell(table, tap("b", 900))).kind is DeliveryStatus.ACCEPTED
     finally:
         os.kill(process, signal.SIGCONT)
     await table.close()
@@ -103,5 +103,5 @@ async def test_server_that_stalls_holds_nobody_up(server: Server, monkeypatch: p
 
 async def test_without_the_extra_people_are_told_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "psycopg", None)
-    answer = await tell(PostgresTable(PostgresAddress("postgresql://taps@db.example/shop")), tap("a", 650))
-    assert answer.kind is Kind.BLOCKED and "pip install 'tapmesh[postgres]'" in answer.sentence
+    answer = await tell(PostgresBackend(PostgresAddress("postgresql://taps@db.example/shop")), tap("a", 650))
+    assert answer.kind is DeliveryStatus.MISCONFIGURED and "pip install 'tapmesh[postgres]'" in answer.message

@@ -9,10 +9,10 @@ import pytest
 import trio
 
 from gateway.backends import postgres as backend
-from gateway.backends.delivery import Delivery
-from gateway.backends.ledger_updater import keeping
-from gateway.backends.worker import RolledBack, Teller, Waiting
-from gateway.settlement_api import OfferedRun
+from gateway.backends.delivery import DeliveryPolicy
+from gateway.backends.ledger_updater import open_ledger_updater
+from gateway.backends.worker import BackendRolledBack, BackendUnavailable, DeliveryWorker
+from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.addresses import PostgresAddress
 from mesh.core.kinds import Role
 from tests.factory import LogWriter, Venue, Wristband
@@ -44,18 +44,18 @@ class Gateway:
     def __init__(self, venue, keeper, table):
         self.venue, self.keeper, self.notices, self.wristbands = venue, keeper, [], 0
         self.till = LogWriter(venue.device("till", Role.TILL))
-        self.teller = Teller("db", table, keeper, Delivery(Random(1), time.time), self.notices.append)
+        self.teller = DeliveryWorker("db", table, keeper, DeliveryPolicy(Random(1), time.time), self.notices.append)
 
     async def top_up(self, *amounts):
         for amount in amounts:
             self.wristbands += 1
             Wristband(self.venue, self.wristbands).issue(self.till, amount)
-        await self.keeper.post_runs([OfferedRun(*run) for run in self.till.runs()])
+        await self.keeper.post_runs([OfferedBatch(*run) for run in self.till.runs()])
 
     async def deliver(self, *amounts):
         await self.top_up(*amounts)
         for _ in range(60):
-            await self.teller.round()
+            await self.teller.run_round()
             if not await self.teller.remaining():
                 return
         raise AssertionError(self.notices)
@@ -66,10 +66,10 @@ class Gateway:
 
 @asynccontextmanager
 async def gateway(path, address):
-    venue, table = Venue("Recovery"), backend.PostgresTable(PostgresAddress(address))
+    venue, table = Venue("Recovery"), backend.PostgresBackend(PostgresAddress(address))
     table.probe_s = 0
-    async with keeping(path, venue.root, trio.lowlevel.checkpoint) as keeper:
-        await keeper.post_runs([OfferedRun(*run) for run in document(venue, 2).runs()])
+    async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as keeper:
+        await keeper.post_runs([OfferedBatch(*run) for run in document(venue, 2).runs()])
         try:
             yield Gateway(venue, keeper, table)
         finally:
@@ -87,7 +87,7 @@ async def test_idle_gateway_resends_after_failover_behind_pgbouncer(server, tmp_
             replica.fail_over()
             assert server.count_taps() == 3
             await gate.deliver()
-            assert (server.count_taps(), gate.noticed(RolledBack)) == (5, [RolledBack(resent)])
+            assert (server.count_taps(), gate.noticed(BackendRolledBack)) == (5, [BackendRolledBack(resent)])
             await gate.deliver(6)
             assert server.does("SELECT sum(amount) FROM tapmesh_tap") == [(21,)]
 
@@ -109,14 +109,14 @@ async def test_gateway_that_refills_the_table_does_not_hide_the_loss_from_anothe
     async with gateway(tmp_path / "a", address) as first, gateway(tmp_path / "b", address) as second:
         far_till = LogWriter(second.venue.device("far till", Role.TILL))
         Wristband(second.venue, 99).issue(far_till, 50)
-        await second.keeper.post_runs([OfferedRun(*run) for run in far_till.runs()])
+        await second.keeper.post_runs([OfferedBatch(*run) for run in far_till.runs()])
         for gate in (first, second):
             await gate.deliver(1, 2)
         server.does(loss)
         for gate in (first, second, first, second):
             await gate.deliver()
         assert server.does("SELECT amount FROM tapmesh_tap ORDER BY amount") == [(1,), (2,), (50,)]
-        assert len(first.noticed(RolledBack)) == len(second.noticed(RolledBack)) == 1
+        assert len(first.noticed(BackendRolledBack)) == len(second.noticed(BackendRolledBack)) == 1
 
 
 async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(server, tmp_path, monkeypatch):
@@ -125,7 +125,7 @@ async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(s
         await gate.deliver(1, 2)
         await gate.top_up(3)
         with monkeypatch.context() as killed_before_recording:
-            killed_before_recording.setattr("gateway.backends.local_ledger.DeviceBooks.taken", lambda *_: None)
+            killed_before_recording.setattr("gateway.backends.local_ledger.LocalLedger.mark_delivered", lambda *_: None)
             await gate.teller.round()
     async with gateway(tmp_path / "a", server.address()) as gate:
         await gate.deliver()
@@ -133,7 +133,11 @@ async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(s
         server.start()
         server.does("ALTER DATABASE shop RESET ALL")
         await gate.deliver()
-        assert (gate.teller.told, server.count_taps(), gate.noticed(RolledBack | Waiting)) == (1, 3, [])
+        assert (gate.teller.told, server.count_taps(), gate.noticed(BackendRolledBack | BackendUnavailable)) == (
+            1,
+            3,
+            [],
+        )
 
 
 def on_13(action):

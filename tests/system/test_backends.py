@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.backends.local_ledger import BOOKS_FILE
+from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.secret import SECRET_FILE
 from tests.programs import Program, run
 from tests.system import test_nfc_reader as nfc
@@ -140,7 +140,7 @@ def test_books_that_cannot_be_written_end_no_program_and_damaged_ones_are_begun_
     seller: Bar, tmp_path: Path
 ) -> None:
     seller.sell(bands=1, sales=2)
-    books = seller.directory / BOOKS_FILE
+    books = seller.directory / LOCAL_LEDGER_FILE
     books.mkdir()
     with shop(tmp_path, secret_of(seller.directory)) as backend:
         backend.open()

@@ -11,7 +11,7 @@ import trio
 from mesh.core.currency import currency_of
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards import terminal as card_terminal
-from reader.bank_cards.terminal import Answer, CardTerminal, Outcome
+from reader.bank_cards.terminal import CardTerminal, TerminalOutcome, TerminalResponse
 from tests.programs import Program
 
 EUR = currency_of("EUR")
@@ -41,44 +41,44 @@ def terminal() -> Iterator[Terminal]:
         yield started
 
 
-async def take(terminal: Terminal, amount_minor: int = 650, *, gives_back: bool = False) -> Answer:
-    return await CardTerminal(terminal.address).take(amount_minor, EUR, gives_back=gives_back)
+async def take(terminal: Terminal, amount_minor: int = 650, *, gives_back: bool = False) -> TerminalResponse:
+    return await CardTerminal(terminal.address).charge(amount_minor, EUR, gives_back=gives_back)
 
 
 async def test_card_pays_and_gets_money_back(terminal: Terminal) -> None:
-    assert await take(terminal) == Answer(Outcome.PAID, b"************1234 123456")
-    assert (await take(terminal, 200, gives_back=True)).outcome is Outcome.PAID
+    assert await take(terminal) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
+    assert (await take(terminal, 200, gives_back=True)).outcome is TerminalOutcome.PAID
     assert terminal.taken() == [650, -200]
 
 
 async def test_card_that_is_refused_is_not_charged(terminal: Terminal) -> None:
     terminal.does("declines")
-    assert await take(terminal) == Answer(Outcome.DECLINED, why="the card was refused")
+    assert await take(terminal) == TerminalResponse(TerminalOutcome.DECLINED, reason="the card was refused")
     assert terminal.taken() == []
 
 
 async def test_guest_who_takes_long_pays(terminal: Terminal) -> None:
     terminal.does("late 0.7")
-    assert (await take(terminal)).outcome is Outcome.PAID
+    assert (await take(terminal)).outcome is TerminalOutcome.PAID
     assert terminal.taken() == [650]
 
 
 async def test_terminal_that_takes_the_money_and_hangs_up_is_asked_once(terminal: Terminal) -> None:
     terminal.does("drops")
     answer = await take(terminal)
-    assert answer.outcome is Outcome.UNKNOWN and answer.why.endswith("what does the terminal show?")
+    assert answer.outcome is TerminalOutcome.UNKNOWN and answer.reason.endswith("what does the terminal show?")
     assert terminal.taken() == [650]
 
 
 async def test_answer_that_nobody_can_read_leaves_the_payment_unknown(terminal: Terminal) -> None:
     terminal.does("garbage")
-    assert (await take(terminal)).outcome is Outcome.UNKNOWN
+    assert (await take(terminal)).outcome is TerminalOutcome.UNKNOWN
 
 
 async def test_silent_terminal_leaves_the_payment_unknown(terminal: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(card_terminal, "CARD_TERMINAL_ANSWER_S_MAX", 0.1)
     terminal.does("silent")
-    assert (await take(terminal)).outcome is Outcome.UNKNOWN
+    assert (await take(terminal)).outcome is TerminalOutcome.UNKNOWN
     assert terminal.until("asked")["amount_minor"] == 650
 
 
@@ -93,25 +93,26 @@ async def test_terminal_that_loses_its_power_after_it_was_asked_leaves_the_payme
         nursery.start_soon(pay)
         await trio.to_thread.run_sync(terminal.until, "asked")
         terminal.process.kill()
-    assert answers[0].outcome is Outcome.UNKNOWN
+    assert answers[0].outcome is TerminalOutcome.UNKNOWN
 
 
 async def test_terminal_that_is_off_charged_nobody() -> None:
     with socket.socket() as nobody_listens:
         nobody_listens.bind(("127.0.0.1", 0))
         address = Endpoint(*nobody_listens.getsockname())
-        assert await CardTerminal(address).take(650, EUR) == Answer(
-            Outcome.DECLINED, why=f"the card terminal at {address} does not answer: is it on, and on this network?"
+        assert await CardTerminal(address).charge(650, EUR) == TerminalResponse(
+            TerminalOutcome.DECLINED,
+            reason=f"the card terminal at {address} does not answer: is it on, and on this network?",
         )
 
 
 @pytest.mark.parametrize(("code", "why"), [("JPY", "two decimals"), ("KWD", "two decimals"), ("QQQ", "do not know")])
 async def test_currency_that_would_come_out_wrong_is_never_asked_for(terminal: Terminal, code: str, why: str) -> None:
-    answer = await CardTerminal(terminal.address).take(650, currency_of(code))
-    assert answer.outcome is Outcome.DECLINED and why in answer.why
+    answer = await CardTerminal(terminal.address).charge(650, currency_of(code))
+    assert answer.outcome is TerminalOutcome.DECLINED and why in answer.reason
     assert terminal.taken() == []
 
 
 async def test_till_with_an_impossible_number_asks_for_nothing(terminal: Terminal) -> None:
-    assert (await CardTerminal(terminal.address, till=100).take(650, EUR)).outcome is Outcome.DECLINED
+    assert (await CardTerminal(terminal.address, till=100).charge(650, EUR)).outcome is TerminalOutcome.DECLINED
     assert terminal.taken() == []

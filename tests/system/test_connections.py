@@ -14,14 +14,14 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.replication.messages import Bye
 from mesh.replication.overlay import NEWER_LINK
 from mesh.shell.devices.device import open_device
-from mesh.shell.doctor.checks import Outcome, Patient
-from mesh.shell.doctor.network import network as check_network
+from mesh.shell.doctor.checks import ExaminedDevice, Severity
+from mesh.shell.doctor.network import check_network
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net import network as network_module
 from mesh.shell.net.duplicate_identity import DUPLICATE_WARNING_S, DuplicateDetector
 from mesh.shell.net.link import Link
-from mesh.shell.net.network import Endpoint, Network, Settings
-from mesh.shell.net.probe import Prober, Verdict
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.net.probe import Prober, ProbeVerdict
 from mesh.shell.net.tls import client_context
 from tests.factory import Venue
 from tests.hostile.scene import Raw
@@ -45,7 +45,7 @@ def copy(bars, tmp_path):
 
 @asynccontextmanager
 async def running(directory, *peers, mdns=False, report=lambda text: None):
-    settings = Settings(Endpoint(HOST, 0), tuple(Endpoint(HOST, peer.port) for peer in peers), mdns, (HOST,))
+    settings = NetworkSettings(Endpoint(HOST, 0), tuple(Endpoint(HOST, peer.port) for peer in peers), mdns, (HOST,))
     with trio.fail_after(PATIENCE_S):
         async with open_device(directory, zone="north") as device, trio.open_nursery() as nursery:
             network = Network(device, settings, report)
@@ -70,7 +70,7 @@ async def probe(bar, port, zone="north", **options):
 def peers_check(directory, *ports, name="peers"):
     peers = [f"{HOST}:{port}" for port in ports]
     (directory / "device.toml").write_text(f'zone = "north"\ninterface = "{HOST}"\npeer = {peers}\n', encoding="utf-8")
-    return next(check for check in check_network(Patient(directory, None, 0.0)) if check.name == name)
+    return next(check for check in check_network(ExaminedDevice(directory, None, 0.0)) if check.name == name)
 
 
 async def test_copy_that_dials_the_original_is_reported_on_both(bars, copy):
@@ -85,7 +85,7 @@ async def test_copy_that_dials_the_original_is_reported_on_both(bars, copy):
 async def test_copy_is_found_by_mdns_both_stopped_and_running(bars, copy):
     async with running(bars[0].directory, mdns=True) as one:
         check = await trio.to_thread.run_sync(lambda: peers_check(copy, name="duplicate"))
-        assert check.outcome is Outcome.BAD
+        assert check.outcome is Severity.BAD
         assert not duplicates(one)
         async with running(copy, mdns=True) as other:
             await until(lambda: duplicates(one) and duplicates(other))
@@ -101,7 +101,7 @@ async def test_restarts_and_self_dials_are_not_duplicates(bars):
     async with running(bars[1].directory) as hub:
         hub.settings = replace(hub.settings, listen=Endpoint(HOST, hub.port), peers=(Endpoint(HOST, hub.port),))
         await hub.move("north")
-        await until(lambda: hub._company.overlay._kept_nodes())  # noqa: PLW0108
+        await until(lambda: hub._company.overlay._static_nodes())  # noqa: PLW0108
         for _ in range(3):
             async with running(bars[0].directory, hub) as bar:
                 await until(lambda: bar.device.node.links)
@@ -154,7 +154,7 @@ async def test_probe_leaves_the_running_link_alone(bars):
     async with running(bars[1].directory, report=notes.append) as hub, running(bars[0].directory, hub) as bar:
         await until(lambda: hub.device.node.links)
         before = hub.device.node.links
-        assert (await probe(bars[0], hub.port)).verdict is Verdict.OK
+        assert (await probe(bars[0], hub.port)).verdict is ProbeVerdict.OK
         assert hub.device.node.links == before
         assert not notes + duplicates(hub) + duplicates(bar)
 
@@ -163,12 +163,12 @@ async def test_probe_names_the_cause(bars, tmp_path):
     bar, other = bars
     stranger = Enrolled(Venue("last week"), tmp_path, "C", Role.READER)
     async with running(other.directory) as hub:
-        assert (await probe(stranger, hub.port)).verdict is Verdict.OTHER_EVENT
-        assert (await probe(bar, hub.port, "south")).verdict is Verdict.OTHER_ZONE
+        assert (await probe(stranger, hub.port)).verdict is ProbeVerdict.OTHER_EVENT
+        assert (await probe(bar, hub.port, "south")).verdict is ProbeVerdict.OTHER_ZONE
         assert (await probe(bar, hub.port, revoked={other.device.certificate.serial})).detail == "B was revoked"
         await hub.device.append(Lane.CONTROL, Kind.REVOCATION, bar.device.venue.revocation(bar.device))
         assert "A was revoked" in (await probe(bar, hub.port)).detail
-    assert (await probe(bar, hub.port)).verdict is Verdict.UNREACHABLE
+    assert (await probe(bar, hub.port)).verdict is ProbeVerdict.UNREACHABLE
 
 
 async def test_probe_recognises_other_programs(bars):
@@ -179,11 +179,11 @@ async def test_probe_recognises_other_programs(bars):
     port = listener.socket.getsockname()[1]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(trio.serve_listeners, greet, [listener])
-        assert (await probe(bars[0], port)).verdict is Verdict.OTHER_PROGRAM
+        assert (await probe(bars[0], port)).verdict is ProbeVerdict.OTHER_PROGRAM
         nursery.cancel_scope.cancel()
     (silent,) = await trio.open_tcp_listeners(0, host=HOST)
     async with silent:
-        assert (await probe(bars[0], silent.socket.getsockname()[1], timeout_s=0.05)).verdict is Verdict.STALLED
+        assert (await probe(bars[0], silent.socket.getsockname()[1], timeout_s=0.05)).verdict is ProbeVerdict.STALLED
 
 
 @pytest.mark.full
@@ -193,11 +193,11 @@ def test_doctor_tests_a_released_peer_without_replacing_the_running_link(bars, t
     options = ("--dir", old.directory, "--zone", "north", "--json", "--interface", HOST, "--no-mdns")
     with Program(NODE, "run", *options, tree=unpack(release, tmp_path / "release")) as peer:
         port = peer.until("ready")["port"]
-        assert Prober(load_identity(bar.directory), "north").probe(HOST, port).verdict is Verdict.OK
+        assert Prober(load_identity(bar.directory), "north").probe(HOST, port).verdict is ProbeVerdict.OK
         with bar.node("--no-mdns", "--peer", f"{HOST}:{port}") as program:
             until_met(program, "B")
             check = peers_check(bar.directory, port)
-            assert (check.outcome, "earlier release" in check.found) == (Outcome.REMARK, True)
+            assert (check.outcome, "earlier release" in check.found) == (Severity.REMARK, True)
             assert status(program)["links"]
             assert not [line for line in program.seen if line["event"] == "parted"]
 

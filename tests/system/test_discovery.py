@@ -19,30 +19,30 @@ from mesh.core.zone import accepts_zone
 from mesh.limits import PEER_ADDRESSES_MAX
 from mesh.shell.net.discovery import (
     SERVICE_TYPE,
-    Announcement,
+    DiscoveryEvent,
+    NodeAnnouncement,
     NoNetwork,
-    Notice,
     PeerFound,
     PeerLost,
-    _Heard,
-    _look_up,
+    _BrowserState,
+    _resolve_changes,
+    announcement_interval_s,
     discovery,
     instance_name,
     keep_announcing,
-    pause_s,
-    peer_of,
+    parse_peer,
     service_info,
 )
-from mesh.shell.net.mdns import OwnAddress, beside
+from mesh.shell.net.mdns import OwnAddress, addresses_on_same_network
 
 LOOPBACK = ["127.0.0.1"]
 DEADLINE_S = 30
-BAR_A = Announcement("00000000000000a1", "aaaaaaaaaaaaaaaa", "north", 7001, ("127.0.0.1",))
-BAR_B = Announcement("00000000000000a1", "bbbbbbbbbbbbbbbb", "south", 7002, ("127.0.0.1",))
-STRANGER = Announcement("00000000000000a2", "cccccccccccccccc", "north", 7003, ("127.0.0.1",))
+BAR_A = NodeAnnouncement("00000000000000a1", "aaaaaaaaaaaaaaaa", "north", 7001, ("127.0.0.1",))
+BAR_B = NodeAnnouncement("00000000000000a1", "bbbbbbbbbbbbbbbb", "south", 7002, ("127.0.0.1",))
+STRANGER = NodeAnnouncement("00000000000000a2", "cccccccccccccccc", "north", 7003, ("127.0.0.1",))
 
 
-async def _first(notices: trio.MemoryReceiveChannel[Notice], kind: type[Notice]) -> Notice:
+async def _first(notices: trio.MemoryReceiveChannel[DiscoveryEvent], kind: type[DiscoveryEvent]) -> DiscoveryEvent:
     async for notice in notices:
         if isinstance(notice, kind):
             return notice
@@ -109,8 +109,8 @@ async def test_node_says_again_that_it_is_here_to_those_whose_cable_is_plugged_i
 
 def test_announcements_of_any_number_of_nodes_do_not_fill_the_network() -> None:
     nodes = [f"{index * 16**16 // 300:016x}" for index in range(300)]
-    assert 4.5 <= sum(1 / pause_s(node, len(nodes)) for node in nodes) <= 5.5
-    assert 10 / 12.5 <= sum(1 / pause_s(node, 10) for node in nodes[::30]) <= 10 / 7.5
+    assert 4.5 <= sum(1 / announcement_interval_s(node, len(nodes)) for node in nodes) <= 5.5
+    assert 10 / 12.5 <= sum(1 / announcement_interval_s(node, 10) for node in nodes[::30]) <= 10 / 7.5
 
 
 def _heard(**changes: str | None) -> ServiceInfo:
@@ -121,7 +121,7 @@ def _heard(**changes: str | None) -> ServiceInfo:
 
 
 def test_announcement_is_read_back_as_it_was_made() -> None:
-    assert peer_of(service_info(BAR_B), BAR_A) == peer_of(_heard(), BAR_A)
+    assert parse_peer(service_info(BAR_B), BAR_A) == parse_peer(_heard(), BAR_A)
 
 
 def test_of_many_addresses_the_nearest_are_kept_and_those_that_are_also_ours_come_last() -> None:
@@ -130,7 +130,7 @@ def test_of_many_addresses_the_nearest_are_kept_and_those_that_are_also_ours_com
     here = [OwnAddress(1, IPv4Address("192.0.2.7"), 24)]
     here += [OwnAddress(2 + index, IPv4Address(bridge), 16) for index, bridge in enumerate(bridges)]
     info = service_info(replace(BAR_B, addresses=(*bridges, "10.9.9.9", "192.0.2.8")))
-    peer = peer_of(info, BAR_A, here)
+    peer = parse_peer(info, BAR_A, here)
     assert peer is not None
     assert peer.addresses[:2] == ("192.0.2.8", "10.9.9.9")
     assert len(peer.addresses) == PEER_ADDRESSES_MAX
@@ -143,9 +143,9 @@ def test_cable_and_wifi_to_one_network_say_the_same_and_nothing_of_other_network
     local = OwnAddress(1, IPv6Address("fe80::1%1"), 64)
     here = (cable, alias, wifi, docker, local)
     for own in (cable, alias, wifi):
-        assert beside(str(own.ip), here) == {cable.ip.packed, alias.ip.packed, wifi.ip.packed}
+        assert addresses_on_same_network(str(own.ip), here) == {cable.ip.packed, alias.ip.packed, wifi.ip.packed}
     for own in (docker, local):
-        assert beside(str(own.ip), here) == {own.ip.packed}
+        assert addresses_on_same_network(str(own.ip), here) == {own.ip.packed}
 
 
 async def test_program_that_stood_still_while_it_announced_itself_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -170,13 +170,13 @@ async def test_name_that_changes_while_it_is_looked_up_is_looked_up_again(monkey
         return service_info(BAR_B)
 
     monkeypatch.setattr(mesh.shell.net.discovery, "_request", request)
-    heard = _Heard(())
-    send, notices = trio.open_memory_channel[Notice](0)
+    heard = _BrowserState(())
+    send, notices = trio.open_memory_channel[DiscoveryEvent](0)
     with trio.fail_after(DEADLINE_S), closing(Zeroconf(interfaces=LOOPBACK)) as zeroconf:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_look_up, zeroconf, BAR_A, heard, send)
+            nursery.start_soon(_resolve_changes, zeroconf, BAR_A, heard, send)
             for state in (ServiceStateChange.Added, ServiceStateChange.Updated):
-                heard.note(instance_name(BAR_B.node), state)
+                heard.record_change(instance_name(BAR_B.node), state)
                 await trio.testing.wait_all_tasks_blocked()
             assert await notices.receive() == await notices.receive()
             nursery.cancel_scope.cancel()
@@ -198,7 +198,7 @@ async def test_name_that_changes_while_it_is_looked_up_is_looked_up_again(monkey
     ],
 )
 def test_rumour_that_breaks_a_rule_is_ignored(changes: dict[str, str | None]) -> None:
-    assert peer_of(_heard(**changes), BAR_A) is None
+    assert parse_peer(_heard(**changes), BAR_A) is None
 
 
 @pytest.mark.parametrize("carrier", [Role.COURIER, Role.GATEWAY])

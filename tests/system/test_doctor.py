@@ -18,9 +18,9 @@ import trio
 from mesh.core.kinds import Role
 from mesh.shell.devices.device import open_device
 from mesh.shell.doctor import network
-from mesh.shell.doctor.checks import Outcome, Patient
-from mesh.shell.doctor.device import BEHIND_S_MAX, clock, measure_fsync
-from mesh.shell.doctor.network import Surroundings
+from mesh.shell.doctor.checks import ExaminedDevice, Severity
+from mesh.shell.doctor.device import BEHIND_S_MAX, check_clock, measure_fsync
+from mesh.shell.doctor.network import NetworkSurvey
 from mesh.shell.net.mdns import OwnAddress
 from mesh.shell.service.program import RELEASE_YEAR
 from tests.joining import LOOPBACK, make_event, open_for_joining
@@ -198,14 +198,14 @@ def test_interface_that_is_not_there_is_named(bar: Path) -> None:
 
 def test_machine_without_a_usable_address_is_told_so(bar: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (bar / "device.toml").write_text('zone = "north"\n', encoding="utf-8")
-    monkeypatch.setattr(network, "look_around", lambda *around: Surroundings(True, (), {}))
+    monkeypatch.setattr(network, "survey_network", lambda *around: NetworkSurvey(True, (), {}))
     for address, outcome, said in (
-        (OwnAddress(1, IPv4Address("127.0.0.1"), 8), Outcome.BAD, "no network to find other devices on"),
-        (OwnAddress(2, IPv6Address("fe80::1%2"), 64), Outcome.REMARK, "no IPv4 address"),
+        (OwnAddress(1, IPv4Address("127.0.0.1"), 8), Severity.BAD, "no network to find other devices on"),
+        (OwnAddress(2, IPv6Address("fe80::1%2"), 64), Severity.REMARK, "no IPv4 address"),
     ):
         monkeypatch.setattr(network, "own_addresses", lambda wanted, address=address: (address,))
-        found = network.network(Patient(bar, None, 0.0))[0]
-        assert (found.outcome, said in found.found) == (outcome, True)
+        found = network.check_network(ExaminedDevice(bar, None, 0.0))[0]
+        assert (found.severity, said in found.found) == (outcome, True)
 
 
 @pytest.mark.proves("S1.19")
@@ -215,17 +215,17 @@ def test_wrong_clock_is_told_and_refuses_nothing(tmp_path: Path) -> None:
     other.append(*aborts(1))
     with bar.node() as a, other.node():
         a.until("in_step")
-    patient = Patient(bar.directory, None, 0.0)
-    (check,) = clock(patient)
-    assert (check.outcome, "1970" in check.found) == (Outcome.REMARK, True)
+    patient = ExaminedDevice(bar.directory, None, 0.0)
+    (check,) = check_clock(patient)
+    assert (check.severity, "1970" in check.found) == (Severity.REMARK, True)
     assert RELEASE_YEAR > 1970
-    held = patient.held
+    held = patient.stored
     assert not isinstance(held, Exception)
     assert held.newest is not None
     newest_s = held.newest.time_ms / 1000
-    (good,) = clock(Patient(bar.directory, None, newest_s))
-    (behind,) = clock(Patient(bar.directory, None, newest_s - 10 * BEHIND_S_MAX))
-    assert (good.outcome, behind.outcome) == (Outcome.GOOD, Outcome.REMARK)
+    (good,) = check_clock(ExaminedDevice(bar.directory, None, newest_s))
+    (behind,) = check_clock(ExaminedDevice(bar.directory, None, newest_s - 10 * BEHIND_S_MAX))
+    assert (good.severity, behind.severity) == (Severity.GOOD, Severity.REMARK)
     assert "'other'" in behind.found
 
 

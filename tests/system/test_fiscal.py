@@ -12,11 +12,11 @@ from typing import Any, Final
 import pytest
 
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.fiscal_marks import MARKS_FILE
+from gateway.settlement.fiscal_marks import FISCAL_ACKS_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.shell.system.runtime import REAL
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.factory import LogWriter, Venue
 from tests.programs import Program, run
 from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, PRICES, sold
@@ -63,13 +63,13 @@ class World:
         """A gateway brings what is new."""
         with closing(SqliteLedger(self.ledger, self.venue.root)) as ledger:
             for log in logs:
-                outcomes = ledger.accept([OfferedRun(*one) for one in log.runs()])
-                assert {one.code for one in outcomes} == {OutcomeCode.ACCEPTED}
+                outcomes = ledger.accept([OfferedBatch(*one) for one in log.runs()])
+                assert {one.code for one in outcomes} == {BatchStatus.ACCEPTED}
 
     def sells(self, sales: int, hours_ago: float = 0.0) -> None:
         for _ in range(sales):
             self.sold += 1
-            self.bar.time_ms = REAL.unix_ms() - int(hours_ago * HOUR_MS)
+            self.bar.time_ms = SYSTEM_RUNTIME.unix_ms() - int(hours_ago * HOUR_MS)
             body = replace(sold(*BEERS), number=self.sold, nonce=self.sold.to_bytes(16, "big"))
             order = replace(body.order, begun_ms=self.bar.time_ms - 10_000)
             self.bar.append(Kind.SALE, replace(body, order=order).encode())
@@ -214,7 +214,7 @@ def test_setup_goes_on_after_any_failure_and_makes_nothing_twice(world: World) -
 def moved_with_marks(world: World) -> None:
     """Another machine, to which a gateway has forwarded everything, marks too."""
     other = world.venue.device("settlement 2", Role.SETTLEMENT).write_directory(world.directory / "other")
-    for name in (DATABASE_FILE, MARKS_FILE):
+    for name in (DATABASE_FILE, FISCAL_ACKS_FILE):
         if (world.settlement / name).exists():
             (other / name).write_bytes((world.settlement / name).read_bytes())
     world.settlement, world.ledger = other, other / DATABASE_FILE

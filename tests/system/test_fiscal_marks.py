@@ -11,11 +11,11 @@ from typing import Any, Final
 import pytest
 
 from gateway.settlement.database import DATABASE_FILE
-from gateway.settlement.fiscal_marks import FiscalMarks
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.fiscal_mark import FiscalMark, FiscalState
 from mesh.core.kinds import Kind, Lane
-from mesh.demo.shifted_clock import move_on
+from mesh.demo.shifted_clock import set_clock_offset
 from mesh.entries.sale import decode_sale
 from mesh.shell.identity.keys import load_identity
 from tests.programs import Line, Program, run
@@ -42,7 +42,7 @@ class Field:
 
     def goes_on(self, hours: int) -> None:
         """So many hours after the beginning."""
-        move_on(self.hours_on, hours)
+        set_clock_offset(self.hours_on, hours)
 
     def program(self, command: str, name: str, *options: str) -> Program:
         return self.stack.enter_context(Program(command, "run", "--dir", self.directory / name, *options))
@@ -67,7 +67,7 @@ class Field:
         receipt, entry, author = max(sales, key=lambda sale: sale[0])
         log_id, at = entry.log_id, entry.time_ms
         mark = FiscalMark(author.serial, receipt, "fr-1", log_id, entry.seq, "record", "signed", FiscalState.LIVE, at)
-        FiscalMarks(settlement, root).put(mark)
+        FiscalAckStore(settlement, root).put(mark)
         return mark
 
 

@@ -21,7 +21,7 @@ import pytest
 import trio
 
 from mesh.entries.packed_record import PACKED_SLOT_BYTES, mac, pack
-from mesh.entries.wristband_record import CardRecord
+from mesh.entries.wristband_record import WristbandRecord
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
@@ -108,7 +108,7 @@ def make_up(band: Path, stolen: Path, balance: int, seq: int) -> None:
             return document, device.views.card_mac_key(document)
 
     (venue, card_mac_key), image = trio.run(look), load_image(band)
-    record = CardRecord(
+    record = WristbandRecord(
         card=card_id(venue.card_id_key, image.uid, b""),
         event=venue.event,
         seq=seq,

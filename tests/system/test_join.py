@@ -17,11 +17,11 @@ from mesh.core.join_code import parse_code
 from mesh.errors import PeerError
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.join.client import NoOffice, OtherDevice
+from mesh.shell.join.client import DeviceMismatch, NoOffice
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.revoke import retire
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.shell.system.lock import exclusive
+from mesh.shell.system.lock import lock_directory
 from tests.joining import LOOPBACK, PATIENCE_S, make_event, open_for_joining, wire_to
 from tests.programs import Program, run
 
@@ -244,7 +244,7 @@ async def test_office_interrupted_between_certificate_and_answer_answers_the_sam
     """The manager's device being in use stops the office exactly there: signed, registered, not answered."""
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         (code,) = office.invite("Bar A")
-        with exclusive(office.venue / "manager"), pytest.raises(JoinRefused, match="in use"):
+        with lock_directory(office.venue / "manager"), pytest.raises(JoinRefused, match="in use"):
             await office.join(code, tmp_path / "bar-a")
         assert set(office.certificates()) == {"manager", "Bar A"}
         with pytest.raises(JoinRefused, match="was used already"):
@@ -312,7 +312,7 @@ async def test_code_typed_into_the_wrong_device_is_still_good(tmp_path: Path) ->
     async with open_for_joining(await make_event(tmp_path / "event")) as office:
         of_a, of_b = office.invite("Bar A", "Bar B")
         await office.join(of_a, tmp_path / "bar-a")
-        with pytest.raises(OtherDevice, match="still good"):
+        with pytest.raises(DeviceMismatch, match="still good"):
             await office.join(of_b, tmp_path / "bar-a")
         await office.join(of_b, tmp_path / "bar-b")
         assert len(office.certificates()) == 3

@@ -11,10 +11,10 @@ import apsw
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.limits import RUN_ENTRIES_MAX
+from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.shell.service.status_socket import SOCKET_FILE
-from mesh.shell.storage.store import Durability, RunStore
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from mesh.shell.storage.store import BatchStore, Durability
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.programs import run
 from tests.system.processes import LOG, Enrolled, aborts, own_venue, until_held
@@ -35,22 +35,22 @@ def _verify(path: Path, root: Path, *options: str) -> tuple[int, list[dict[str, 
     return done.returncode, [json.loads(line) for line in done.stdout.splitlines()], " ".join(done.stderr.split())
 
 
-def _replica(directory: Path, *logs: LogWriter, entries_max: int = RUN_ENTRIES_MAX) -> Path:
+def _replica(directory: Path, *logs: LogWriter, entries_max: int = BATCH_ENTRIES_MAX) -> Path:
     """A store that holds these logs as a device would have received them."""
     directory.mkdir(exist_ok=True)
     path = directory / "replica.db"
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     with store.transaction():
         for log in logs:
             store.add_log(log.log_id, log.entries[0])
             store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
             for piece in runs_of(log, length=entries_max):
-                store.append_run(piece, 0, verified=False)
+                store.append_batch(piece, 0, verified=False)
     store.close()
     return path
 
 
-def _sales(device: VenueDevice, count: int, *, number: int = 0) -> LogWriter:
+def _sales(device: EnrolledDevice, count: int, *, number: int = 0) -> LogWriter:
     log, band = LogWriter(device, number=number), Wristband(device.venue, number)
     band.issue(log, 2000)
     for _ in range(count):
@@ -66,7 +66,7 @@ def _change(path: Path, before: bytes, after: bytes) -> None:
     path.write_bytes(data.replace(before, after))
 
 
-def _bar(venue: Venue, name: str = "Bar A") -> VenueDevice:
+def _bar(venue: Venue, name: str = "Bar A") -> EnrolledDevice:
     return venue.device(name, Role.READER, Role.TILL)
 
 
@@ -224,11 +224,11 @@ def test_fork_is_its_authors_and_both_branches_are_verified(tmp_path: Path) -> N
     other = log.fork(6)
     other.append(*aborts(1)[0])
     path = _replica(tmp_path / "copy", log)
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     with store.transaction():
         store.add_branch(log.log_id, 1, 6, other.ids[5], parent=0, attached=True)
         (piece,) = runs_of(other, 6)
-        store.append_run(piece, 1, verified=False)
+        store.append_batch(piece, 1, verified=False)
     store.close()
     code, (first, totals), _ = _verify(path, _root(venue, tmp_path))
     assert (code, first["seq"], first["blame"]) == (3, 6, "author")
@@ -291,12 +291,12 @@ def test_island_whose_beginning_is_elsewhere_is_no_fault(tmp_path: Path) -> None
     venue = own_venue()
     log = _sales(_bar(venue), 10)
     path = tmp_path / "replica.db"
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     with store.transaction():
         store.add_log(log.log_id, log.entries[0])
         store.add_branch(log.log_id, 0, 5, log.ids[4], parent=None, attached=False)
         for piece in runs_of(log, 5):
-            store.append_run(piece, 0, verified=False)
+            store.append_batch(piece, 0, verified=False)
     store.close()
     code, (totals,), _ = _verify(path, _root(venue, tmp_path))
     assert (code, totals["islands"], totals["findings"]) == (0, 1, 0)

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.core.chain import check_run
+from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Role
 from mesh.limits import TIME_MS_MAX
-from mesh.shell.devices.device import Device, PeerInStep, open_device
-from mesh.shell.net.network import Endpoint, Network, Settings
-from mesh.shell.service.program import RELEASE_YEAR, clock_remark
-from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
+from mesh.shell.devices.device import Device, PeerInSync, open_device
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.service.program import RELEASE_YEAR, clock_warning
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.factory import LogWriter, Wristband
 from tests.programs import Program, run
 from tests.system.processes import NODE, Enrolled, aborts, own_venue, status, stop, until_held, until_note
@@ -41,12 +41,12 @@ def test_node_without_any_network_interface_runs_and_says_so(
 
 
 def test_only_a_clock_before_the_release_is_remarked_upon() -> None:
-    remark = clock_remark(0.0)
+    remark = clock_warning(0.0)
     assert remark is not None
     assert "1970" in remark
     assert "money is not affected" in remark
-    assert clock_remark((RELEASE_YEAR - 1970 + 1) * YEAR_S) is None
-    assert clock_remark((2099 - 1970) * YEAR_S) is None
+    assert clock_warning((RELEASE_YEAR - 1970 + 1) * YEAR_S) is None
+    assert clock_warning((2099 - 1970) * YEAR_S) is None
 
 
 @pytest.mark.proves("S1.19")
@@ -72,11 +72,11 @@ async def test_devices_whose_clocks_are_wrong_exchange_everything_and_agree_on_t
 def _store(log: LogWriter, directory: Path) -> Path:
     """The directory of a device that wrote this log while its clock showed what the log says."""
     device = log.device.write_directory(directory / log.device.certificate.name)
-    store = RunStore(device / OWN_FILE, Durability.POWER_CUT)
+    store = BatchStore(device / OWN_FILE, Durability.POWER_CUT)
     with store.transaction():
         store.add_log(log.log_id, log.entries[0])
         store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-        store.append_run(check_run(log.log_id, log.entries), 0, verified=True)
+        store.append_batch(validate_batch(log.log_id, log.entries), 0, verified=True)
     store.close()
     return device
 
@@ -85,11 +85,11 @@ async def _until_in_step(one: Device, other: Device) -> None:
     loopback = Endpoint("127.0.0.1", 0)
     notices = other.subscribe()
     async with trio.open_nursery() as nursery:
-        port = await nursery.start(Network(one, Settings(loopback, mdns=False)).run)
+        port = await nursery.start(Network(one, NetworkSettings(loopback, mdns=False)).run)
         peers = (Endpoint("127.0.0.1", port),)
-        await nursery.start(Network(other, Settings(loopback, peers, mdns=False)).run)
+        await nursery.start(Network(other, NetworkSettings(loopback, peers, mdns=False)).run)
         async for notice in notices:
-            if isinstance(notice, PeerInStep):
+            if isinstance(notice, PeerInSync):
                 break
         nursery.cancel_scope.cancel()
 

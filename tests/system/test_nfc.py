@@ -16,15 +16,15 @@ import nfc.clf.udp
 import pytest
 from nfc.clf import RemoteTarget
 
-from mesh.entries.wristband_record import SEALED_BYTES
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.image import load_image
 from reader.chips.loopback import LoopbackReader
-from reader.chips.profile import ChipLost, ChipProfile, Found, NoReaderDevice, SealKind
+from reader.chips.profile import ChipLost, ChipProfile, DetectedChip, NoReaderDevice, SealKind
 from reader.chips.radio import Radio, open_radio
 from tests.programs import Program, free_udp_port, run
 
 WRISTBAND = "reader.cli_wristband:wristband"
-OLD, NEW = b"\x01" * SEALED_BYTES, bytes(range(1, SEALED_BYTES + 1))
+OLD, NEW = b"\x01" * SIGNED_RECORD_BYTES, bytes(range(1, SIGNED_RECORD_BYTES + 1))
 POLLS_MAX = 2000
 
 
@@ -66,11 +66,11 @@ def addresses_of(port: int) -> set[str]:
 def test_a_wristband_is_read_written_and_read_back(tmp_path: Path, port: int, radio: Radio) -> None:
     with wristband(tmp_path / "band", port, "--chip", "ntag424"):
         chip = find(radio)
-        assert (chip.capacity, chip.seal_kind) == (SEALED_BYTES, SealKind.ED25519)
-        assert chip.read_slots() == (bytes(SEALED_BYTES), bytes(SEALED_BYTES))
+        assert (chip.capacity, chip.seal_kind) == (SIGNED_RECORD_BYTES, SealKind.ED25519)
+        assert chip.read_slots() == (bytes(SIGNED_RECORD_BYTES), bytes(SIGNED_RECORD_BYTES))
         chip.write_slot(1, NEW)
         assert chip.read_slot(1) == NEW
-        assert find(radio).read_slots() == (bytes(SEALED_BYTES), NEW)
+        assert find(radio).read_slots() == (bytes(SIGNED_RECORD_BYTES), NEW)
 
 
 def test_a_wristband_remembers_when_it_comes_back_and_is_the_same_chip(tmp_path: Path, port: int, radio: Radio) -> None:
@@ -80,7 +80,7 @@ def test_a_wristband_remembers_when_it_comes_back_and_is_the_same_chip(tmp_path:
             chip = find(radio)
             identities.append(chip.select())
             chip.write_slot(0, NEW)
-    assert identities[0] == identities[1] and load_image(tmp_path / "band").memory[:SEALED_BYTES] == NEW
+    assert identities[0] == identities[1] and load_image(tmp_path / "band").memory[:SIGNED_RECORD_BYTES] == NEW
 
 
 @pytest.mark.proves("S1.17")
@@ -96,7 +96,7 @@ def test_a_wristband_pulled_away_in_a_write_holds_exactly_what_was_programmed(
             chip.write_slot(0, NEW)
         assert band.until("torn")["bytes"] == count and band.wait() == 0
     with wristband(tmp_path / "band", port):
-        assert find(radio).read_slots() == (NEW[:count] + OLD[count:], bytes(SEALED_BYTES))
+        assert find(radio).read_slots() == (NEW[:count] + OLD[count:], bytes(SIGNED_RECORD_BYTES))
 
 
 @pytest.mark.parametrize("chip", ["ntag213", "ntag424"])
@@ -137,9 +137,9 @@ def test_a_wristband_killed_while_programming_is_torn_at_a_block(tmp_path: Path,
         with pytest.raises(ChipLost):
             chip.write_slot(0, NEW)
         pulling.join()
-    memory = load_image(tmp_path / "band").memory[:SEALED_BYTES]
+    memory = load_image(tmp_path / "band").memory[:SIGNED_RECORD_BYTES]
     programmed = memory.rstrip(b"\x00")
-    assert NEW.startswith(programmed) and len(programmed) % 16 == 0 and len(programmed) < SEALED_BYTES
+    assert NEW.startswith(programmed) and len(programmed) % 16 == 0 and len(programmed) < SIGNED_RECORD_BYTES
 
 
 def _kill_when_programming(band: Program) -> None:
@@ -171,7 +171,7 @@ def test_a_chip_that_asks_for_time_for_ever_counts_as_pulled_away(monkeypatch: p
             return bytearray(b"\x05\x78\x80\xa0\x00" if data[0] == 0xE0 else b"\xf2\x3b")
 
     monkeypatch.setattr("reader.chips.radio.COMMAND_S_MAX", 0.05)
-    chip = Radio(Stalling()).activate(Found(b"\x02" * 7, RemoteTarget("106A", sel_res=b"\x20"), 0))
+    chip = Radio(Stalling()).activate(DetectedChip(b"\x02" * 7, RemoteTarget("106A", sel_res=b"\x20"), 0))
     with pytest.raises(ChipLost):
         chip.select()
 
@@ -181,11 +181,11 @@ def test_a_reader_that_vanished_without_a_word_does_not_hold_the_wristband(tmp_p
         for number in range(3):
             radio = open_radio(f"udp:127.0.0.1:{port}")
             chip = find(radio)
-            chip.write_slot(0, bytes([number + 1]) * SEALED_BYTES)
+            chip.write_slot(0, bytes([number + 1]) * SIGNED_RECORD_BYTES)
             radio._frontend.device.socket.close()  # no RFOFF is sent: the process is gone
             radio._frontend.device.socket = None
         with closing(open_radio(f"udp:127.0.0.1:{port}")) as last:
-            assert find(last).read_slot(0) == b"\x03" * SEALED_BYTES
+            assert find(last).read_slot(0) == b"\x03" * SIGNED_RECORD_BYTES
 
 
 def test_answer_that_a_busy_machine_brings_late_is_not_taken_for_the_next_one(port: int, monkeypatch) -> None:

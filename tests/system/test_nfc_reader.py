@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind
-from mesh.shell.storage.read_only import look_into
-from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
+from mesh.shell.storage.read_only import inspect_directory
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.programs import Line, Program, free_udp_port, run
 from tests.system.wristbands import until_gone
 
@@ -149,10 +149,10 @@ def test_a_reader_is_looked_through_before_doors_and_no_money_moves(bar: Bar) ->
     said = json.loads(warm.stdout)
     assert [step["name"] for step in said["steps"]] == ["views", "store", "antenna", "dry taps"]
     assert said["obstacle"] is None
-    look = look_into(bar.directory)
+    look = inspect_directory(bar.directory)
     kinds = {seen.entry.kind for log in look.logs() for seen in look.entries(log) if seen.entry is not None}
     assert Kind.TAP not in kinds and Kind.ABORT not in kinds
-    with closing(RunStore(bar.directory / OWN_FILE, Durability.POWER_CUT, read_only=True)) as own:
+    with closing(BatchStore(bar.directory / OWN_FILE, Durability.POWER_CUT, read_only=True)) as own:
         assert own.intents() == []
 
 

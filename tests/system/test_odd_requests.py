@@ -18,7 +18,7 @@ import pytest
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.join.stream import device_context
 from mesh.shell.net.tls import client_context
-from mesh.shell.service.status_socket import SOCKET_FILE, asking
+from mesh.shell.service.status_socket import SOCKET_FILE, connect_status
 from tests.programs import PATIENCE_S, Program, free_udp_port, run
 
 VENUE, READER, SETTLEMENT = "mesh.commands.venue:venue", "reader.cli:reader", "gateway.settlement.cli:settlement"
@@ -159,8 +159,8 @@ def assert_all_serve(place: Place) -> None:
     with closing(http.client.HTTPConnection(HERE, place.page, timeout=PATIENCE_S)) as page:
         page.request("GET", "/")
         assert b"<html" in page.getresponse().read()
-    with asking(place.bar, PATIENCE_S) as status:
-        assert status.ask()["event"] == "status"
+    with connect_status(place.bar, PATIENCE_S) as status:
+        assert status.request()["event"] == "status"
     with place.tls(place.mesh, other)() as link:
         assert link.recv(1), "a bar greets whoever is of its event"
     with place.tls(place.office, device_context())() as joining:

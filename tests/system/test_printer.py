@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from mesh.errors import LocalError
-from reader.register.printer import NO_PAPER, NOT_TAKEN, NOT_THERE, WENT_AWAY, Printer
+from reader.register.printer import DISCONNECTED, NO_PAPER, TIMED_OUT, UNREACHABLE, Printer
 
 LOOPBACK: Final = "127.0.0.1"
 ASKED: Final = b"\x10\x04\x04"
@@ -123,7 +123,7 @@ async def test_printer_that_hangs_holds_up_neither_this_receipt_nor_the_next(beh
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ask, printer)
             nursery.start_soon(ask, printer)
-    assert said == [NOT_TAKEN, NOT_TAKEN]
+    assert said == [TIMED_OUT, TIMED_OUT]
 
 
 async def test_printer_that_used_to_answer_and_is_silent_now_hangs() -> None:
@@ -137,26 +137,26 @@ async def test_printer_that_used_to_answer_and_is_silent_now_hangs() -> None:
         printer = Printer(where)
         assert await printer.print(JOB) is None
         printer.patience_s = 0.1
-        assert await printer.print(JOB) == NOT_TAKEN
+        assert await printer.print(JOB) == TIMED_OUT
 
 
 @pytest.mark.parametrize("behaves", [goes_away_in_the_middle, hangs_up])
 async def test_printer_that_goes_away_is_named(behaves: Behaviour) -> None:
     async with listening(behaves) as where:
-        assert await Printer(where).print(LONG_JOB) == WENT_AWAY
+        assert await Printer(where).print(LONG_JOB) == DISCONNECTED
 
 
 async def test_printer_that_is_not_there_is_named(tmp_path: Path) -> None:
     with socket.socket() as nobody_listens:
         nobody_listens.bind((LOOPBACK, 0))
-        assert await Printer(f"{LOOPBACK}:{nobody_listens.getsockname()[1]}").print(JOB) == NOT_THERE
-    assert await Printer(str(tmp_path / "lp0")).print(JOB) == NOT_THERE
+        assert await Printer(f"{LOOPBACK}:{nobody_listens.getsockname()[1]}").print(JOB) == UNREACHABLE
+    assert await Printer(str(tmp_path / "lp0")).print(JOB) == UNREACHABLE
 
 
 async def test_file_that_is_no_printer_is_left_alone(tmp_path: Path) -> None:
     prices = tmp_path / "prices.csv"
     prices.write_text("Beer,6.50")
-    assert await Printer(str(prices)).print(JOB) == NOT_THERE
+    assert await Printer(str(prices)).print(JOB) == UNREACHABLE
     assert prices.read_text() == "Beer,6.50"
 
 

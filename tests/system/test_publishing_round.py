@@ -4,20 +4,20 @@ import pytest
 import trio
 
 from mesh.core.kinds import Role
-from mesh.limits import KEPT_HOLDERS_MAX
-from mesh.shell.devices.device import PeerInStep, open_device
+from mesh.limits import TRACKED_REPLICAS_MAX
+from mesh.shell.devices.device import PeerInSync, open_device
 from mesh.shell.identity.enrolment import make_device
-from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.office.publishing import PublishingRound
-from mesh.shell.office.venue import accept_answer, create_venue, edit_document, enrol
-from mesh.views.config.automerge_document import DocumentFields, Edit
+from mesh.shell.office.venue import accept_response, create_venue, edit_document, enrol
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
 
 HERE = "127.0.0.1"
 
 
 async def run_device(directory, peers=(), *, task_status):
     async with open_device(directory, zone="north") as device, trio.open_nursery() as nursery:
-        network = Network(device, Settings(Endpoint(HERE, 0), peers, mdns=False))
+        network = Network(device, NetworkSettings(Endpoint(HERE, 0), peers, mdns=False))
         await nursery.start(network.run)
         task_status.started(network)
 
@@ -25,16 +25,16 @@ async def run_device(directory, peers=(), *, task_status):
 @pytest.mark.full
 async def test_devices_confirm_by_acknowledging_the_logs_of_the_office(tmp_path, nursery):
     venue, bars = tmp_path / "event", []
-    await create_venue(venue, "manager", DocumentFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
-    for name in map(str, range(KEPT_HOLDERS_MAX + 1)):
+    await create_venue(venue, "manager", ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
+    for name in map(str, range(TRACKED_REPLICAS_MAX + 1)):
         _, answer = await enrol(venue, make_device(tmp_path / name, name), frozenset({Role.READER}))
-        accept_answer(tmp_path / name, answer)
+        accept_response(tmp_path / name, answer)
         bars.append(await nursery.start(run_device, tmp_path / name))
-    await edit_document(venue, Edit(per_tap_cap_minor=2000))
+    await edit_document(venue, ConfigEdit(per_tap_cap_minor=2000))
     office = await nursery.start(run_device, venue / "manager", tuple(Endpoint(HERE, bar.port) for bar in bars))
     notify = office.device.notify
-    office.device.notify = lambda notice: isinstance(notice, PeerInStep) or notify(notice)
+    office.device.notify = lambda notice: isinstance(notice, PeerInSync) or notify(notice)
     publishing = PublishingRound(office, retired=())
     await publishing.run()
-    assert (len(publishing.reached), publishing.unreached(), publishing.was_in_step) == (len(bars), [], False)
+    assert (len(publishing.reached), publishing.unreached(), publishing.was_in_sync) == (len(bars), [], False)
     assert {bar.device.venue.document().per_tap_cap_minor for bar in bars} == {2000}

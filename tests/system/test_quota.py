@@ -6,13 +6,13 @@ from contextlib import ExitStack, closing
 import pytest
 
 from mesh.core.kinds import Kind, Lane
-from mesh.device.own_logs import Draft, OpenLogs
-from mesh.device.writing import write_runs
+from mesh.device.own_logs import EntryDraft, OpenLogs
+from mesh.device.writing import write_batches
 from mesh.limits import QUOTA_MONEY_LOGS_MAX, QUOTA_STOP_SHARE
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.service.status import status_on_disk
-from mesh.shell.storage.read_only import look_into
-from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
+from mesh.shell.storage.read_only import inspect_directory
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from tests.ondisk.event import wait_until
 from tests.pieces import FILLER
 from tests.programs import TREE, Program
@@ -37,10 +37,10 @@ def enrol(tmp_path):
 
 def add_earlier_starts(directory, count, kind):
     identity = load_identity(directory)
-    with closing(RunStore(directory / OWN_FILE, Durability.POWER_CUT)) as store, store.transaction():
+    with closing(BatchStore(directory / OWN_FILE, Durability.POWER_CUT)) as store, store.transaction():
         for _ in range(count):
             logs = OpenLogs(identity.certificate.der, identity.signer, [])
-            write_runs(store, logs.sign([Draft(Lane.MONEY, kind, b"")], 0, os.urandom).values())
+            write_batches(store, logs.sign([EntryDraft(Lane.MONEY, kind, b"")], 0, os.urandom).values())
 
 
 def test_crash_loop_opens_no_logs(enrol):
@@ -51,7 +51,7 @@ def test_crash_loop_opens_no_logs(enrol):
             register.open()
             register.types("status", "status")
             register.program.kill()
-            counts.add(len(look_into(register.directory).logs()))
+            counts.add(len(inspect_directory(register.directory).logs()))
     assert len(counts) == 1
 
 

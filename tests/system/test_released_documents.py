@@ -6,14 +6,14 @@ import shutil
 
 import pytest
 
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.programs import Program
 from tests.released import RELEASES, unpack
 from tests.system import document_replica
 from tests.tiers import first_is_quick
 
 ZONES = ("north", "south", "east", "west")
-FIELDS = DocumentFields("Fête", "EUR", 2, ("gate", "north", "south"), 5000, b"2031", bytes(16))
+FIELDS = ConfigFields("Fête", "EUR", 2, ("gate", "north", "south"), 5000, b"2031", bytes(16))
 
 
 def random_edit(rng):
@@ -30,7 +30,7 @@ def edit_concurrently(seed, released):
     """Let two released and two current managers edit and merge at random. Both versions read every state."""
     rng = random.Random(seed)
     actors = [rng.randbytes(16).hex() for _ in range(4)]
-    first = first_document(bytes.fromhex(actors[0]), FIELDS).hex()
+    first = make_initial_change(bytes.fromhex(actors[0]), FIELDS).hex()
     replicas = {actor: {first} for actor in actors}
     for step in range(25):
         actor = rng.choice(actors)

@@ -15,11 +15,11 @@ from gateway.forwarding.settlement import DeviceLogs
 from gateway.settlement.app import run_settlement
 from gateway.settlement.backups import back_up
 from gateway.settlement_api import SuccessionRefused, SuccessionRequest
-from gateway.upstreams.settlement import SettlementClient, UpstreamAddress
-from mesh.core.acknowledgement import Receipt, sign_receipt
+from gateway.upstreams.settlement import SettlementAddress, SettlementClient
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.succession import sign_succession
-from mesh.limits import RECEIPT_PATIENCE_S, STORE_EPOCHS_MAX
+from mesh.limits import ACK_DELAY_S_MAX, STORE_EPOCHS_MAX
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from tests.factory import Venue
@@ -33,7 +33,7 @@ class Site:
         self.service = venue.device("settlement", Role.SETTLEMENT)
         self.home = self.service.write_directory(directory / "settlement")
         self.ledger, self._numbers = self.home / "settlement.db", count()
-        self.client = SettlementClient(bar.identity, UpstreamAddress("127.0.0.1", 0))
+        self.client = SettlementClient(bar.identity, SettlementAddress("127.0.0.1", 0))
         publish = partial(bar.append, Lane.CONTROL, Kind.SUCCESSION)
         self.epochs = EpochTracker(bar.views, bar.root, self.client.succession, publish, lambda: self.now)
         self.sender = Sender(
@@ -51,12 +51,12 @@ class Site:
 
     async def connect(self, port):
         await self.client.close()
-        self.client.address, self.sender.reached = UpstreamAddress("127.0.0.1", port), False
+        self.client.address, self.sender.reached = SettlementAddress("127.0.0.1", port), False
 
     async def sync(self):
         for _ in range(5):
-            await self.sender.round()
-            self.now += RECEIPT_PATIENCE_S
+            await self.sender.run_round()
+            self.now += ACK_DELAY_S_MAX
         assert self.sender.reached, self.sender.trouble
 
     async def new_entry_settles(self):
@@ -82,7 +82,9 @@ class Site:
 
     def receipt(self, epoch, log_id, signer=None):
         signer = signer or self.service
-        return sign_receipt(signer.sign, Receipt(log_id, 3, bytes(32), 4, 0, 4, 0, (), epoch, signer.certificate.der))
+        return sign_acknowledgement(
+            signer.sign, Acknowledgement(log_id, 3, bytes(32), 4, 0, 4, 0, (), epoch, signer.certificate.der)
+        )
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ import trio
 from mesh.core.kinds import Kind
 from mesh.entries.sale import decode_sale
 from mesh.entries.tap_body import decode_tap
-from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.read_only import inspect_directory
 from reader.display.translation import catalogue
 from tests.browser import Socket
 from tests.chromium import Chromium
@@ -117,14 +117,14 @@ def reader(device: Path, nfc_port: int, page_port: int = 0, *options: str) -> Pr
 
 
 def amounts_stored(device: Path) -> list[int]:
-    look = look_into(device)
+    look = inspect_directory(device)
     entries = [seen.entry for log in look.logs() for seen in look.entries(log)]
     return [decode_tap(e.body).amount_minor for e in entries if e is not None and e.kind == Kind.TAP]
 
 
 def lines_sold(device: Path) -> list[list[tuple[int, int]]]:
     """Of each sale how many of what, and for how much."""
-    look = look_into(device)
+    look = inspect_directory(device)
     entries = [seen.entry for log in look.logs() for seen in look.entries(log)]
     sales = [decode_sale(entry.body) for entry in entries if entry is not None and entry.kind == Kind.SALE]
     return [[(line.quantity, line.gross_minor) for line in sale.order.lines] for sale in sales]

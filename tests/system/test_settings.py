@@ -16,7 +16,7 @@ import pytest
 from mesh.cli import main
 from mesh.commands.examples import EXAMPLES
 from mesh.core.kinds import Role
-from mesh.shell.service.settings import KNOWN, BadSettings, machine_file, read_settings
+from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
 from tests.programs import PATIENCE_S, TREE
 from tests.system.processes import LOOPBACK, Enrolled, own_venue
 
@@ -144,7 +144,7 @@ def _programs() -> Mapping[tuple[str, ...], click.Command]:
 def test_every_option_of_every_program_can_be_set_in_the_file() -> None:
     programs = _programs()
     assert {path[0] for path in programs} >= {"node", "reader", "courier", "gateway", "settlement"}
-    known = {setting.parameter for setting in KNOWN}
+    known = {setting.parameter for setting in SETTING_SPECS}
     used: set[str | None] = set()
     for path, command in programs.items():
         options = {parameter.name for parameter in command.params} - NOT_SETTINGS

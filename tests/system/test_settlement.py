@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import (
     NotSettlementService,
     SettlementClient,
@@ -22,15 +22,15 @@ from gateway.upstreams.settlement import (
     UpstreamUnavailable,
     parse_upstream,
 )
-from mesh.core.acknowledgement import decode_receipt, verify_receipt
+from mesh.core.acknowledgement import decode_acknowledgement, verify_acknowledgement
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.rules import NEWEST
+from mesh.entries.rules import RULES_LATEST
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import HandshakeRefused, client_context, server_context
 from mesh.web.http import Response
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.programs import Line, Program, run
 from tests.system.processes import Enrolled, aborts, own_venue
 
@@ -83,8 +83,8 @@ def night(venue: Venue, sales: int = 60) -> list[LogWriter]:
     return [till, *bars]
 
 
-def runs_of(logs: list[LogWriter], entries_max: int = 512) -> list[OfferedRun]:
-    return [OfferedRun(*piece) for log in logs for piece in log.runs(entries_max=entries_max)]
+def runs_of(logs: list[LogWriter], entries_max: int = 512) -> list[OfferedBatch]:
+    return [OfferedBatch(*piece) for log in logs for piece in log.runs(entries_max=entries_max)]
 
 
 @asynccontextmanager
@@ -96,16 +96,16 @@ async def connected(world: World, name: str, address: str) -> AsyncIterator[Sett
         await client.close()
 
 
-async def send_all(client: SettlementClient, runs: list[OfferedRun], batch: int) -> int:
+async def send_all(client: SettlementClient, runs: list[OfferedBatch], batch: int) -> int:
     stored = 0
     for start in range(0, len(runs), batch):
         answer = await client.post_runs(runs[start : start + batch])
-        assert all(outcome.code is OutcomeCode.ACCEPTED for outcome in answer.outcomes)
+        assert all(outcome.code is BatchStatus.ACCEPTED for outcome in answer.outcomes)
         stored += sum(outcome.stored for outcome in answer.outcomes)
     return stored
 
 
-async def send_for_ever(client: SettlementClient, runs: list[OfferedRun]) -> None:
+async def send_for_ever(client: SettlementClient, runs: list[OfferedBatch]) -> None:
     while True:
         await client.post_runs(runs)
 
@@ -126,7 +126,7 @@ async def test_everything_sent_twice_is_booked_once_and_answered_with_receipts(w
     assert sum(o.stored for o in again.outcomes) == 0
     assert {**before, "verified": 0} == {**after, "verified": 0}
     assert after["sales_minor"] == 6650
-    receipts = [verify_receipt(data, world.venue.root).receipt for data in first.receipts]
+    receipts = [verify_acknowledgement(data, world.venue.root).receipt for data in first.receipts]
     assert {(r.log_id, r.head_id) for r in receipts} == {(log.log_id, log.head_id) for log in logs}
     assert sum(receipt.sum_minor for receipt in receipts) == 6650
 
@@ -195,7 +195,7 @@ async def test_receipts_say_when_every_signature_was_checked(world: World) -> No
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
             await client.post_runs(runs_of(logs))
             page = await client.receipts(0)
-            while not all(decode_receipt(data).fully_verified for data in page.receipts):
+            while not all(decode_acknowledgement(data).fully_verified for data in page.receipts):
                 page = await client.receipts(0)
             assert len(page.receipts) == len(logs)
             assert (await client.receipts(page.next_since)).receipts == ()
@@ -371,7 +371,7 @@ def gateway(world: World, name: str, address: str, *peers: str) -> Program:
     )
 
 
-async def sell_at(directory: Path, bands: list[Wristband], device: VenueDevice, till: VenueDevice) -> None:
+async def sell_at(directory: Path, bands: list[Wristband], device: EnrolledDevice, till: EnrolledDevice) -> None:
     """Put an issue and a sale for each wristband into the stores of two devices."""
     async with (
         open_device(directory / "till", zone="north") as desk,
@@ -431,7 +431,7 @@ def test_two_gateways_forward_the_mesh_publish_receipts_and_resend_without_a_cha
 async def behind(directory: Path) -> list[str]:
     """Devices that are not known to know today's rules of money."""
     async with open_device(directory) as device:
-        return [one.name for one in device.views.rules.behind(device.devices.all(), NEWEST)]
+        return [one.name for one in device.views.rules.behind(device.devices.all(), RULES_LATEST)]
 
 
 @pytest.mark.full

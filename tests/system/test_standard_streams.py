@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from mesh.shell.service.status_socket import NotRunning, asking
+from mesh.shell.service.status_socket import NotRunning, connect_status
 from mesh.shell.system.standard_input import take_fifo_backlog
 from tests.programs import PATIENCE_S, Program, free_udp_port, run
 from tests.system.bars import VENUE, WRISTBAND, make_venue
@@ -43,8 +43,8 @@ def until_status(bar, condition):
     """Poll, because the program has no output to wait for."""
     deadline = time.monotonic() + PATIENCE_S
     while time.monotonic() < deadline:
-        with suppress(NotRunning), asking(bar, PATIENCE_S) as program:
-            if condition(program.ask()):
+        with suppress(NotRunning), connect_status(bar, PATIENCE_S) as program:
+            if condition(program.request()):
                 return
         time.sleep(0.1)
     raise AssertionError("the status never met the condition")

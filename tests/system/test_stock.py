@@ -12,13 +12,13 @@ from typing import Any, Final
 import pytest
 import trio
 
-from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.settlement import SettlementClient, parse_upstream
-from mesh.core.chain import encode_run
+from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.storage.read_only import look_into
+from mesh.shell.storage.read_only import inspect_directory
 from tests.programs import PATIENCE_S, Program, run
 from tests.stocked import cash_sale
 
@@ -64,17 +64,17 @@ class Event:
 
     def forward(self, address: str, directory: Path) -> None:
         """What a gateway does with the logs of a device."""
-        look = look_into(directory)
+        look = inspect_directory(directory)
         runs = [
-            OfferedRun(one.log_id, len(one.ids), encode_run(one.entries))
+            OfferedBatch(one.log_id, len(one.ids), encode_batch(one.entries))
             for log in look.logs()
-            for one in look.runs(log)
+            for one in look.batches(log)
         ]
 
         async def post() -> None:
             client = SettlementClient(load_identity(self.directory / "gate"), parse_upstream(address))
             answer = await client.post_runs(runs)
-            assert {outcome.code for outcome in answer.outcomes} == {OutcomeCode.ACCEPTED}
+            assert {outcome.code for outcome in answer.outcomes} == {BatchStatus.ACCEPTED}
             await client.close()
 
         trio.run(post)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from mesh.views.wristbands.number import number_of
+from mesh.views.wristbands.number import wristband_number
 from reader.display.panel_parts import Choice
-from reader.display.panels import passing
+from reader.display.panels import transient_panel
 from tests.chromium import Chromium
 from tests.counter import EUR, World
 from tests.fingers import Fingers
@@ -25,12 +25,12 @@ def test_one_touch_says_which_purchases_are_not_the_guests(
 ) -> None:
     world = World()
     chip = copied(world)
-    shown = passing(refused(world.counter("till"), chip), EUR)
+    shown = transient_panel(refused(world.counter("till"), chip), EUR)
     assert shown is not None
     panel = replace(shown[0], choices=(Choice.SALE,))
     with Chromium(require_program("chromium"), tmp_path / "profile") as browser, still_page(browser) as still:
         still.says(panel, 120)
         staff = Fingers(still.page)
         staff.touch(panel.offers[1][0])
-        assert still.said == [f"reissue {number_of(chip.card)} not 2"]
+        assert still.said == [f"reissue {wristband_number(chip.card)} not 2"]
         staff.touch("7")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from reader.wristbands.authorisation import Decline
+from reader.wristbands.authorisation import DeclineReason
 from tests.counter import Chip, Counter, World, greens, reds
 
 SCENARIOS: Final[list[Callable[[World, Counter], None]]] = []
@@ -20,7 +20,7 @@ def balance(bar: Counter, chip: Chip) -> int:
     return bar.view.account(chip.card).balance_minor
 
 
-def declined(bar: Counter, chip: Chip, amount: int) -> Decline:
+def declined(bar: Counter, chip: Chip, amount: int) -> DeclineReason:
     """The reason for which a sale is declined; the card must be untouched, and nothing stored or signed."""
     before, entries = list(chip.slots), len(bar.log.entries)
     bar.sale(amount)

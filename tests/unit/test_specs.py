@@ -25,7 +25,7 @@ STATED: Final = {
         f"| candidates that are followed | {limits.DISCOVERED_NAMES_MAX} |",
         f"In the first {overlay.SETTLE_S:.0f} s after a start",
         f"within {overlay.SPREAD_S / 4:.2f} s, others within {overlay.SPREAD_S} s",
-        f"the larger waits {overlay.LARGER_WAITS_S} s",
+        f"the larger waits {overlay.TIE_BREAK_S} s",
         f"at most {overlay.RETRY_S_MAX:.0f} s ({overlay.RETRY_LACKING_S_MAX:.0f} s where",
         f"at most {overlay.ZONE_PAUSE_S_MAX:.0f} s. Both",
         f"given up after {limits.DIAL_S_MAX:.0f} s; after {overlay.SLOW_DIAL_S:.0f} s another",
@@ -45,8 +45,8 @@ STATED: Final = {
         f"amount:    0..{limits.AMOUNT_MINOR_MAX}",
         f"operation: 0..{max(kinds.Operation):d}",
         f"witness:   bytes .size (0..{limits.CARD_SLOT_BYTES_MAX})",
-        f"one to {limits.RUN_ENTRIES_MAX} consecutive",
-        f"at most {limits.RUN_BYTES_MAX:,} bytes",
+        f"one to {limits.BATCH_ENTRIES_MAX} consecutive",
+        f"at most {limits.BATCH_BYTES_MAX:,} bytes",
         f"[1*{limits.STOCK_ROWS_MAX} delivered]",
         f"by the settlement service; at most {limits.FISCAL_MARK_BYTES_MAX:,} bytes",
         f"; at most {limits.FISCAL_TEXT_CHARS_MAX} characters; empty",
@@ -54,14 +54,14 @@ STATED: Final = {
         *(f"| {kind:d} |" for kind in kinds.Kind),
     ),
     "check.md": (
-        f"| {offline_limits.USUAL_CEILING_TAPS} times the per-tap cap |",
-        f"0 to {limits.ALLOWANCE_TAPS_MAX:,} | {offline_limits.USUAL_TAPS} |",
+        f"| {offline_limits.DEFAULT_CEILING_TAPS} times the per-tap cap |",
+        f"0 to {limits.ALLOWANCE_TAPS_MAX:,} | {offline_limits.DEFAULT_TAPS} |",
         f"1 to {limits.VELOCITY_WINDOW_S_MAX:,} |",
-        f"| {offline_limits.USUAL_VELOCITY_TAPS} in {offline_limits.USUAL_VELOCITY_WINDOW_S} s",
-        f"0 to {limits.ALLOWANCE_PERIOD_MAX} | {offline_limits.USUAL_PERIODS}, 0 |",
+        f"| {offline_limits.DEFAULT_VELOCITY_TAPS} in {offline_limits.DEFAULT_VELOCITY_WINDOW_S} s",
+        f"0 to {limits.ALLOWANCE_PERIOD_MAX} | {offline_limits.DEFAULT_PERIODS}, 0 |",
         f"At most {limits.CHECK_ANSWER_BYTES_MAX:,} bytes",
         f"at most {limits.CHECKS_PER_LOG_MAX:,} questions",
-        *(f"| {verdict:d} | {verdict.name} |" for verdict in online_check.Verdict),
+        *(f"| {verdict:d} | {verdict.name} |" for verdict in online_check.CheckVerdict),
         *(f"{limit:d} {limit.name.lower()}" for limit in offline_limits.Limit),
     ),
     "wire.md": (
@@ -93,7 +93,7 @@ STATED: Final = {
     "evidence.md": (
         f"at most {limits.ENTRY_BODY_BYTES_MAX:,} bytes",
         f"entry      = bytes .size (65..{limits.ENTRY_BYTES_MAX})",
-        f"a file; at most {limits.CASE_BYTES_MAX:,} bytes",
+        f"a file; at most {limits.DOUBLE_SPEND_BYTES_MAX:,} bytes",
         f"[2*{limits.BRANCHES_PER_LOG_MAX} witness]",
     ),
 }
@@ -114,6 +114,6 @@ def test_files_that_a_specification_names_exist(name: str) -> None:
     assert [path for path in named if not (tree / path).exists()] == []
 
 
-@pytest.mark.parametrize("kind", messages.Type)
-def test_every_message_type_has_its_line_in_the_wire_specification(kind: messages.Type) -> None:
+@pytest.mark.parametrize("kind", messages.MessageType)
+def test_every_message_type_has_its_line_in_the_wire_specification(kind: messages.MessageType) -> None:
     assert f"= [{kind:d}, " in (SPECS / "wire.md").read_text(encoding="utf-8")

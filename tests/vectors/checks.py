@@ -8,25 +8,28 @@ from typing import Final
 from mesh.core.codec import Value, encode
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckAnswer, CheckRequest, Verdict, sign_check_answer
+from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.core.signing import Domain
 from mesh.limits import AMOUNT_MINOR_MAX
-from tests.factory import VenueDevice
+from tests.factory import EnrolledDevice
 
 CARD: Final = bytes(range(8))
 RECORD: Final = bytes(range(32))
 
 
-def check_vectors(settlement: VenueDevice, reader: VenueDevice) -> dict[str, object]:
+def check_vectors(settlement: EnrolledDevice, reader: EnrolledDevice) -> dict[str, object]:
     """Good ones, and what is no question or no answer although the right key signed it."""
     der = settlement.certificate.der
-    answer = CheckAnswer(CARD, RECORD, Verdict.ALLOWED, 4150, 812, der)
+    answer = CheckResponse(CARD, RECORD, CheckVerdict.ALLOWED, 4150, 812, der)
     valid = {
         "allowed": answer,
         "allowed the most there is": replace(answer, allowed_minor=AMOUNT_MINOR_MAX),
-        **{verdict.name.lower(): replace(answer, verdict=verdict, allowed_minor=0) for verdict in list(Verdict)[1:]},
+        **{
+            verdict.name.lower(): replace(answer, verdict=verdict, allowed_minor=0)
+            for verdict in list(CheckVerdict)[1:]
+        },
     }
-    good = sign_check_answer(settlement.sign, answer)
+    good = sign_check_response(settlement.sign, answer)
 
     def signed(*fields: Value) -> bytes:
         payload = encode(list(fields))
@@ -50,7 +53,7 @@ def check_vectors(settlement: VenueDevice, reader: VenueDevice) -> dict[str, obj
         ),
         (
             "signed by a reader",
-            sign_check_answer(reader.sign, replace(answer, certificate=reader.certificate.der)),
+            sign_check_response(reader.sign, replace(answer, certificate=reader.certificate.der)),
             "NotSettlement",
         ),
     ]
@@ -66,7 +69,7 @@ def check_vectors(settlement: VenueDevice, reader: VenueDevice) -> dict[str, obj
         "valid": [
             {
                 "name": name,
-                "answer": sign_check_answer(settlement.sign, one).hex(),
+                "answer": sign_check_response(settlement.sign, one).hex(),
                 "card": one.card.hex(),
                 "record": one.record_hash.hex(),
                 "says": [int(one.verdict), one.allowed_minor, one.entries],

@@ -10,7 +10,7 @@ from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.fiscal_mark import Begun, FiscalMark, FiscalState, OutageUnderWay, sign_mark
 from mesh.core.signing import Domain
 from mesh.limits import FISCAL_TEXT_CHARS_MAX
-from tests.factory import VenueDevice
+from tests.factory import EnrolledDevice
 
 SYSTEM: Final = "0190c2a1-7d5e-7c3b-9f10-3a5b8c7d9e01"
 RECORD: Final = "0190c2b3-1a2b-7c3d-8e4f-5a6b7c8d9e0f"
@@ -18,7 +18,7 @@ SIGNATURE: Final = "c2lnbmF0dXJl" * 5
 OUTAGE: Final = OutageUnderWay(RECORD, SIGNATURE, "c2VlZA==", 7, 1_783_191_000_000)
 
 
-def mark_about(register: VenueDevice) -> FiscalMark:
+def mark_about(register: EnrolledDevice) -> FiscalMark:
     """412 sales of this register are with the API."""
     return FiscalMark(
         register.certificate.serial,
@@ -34,7 +34,7 @@ def mark_about(register: VenueDevice) -> FiscalMark:
     )
 
 
-def fiscal_mark_vectors(settlement: VenueDevice, register: VenueDevice) -> dict[str, object]:
+def fiscal_mark_vectors(settlement: EnrolledDevice, register: EnrolledDevice) -> dict[str, object]:
     """Good ones, and what is no mark although the right key signed it."""
     der, mark = settlement.certificate.der, mark_about(register)
     valid = {

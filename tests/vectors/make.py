@@ -12,33 +12,33 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from mesh.core.chain import encode_run
+from mesh.core.chain import encode_batch
 from mesh.core.codec import Value, encode
 from mesh.core.entry import ENTRY_VERSION, NO_PREV, SIGNATURE_BYTES, SIGNATURE_DOMAIN, Position, decode_entry, entry_id
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.limits import BUCKETS_COUNT, ENTRY_BODY_BYTES_MAX, HOPS_MAX, RUN_ENTRIES_MAX, TIME_MS_MAX
-from mesh.replication.frontier import Island, LogSummary
+from mesh.limits import BATCH_ENTRIES_MAX, BUCKETS_COUNT, ENTRY_BODY_BYTES_MAX, HOPS_MAX, TIME_MS_MAX
+from mesh.replication.frontier import DetachedSegment, LogSummary
 from mesh.replication.messages import (
     Announce,
+    BatchMessage,
     BucketLogs,
     Buckets,
     Bye,
     Digest,
+    DurableAck,
     FrontierPart,
     Hello,
-    Kept,
     Message,
     Missing,
-    Plan,
-    Quiet,
-    RunMessage,
-    Tell,
+    Prune,
+    SummaryRequest,
+    TransferPlan,
     Want,
     encode_message,
 )
-from mesh.views.wristbands.evidence import make_case
-from tests.factory import NOON_MS, LogWriter, Venue, VenueDevice, Wristband
+from mesh.views.wristbands.evidence import make_proof
+from tests.factory import NOON_MS, EnrolledDevice, LogWriter, Venue, Wristband
 from tests.vectors.checks import check_vectors
 from tests.vectors.fiscal_marks import fiscal_mark_vectors
 from tests.vectors.parcels import parcel_vectors
@@ -82,9 +82,9 @@ def payload_of(entry: bytes) -> bytes:
     return entry[:-SIGNATURE_BYTES]
 
 
-def resigned(device: VenueDevice, payload: bytes) -> bytes:
+def resigned(device: EnrolledDevice, payload: bytes) -> bytes:
     """Any payload with a good signature: what an enrolled attacker can do."""
-    return payload + device.sign_anything(SIGNATURE_DOMAIN + payload)
+    return payload + device.sign_raw(SIGNATURE_DOMAIN + payload)
 
 
 def fields_of(entry: bytes) -> list[Value]:
@@ -93,7 +93,7 @@ def fields_of(entry: bytes) -> list[Value]:
     return [ENTRY_VERSION, log_id, decoded.seq, decoded.prev, decoded.time_ms, decoded.kind, decoded.body]
 
 
-def altered(device: VenueDevice, entry: bytes, index: int, value: Value) -> bytes:
+def altered(device: EnrolledDevice, entry: bytes, index: int, value: Value) -> bytes:
     fields = fields_of(entry)
     fields[index] = value
     return resigned(device, encode(fields))
@@ -200,7 +200,7 @@ def run_vectors(world: World) -> Vector:
             {
                 "name": name,
                 "count": len(entries),
-                "blob": encode_run(entries).hex(),
+                "blob": encode_batch(entries).hex(),
                 "first_seq": first_seq,
                 "tip_id": entry_id(entries[-1]).hex(),
             }
@@ -233,7 +233,7 @@ def run_attacks(world: World) -> list[tuple[str, int, bytes, str]]:
     other = world.bar_b.entries
 
     def of(pieces: Sequence[bytes], error: str, name: str) -> tuple[str, int, bytes, str]:
-        return name, len(pieces), encode_run(pieces), error
+        return name, len(pieces), encode_batch(pieces), error
 
     shifted = [*entries[:2], *moved_boundary(entries[2], entries[3])]
     stranger = LogWriter(STRANGER)
@@ -241,12 +241,12 @@ def run_attacks(world: World) -> list[tuple[str, int, bytes, str]]:
     rewritten = altered(BAR_A, entries[0], 6, encode([b"no certificate", bytes(16), 1, []]))
     return [
         ("no entry", 0, b"", "BadField"),
-        ("count too high", 3, encode_run(entries[:2]), "NotCanonical"),
-        ("count too low", 1, encode_run(entries[:2]), "NotCanonical"),
-        ("more entries than allowed", RUN_ENTRIES_MAX + 1, encode_run(entries), "BadField"),
+        ("count too high", 3, encode_batch(entries[:2]), "NotCanonical"),
+        ("count too low", 1, encode_batch(entries[:2]), "NotCanonical"),
+        ("more entries than allowed", BATCH_ENTRIES_MAX + 1, encode_batch(entries), "BadField"),
         ("entry that is text", 1, b"\x60", "NotCanonical"),
         ("byte string with a long length", 1, b"\x5a\x00\x00\x00\x01\x00", "NotCanonical"),
-        ("byte after the run", 1, encode_run(entries[:1]) + b"\x00", "NotCanonical"),
+        ("byte after the run", 1, encode_batch(entries[:1]) + b"\x00", "NotCanonical"),
         of([entries[2], entries[1]], "SeqNotNext", "two entries reordered"),
         of([entries[1], entries[3]], "SeqNotNext", "entry dropped"),
         of([entries[1], entries[1]], "SeqNotNext", "entry twice"),
@@ -338,31 +338,34 @@ def fork_vectors(world: World) -> Vector:
 def messages(world: World) -> list[tuple[str, Message]]:
     log = world.bar_a
     position = Position(log.head_seq, log.head_id)
-    island = Island(2, Position(3, log.ids[3]))
+    island = DetachedSegment(2, Position(3, log.ids[3]))
     summary = LogSummary(log.log_id, (position,), (island,))
     locator = (Position(2, log.ids[2]), Position(0, log.ids[0]))
     return [
         ("hello", Hello(VENUE.root.venue_id, "north", bytes(range(32)))),
-        ("hello with logs set aside", Hello(VENUE.root.venue_id, "", bytes(range(32)), aside=bytes(range(16)))),
+        (
+            "hello with logs set aside",
+            Hello(VENUE.root.venue_id, "", bytes(range(32)), quarantine_digest=bytes(range(16))),
+        ),
         ("buckets", Buckets(tuple(bytes([number]) * 16 for number in range(BUCKETS_COUNT)))),
         ("frontier", FrontierPart((summary,))),
         ("frontier of nothing", FrontierPart(())),
         ("digests of the logs of buckets", BucketLogs(frozenset({0, 9, 63}), (bytes(range(16)), bytes(range(16, 32))))),
         ("buckets without a log", BucketLogs(frozenset({5}), ())),
-        ("tell", Tell((bytes(range(16)),))),
-        ("quiet", Quiet(log.log_id)),
+        ("tell", SummaryRequest((bytes(range(16)),))),
+        ("quiet", Prune(log.log_id)),
         ("want", Want(log.log_id, position, locator)),
         ("want of a log that is not known", Want(log.log_id, position, ())),
-        ("plan", Plan(log.log_id, 2, 700)),
-        ("run", RunMessage(log.log_id, 2, encode_run(log.entries[1:3]), hops=3)),
+        ("plan", TransferPlan(log.log_id, 2, 700)),
+        ("run", BatchMessage(log.log_id, 2, encode_batch(log.entries[1:3]), hops=3)),
         ("missing", Missing(log.log_id, position)),
         ("announce by the author", Announce(((log.log_id, position),), hops=0)),
         ("announce from a distance that is not known", Announce(((log.log_id, position),), HOPS_MAX)),
         ("digest", Digest(bytes(32))),
         ("digest with logs set aside", Digest(bytes(32), bytes(range(16)))),
         ("bye", Bye("another link to you is open")),
-        ("kept", Kept(((log.log_id, 3),))),
-        ("kept, all that both hellos cover", Kept(())),
+        ("kept", DurableAck(((log.log_id, 3),))),
+        ("kept, all that both hellos cover", DurableAck(())),
     ]
 
 
@@ -432,7 +435,7 @@ def case_vectors(world: World) -> Vector:
     a, b = world.bar_a.entries, world.bar_b.entries
     root = VENUE.root.der
     pair_a, pair_b = sorted(([a[0], a[1]], [b[0], b[1]]), key=lambda pair: entry_id(pair[1]))
-    case = make_case(VENUE.root, [(a[0], a[1]), (b[0], b[1])]).data
+    case = make_proof(VENUE.root, [(a[0], a[1]), (b[0], b[1])]).data
     again = world.bar_a.fork(1)
     again.append(Kind.TAP, decode_entry(a[1]).body)
     same = sorted(([a[0], a[1]], [again.entries[0], again.entries[1]]), key=lambda pair: entry_id(pair[1]))
@@ -450,7 +453,7 @@ def case_vectors(world: World) -> Vector:
     lost.issue(LogWriter(TILL), 2000)
     desk = LogWriter(TILL, number=1)
     Wristband(VENUE, 2).reissue(desk, lost, 2000)
-    reissued = make_case(VENUE.root, [(desk.entries[0], desk.entries[1]), (b[0], b[1])]).data
+    reissued = make_proof(VENUE.root, [(desk.entries[0], desk.entries[1]), (b[0], b[1])]).data
     attacks: list[tuple[str, Value, str]] = [
         ("one tap", [1, root, [pair_a]], "NoCase"),
         ("taps the other way round", [1, root, [pair_b, pair_a]], "NoCase"),

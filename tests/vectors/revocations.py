@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from mesh.core.codec import Value, encode
-from mesh.core.revocation import STATEMENT_DOMAIN, encode_serial, parse_statement
+from mesh.core.revocation import STATEMENT_DOMAIN, encode_serial, parse_revocation
 from mesh.limits import REVOCATION_NUMBER_MAX
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 
 PLACE: Final[list[Value]] = [bytes(16), 1, bytes(32)]
 LATER_PLACE: Final[list[Value]] = [b"\x01" * 16, 1, bytes(32)]
 
 
-def revocation_vectors(venue: Venue, strangers: Venue, device: VenueDevice) -> dict[str, object]:
+def revocation_vectors(venue: Venue, strangers: Venue, device: EnrolledDevice) -> dict[str, object]:
     """Statements about one device, and what no statement is though the authority signed it."""
     logs = [LogWriter(device, number=number) for number in range(2)]
     serial = encode_serial(device.certificate.serial)
@@ -61,7 +61,7 @@ def revocation_vectors(venue: Venue, strangers: Venue, device: VenueDevice) -> d
                 "cut": [[log_id.hex(), at.seq, at.id.hex()] for log_id, at in sorted(statement.cut.items())],
             }
             for name, body in valid.items()
-            for statement in [parse_statement(body, venue.root)]
+            for statement in [parse_revocation(body, venue.root)]
         ],
         "must_reject": [{"name": name, "statement": body.hex(), "error": error} for name, body, error in rejected],
     }
@@ -71,5 +71,5 @@ def _signed(venue: Venue, shape: Sequence[Value]) -> bytes:
     return encode([*shape, venue._key.sign(STATEMENT_DOMAIN + encode(shape))])
 
 
-def _signed_by_device(device: VenueDevice, shape: Sequence[Value]) -> bytes:
+def _signed_by_device(device: EnrolledDevice, shape: Sequence[Value]) -> bytes:
     return encode([*shape, device.log_key.sign(STATEMENT_DOMAIN + encode(shape)).signature])

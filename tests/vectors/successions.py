@@ -1,6 +1,6 @@
 """Test vectors for epoch successions."""
 
-from mesh.core.settlement_signature import sign_word
+from mesh.core.settlement_signature import sign_service_statement
 from mesh.core.signing import Domain
 from mesh.limits import STORE_EPOCHS_MAX
 
@@ -9,7 +9,7 @@ A, B, CURRENT = b"\x0a" * 16, b"\x0b" * 16, b"\x0c" * 16
 
 def succession_vectors(settlement, reader):
     def signed(superseded, version=1, signer=settlement, domain=Domain.SUCCESSION):
-        return sign_word(signer.sign, domain, (version, CURRENT, superseded, signer.certificate.der)).hex()
+        return sign_service_statement(signer.sign, domain, (version, CURRENT, superseded, signer.certificate.der)).hex()
 
     rejected = [
         ("version 2", signed([A], version=2), "BadSuccession"),

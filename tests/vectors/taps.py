@@ -9,12 +9,12 @@ from mesh.core.codec import Value, encode
 from mesh.core.kinds import Operation
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import RECORD_BYTES
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 Vector = dict[str, object]
 
 
-def tap_vectors(venue: Venue, till: VenueDevice, bar: VenueDevice) -> Vector:
+def tap_vectors(venue: Venue, till: EnrolledDevice, bar: EnrolledDevice) -> Vector:
     """Every operation, from the issue of one wristband to the reissue of the next."""
     logs = {till: LogWriter(till), bar: LogWriter(bar)}
     first, second = Wristband(venue, 1), Wristband(venue, 2)
@@ -38,7 +38,7 @@ def tap_vectors(venue: Venue, till: VenueDevice, bar: VenueDevice) -> Vector:
     }
 
 
-def _vector(device: VenueDevice, tap: TapBody) -> Vector:
+def _vector(device: EnrolledDevice, tap: TapBody) -> Vector:
     return {
         "device": device.certificate.name,
         "body": tap.encode().hex(),
@@ -50,8 +50,8 @@ def _vector(device: VenueDevice, tap: TapBody) -> Vector:
 
 
 def _odd(
-    sale: TapBody, void: TapBody, reissue: TapBody, till: VenueDevice, bar: VenueDevice
-) -> Iterator[tuple[str, VenueDevice, bytes]]:
+    sale: TapBody, void: TapBody, reissue: TapBody, till: EnrolledDevice, bar: EnrolledDevice
+) -> Iterator[tuple[str, EnrolledDevice, bytes]]:
     fields: list[Value] = [sale.tap_id, 2, sale.amount_minor, sale.witness, sale.written, sale.document]
     yield "sale that is about something", bar, encode([*fields, sale.tap_id])
     yield "operation 7", bar, encode([fields[0], 7, *fields[2:]])

@@ -28,20 +28,20 @@ import mesh.replication.messages
 import mesh.views.wristbands.evidence
 from mesh.core.bundle_key import key_id
 from mesh.core.certificate import parse_venue_root
-from mesh.core.chain import Genesis, check_run, first_bad_signature, parse_genesis, split_run, verify_tip
+from mesh.core.chain import Genesis, first_bad_signature, parse_genesis, split_batch, validate_batch, verify_tip
 from mesh.core.entry import LOG_ID_BYTES, decode_entry, entry_id, verify_signature
 from mesh.core.fiscal_mark import verify_mark
 from mesh.core.fork import check_fork_proof
-from mesh.core.online_check import decode_check_request, verify_check_answer
-from mesh.core.revocation import parse_statement
+from mesh.core.online_check import decode_check_request, verify_check_response
+from mesh.core.revocation import parse_revocation
 from mesh.core.succession import verify_succession
-from mesh.courier.parcels import parse_name, seal, unseal
+from mesh.courier.parcels import decrypt_chunk, encrypt_chunk, parse_chunk_name
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.tap_validation import CountedTap, Refusal, author_of, read_tap
+from mesh.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
 from mesh.errors import PeerError
 from mesh.replication.messages import decode_message, encode_message
-from mesh.views.wristbands.evidence import check_case
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.evidence import verify_proof
+from mesh.views.wristbands.view import WristbandsView
 from tests.vectors.make import DIRECTORY, make
 
 FILES: Final = (
@@ -122,15 +122,15 @@ def test_entry_is_refused(vector: dict[str, str]) -> None:
         decode_entry(bytes.fromhex(vector["entry"]))
 
 
-def take_in(file: dict[str, Any], count: int, blob: bytes) -> mesh.core.chain.Run:
+def take_in(file: dict[str, Any], count: int, blob: bytes) -> mesh.core.chain.EntryBatch:
     """What a node does with a run, for the log of the vectors or, from a genesis on, for the log it names."""
-    entries = split_run(count, blob)
+    entries = split_batch(count, blob)
     log_id, key = bytes.fromhex(file["log_id"]), bytes.fromhex(file["log_key"])
     if decode_entry(entries[0]).seq == 0:
         log_id = entry_id(entries[0])[:LOG_ID_BYTES]
         key = parse_genesis(entries[0], parse_venue_root(bytes.fromhex(file["root"]))).certificate.log_key
         verify_signature(entries[0], key)
-    run = check_run(log_id, entries)
+    run = validate_batch(log_id, entries)
     verify_tip(run, key)
     return run
 
@@ -186,7 +186,7 @@ def test_message_is_refused(vector: dict[str, str]) -> None:
 def test_case_is_checked_from_the_venue_root_alone() -> None:
     file = VECTORS["case.json"]
     for vector in file["valid"]:
-        case = check_case(bytes.fromhex(vector["case"]), parse_venue_root(bytes.fromhex(file["root"])))
+        case = verify_proof(bytes.fromhex(vector["case"]), parse_venue_root(bytes.fromhex(file["root"])))
         assert case.card.hex() == file["card"]
         assert sorted(witness.device.name for witness in case.taps) == vector["devices"]
         assert sorted(witness.tap.fact.amount_minor for witness in case.taps) == sorted(vector["amounts_minor"])
@@ -195,7 +195,7 @@ def test_case_is_checked_from_the_venue_root_alone() -> None:
 @rejects("case.json")
 def test_case_is_refused(vector: dict[str, str]) -> None:
     with refused(vector):
-        check_case(bytes.fromhex(vector["case"]), parse_venue_root(bytes.fromhex(VECTORS["case.json"]["root"])))
+        verify_proof(bytes.fromhex(vector["case"]), parse_venue_root(bytes.fromhex(VECTORS["case.json"]["root"])))
 
 
 @pytest.mark.proves("B1")
@@ -222,7 +222,7 @@ def _genesis_of(device: str) -> Genesis:
     return next(genesis for genesis in parsed if genesis.certificate.name == device)
 
 
-def _read_tap(vector: dict[str, Any]) -> CountedTap | Refusal:
+def _read_tap(vector: dict[str, Any]) -> ValidTap | TapRejection:
     author = author_of(_genesis_of(vector["device"]).certificate)
     return read_tap(bytes.fromhex(vector["body"]), author, entry_id=bytes(32), log=0, seq=1)
 
@@ -233,19 +233,19 @@ def test_tap_reads_as_the_vector_says(vector: dict[str, Any]) -> None:
     assert tap.encode().hex() == vector["body"]
     said = (tap.tap_id.hex(), tap.operation.name.lower(), tap.amount_minor, tap.about.hex())
     assert said == tuple(vector[name] for name in ("tap_id", "operation", "amount_minor", "about"))
-    assert isinstance(_read_tap(vector), CountedTap)
+    assert isinstance(_read_tap(vector), ValidTap)
 
 
 @pytest.mark.parametrize("vector", TAPS["counts_for_nothing"], ids=lambda vector: vector["name"])
 def test_tap_counts_for_nothing(vector: dict[str, Any]) -> None:
-    assert isinstance(_read_tap(vector), Refusal)
+    assert isinstance(_read_tap(vector), TapRejection)
 
 
 def test_a_wristbands_life_comes_to_the_balances_of_the_vector() -> None:
-    view = CardsView()
+    view = WristbandsView()
     for log in TAPS["logs"]:
         entries = [bytes.fromhex(entry) for entry in log]
-        run = check_run(entry_id(entries[0])[:16], entries)
+        run = validate_batch(entry_id(entries[0])[:16], entries)
         view.open_log(run.log_id, parse_genesis(entries[0], parse_venue_root(bytes.fromhex(TAPS["root"]))))
         view.fold(run)
     assert {card.hex(): view.account(card).balance_minor for card in view.cards()} == TAPS["balances_minor"]
@@ -256,7 +256,7 @@ def test_a_wristbands_life_comes_to_the_balances_of_the_vector() -> None:
 @pytest.mark.parametrize("vector", VECTORS["revocation.json"]["valid"], ids=lambda vector: vector["name"])
 def test_statement_reads_as_the_vector_says(vector: dict[str, Any]) -> None:
     root = parse_venue_root(bytes.fromhex(VECTORS["revocation.json"]["root"]))
-    statement = parse_statement(bytes.fromhex(vector["statement"]), root)
+    statement = parse_revocation(bytes.fromhex(vector["statement"]), root)
     assert (str(statement.serial), statement.number) == (vector["serial"], vector["number"])
     cut = [[log_id.hex(), place.seq, place.id.hex()] for log_id, place in sorted(statement.cut.items())]
     assert cut == vector["cut"]
@@ -266,13 +266,13 @@ def test_statement_reads_as_the_vector_says(vector: dict[str, Any]) -> None:
 def test_statement_is_refused(vector: dict[str, str]) -> None:
     root = parse_venue_root(bytes.fromhex(VECTORS["revocation.json"]["root"]))
     with refused(vector):
-        parse_statement(bytes.fromhex(vector["statement"]), root)
+        parse_revocation(bytes.fromhex(vector["statement"]), root)
 
 
 @pytest.mark.parametrize("vector", VECTORS["check.json"]["valid"], ids=lambda vector: vector["name"])
 def test_answer_to_a_check_reads_as_the_vector_says(vector: dict[str, Any]) -> None:
     root = parse_venue_root(bytes.fromhex(VECTORS["check.json"]["root"]))
-    answer = verify_check_answer(bytes.fromhex(vector["answer"]), root).answer
+    answer = verify_check_response(bytes.fromhex(vector["answer"]), root).answer
     assert (answer.card.hex(), answer.record_hash.hex()) == (vector["card"], vector["record"])
     assert (answer.verdict, answer.allowed_minor, answer.entries) == tuple(vector["says"])
 
@@ -281,7 +281,7 @@ def test_answer_to_a_check_reads_as_the_vector_says(vector: dict[str, Any]) -> N
 def test_answer_to_a_check_is_refused(vector: dict[str, Any]) -> None:
     root = parse_venue_root(bytes.fromhex(VECTORS["check.json"]["root"]))
     with refused(vector):
-        verify_check_answer(bytes.fromhex(vector["answer"]), root)
+        verify_check_response(bytes.fromhex(vector["answer"]), root)
 
 
 def test_question_reads_as_the_vector_says() -> None:
@@ -324,18 +324,18 @@ def test_succession_is_refused(vector):
         verify_succession(bytes.fromhex(vector["succession"]), root)
 
 
-def _unseal(name: str, parcel: str) -> mesh.replication.events.Brought:
+def _unseal(name: str, parcel: str) -> mesh.replication.events.BatchImported:
     file = VECTORS["parcel.json"]
     key = bytes.fromhex(file["key"])
     root = parse_venue_root(bytes.fromhex(file["root"]))
-    return unseal(parse_name(name), bytes.fromhex(parcel), {key_id(key): key}, root)
+    return decrypt_chunk(parse_chunk_name(name), bytes.fromhex(parcel), {key_id(key): key}, root)
 
 
 @pytest.mark.parametrize("vector", VECTORS["parcel.json"]["valid"], ids=lambda vector: vector["name"][32:])
 def test_parcel_opens_and_is_made_again_to_the_byte(vector: dict[str, str]) -> None:
     file, run = VECTORS["parcel.json"], _unseal(vector["name"], vector["parcel"]).run
-    made = seal(
-        parse_name(vector["name"]),
+    made = encrypt_chunk(
+        parse_chunk_name(vector["name"]),
         bytes.fromhex(vector["genesis"]),
         len(run.entries),
         run.blob,

@@ -20,70 +20,47 @@ from typing import Final, TypeAlias, TypeVar
 import trio
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
-from mesh.core.revocation import Statement
-from mesh.device.writing import heights, writing
+from mesh.core.revocation import RevocationStatement
+from mesh.device.writing import deferred_write, heights
 from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
-from mesh.ports import Links, Standing, Store, Uplink
-from mesh.replication.events import (
-    Accepted,
-    AppendProof,
-    Attached,
-    Close,
-    Compared,
-    Contested,
-    Effect,
-    Event,
-    InStep,
-    LinkDown,
-    Met,
-    Note,
-    OwnAppended,
-    PeerPlan,
-    ReadBack,
-    Relabel,
-    Revoked,
-    Send,
-    Serve,
-    SignatureFailed,
-    Stored,
-    Tick,
-)
+from mesh.ports import Links, Store, Uplink, UpstreamHealth
+from mesh.replication import events
 from mesh.replication.frontier import Segment, entry_count
 from mesh.replication.node import Node
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.quota_alerts import quota_alerts
-from mesh.shell.devices.sealed_keys import card_mac_key
-from mesh.shell.devices.tap_priority import Precedence
+from mesh.shell.devices.sealed_keys import load_wristband_mac_key
+from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.devices.verifier import Verifier
 from mesh.shell.identity.keys import Identity, load_identity
-from mesh.shell.storage.bootstrap import begin_replica
-from mesh.shell.storage.damage import open_own, replica_damage_explained
-from mesh.shell.storage.loading import load
-from mesh.shell.storage.own_logs import Appended, OwnLogs, Pen
+from mesh.shell.storage.bootstrap import seed_missing_replica
+from mesh.shell.storage.damage import explain_replica_damage, open_own_store
+from mesh.shell.storage.loading import load_stores
+from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
 from mesh.shell.storage.replica import Replica
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.alerts import Alerts
-from mesh.shell.system.lock import exclusive
+from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
-from mesh.shell.system.runtime import REAL, Surroundings
-from mesh.views.device_views import Views
-from mesh.views.wristbands.evidence import Case
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.view import Conflict
 
 _Result = TypeVar("_Result")
 _OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK})
 
 
-class QuotaUsedUp(LocalError):
+class QuotaExhausted(LocalError):
     """An edit was refused because the rest of the manager's quota is reserved; nothing was written."""
 
 
 @dataclass(frozen=True, slots=True)
-class ConflictSurfaced:
+class DoubleSpendDetected:
     """A double spend became visible here; `case` is its proof, checkable with the venue root alone."""
 
     conflict: Conflict
@@ -91,7 +68,7 @@ class ConflictSurfaced:
 
 
 @dataclass(frozen=True, slots=True)
-class ForkSurfaced:
+class ForkDetected:
     """A log is contested from `from_seq` on: its key signed two entries at one seq, or a signature in it is bad."""
 
     log_id: bytes
@@ -99,14 +76,14 @@ class ForkSurfaced:
 
 
 @dataclass(frozen=True, slots=True)
-class RevocationHeard:
+class RevocationReceived:
     """The authority's word about a device was heard here, or read again at start; the highest number holds."""
 
-    statement: Statement
+    statement: RevocationStatement
 
 
 @dataclass(frozen=True, slots=True)
-class Planned:
+class DownloadPlanned:
     """A peer is about to send this much of one log."""
 
     log_id: bytes
@@ -115,21 +92,21 @@ class Planned:
 
 
 @dataclass(frozen=True, slots=True)
-class Noted:
+class OperatorNote:
     """Something for whoever looks after this device."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True)
-class PeerMet:
+class PeerConnected:
     """A link to a peer carries logs from now on: each accepted the other."""
 
     peer: DeviceCertificate
 
 
 @dataclass(frozen=True, slots=True)
-class PeerParted:
+class PeerDisconnected:
     """A link to a peer ended; `reason` is for people."""
 
     peer: DeviceCertificate
@@ -137,15 +114,22 @@ class PeerParted:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerInStep:
+class PeerInSync:
     """A peer and this device hold the same entries, `seconds` after they met."""
 
     peer: DeviceCertificate
     seconds: float
 
 
-Notice: TypeAlias = (
-    ConflictSurfaced | ForkSurfaced | RevocationHeard | Planned | Noted | PeerMet | PeerParted | PeerInStep
+DeviceNotice: TypeAlias = (
+    DoubleSpendDetected
+    | ForkDetected
+    | RevocationReceived
+    | DownloadPlanned
+    | OperatorNote
+    | PeerConnected
+    | PeerDisconnected
+    | PeerInSync
 )
 
 
@@ -155,18 +139,18 @@ class Device:
     def __init__(
         self,
         identity: Identity,
-        own: RunStore,
-        own_reader: RunStore,
+        own: BatchStore,
+        own_reader: BatchStore,
         replica: Replica,
         zone: str,
-        surroundings: Surroundings = REAL,
+        surroundings: Runtime = SYSTEM_RUNTIME,
     ) -> None:
         self.identity = identity
         self.surroundings = surroundings
         self.own_logs: set[bytes] = set()
-        self.views = Views(identity.root, own_logs=self.own_logs)
+        self.views = DeviceViews(identity.root, own_logs=self.own_logs)
         self.views.changing = threading.Lock()
-        self.views.card_mac_key = partial(card_mac_key, identity, self.views)
+        self.views.card_mac_key = partial(load_wristband_mac_key, identity, self.views)
         self.trust = self.views.trust
         self.cards = self.views.cards
         self.venue = self.views.venue
@@ -174,41 +158,44 @@ class Device:
         self.bundle_keys = self.views.bundle_keys
         self.node = Node(identity.certificate, identity.root, zone)
         self.replica = replica
-        self.replica.grown, self.replica.durable = self._replica_grown, self._replica_durable
-        self.precedence = Precedence()
+        self.replica.take_changed_heights, self.replica.on_durable = (
+            self._take_changed_heights,
+            self._on_replica_durable,
+        )
+        self.precedence = TapPriority()
         """What a tap asks for while a wristband is at the reader."""
-        self.replica.give_way = self.precedence.give_way
-        self._grown: set[bytes] = set()
+        self.replica.yield_to_tap = self.precedence.yield_to_tap
+        self._changed_logs: set[bytes] = set()
         """Others' logs of which something was put into the replica since it last asked."""
         self.verifier = Verifier(
-            replica, self._log_key, lambda log_id, seq: self.post(SignatureFailed(log_id, seq)), surroundings
+            replica, self._log_key, lambda log_id, seq: self.post(events.SignatureFailed(log_id, seq)), surroundings
         )
-        self.verifier.give_way = self.precedence.give_way
+        self.verifier.yield_to_tap = self.precedence.yield_to_tap
         self.links: Links | None = None
         self.alerts = Alerts()
         """Sources of the warnings that `status` and `doctor` show."""
         self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
-        self.heard: Callable[[Run], None] = lambda run: None
+        self.heard: Callable[[EntryBatch], None] = lambda run: None
         """Told of every run of others' entries as it comes over a link; not of what the disk held at the start."""
-        self.upstreams: Callable[[], Awaitable[Sequence[Standing]]] | None = None
+        self.upstreams: Callable[[], Awaitable[Sequence[UpstreamHealth]]] | None = None
         """How it stands with those to whom this device forwards; set by what does it."""
         self.uplinks: list[Uplink] = []
         """This device's own connections to settlement services."""
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
         """How it stands with the fiscal API, for the status; set by a register, and None where the venue has none."""
-        self._met: dict[int, tuple[DeviceCertificate, float]] = {}
+        self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """The peers that accepted us and were accepted, by link, and since when."""
         self._own_reader = own_reader
         self._own_limiter = trio.CapacityLimiter(1)
         self._logs = OwnLogs(identity, own, [], surroundings)
         self._own_writers = trio.CapacityLimiter(1)
         self.prover = Prover(self)
-        self._rival_writes: list[Callable[[Store], None]] = []
-        self._rivals_lock = trio.Lock()
-        self._subscribers: list[trio.MemorySendChannel[Notice]] = []
+        self._fork_writes: list[Callable[[Store], None]] = []
+        self._fork_writes_lock = trio.Lock()
+        self._subscribers: list[trio.MemorySendChannel[DeviceNotice]] = []
         self._nursery: trio.Nursery | None = None
-        self._woken = trio.Event()
-        self._sleeps_until = -math.inf
+        self._timer_changed = trio.Event()
+        self._next_tick_at = -math.inf
         """When the next tick is due, unless something wakes it before."""
 
     # -- What programs use -----------------------------------------------------------------------------------------
@@ -226,15 +213,15 @@ class Device:
         return self.node.quotas.usage(self.certificate, lane)
 
     async def append(
-        self, lane: Lane, kind: Kind, body: bytes, *, also: Callable[[RunStore], None] | None = None
-    ) -> Appended:
+        self, lane: Lane, kind: Kind, body: bytes, *, also: Callable[[BatchStore], None] | None = None
+    ) -> AppendResult:
         """Sign and store an entry of this device; returns after the fsync, when it is also visible to peers.
 
         `also` writes to own.db in the same transaction, for what must become durable together with the entry.
-        Raises :class:`QuotaUsedUp` for an office edit when the quota is nearly used.
+        Raises :class:`QuotaExhausted` for an office edit when the quota is nearly used.
         """
         if kind in _OFFICE_EDITS and (usage := self.usage(lane)).share >= QUOTA_STOP_SHARE:
-            raise QuotaUsedUp(
+            raise QuotaExhausted(
                 f"{self.certificate.name} has nearly used up its quota ({usage.figures()}); nothing was changed. The "
                 f"rest is reserved for enrolling and revoking devices. Make further edits with another manager"
             )
@@ -244,22 +231,22 @@ class Device:
         """The id of this process's log in a lane, for bodies that must name it."""
         return await self.with_pen(lambda pen: pen.open(lane))
 
-    async def write_own(self, work: Callable[[RunStore], None]) -> None:
+    async def write_own(self, work: Callable[[BatchStore], None]) -> None:
         """One durable transaction in own.db without an entry: an intent stored or dropped."""
         await self.with_pen(lambda pen: pen.write(work))
 
-    def pen(self) -> AbstractContextManager[Pen]:
+    def pen(self) -> AbstractContextManager[LogWriter]:
         """For a thread that has more to do than to write: what it appended is visible after :meth:`tell_of_own`."""
-        return self._logs.pen()
+        return self._logs.writer()
 
     def tell_of_own(self) -> None:
         """Make visible, to this device's views and to peers, what was appended to its logs. In the event loop only."""
-        while self._logs.untold:
-            appended = self._logs.untold.popleft()
+        while self._logs.unpublished:
+            appended = self._logs.unpublished.popleft()
             self.own_logs.add(appended.log_id)
-            self.post(OwnAppended(appended.run))
+            self.post(events.OwnAppended(appended.run))
 
-    async def with_pen(self, work: Callable[[Pen], _Result]) -> _Result:
+    async def with_pen(self, work: Callable[[LogWriter], _Result]) -> _Result:
         """Run `work` in a thread with own.db in its hands; what it appended is visible when this returns."""
 
         def written() -> _Result:
@@ -271,27 +258,27 @@ class Device:
         finally:
             self.tell_of_own()
 
-    async def read_own(self, work: Callable[[RunStore], list[tuple[bytes, bytes]]]) -> list[tuple[bytes, bytes]]:
+    async def read_own(self, work: Callable[[BatchStore], list[tuple[bytes, bytes]]]) -> list[tuple[bytes, bytes]]:
         """Read something else than runs from own.db."""
         return await self._read_own(work)
 
-    async def read_store(self, log_id: bytes, work: Callable[[RunStore], _Result], *, hurry: bool = True) -> _Result:
+    async def read_store(self, log_id: bytes, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
         """Run `work` in a thread on the store that holds the log; never on the connection that a tap writes to.
 
         Without `hurry` it waits for others' entries to be written in the usual batches first.
         """
         if log_id in self.own_logs:
-            await self._keep_rivals()
+            await self._flush_fork_writes()
             return await self._read_own(work)
         return await self.replica.read(work, hurry=hurry)
 
-    async def _read_own(self, work: Callable[[RunStore], _Result]) -> _Result:
+    async def _read_own(self, work: Callable[[BatchStore], _Result]) -> _Result:
         return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
 
     async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
         """The raw entries of consecutive segments of one log."""
 
-        def work(store: RunStore) -> list[bytes]:
+        def work(store: BatchStore) -> list[bytes]:
             return [entry for segment in segments for entry in store.read_entries(log_id, segment)]
 
         return await self.read_store(log_id, work)
@@ -300,28 +287,28 @@ class Device:
         """Every entry held at one seq of a log: one, or several where the log forked."""
         return await self.read_store(log_id, lambda store: store.read_at(log_id, seq))
 
-    def subscribe(self) -> trio.MemoryReceiveChannel[Notice]:
+    def subscribe(self) -> trio.MemoryReceiveChannel[DeviceNotice]:
         """Who is revoked, then everything that surfaces. Notices are few (conflicts, forks): the queue has no bound."""
-        send, receive = trio.open_memory_channel[Notice](math.inf)
+        send, receive = trio.open_memory_channel[DeviceNotice](math.inf)
         self._subscribers.append(send)
         for serial in self.trust.revocations.serials():
             for statement in self.trust.revocations.holding(serial):
-                send.send_nowait(RevocationHeard(statement))
+                send.send_nowait(RevocationReceived(statement))
         return receive
 
-    def post(self, event: Event) -> None:
+    def post(self, event: events.Event) -> None:
         """Feed the node one event and carry out its effects; returns without waiting for any disk or link."""
         for effect in self.node.handle(event, trio.current_time()):
-            self._carry_out(effect)
-        if self.node.deadline() < self._sleeps_until:
-            self._woken.set()
+            self._apply_effect(effect)
+        if self.node.deadline() < self._next_tick_at:
+            self._timer_changed.set()
 
     def link_ended(self, link: int, reason: str) -> bool:
         """The carrier of links says that one is gone; True if its peer had been met."""
-        self.post(LinkDown(link))
-        if link not in self._met:
+        self.post(events.LinkDown(link))
+        if link not in self._connected_peers:
             return False
-        self.notify(PeerParted(self._met.pop(link)[0], reason))
+        self.notify(PeerDisconnected(self._connected_peers.pop(link)[0], reason))
         return True
 
     @property
@@ -331,180 +318,182 @@ class Device:
 
     # -- Effects ---------------------------------------------------------------------------------------------------
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _apply_effect(self, effect: events.Effect) -> None:
         match effect:
-            case Send() | Serve() | Close():
+            case events.Send() | events.Serve() | events.Close():
                 if self.links is not None:
-                    _put_on_link(self.links, effect)
-            case Accepted():
-                self._accepted(effect)
-            case Relabel(log_id, branch, into):
-                self._write_to(log_id, lambda store: store.relabel(log_id, branch, into), 0)
-            case Attached(log_id, branch, parent):
-                self._write_to(log_id, lambda store: store.attach(log_id, branch, parent), 0)
-            case ReadBack():
+                    _apply_link_effect(self.links, effect)
+            case events.Accepted():
+                self._on_accepted(effect)
+            case events.Relabel(log_id, branch, into):
+                self._queue_write(log_id, lambda store: store.relabel(log_id, branch, into), 0)
+            case events.Attached(log_id, branch, parent):
+                self._queue_write(log_id, lambda store: store.attach(log_id, branch, parent), 0)
+            case events.ReadBack():
                 self._spawn(self._read_back, effect)
-            case AppendProof(_, body):
+            case events.AppendProof(_, body):
                 self._spawn(self.append, Lane.CONTROL, Kind.FORK_PROOF, body)
-            case Contested(log_id, from_seq):
-                self._contested(log_id, from_seq)
-            case Revoked(statement):
-                self._revoked(statement)
-            case PeerPlan(_, log_id, entries, size):
-                self.notify(Planned(log_id, entries, size))
-            case Met() | InStep():
-                self._link_news(effect)
-            case Note(text):
-                self.notify(Noted(text))
+            case events.LogUntrusted(log_id, from_seq):
+                self._on_untrusted(log_id, from_seq)
+            case events.Revoked(statement):
+                self._on_revoked(statement)
+            case events.PeerPlan(_, log_id, entries, size):
+                self.notify(DownloadPlanned(log_id, entries, size))
+            case events.PeerReady() | events.InSync():
+                self._on_link_progress(effect)
+            case events.Note(text):
+                self.notify(OperatorNote(text))
 
-    def _link_news(self, effect: Met | InStep) -> None:
+    def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:
         """A peer was met, or holds the same: for people, and for what looks after links."""
         match effect:
-            case Met(link, peer):
-                self._met[link] = (peer, trio.current_time())
-                self.notify(PeerMet(peer))
+            case events.PeerReady(link, peer):
+                self._connected_peers[link] = (peer, trio.current_time())
+                self.notify(PeerConnected(peer))
                 if self.links is not None:
-                    self.links.met(link)
-            case InStep(link):
-                peer, since = self._met[link]
-                self.notify(PeerInStep(peer, trio.current_time() - since))
+                    self.links.on_ready(link)
+            case events.InSync(link):
+                peer, since = self._connected_peers[link]
+                self.notify(PeerInSync(peer, trio.current_time() - since))
                 if self.links is not None:
-                    self.links.in_step(link)
+                    self.links.on_in_sync(link)
 
     def _spawn(self, work: Callable[..., Awaitable[object]], *arguments: object) -> None:
         assert self._nursery is not None, "effects are carried out only while the device is open"
         self._nursery.start_soon(work, *arguments)
 
-    def notify(self, notice: Notice) -> None:
+    def notify(self, notice: DeviceNotice) -> None:
         """Tell every subscriber."""
         for subscriber in self._subscribers:
             with suppress(trio.BrokenResourceError):
                 subscriber.send_nowait(notice)
 
-    def _accepted(self, accepted: Accepted) -> None:
+    def _on_accepted(self, accepted: events.Accepted) -> None:
         run = accepted.run
         if not accepted.on_disk:
-            self._write_to(run.log_id, writing(accepted, run.packed()), sum(map(len, run.entries)))
+            self._queue_write(run.log_id, deferred_write(accepted, run.packed()), sum(map(len, run.entries)))
             if run.log_id not in self.own_logs and not accepted.signatures_verified:
                 self.verifier.expect(len(run.entries))
             with self.views.changing:
                 self.heard(run)
-        self.prover.surface(self.fold(run, accepted.genesis))
+        self.prover.enqueue(self.fold(run, accepted.genesis))
 
-    def _write_to(self, log_id: bytes, work: Callable[[Store], None], size: int) -> None:
+    def _queue_write(self, log_id: bytes, work: Callable[[Store], None], size: int) -> None:
         """Store what arrived of a log: in replica.db soon, or, of a log of this device's own, in own.db."""
         if log_id in self.own_logs:
-            self._rival_writes.append(work)
-            self._spawn(self._keep_rivals)
+            self._fork_writes.append(work)
+            self._spawn(self._flush_fork_writes)
         else:
-            self._grown.add(log_id)
+            self._changed_logs.add(log_id)
             self.replica.put(work, size)
 
-    def _replica_grown(self) -> dict[bytes, int]:
+    def _take_changed_heights(self) -> dict[bytes, int]:
         """How far those logs reach now. Asked between two events, when all that the node accepted has been put."""
-        grown, self._grown = self._grown, set()
+        grown, self._changed_logs = self._changed_logs, set()
         return heights(self.node.frontier, grown)
 
-    def _replica_durable(self, held: dict[bytes, int]) -> None:
-        self.post(Stored(tuple(held.items())))
+    def _on_replica_durable(self, held: dict[bytes, int]) -> None:
+        self.post(events.Stored(tuple(held.items())))
 
-    def fold(self, run: Run, genesis: Genesis) -> list[bytes]:
+    def fold(self, run: EntryBatch, genesis: Genesis) -> list[bytes]:
         """Fold one run into the views; returns the cards that have a conflict now and had none before."""
         with self.views.changing:
-            return self.views.fold(run, genesis, self.node.contested_from.get(run.log_id))
+            return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
 
-    def _contested(self, log_id: bytes, from_seq: int) -> None:
+    def _on_untrusted(self, log_id: bytes, from_seq: int) -> None:
         log = self.node.frontier.logs.get(log_id)
         if log is not None:
             with self.views.changing:
                 cards = self.views.contest(log_id, log.genesis, from_seq)
-            self.prover.surface(cards)
-        self.notify(ForkSurfaced(log_id, from_seq))
+            self.prover.enqueue(cards)
+        self.notify(ForkDetected(log_id, from_seq))
 
-    def _revoked(self, statement: Statement) -> None:
+    def _on_revoked(self, statement: RevocationStatement) -> None:
         with self.views.changing:
             cards = self.cards.revoke(statement)
-        self.prover.surface(cards)
+        self.prover.enqueue(cards)
         digest = hashlib.sha256(statement.body).digest()
-        self._spawn(self.write_own, partial(RunStore.put_statement, digest=digest, body=statement.body))
-        self.notify(RevocationHeard(statement))
+        self._spawn(self.write_own, partial(BatchStore.put_statement, digest=digest, body=statement.body))
+        self.notify(RevocationReceived(statement))
 
-    async def _read_back(self, effect: ReadBack) -> None:
+    async def _read_back(self, effect: events.ReadBack) -> None:
         pieces = [await self.read_entries(effect.log_id, piece) for piece in effect.pieces]
-        self.post(Compared(effect.token, pieces))
+        self.post(events.ReadBackDone(effect.token, pieces))
 
-    def conflict_proven(self, conflict: Conflict, case: Case) -> None:
+    def conflict_proven(self, conflict: Conflict, case: DoubleSpendProof) -> None:
         """The proof is in own.db: tell people."""
-        self.notify(ConflictSurfaced(conflict, case.data))
+        self.notify(DoubleSpendDetected(conflict, case.data))
 
-    async def _keep_rivals(self) -> None:
+    async def _flush_fork_writes(self) -> None:
         """Store what somebody else signed with this device's key, in own.db beside what this device signed."""
-        async with self._rivals_lock:
-            while self._rival_writes:
-                await self.write_own(self._rival_writes[0])
-                del self._rival_writes[0]
+        async with self._fork_writes_lock:
+            while self._fork_writes:
+                await self.write_own(self._fork_writes[0])
+                del self._fork_writes[0]
 
     def _log_key(self, log_id: bytes) -> bytes:
         return self.node.frontier.logs[log_id].genesis.certificate.log_key
 
     # -- Running ---------------------------------------------------------------------------------------------------
 
-    def load(self, own: RunStore, replica: RunStore) -> list[Effect]:
+    def load(self, own: BatchStore, replica: BatchStore) -> list[events.Effect]:
         """Put back what the disk holds and fold the views again; at start only."""
-        loaded = load(self, own, replica)
-        self._grown |= self.node.frontier.logs.keys() - self.own_logs
+        loaded = load_stores(self, own, replica)
+        self._changed_logs |= self.node.frontier.logs.keys() - self.own_logs
         self._logs.open.earlier.extend(loaded.own_heads)
         self.verifier.expect(loaded.unverified, arriving=False)
-        for case in loaded.cases:
-            self.prover.proofs.keep(case)
+        for case in loaded.proofs:
+            self.prover.proofs.remember(case)
         return loaded.effects
 
-    async def run(self, nursery: trio.Nursery, effects: Sequence[Effect]) -> None:
+    async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
         """Start the background tasks, and carry out what loading asked for."""
         self._nursery = nursery
         nursery.start_soon(self.replica.run)
         nursery.start_soon(self.verifier.run)
         nursery.start_soon(self.prover.run)
-        nursery.start_soon(self._tick)
+        nursery.start_soon(self._run_timer)
         for effect in effects:
-            self._carry_out(effect)
-        self.prover.surface(self.cards.look_again())
+            self._apply_effect(effect)
+        self.prover.enqueue(self.cards.look_again())
 
-    async def _tick(self) -> None:
+    async def _run_timer(self) -> None:
         """Wake the node when it asked to be woken: a phone that has nothing to do sleeps."""
         while True:
-            self._sleeps_until = self.node.deadline()
-            self._woken = trio.Event()
-            with trio.move_on_at(self._sleeps_until):
-                await self._woken.wait()
+            self._next_tick_at = self.node.deadline()
+            self._timer_changed = trio.Event()
+            with trio.move_on_at(self._next_tick_at):
+                await self._timer_changed.wait()
             if trio.current_time() >= self.node.deadline():
-                self.post(Tick())
+                self.post(events.Tick())
 
 
-def _put_on_link(links: Links, effect: Send | Serve | Close) -> None:
+def _apply_link_effect(links: Links, effect: events.Send | events.Serve | events.Close) -> None:
     match effect:
-        case Send(link, data):
+        case events.Send(link, data):
             links.send(link, data)
-        case Serve():
+        case events.Serve():
             links.serve(effect)
-        case Close(link, reason, blame_peer):
+        case events.Close(link, reason, blame_peer):
             links.close(link, reason, blame_peer=blame_peer)
 
 
 @asynccontextmanager
-async def open_device(directory: Path, *, zone: str = "", surroundings: Surroundings = REAL) -> AsyncIterator[Device]:
+async def open_device(
+    directory: Path, *, zone: str = "", surroundings: Runtime = SYSTEM_RUNTIME
+) -> AsyncIterator[Device]:
     """Open the device in `directory` for this process alone; refuses if it is in use, not enrolled, or damaged."""
     identity = load_identity(directory)
     vfs = surroundings.vfs
-    with exclusive(directory), ExitStack() as open_stores:
-        own = open_stores.enter_context(closing(open_own(directory / OWN_FILE, vfs=vfs)))
-        own_reader = RunStore(directory / OWN_FILE, Durability.POWER_CUT, vfs=vfs, read_only=True)
+    with lock_directory(directory), ExitStack() as open_stores:
+        own = open_stores.enter_context(closing(open_own_store(directory / OWN_FILE, vfs=vfs)))
+        own_reader = BatchStore(directory / OWN_FILE, Durability.POWER_CUT, vfs=vfs, read_only=True)
         open_stores.enter_context(closing(own_reader))
-        with replica_damage_explained(directory / REPLICA_FILE):
-            begin_replica(directory, identity.root)
-            writer = RunStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs)
+        with explain_replica_damage(directory / REPLICA_FILE):
+            seed_missing_replica(directory, identity.root)
+            writer = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs)
             open_stores.enter_context(closing(writer))
-            reader = RunStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs, read_only=True)
+            reader = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, vfs=vfs, read_only=True)
             open_stores.enter_context(closing(reader))
         replica = open_stores.enter_context(closing(Replica(writer, reader, surroundings.in_thread)))
         device = Device(identity, own, own_reader, replica, zone, surroundings)

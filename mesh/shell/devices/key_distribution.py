@@ -21,29 +21,29 @@ from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError, PeerError
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX
 from mesh.shell.devices.device import Device
-from mesh.shell.devices.sealed_keys import CARD_KEY_GENERATION, load_link_seed
-from mesh.views.device_views import Views
+from mesh.shell.devices.sealed_keys import WRISTBAND_KEY_GENERATION, load_link_seed
+from mesh.views.device_views import DeviceViews
 from mesh.views.membership.bundle_keys import BundleKeysView
 
 
-class Manager(Protocol):
+class ManagerDevice(Protocol):
     """A manager's device, real or simulated."""
 
     @property
     def certificate(self) -> DeviceCertificate: ...
 
     @property
-    def views(self) -> Views: ...
+    def views(self) -> DeviceViews: ...
 
     async def append(self, lane: Lane, kind: Kind, body: bytes, /) -> object: ...
 
 
-class GenerationsUsedUp(LocalError):
+class KeyGenerationsExhausted(LocalError):
     """The venue's bundle key was rotated as often as its number allows; nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Rotated:
+class KeyRotation:
     """A new generation of the bundle key: who can open it, and enrolled devices for which nothing could be sealed."""
 
     name: KeyName
@@ -51,35 +51,37 @@ class Rotated:
     left_out: tuple[str, ...]
 
 
-async def rotate(device: Manager, random_bytes: Callable[[int], bytes] = os.urandom) -> Rotated:
+async def rotate(device: ManagerDevice, random_bytes: Callable[[int], bytes] = os.urandom) -> KeyRotation:
     """Draw a new key, and publish a box of it for each live device as this manager."""
     generation = device.views.bundle_keys.generation() + 1
     if generation > BUNDLE_GENERATION_MAX:
-        raise GenerationsUsedUp(
+        raise KeyGenerationsExhausted(
             "the bundle key cannot be rotated again: a manager used up its numbers. Revoke that manager with a cut "
             "before it did so ('tapmesh venue revoke'), then rotate"
         )
     key = random_bytes(KEY_BYTES)
     name = KeyName(generation, key_id(key))
     devices = device.views.bundle_keys.entitled(device.views.devices.all())
-    left_out = await _publish(device, Kind.BUNDLE_KEY, name, key, devices, random_bytes)
+    left_out = await _publish_key(device, Kind.BUNDLE_KEY, name, key, devices, random_bytes)
     holders = sorted(certificate.name for certificate in devices if certificate.name not in left_out)
-    return Rotated(name, tuple(holders), left_out)
+    return KeyRotation(name, tuple(holders), left_out)
 
 
-async def publish_card_key(device: Device, key: bytes) -> None:
+async def publish_wristband_key(device: Device, key: bytes) -> None:
     """Seal the key for small chips, whose name is in the venue document, for this manager to hand on."""
-    await _publish(
-        device, Kind.CARD_KEY, KeyName(CARD_KEY_GENERATION, key_id(key)), key, [device.certificate], os.urandom
+    await _publish_key(
+        device, Kind.CARD_KEY, KeyName(WRISTBAND_KEY_GENERATION, key_id(key)), key, [device.certificate], os.urandom
     )
 
 
-async def complete(device: Device) -> None:
+async def distribute_missing_keys(device: Device) -> None:
     """Run :func:`distribute_keys` with the device's link key file."""
     await distribute_keys(device, load_link_seed(device.identity))
 
 
-async def distribute_keys(device: Manager, link_seed: bytes, random_bytes: Callable[[int], bytes] = os.urandom) -> None:
+async def distribute_keys(
+    device: ManagerDevice, link_seed: bytes, random_bytes: Callable[[int], bytes] = os.urandom
+) -> None:
     """Give every live device the keys that it lacks, and rotate if this manager has no safe bundle key. Idempotent.
 
     Old bundle keys are included: phones and files may still carry parcels that were sealed under them.
@@ -90,7 +92,7 @@ async def distribute_keys(device: Manager, link_seed: bytes, random_bytes: Calla
         keys = open_boxes(view.boxes_for(device.certificate.serial), link_seed)
         for name in names:
             if name in keys:
-                await _publish(
+                await _publish_key(
                     device, kind, name, keys[name], view.without_box(name, views.devices.all()), random_bytes
                 )
         return keys.keys()
@@ -102,11 +104,11 @@ async def distribute_keys(device: Manager, link_seed: bytes, random_bytes: Calla
         await rotate(device, random_bytes)
     document = views.venue.document()
     if document is not None and document.card_key_id is not None:
-        await share(Kind.CARD_KEY, views.card_keys, [KeyName(CARD_KEY_GENERATION, document.card_key_id)])
+        await share(Kind.CARD_KEY, views.card_keys, [KeyName(WRISTBAND_KEY_GENERATION, document.card_key_id)])
 
 
-async def _publish(
-    device: Manager,
+async def _publish_key(
+    device: ManagerDevice,
     kind: Kind,
     name: KeyName,
     key: bytes,

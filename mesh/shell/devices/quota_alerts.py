@@ -10,7 +10,7 @@ from mesh.core.quota import Quotas
 from mesh.limits import QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
 from mesh.shell.system.alerts import Alert
 
-RENEW: Final = (
+RENEW_QUOTA_ADVICE: Final = (
     "Stop restarting it. For a fresh quota, let it sync, run 'tapmesh venue retire', and enrol it in a new directory"
 )
 
@@ -27,7 +27,7 @@ def quota_alerts(quotas: Quotas, revoked: Container[int], own_serial: int | None
             text = f"{usage.device.name} has used {int(100 * usage.share)}% of its quota ({usage.figures()})"
             if usage.lane is Lane.MONEY:
                 text += f". It takes no new orders from {QUOTA_STOP_SHARE:.0%}; completed sales are safe"
-            alerts.append(Alert("quota", text, RENEW, blocking))
+            alerts.append(Alert("quota", text, RENEW_QUOTA_ADVICE, blocking))
         elif usage.is_limited:
             alerts.append(Alert("quota", usage.problem(), usage.advice(), blocking))
     return alerts

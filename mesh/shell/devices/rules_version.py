@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from mesh.core.kinds import Kind, Lane
-from mesh.entries.rules import NEWEST, encode_rules
+from mesh.entries.rules import RULES_LATEST, encode_rules
 from mesh.shell.devices.device import Device
 
 
-async def say_rules(device: Device, newest: int = NEWEST) -> None:
+async def announce_rules_version(device: Device, newest: int = RULES_LATEST) -> None:
     """Append a RULES entry, unless an earlier one says as much."""
     if device.views.rules.known(device.certificate.serial) < newest:
-        await device.precedence.give_way()
+        await device.precedence.yield_to_tap()
         await device.append(Lane.CONTROL, Kind.RULES, encode_rules(newest))

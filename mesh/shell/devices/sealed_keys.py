@@ -10,15 +10,15 @@ from typing import Final
 from mesh.core.bundle_key import KeyName, open_boxes
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.shell.identity.keys import LINK_KEY_FILE, Identity, load_private_key
-from mesh.views.config.document import VenueDocument
-from mesh.views.device_views import Views
+from mesh.views.config.document import VenueConfig
+from mesh.views.device_views import DeviceViews
 from mesh.views.membership.bundle_keys import BundleKeysView
 
-CARD_KEY_GENERATION: Final = 1
+WRISTBAND_KEY_GENERATION: Final = 1
 """The key for small chips is never changed during an event: every wristband would be worthless."""
 
 
-def open_keys(identity: Identity, view: BundleKeysView) -> dict[KeyName, bytes]:
+def decrypt_keys(identity: Identity, view: BundleKeysView) -> dict[KeyName, bytes]:
     """Every generation of a key that this device has a good box of."""
     boxes = view.boxes_for(identity.certificate.serial)
     return open_boxes(boxes, load_link_seed(identity)) if boxes else {}
@@ -29,9 +29,9 @@ def load_link_seed(identity: Identity) -> bytes:
     return load_private_key(identity.directory / LINK_KEY_FILE).private_bytes_raw()
 
 
-def card_mac_key(identity: Identity, views: Views, document: VenueDocument) -> bytes | None:
+def load_wristband_mac_key(identity: Identity, views: DeviceViews, document: VenueConfig) -> bytes | None:
     """The key for records on small chips: in an older document itself, else in this device's box; None without one."""
     if document.card_key_id is None:
         return document.card_mac_key
-    key = open_keys(identity, views.card_keys).get(KeyName(CARD_KEY_GENERATION, document.card_key_id))
+    key = decrypt_keys(identity, views.card_keys).get(KeyName(WRISTBAND_KEY_GENERATION, document.card_key_id))
     return None if key is None else key[:CARD_MAC_KEY_BYTES]

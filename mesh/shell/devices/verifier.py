@@ -13,21 +13,21 @@ from typing import Final
 
 import trio
 
-from mesh.core.chain import check_run, first_bad_signature
+from mesh.core.chain import first_bad_signature, validate_batch
 from mesh.shell.storage.replica import Replica
-from mesh.shell.system.runtime import REAL, Surroundings
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 
 _BULK_ENTRIES: Final = 64
 _QUIET_S: Final = 0.2
 _WAIT_S_MAX: Final = 30.0
-_BATCH_RUNS: Final = 16
+_BATCHES_PER_READ: Final = 16
 _SLICE_ENTRIES: Final = 64
 """Checked in one go, in some milliseconds: a tap waits for no more than that."""
 
 
-def bad_signature(log_id: bytes, entries: Sequence[bytes], log_key: bytes) -> int | None:
+def find_bad_signature(log_id: bytes, entries: Sequence[bytes], log_key: bytes) -> int | None:
     """The seq of the first entry of a stored run whose own signature does not verify."""
-    return first_bad_signature(check_run(log_id, entries), log_key)
+    return first_bad_signature(validate_batch(log_id, entries), log_key)
 
 
 class Verifier:
@@ -38,15 +38,15 @@ class Verifier:
         replica: Replica,
         log_key: Callable[[bytes], bytes],
         failed: Callable[[bytes, int], None],
-        surroundings: Surroundings = REAL,
+        surroundings: Runtime = SYSTEM_RUNTIME,
     ) -> None:
-        self.give_way: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        self.yield_to_tap: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """Asked before each slice of a run."""
         self.pending = 0
         self.verified = 0
         self._replica = replica
         self._log_key = log_key
-        self._failed = failed
+        self._on_bad_signature = failed
         self._in_thread = surroundings.in_thread
         self._limiter = trio.CapacityLimiter(surroundings.cores)
         self._wake = trio.Event()
@@ -61,7 +61,7 @@ class Verifier:
             self._bulk_at = trio.current_time()
         self._wake.set()
 
-    async def idle(self) -> None:
+    async def wait_idle(self) -> None:
         """Wait until every signature that was expected so far has been verified."""
         while self.pending:
             await self._progress.wait()
@@ -70,33 +70,33 @@ class Verifier:
         """Verify for ever; a bad signature leaves its run unverified, so the next start finds it again."""
         while True:
             await self._wake.wait()
-            await self._until_quiet()
+            await self._wait_for_lull()
             self._wake = trio.Event()
-            while await self._batch():
-                await self._until_quiet()
+            while await self._verify_next():
+                await self._wait_for_lull()
 
-    async def _until_quiet(self) -> None:
+    async def _wait_for_lull(self) -> None:
         latest = trio.current_time() + _WAIT_S_MAX
         while trio.current_time() < min(self._bulk_at + _QUIET_S, latest):  # noqa: ASYNC110 - time itself is awaited
             await trio.sleep_until(self._bulk_at + _QUIET_S)
 
-    async def _batch(self) -> bool:
-        runs = await self._replica.read(lambda store: store.unverified(self._cursor, _BATCH_RUNS))
+    async def _verify_next(self) -> bool:
+        runs = await self._replica.read(lambda store: store.unverified(self._cursor, _BATCHES_PER_READ))
         good: list[int] = []
 
         async def verify(number: int, log_id: bytes, entries: list[bytes]) -> None:
             key = self._log_key(log_id)
             bad = None
             for at in range(0, len(entries), _SLICE_ENTRIES):
-                await self.give_way()
-                check = partial(bad_signature, log_id, entries[at : at + _SLICE_ENTRIES], key)
+                await self.yield_to_tap()
+                check = partial(find_bad_signature, log_id, entries[at : at + _SLICE_ENTRIES], key)
                 bad = await self._in_thread(check, limiter=self._limiter)
                 if bad is not None:
                     break
             if bad is None:
                 good.append(number)
             else:
-                self._failed(log_id, bad)
+                self._on_bad_signature(log_id, bad)
             self.pending -= len(entries)
             self.verified += len(entries)
 

@@ -5,7 +5,7 @@ program that runs on the device. Three outcomes: good; a remark, with which the 
 which it must not go to its bar. READY means that none is bad.
 
 Other packages add checks of their own by the entry point group `tapmesh.checks`: a callable that takes the
-:class:`Patient` and returns a list of checks.
+:class:`ExaminedDevice` and returns a list of checks.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import parse_statement
+from mesh.core.revocation import parse_revocation
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.replication.frontier import Segment
 from mesh.shell.identity.keys import Identity, load_identity
-from mesh.shell.service.settings import Settings, read_settings
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore, StoredLog
+from mesh.shell.service.settings import DeviceSettings, read_settings
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
 from mesh.shell.system.output import Json
-from mesh.views.config.document import VenueDocumentView
+from mesh.views.config.document import VenueConfigView
 from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.trust import TrustView
 
 
-class Outcome(Enum):
+class Severity(Enum):
     """What a check came to."""
 
     GOOD = "ok"
@@ -44,11 +44,11 @@ class Outcome(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class Diagnosis:
     """One thing that was looked at. `facts` are for programs; `todo` is the next step, where one is needed."""
 
     name: str
-    outcome: Outcome
+    severity: Severity
     found: str
     todo: str | None = None
     facts: Mapping[str, Json] = field(default_factory=dict)
@@ -57,7 +57,7 @@ class Check:
 
 
 @dataclass(frozen=True, slots=True)
-class Newest:
+class NewestEntry:
     """The newest entry of another device that is held here."""
 
     device: str
@@ -65,20 +65,20 @@ class Newest:
 
 
 @dataclass(slots=True)
-class Held:
+class StoreSummary:
     """What the device's stores hold, as far as checks need it."""
 
     trust: TrustView
-    document: VenueDocumentView
+    document: VenueConfigView
     devices: DevicesView
     entries: int = 0
-    logs_of: set[str] = field(default_factory=set)
+    authors: set[str] = field(default_factory=set)
     """Names of the other devices whose logs are here."""
-    newest: Newest | None = None
+    newest: NewestEntry | None = None
 
 
 @dataclass
-class Patient:
+class ExaminedDevice:
     """The device that is looked at. What several checks need is found out once."""
 
     directory: Path
@@ -95,7 +95,7 @@ class Patient:
             return error
 
     @cached_property
-    def settings(self) -> Settings | LocalError:
+    def settings(self) -> DeviceSettings | LocalError:
         """The device's settings, or what is wrong with them."""
         try:
             return read_settings(self.directory)
@@ -103,34 +103,34 @@ class Patient:
             return error
 
     @cached_property
-    def held(self) -> Held | TapmeshError:
+    def stored(self) -> StoreSummary | TapmeshError:
         """What the stores hold, or why that cannot be told."""
         if isinstance(self.identity, TapmeshError):
             return self.identity
         try:
-            return _held(self.directory, self.identity)
+            return _summarise_stores(self.directory, self.identity)
         except TapmeshError as error:
             return error
 
     @cached_property
     def running(self) -> str | None:
         """The process that has this device open; None if none has."""
-        return _running(self.directory)
+        return _read_lock_owner(self.directory)
 
     def has_role(self, *roles: Role) -> bool:
         """Whether the device is enrolled as one of these."""
         return isinstance(self.identity, Identity) and bool(self.identity.certificate.roles & set(roles))
 
 
-CheckUp: TypeAlias = Callable[[Patient], list[Check]]
+DoctorCheck: TypeAlias = Callable[[ExaminedDevice], list[Diagnosis]]
 
 
-def from_error(name: str, error: TapmeshError) -> Check:
+def from_error(name: str, error: TapmeshError) -> Diagnosis:
     """An error of ours says what happened and what to do already."""
-    return Check(name, Outcome.BAD, str(error), storage=isinstance(error, StorageError))
+    return Diagnosis(name, Severity.BAD, str(error), storage=isinstance(error, StorageError))
 
 
-def _running(directory: Path) -> str | None:
+def _read_lock_owner(directory: Path) -> str | None:
     try:
         descriptor = os.open(directory / "lock", os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
@@ -145,38 +145,38 @@ def _running(directory: Path) -> str | None:
     return None
 
 
-def _held(directory: Path, identity: Identity) -> Held:
+def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
     trust = TrustView()
-    held = Held(trust, VenueDocumentView(trust), DevicesView(identity.root))
+    held = StoreSummary(trust, VenueConfigView(trust), DevicesView(identity.root))
     for name in (OWN_FILE, REPLICA_FILE):
         if (directory / name).exists():
-            with closing(RunStore(directory / name, Durability.PROCESS, read_only=True)) as store:
+            with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
                 held.entries += store.size()[0]
                 for _, body in store.statements():
-                    _hear(body, identity, held)
+                    _apply_revocation(body, identity, held)
                 for log in store.logs():
                     _fold_log(store, log, identity, held)
     return held
 
 
-def _fold_log(store: RunStore, log: StoredLog, identity: Identity, held: Held) -> None:
+def _fold_log(store: BatchStore, log: StoredLog, identity: Identity, held: StoreSummary) -> None:
     try:
         genesis = parse_genesis(log.genesis, identity.root)
     except PeerError:
         return  # 'tapmesh log verify' names it; here it only counts for nothing
     author = genesis.certificate
     if author.serial != identity.certificate.serial:
-        held.logs_of.add(author.name)
+        held.authors.add(author.name)
         for time_ms in _head_times(store, log):
             if held.newest is None or time_ms > held.newest.time_ms:
-                held.newest = Newest(author.name, time_ms)
+                held.newest = NewestEntry(author.name, time_ms)
     if genesis.lane is not Lane.CONTROL:
         return
     held.devices.add(author)
     held.trust.open_log(log.log_id, author.serial)
     for entries in store.runs(log.log_id):
         try:
-            run = check_run(log.log_id, entries)
+            run = validate_batch(log.log_id, entries)
         except PeerError:
             return
         held.trust.fold(run)
@@ -188,16 +188,16 @@ def _fold_log(store: RunStore, log: StoredLog, identity: Identity, held: Held) -
             elif fields[5] == Kind.DEVICE and Role.MANAGER in author.roles:
                 held.devices.fold(body)
             elif fields[5] == Kind.REVOCATION:
-                _hear(body, identity, held)
+                _apply_revocation(body, identity, held)
 
 
-def _hear(body: bytes, identity: Identity, held: Held) -> None:
+def _apply_revocation(body: bytes, identity: Identity, held: StoreSummary) -> None:
     """Take in a revocation; what is none counts for nothing here either."""
     with suppress(PeerError):
-        held.trust.revoke(parse_statement(body, identity.root))
+        held.trust.revoke(parse_revocation(body, identity.root))
 
 
-def _head_times(store: RunStore, log: StoredLog) -> Iterator[int]:
+def _head_times(store: BatchStore, log: StoredLog) -> Iterator[int]:
     for branch in log.branches:
         seq = branch.head.seq
         for entry in store.read_entries(log.log_id, Segment(branch.number, seq, seq)):
@@ -211,6 +211,6 @@ READY: Final = "READY"
 NOT_READY: Final = "NOT READY"
 
 
-def is_ready(checks: list[Check]) -> bool:
+def is_ready(checks: list[Diagnosis]) -> bool:
     """Whether the device may go to its bar."""
-    return all(check.outcome is not Outcome.BAD for check in checks)
+    return all(check.severity is not Severity.BAD for check in checks)

@@ -21,15 +21,15 @@ import apsw
 from mesh.core.kinds import Role
 from mesh.core.text import printable
 from mesh.errors import LocalError, StorageError, TapmeshError
-from mesh.shell.doctor.checks import Check, Held, Outcome, Patient, from_error
+from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, StoreSummary, from_error
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
 from mesh.shell.service.notice_text import roles, roles_text
-from mesh.shell.service.program import clock_remark
+from mesh.shell.service.program import clock_warning
 from mesh.shell.service.settings import SETTINGS_FILE
-from mesh.shell.service.status_socket import NoAnswer, NotRunning, asking
-from mesh.shell.storage.damage import MARK_SUFFIX, own_damage_explained, replica_damage_explained
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore
+from mesh.shell.service.status_socket import NoStatusResponse, NotRunning, connect_status
+from mesh.shell.storage.damage import MARKER_SUFFIX, explain_own_damage, explain_replica_damage
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.output import Json
 from mesh.version import VERSION
 
@@ -48,7 +48,7 @@ _OFFLINE_ROLES: Final = (Role.READER, Role.TILL)
 _DISTRIBUTION: Final = re.compile(r"[A-Za-z0-9._-]+")
 
 
-def identity(patient: Patient) -> list[Check]:
+def check_identity(patient: ExaminedDevice) -> list[Diagnosis]:
     """Keys, their permissions, certificate and root: whether they are there and belong together."""
     found = patient.identity
     directory = patient.directory
@@ -60,79 +60,81 @@ def identity(patient: Patient) -> list[Check]:
             f"{certificate.name} ({roles_text(certificate)}), fingerprint {certificate.fingerprint}, "
             f"venue {found.root.fingerprint}"
         )
-        checks = [Check("identity", Outcome.GOOD, text, facts={**facts, "venue": found.root.venue_id.hex()})]
-        if isinstance(patient.held, Held) and certificate.serial in patient.held.trust.revocations:
+        checks = [Diagnosis("identity", Severity.GOOD, text, facts={**facts, "venue": found.root.venue_id.hex()})]
+        if isinstance(patient.stored, StoreSummary) and certificate.serial in patient.stored.trust.revocations:
             said = (
                 f"{certificate.name} was revoked by the venue's authority: nobody links to it, nothing it sells counts"
             )
             todo = "hand it to the venue's office; a device that takes its place needs new keys and another name"
-            checks.append(Check("trust", Outcome.BAD, said, todo))
+            checks.append(Diagnosis("trust", Severity.BAD, said, todo))
         if mode & 0o022:
             todo = f"chmod 700 {directory}"
             said = f"others on this machine may write to {directory} (mode {mode:04o})"
-            checks.append(Check("permissions", Outcome.BAD, said, todo))
+            checks.append(Diagnosis("permissions", Severity.BAD, said, todo))
         return checks
     if (directory / REQUEST_FILE).exists() and not (directory / CERTIFICATE_FILE).exists():
         text = "this device has keys and no certificate yet"
         todo = f"'tapmesh join CODE --dir {directory}', or have the authority sign {directory / REQUEST_FILE}"
-        return [Check("identity", Outcome.BAD, text, todo)]
+        return [Diagnosis("identity", Severity.BAD, text, todo)]
     if not directory.exists():
-        return [Check("identity", Outcome.BAD, f"{directory} is not there", f"tapmesh join CODE --dir {directory}")]
+        return [
+            Diagnosis("identity", Severity.BAD, f"{directory} is not there", f"tapmesh join CODE --dir {directory}")
+        ]
     return [from_error("identity", found)]
 
 
-def settings(patient: Patient) -> list[Check]:
+def check_settings(patient: ExaminedDevice) -> list[Diagnosis]:
     """Whether programs can start with what is set."""
     found = patient.settings
     if isinstance(found, LocalError):
         return [from_error("settings", found)]
     zone = found.text("zone")
-    held = patient.held
-    document = held.document.document() if isinstance(held, Held) else None
+    held = patient.stored
+    document = held.document.document() if isinstance(held, StoreSummary) else None
     zones = () if document is None else document.zones
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
     if not patient.has_role(*Role) or patient.has_role(Role.SETTLEMENT):
-        return [Check("settings", Outcome.GOOD, f"{len(found.values)} settings", facts=facts)]
+        return [Diagnosis("settings", Severity.GOOD, f"{len(found.values)} settings", facts=facts)]
     choice = f'write zone = "NAME" into {patient.directory / SETTINGS_FILE}; the venue has {", ".join(zones)}'
     if zone is None and len(zones) > 1:
-        return [Check("settings", Outcome.BAD, "nobody said in which zone this device is", choice, facts)]
+        return [Diagnosis("settings", Severity.BAD, "nobody said in which zone this device is", choice, facts)]
     if zone is not None and zones and zone not in zones:
-        return [Check("settings", Outcome.BAD, f"zone {zone!r} is not in the venue document", choice, facts)]
+        return [Diagnosis("settings", Severity.BAD, f"zone {zone!r} is not in the venue document", choice, facts)]
     shown = zone or (zones[0] if zones else "any")
-    return [Check("settings", Outcome.GOOD, f"zone {shown}", facts=facts)]
+    return [Diagnosis("settings", Severity.GOOD, f"zone {shown}", facts=facts)]
 
 
-def stores(patient: Patient) -> list[Check]:
+def check_stores(patient: ExaminedDevice) -> list[Diagnosis]:
     """SQLite's own check of both files."""
     checks = []
-    for name, explained in ((OWN_FILE, own_damage_explained), (REPLICA_FILE, replica_damage_explained)):
+    for name, explained in ((OWN_FILE, explain_own_damage), (REPLICA_FILE, explain_replica_damage)):
         path = patient.directory / name
-        if path.with_name(name + MARK_SUFFIX).exists() and not path.exists():
+        if path.with_name(name + MARKER_SUFFIX).exists() and not path.exists():
             text = f"{name} is gone, and it held what this device sold"
             todo = "put it back, with the file that ends in -wal; until then this device must not sell"
-            checks.append(Check(name, Outcome.BAD, text, todo, storage=True))
+            checks.append(Diagnosis(name, Severity.BAD, text, todo, storage=True))
         if not path.exists():
             continue
         try:
-            with explained(path), closing(RunStore(path, Durability.PROCESS, read_only=True)) as store:
+            with explained(path), closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
                 store.check()
                 entries, size = store.size()
         except StorageError as error:
             checks.append(from_error(name, error))
         else:
             text = f"{entries} entries, {size / 1e6:.1f} MB, whole"
-            checks.append(Check(name, Outcome.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
+            checks.append(Diagnosis(name, Severity.GOOD, text, facts={"file": name, "entries": entries, "bytes": size}))
     return checks
 
 
-def venue(patient: Patient) -> list[Check]:
+def check_venue(patient: ExaminedDevice) -> list[Diagnosis]:
     """What must be here before doors: the venue document and the certificates of the others."""
-    held = patient.held
+    held = patient.stored
     if isinstance(held, TapmeshError) or isinstance(patient.identity, TapmeshError):
         return []
     document = held.document.document()
     known = held.devices.all()
-    facts: dict[str, Json] = {"devices_known": len(known), "logs_of": sorted(held.logs_of), "entries": held.entries}
+    facts: dict[str, Json] = {"devices_known": len(known), "logs_of": sorted(held.authors), "entries": held.entries}
     if document is None:
         sells = patient.has_role(*_OFFLINE_ROLES)
         text = f"no venue document: {held.document.problem()}" + (
@@ -141,70 +143,72 @@ def venue(patient: Patient) -> list[Check]:
         todo = (
             "let it sync with another device, or 'tapmesh device load STARTER' with a file of 'tapmesh venue starter'"
         )
-        return [Check("venue", Outcome.BAD if sells else Outcome.REMARK, text, todo, facts)]
+        return [Diagnosis("venue", Severity.BAD if sells else Severity.REMARK, text, todo, facts)]
     cap = document.currency.format(document.per_tap_cap_minor)
     text = f"{document.name}: at most {cap} a tap, zones {', '.join(document.zones)}; {len(known)} devices known"
     if patient.identity.certificate.serial not in {certificate.serial for certificate in known}:
         todo = "'tapmesh device load STARTER' with a new file of 'tapmesh venue starter', or let it sync"
         said = f"{text}. What it holds is older than its own enrolment"
-        return [Check("venue", Outcome.REMARK, said, todo, facts)]
-    return [Check("venue", Outcome.GOOD, text, facts=facts)]
+        return [Diagnosis("venue", Severity.REMARK, said, todo, facts)]
+    return [Diagnosis("venue", Severity.GOOD, text, facts=facts)]
 
 
-def peers_seen(patient: Patient) -> list[Check]:
+def check_peers_seen(patient: ExaminedDevice) -> list[Diagnosis]:
     """Whose logs have arrived here so far."""
-    held = patient.held
+    held = patient.stored
     if isinstance(held, TapmeshError):
         return []
-    names = sorted(held.logs_of)
+    names = sorted(held.authors)
     text = f"logs of {len(names)} other devices are held here{': ' if names else ''}{', '.join(names[:8])}"
-    return [Check("peers seen", Outcome.GOOD, text, facts={"names": names})]
+    return [Diagnosis("peers seen", Severity.GOOD, text, facts={"names": names})]
 
 
-def clock(patient: Patient) -> list[Check]:
+def check_clock(patient: ExaminedDevice) -> list[Diagnosis]:
     """A wrong clock costs no money and refuses nothing: this only informs."""
     shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(patient.now_s))
     facts = {"unix_s": patient.now_s}
     todo = "set it (timedatectl set-time), or let it be: money is not affected"
-    remark = clock_remark(patient.now_s)
+    remark = clock_warning(patient.now_s)
     if remark is not None:
-        return [Check("clock", Outcome.REMARK, remark, todo, facts)]
-    held = patient.held
-    newest = held.newest if isinstance(held, Held) else None
+        return [Diagnosis("clock", Severity.REMARK, remark, todo, facts)]
+    held = patient.stored
+    newest = held.newest if isinstance(held, StoreSummary) else None
     behind_s = 0.0 if newest is None else newest.time_ms / 1000 - patient.now_s
     if newest is not None and behind_s > BEHIND_S_MAX:
-        text = f"{shown}; {newest.device!r} wrote an entry with a time that is {_span(behind_s)} later"
+        text = f"{shown}; {newest.device!r} wrote an entry with a time that is {_format_duration(behind_s)} later"
         said = "one of the two clocks is wrong: " + todo
-        return [Check("clock", Outcome.REMARK, text, said, {**facts, "behind_s": round(behind_s)})]
-    return [Check("clock", Outcome.GOOD, shown, facts=facts)]
+        return [Diagnosis("clock", Severity.REMARK, text, said, {**facts, "behind_s": round(behind_s)})]
+    return [Diagnosis("clock", Severity.GOOD, shown, facts=facts)]
 
 
-def disk(patient: Patient) -> list[Check]:
+def check_disk(patient: ExaminedDevice) -> list[Diagnosis]:
     """Free space, and how long a commit takes here: measured, not guessed."""
     if not patient.directory.is_dir():
         return []
     free = shutil.disk_usage(patient.directory).free
-    checks = [_space(free)]
+    checks = [_check_space(free)]
     try:
         times_ms = measure_fsync(patient.directory)
     except OSError as error:
         said = f"{patient.directory} cannot be written to: {error.strerror}"
-        return [*checks, Check("disk", Outcome.BAD, said, "check the disk and its permissions", storage=True)]
+        return [*checks, Diagnosis("disk", Severity.BAD, said, "check the disk and its permissions", storage=True)]
     median, worst = statistics.median(times_ms), max(times_ms)
     facts = {"fsync_ms_median": round(median, 2), "fsync_ms_max": round(worst, 2), "tries": len(times_ms)}
     text = f"an fsync of {_FSYNC_BYTES} bytes takes {median:.1f} ms (median of {len(times_ms)}; worst {worst:.1f} ms)"
-    outcome = Outcome.GOOD if median <= FSYNC_MS_GOOD else Outcome.REMARK if median <= FSYNC_MS_MAX else Outcome.BAD
+    outcome = Severity.GOOD if median <= FSYNC_MS_GOOD else Severity.REMARK if median <= FSYNC_MS_MAX else Severity.BAD
     todo = (
-        None if outcome is Outcome.GOOD else "two are in every tap: use another card or disk, or stop what writes to it"
+        None
+        if outcome is Severity.GOOD
+        else "two are in every tap: use another card or disk, or stop what writes to it"
     )
-    return [*checks, Check("disk", outcome, text, todo, facts, storage=outcome is Outcome.BAD)]
+    return [*checks, Diagnosis("disk", outcome, text, todo, facts, storage=outcome is Severity.BAD)]
 
 
-def _space(free: int) -> Check:
+def _check_space(free: int) -> Diagnosis:
     text = f"{free / 1e9:.1f} GB free"
-    outcome = Outcome.GOOD if free >= FREE_BYTES_GOOD else Outcome.REMARK if free >= FREE_BYTES_MIN else Outcome.BAD
-    todo = None if outcome is Outcome.GOOD else "make room: a venue's whole night needs about 250 MB"
-    return Check("space", outcome, text, todo, {"free_bytes": free}, storage=outcome is Outcome.BAD)
+    outcome = Severity.GOOD if free >= FREE_BYTES_GOOD else Severity.REMARK if free >= FREE_BYTES_MIN else Severity.BAD
+    todo = None if outcome is Severity.GOOD else "make room: a venue's whole night needs about 250 MB"
+    return Diagnosis("space", outcome, text, todo, {"free_bytes": free}, storage=outcome is Severity.BAD)
 
 
 def measure_fsync(directory: Path) -> list[float]:
@@ -224,7 +228,7 @@ def measure_fsync(directory: Path) -> list[float]:
         path.unlink()
 
 
-def versions(patient: Patient) -> list[Check]:
+def check_versions(patient: ExaminedDevice) -> list[Diagnosis]:
     """This program and everything it stands on: whether all of it is there."""
     found: dict[str, str] = {
         "python": platform.python_version(),
@@ -249,33 +253,35 @@ def versions(patient: Patient) -> list[Check]:
     facts: dict[str, Json] = {"versions": found, "missing": missing}
     if missing:
         said = f"{text}; missing: {', '.join(missing)}"
-        return [Check("versions", Outcome.BAD, said, "install the program again, with its dependencies", facts)]
-    return [Check("versions", Outcome.GOOD, text, facts=facts)]
+        return [Diagnosis("versions", Severity.BAD, said, "install the program again, with its dependencies", facts)]
+    return [Diagnosis("versions", Severity.GOOD, text, facts=facts)]
 
 
-def running(patient: Patient) -> list[Check]:
+def check_running(patient: ExaminedDevice) -> list[Diagnosis]:
     """Whether a program has the device open now, and the warnings that it reports."""
     process = patient.running
     text = "no program has this device open" if process is None else f"process {process} runs with this device"
-    check = Check("running", Outcome.GOOD, text, facts={"process": process})
+    check = Diagnosis("running", Severity.GOOD, text, facts={"process": process})
     return [check] if process is None else [check, *_program_warnings(patient.directory)]
 
 
-def _program_warnings(directory: Path) -> list[Check]:
+def _program_warnings(directory: Path) -> list[Diagnosis]:
     try:
-        with asking(directory, _STATUS_TIMEOUT_S) as program:
-            warnings = program.ask().get("warnings", ())
+        with connect_status(directory, _STATUS_TIMEOUT_S) as program:
+            warnings = program.request().get("warnings", ())
     except NotRunning:  # The program is still starting, or is a command without a status socket.
         return []
-    except NoAnswer as error:
-        return [Check("warnings", Outcome.REMARK, str(error))]
+    except NoStatusResponse as error:
+        return [Diagnosis("warnings", Severity.REMARK, str(error))]
     return [
-        Check(one["code"], Outcome.BAD if one["blocking"] else Outcome.REMARK, printable(one["text"]), one["todo"])
+        Diagnosis(
+            one["code"], Severity.BAD if one["blocking"] else Severity.REMARK, printable(one["text"]), one["todo"]
+        )
         for one in warnings
     ]
 
 
-def _span(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     hours, rest = divmod(round(seconds), 3600)
     days, hours = divmod(hours, 24)
     return f"{days} days {hours} h" if days else f"{hours} h {rest // 60} min" if hours else f"{rest // 60} min"

@@ -135,8 +135,8 @@ def load_log_signer(directory: Path) -> LogSigner:
 def name_token_key(uri: TokenUri, label: str) -> TokenUri:
     """Check the token for a new log key and give that key its name; writes nothing, here or there."""
     with _token_library():
-        from mesh.shell.identity.pkcs11 import address_new_key  # noqa: PLC0415  only where a token is
-    return address_new_key(uri, label)
+        from mesh.shell.identity.pkcs11 import make_key_uri  # noqa: PLC0415  only where a token is
+    return make_key_uri(uri, label)
 
 
 def create_token_key(directory: Path, uri: TokenUri) -> LogSigner:

@@ -45,7 +45,7 @@ ED25519_PARAMETERS: Final = (bytes.fromhex("06032b6570"), b"\x13\x0cedwards25519
 _POINT_HEADER: Final = bytes.fromhex("0420")
 """DER of an OCTET STRING of 32 bytes."""
 _SELF_TEST: Final = b"tapmesh/token-self-test/1"
-_GONE: Final = (
+_TOKEN_MISSING: Final = (
     said.DeviceRemoved,
     said.KeyHandleInvalid,
     said.NoSuchToken,
@@ -56,12 +56,12 @@ _GONE: Final = (
     said.UserNotLoggedIn,
 )
 _WRONG_PIN: Final = (said.PinIncorrect, said.PinInvalid, said.PinLenRange)
-_AFTERWARDS: Final = (
+_NOTHING_SIGNED: Final = (
     "Nothing was signed. A tap that was under way is finished from its stored intent when the program runs again"
 )
 
 _Result = TypeVar("_Result")
-_one_thread = ThreadPoolExecutor(1, "pkcs11")
+_token_thread = ThreadPoolExecutor(1, "pkcs11")
 _sessions: dict[tuple[str, bytes], pkcs11.Session] = {}
 """By library and serial number. A login belongs to the process (PKCS #11, 5.6), so this does too."""
 
@@ -86,7 +86,7 @@ class NoKeyInToken(TokenUnavailable):
     """The token holds no key of that id, or several."""
 
 
-class TokenUnfit(LocalError):
+class TokenUnsupported(LocalError):
     """The token cannot hold a log key as it must be held; no key was left in it."""
 
 
@@ -95,7 +95,7 @@ class WrongSignature(KeyFailed):
 
 
 class TokenKey:
-    """An Ed25519 key in a token; implements :class:`mesh.shell.identity.signers.Key`. Safe to use from several
+    """An Ed25519 key in a token; implements :class:`mesh.shell.identity.signers.RawKey`. Safe to use from several
     threads."""
 
     __slots__ = ("_private", "_public_key", "_uri")
@@ -116,12 +116,12 @@ class TokenKey:
 
     def sign(self, message: bytes) -> bytes:
         """The 64-byte signature, verified; raises :class:`TokenUnavailable` or :class:`WrongSignature`."""
-        signature = _ask(self._uri, lambda: self._private.sign(message, mechanism=Mechanism.EDDSA))
+        signature = _call_token(self._uri, lambda: self._private.sign(message, mechanism=Mechanism.EDDSA))
         try:
             nacl.bindings.crypto_sign_open(signature + message, self._public_key)
         except (nacl.exceptions.BadSignatureError, nacl.exceptions.ValueError) as error:
             raise WrongSignature(
-                f"{self._uri.named} returned a signature that does not verify. {_AFTERWARDS}. Do not use this token "
+                f"{self._uri.display_name} returned a signature that does not verify. {_NOTHING_SIGNED}. Do not use this token "
                 f"again: a faulty signature may have given its key away. Enrol the device anew with another one"
             ) from error
         return signature
@@ -132,43 +132,44 @@ class TokenKey:
 
 def open_key(uri: TokenUri) -> TokenKey:
     """The key that a device's directory names, ready to sign; raises :class:`TokenUnavailable`, :class:`PinMissing`."""
-    pin = _pin(uri)
-    private, point = _ask(uri, lambda: _find(uri, pin))
+    pin = _read_pin(uri)
+    private, point = _call_token(uri, lambda: _find_key(uri, pin))
     return TokenKey(uri, private, _public_key(uri, point))
 
 
-def address_new_key(uri: TokenUri, label: str) -> TokenUri:
+def make_key_uri(uri: TokenUri, label: str) -> TokenUri:
     """Give a key that is still to be made its id and label, and name the token that is there now by its serial.
 
-    Raises as :func:`open_key` does, and :class:`TokenUnfit` if the token knows no Ed25519: before anything is written.
+    Raises as :func:`open_key` does, and :class:`TokenUnsupported` if the token knows no Ed25519: before anything is
+    written.
     """
     if uri.id is not None:
         raise LocalError(
             "the URI names a key (id=...), but a device makes a new one: a key that was used before may have signed "
             "what nobody remembers. Leave the id out; nothing was done"
         )
-    pin = _pin(uri)
-    serial = _ask(uri, lambda: _examine(uri, pin)) or uri.serial
+    pin = _read_pin(uri)
+    serial = _call_token(uri, lambda: _check_token(uri, pin)) or uri.serial
     return replace(uri, serial=serial, label=uri.label or label, id=secrets.token_bytes(KEY_ID_BYTES))
 
 
 def make_key(uri: TokenUri) -> TokenKey:
-    """Make the key that :func:`address_new_key` named: in the token, for ever, and so that it cannot be read."""
-    pin = _pin(uri)
-    _ask(uri, lambda: _generate(uri, pin))
+    """Make the key that :func:`make_key_uri` named: in the token, for ever, and so that it cannot be read."""
+    pin = _read_pin(uri)
+    _call_token(uri, lambda: _generate(uri, pin))
     return open_key(uri)
 
 
 # -- Inside: all on the one thread -------------------------------------------------------------------------------------
 
 
-def _examine(uri: TokenUri, pin: str) -> str:
-    _session(uri, pin)
-    token = _token(uri)
+def _check_token(uri: TokenUri, pin: str) -> str:
+    _get_session(uri, pin)
+    token = _find_token(uri)
     missing = {Mechanism.EC_EDWARDS_KEY_PAIR_GEN, Mechanism.EDDSA} - token.slot.get_mechanisms()
     if missing:
-        raise TokenUnfit(
-            f"{uri.named} cannot make Ed25519 keys or signatures (it lacks "
+        raise TokenUnsupported(
+            f"{uri.display_name} cannot make Ed25519 keys or signatures (it lacks "
             f"{', '.join(sorted(mechanism.name for mechanism in missing))}). No key was made; use another token, "
             f"or a key file"
         )
@@ -176,9 +177,9 @@ def _examine(uri: TokenUri, pin: str) -> str:
 
 
 def _generate(uri: TokenUri, pin: str) -> None:
-    _session(uri, pin)
+    _get_session(uri, pin)
     # A session that may write, only for this: login is the process's, and closing a session would end it for all.
-    session = _token(uri).open(rw=True)
+    session = _find_token(uri).open(rw=True)
     by_identifier, by_name = ED25519_PARAMETERS
     try:
         public, private = _key_pair(session, uri, by_identifier)
@@ -191,8 +192,8 @@ def _generate(uri: TokenUri, pin: str) -> None:
     if not stays:
         private.destroy()
         public.destroy()
-        raise TokenUnfit(
-            f"{uri.named} made a key that could be read out of it, against what it was asked for. The key was "
+        raise TokenUnsupported(
+            f"{uri.display_name} made a key that could be read out of it, against what it was asked for. The key was "
             f"destroyed; use another token, or a key file"
         )
 
@@ -209,22 +210,22 @@ def _key_pair(session: pkcs11.Session, uri: TokenUri, curve: bytes) -> tuple[pkc
     )
 
 
-def _find(uri: TokenUri, pin: str) -> tuple[SignMixin, object]:
-    session = _session(uri, pin)
-    private = _only(session, uri, ObjectClass.PRIVATE_KEY)
-    public = _only(session, uri, ObjectClass.PUBLIC_KEY)
+def _find_key(uri: TokenUri, pin: str) -> tuple[SignMixin, object]:
+    session = _get_session(uri, pin)
+    private = _find_object(session, uri, ObjectClass.PRIVATE_KEY)
+    public = _find_object(session, uri, ObjectClass.PUBLIC_KEY)
     if not isinstance(private, SignMixin):
-        raise NoKeyInToken(f"the device's key in {uri.named} is not one that may sign. {_AFTERWARDS}")
+        raise NoKeyInToken(f"the device's key in {uri.display_name} is not one that may sign. {_NOTHING_SIGNED}")
     return private, public[Attribute.EC_POINT]
 
 
-def _ask(uri: TokenUri, work: Callable[[], _Result]) -> _Result:
+def _call_token(uri: TokenUri, work: Callable[[], _Result]) -> _Result:
     """Run `work` on the tokens' thread; what the library raises becomes an error that says what to do."""
     try:
-        return _one_thread.submit(work).result()
+        return _token_thread.submit(work).result()
     except pkcs11.PKCS11Error as error:
-        _one_thread.submit(_forget_sessions, uri).result()
-        raise _explained(uri, error) from error
+        _token_thread.submit(_forget_sessions, uri).result()
+        raise _translate_error(uri, error) from error
 
 
 def _forget_sessions(uri: TokenUri) -> None:
@@ -233,21 +234,23 @@ def _forget_sessions(uri: TokenUri) -> None:
         del _sessions[key]
 
 
-def _token(uri: TokenUri) -> pkcs11.Token:
+def _find_token(uri: TokenUri) -> pkcs11.Token:
     found = [
         token
         for token in pkcs11.lib(str(uri.module)).get_tokens(token_label=uri.token)
         if uri.serial is None or token.serial == uri.serial.encode()
     ]
     if len(found) > 1:
-        raise TokenUnavailable(f"there are {len(found)} tokens like {uri.named}: name one by its serial. {_AFTERWARDS}")
+        raise TokenUnavailable(
+            f"there are {len(found)} tokens like {uri.display_name}: name one by its serial. {_NOTHING_SIGNED}"
+        )
     if not found:
         raise said.NoSuchToken
     return found[0]
 
 
-def _session(uri: TokenUri, pin: str) -> pkcs11.Session:
-    token = _token(uri)
+def _get_session(uri: TokenUri, pin: str) -> pkcs11.Session:
+    token = _find_token(uri)
     key = (str(uri.module), token.serial)
     if key not in _sessions:
         require_pin_may_be_tried(uri, token.flags)
@@ -261,24 +264,24 @@ def _session(uri: TokenUri, pin: str) -> pkcs11.Session:
 def require_pin_may_be_tried(uri: TokenUri, flags: TokenFlag) -> None:
     """Raise :class:`TokenLocked` if the token is locked, or would be after one more wrong PIN."""
     if flags & TokenFlag.USER_PIN_LOCKED:
-        raise _locked(uri)
+        raise _locked_error(uri)
     if flags & TokenFlag.USER_PIN_FINAL_TRY:
         raise TokenLocked(
-            f"{uri.named} has one try left before it locks itself, so no PIN was tried. {_AFTERWARDS}. Put the right "
+            f"{uri.display_name} has one try left before it locks itself, so no PIN was tried. {_NOTHING_SIGNED}. Put the right "
             f"PIN in its place, log in to the token once by hand, for example with pkcs11-tool --login, then start the "
             f"program again"
         )
 
 
-def _only(session: pkcs11.Session, uri: TokenUri, kind: ObjectClass) -> pkcs11.Object:
+def _find_object(session: pkcs11.Session, uri: TokenUri, kind: ObjectClass) -> pkcs11.Object:
     assert uri.id is not None, "a device's directory names its key by its id"
     wanted = {Attribute.CLASS: kind, Attribute.KEY_TYPE: KeyType.EC_EDWARDS, Attribute.ID: uri.id}
     found = list(session.get_objects(wanted))
     if len(found) != 1:
         half = kind.name.lower().replace("_", " ")
         raise NoKeyInToken(
-            f"{uri.named} holds {len(found)} Ed25519 {half}s of id {uri.id.hex()}, where the device's one should be. "
-            f"{_AFTERWARDS}. Put in the device's own token; if its key was deleted, enrol the device anew"
+            f"{uri.display_name} holds {len(found)} Ed25519 {half}s of id {uri.id.hex()}, where the device's one should be. "
+            f"{_NOTHING_SIGNED}. Put in the device's own token; if its key was deleted, enrol the device anew"
         )
     return found[0]
 
@@ -290,10 +293,10 @@ def _public_key(uri: TokenUri, point: object) -> bytes:
         case bytes() if len(point) == 34 and point.startswith(_POINT_HEADER):
             return point[2:]
         case _:
-            raise TokenUnfit(f"{uri.named} shows a public key in a form that is not known here: {point!r}")
+            raise TokenUnsupported(f"{uri.display_name} shows a public key in a form that is not known here: {point!r}")
 
 
-def _pin(uri: TokenUri) -> str:
+def _read_pin(uri: TokenUri) -> str:
     if uri.pin_source is not None:
         data = read_private_file(uri.pin_source, bytes_max=PIN_BYTES_MAX, meaning="the token's PIN")
         pin = data.decode("utf-8", "replace").rstrip("\r\n")
@@ -301,37 +304,37 @@ def _pin(uri: TokenUri) -> str:
         pin = os.environ.get(PIN_VARIABLE, "")
     if not pin:
         raise PinMissing(
-            f"{uri.named} needs its PIN: put it into a file of mode 0600 and name that in the URI (pin-source=/path), "
+            f"{uri.display_name} needs its PIN: put it into a file of mode 0600 and name that in the URI (pin-source=/path), "
             f"or set {PIN_VARIABLE}. Nothing was signed"
         )
     return pin
 
 
-def _locked(uri: TokenUri) -> TokenLocked:
+def _locked_error(uri: TokenUri) -> TokenLocked:
     return TokenLocked(
-        f"{uri.named} is locked after too many wrong PINs. {_AFTERWARDS}. Whoever has its security officer's PIN can "
+        f"{uri.display_name} is locked after too many wrong PINs. {_NOTHING_SIGNED}. Whoever has its security officer's PIN can "
         f"unlock it (pkcs11-tool --init-pin); what was signed before stays good"
     )
 
 
-def _explained(uri: TokenUri, error: pkcs11.PKCS11Error) -> KeyFailed:
+def _translate_error(uri: TokenUri, error: pkcs11.PKCS11Error) -> KeyFailed:
     name = type(error).__name__
     match error:
         case said.PinLocked():
-            return _locked(uri)
+            return _locked_error(uri)
         case _ if isinstance(error, _WRONG_PIN):
             where = f"in {uri.pin_source}" if uri.pin_source else f"in {PIN_VARIABLE}"
             return PinRefused(
-                f"{uri.named} refuses the PIN {where}. {_AFTERWARDS}. Correct it before the next start: after a few "
+                f"{uri.display_name} refuses the PIN {where}. {_NOTHING_SIGNED}. Correct it before the next start: after a few "
                 f"wrong ones the token locks itself"
             )
-        case _ if isinstance(error, _GONE):
+        case _ if isinstance(error, _TOKEN_MISSING):
             return TokenUnavailable(
-                f"{uri.named} is not there, or was logged out ({name}). {_AFTERWARDS}. Put the token in, check that "
+                f"{uri.display_name} is not there, or was logged out ({name}). {_NOTHING_SIGNED}. Put the token in, check that "
                 f"{uri.module} finds it, then start the program again"
             )
         case _:
             return TokenUnavailable(
-                f"{uri.named} cannot be used through {uri.module}: {name} {error}. {_AFTERWARDS}. Check the library, "
+                f"{uri.display_name} cannot be used through {uri.module}: {name} {error}. {_NOTHING_SIGNED}. Check the library, "
                 f"its settings and the token, then start the program again"
             )

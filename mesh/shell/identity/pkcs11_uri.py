@@ -50,7 +50,7 @@ class TokenUri:
     pin_source: Path | None = None
 
     @property
-    def named(self) -> str:
+    def display_name(self) -> str:
         """The token, for people."""
         parts = [] if self.token is None else [f"{self.token!r}"]
         parts += [] if self.serial is None else [f"(serial {self.serial})"]

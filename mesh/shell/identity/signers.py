@@ -11,11 +11,11 @@ import threading
 from typing import NoReturn, Protocol
 
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.signing import Domain, EntryMemory, RefusedToSign, encode_statement
+from mesh.core.signing import Domain, EquivocationGuard, RefusedToSign, encode_statement
 from mesh.errors import LocalError
 
 
-class Key(Protocol):
+class RawKey(Protocol):
     """A bare Ed25519 key: a file's, or a token's. Only :class:`LogSigner` holds one."""
 
     @property
@@ -32,7 +32,7 @@ class KeyFailed(LocalError):
     """The key gave something that is not a signature, or cannot be used any more; nothing was signed."""
 
 
-class OtherProcess(RefusedToSign):
+class SignerUsedAfterFork(RefusedToSign):
     """The signer belongs to the process that made it, and this is another one."""
 
 
@@ -41,9 +41,9 @@ class LogSigner:
 
     __slots__ = ("_key", "_lock", "_memory", "_process")
 
-    def __init__(self, key: Key) -> None:
+    def __init__(self, key: RawKey) -> None:
         self._key = key
-        self._memory = EntryMemory()
+        self._memory = EquivocationGuard()
         self._lock = threading.Lock()
         self._process = os.getpid()
 
@@ -53,11 +53,11 @@ class LogSigner:
         return self._key.public_key
 
     def sign_entry(self, *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
-        """Sign the next entry of a log that this signer opened; see :class:`mesh.core.signing.EntryMemory`."""
+        """Sign the next entry of a log that this signer opened; see :class:`mesh.core.signing.EquivocationGuard`."""
         with self._lock:
             self._require_own_process()
             return self._memory.sign_next(
-                self._bare, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body
+                self._sign_raw, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body
             )
 
     def next_seq(self, log_id: bytes) -> int | None:
@@ -70,9 +70,9 @@ class LogSigner:
         statement = encode_statement(domain, message)
         with self._lock:
             self._require_own_process()
-            return self._bare(statement)
+            return self._sign_raw(statement)
 
-    def _bare(self, message: bytes) -> bytes:
+    def _sign_raw(self, message: bytes) -> bytes:
         signature = self._key.sign(message)
         if len(signature) != SIGNATURE_BYTES:
             raise KeyFailed(
@@ -83,7 +83,7 @@ class LogSigner:
 
     def _require_own_process(self) -> None:
         if os.getpid() != self._process:
-            raise OtherProcess(
+            raise SignerUsedAfterFork(
                 f"process {os.getpid()} asked to sign with a signer of process {self._process}, which goes on by "
                 f"itself: both could sign one seq, and that is proof against this device. Nothing was signed. "
                 f"Let each process open its own device; please report it"

@@ -22,13 +22,13 @@ import trio
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array
-from mesh.core.enrolment import Answer, parse_answer
-from mesh.core.join import Place, encode_ask, parse_place, raise_refusal
+from mesh.core.enrolment import EnrolmentResponse, parse_response
+from mesh.core.join import DeviceAssignment, encode_secret, parse_assignment, raise_refusal
 from mesh.core.join_code import JoinCode, welcome_pin, welcome_venue
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, PeerError
-from mesh.limits import ENROLMENT_BYTES_MAX, HANDSHAKE_S_MAX, JOIN_STEP_S_MAX, JOIN_WORD_BYTES_MAX, REQUEST_BYTES_MAX
-from mesh.shell.identity.enrolment import REQUEST_FILE, OtherVenue, install_certificate, make_device, read_request
+from mesh.limits import ENROLMENT_BYTES_MAX, HANDSHAKE_S_MAX, JOIN_REPLY_BYTES_MAX, JOIN_STEP_S_MAX, REQUEST_BYTES_MAX
+from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch, install_certificate, make_device, read_request
 from mesh.shell.identity.keys import (
     CERTIFICATE_FILE,
     LINK_KEY_FILE,
@@ -38,18 +38,18 @@ from mesh.shell.identity.keys import (
     load_signer,
 )
 from mesh.shell.identity.pkcs11_uri import TokenUri
-from mesh.shell.join.discovery import offices
+from mesh.shell.join.discovery import discover_offices
 from mesh.shell.join.stream import ConnectionLost, JoinStream, device_context
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.bootstrap_import import check_runs
-from mesh.shell.service.settings import SETTINGS_FILE, write_first_settings
-from mesh.shell.storage.bootstrap import import_starter
-from mesh.shell.system.files import CannotRead, give_name, read_file
-from mesh.views.device_views import Views
+from mesh.shell.service.bootstrap_import import verify_bootstrap
+from mesh.shell.service.settings import SETTINGS_FILE, write_initial_settings
+from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.shell.system.files import CannotRead, read_file, rename_into_place
+from mesh.views.device_views import DeviceViews
 
 SEARCH_S: Final = 20.0
 """How long an office is looked for on the local network."""
-_ANSWER_S_MAX: Final = 120.0
+_RESPONSE_S_MAX: Final = 120.0
 """The office signs for one device at a time; forty that ask at once wait for each other."""
 
 
@@ -61,16 +61,16 @@ class WrongOffice(PeerError):
     """Who answered is not the office that this code is for; nothing was told to it."""
 
 
-class OtherDevice(LocalError):
+class DeviceMismatch(LocalError):
     """The directory is another device's than the one this code is for."""
 
 
-class KeyElsewhere(LocalError):
+class KeyNotInToken(LocalError):
     """A token was named for a device whose keys are in files already; nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Joined:
+class JoinResult:
     """What came of it. `entries` is how many the starter brought that were not here yet."""
 
     certificate: DeviceCertificate
@@ -87,18 +87,18 @@ async def join_venue(
     interface: str | None,
     tell: Callable[[str], None],
     token: TokenUri | None = None,
-) -> Joined:
+) -> JoinResult:
     """Join with `code` as the device in `directory`; can be repeated after any failure. Errors say what to do.
 
     With `token` the key that signs sales is made inside that token.
     """
     if at is not None:
-        joined = await _try(at, code, directory, token, tell)
+        joined = await _try_endpoint(at, code, directory, token, tell)
         if joined is None:
             raise NoOffice(f"nobody answers at {at}: is 'tapmesh venue welcome' running there? Nothing was sent")
         return joined
     failed: PeerError | None = None
-    async with offices(interface) as announced:
+    async with discover_offices(interface) as announced:
         latest = trio.current_time() + SEARCH_S
         while True:
             with trio.move_on_at(latest) as search:
@@ -107,7 +107,7 @@ async def join_venue(
                 break
             for endpoint in endpoints:
                 try:
-                    joined = await _try(endpoint, code, directory, token, tell)
+                    joined = await _try_endpoint(endpoint, code, directory, token, tell)
                 except (WrongOffice, ConnectionLost) as error:
                     failed = error
                 else:
@@ -122,9 +122,9 @@ async def join_venue(
     )
 
 
-async def _try(
+async def _try_endpoint(
     endpoint: Endpoint, code: JoinCode, directory: Path, token: TokenUri | None, tell: Callable[[str], None]
-) -> Joined | None:
+) -> JoinResult | None:
     """Join at one address; None where nobody answers."""
     tell(f"asking {endpoint}")
     stream = await _connect(endpoint)
@@ -146,20 +146,20 @@ async def _connect(endpoint: Endpoint) -> JoinStream | None:
     return JoinStream(trio.SSLStream(stream, device_context()))
 
 
-async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None) -> Joined:
-    venue_id = await _require_office(stream, code)
+async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None) -> JoinResult:
+    venue_id = await _verify_office(stream, code)
     _require_no_other_venue(directory, venue_id)
-    await stream.send(encode_ask(code.secret), patience_s=JOIN_STEP_S_MAX)
-    place = parse_place(await stream.receive(bytes_max=JOIN_WORD_BYTES_MAX, patience_s=JOIN_STEP_S_MAX))
-    await trio.to_thread.run_sync(_prepare, directory, place, token)
+    await stream.send(encode_secret(code.secret), patience_s=JOIN_STEP_S_MAX)
+    place = parse_assignment(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX, patience_s=JOIN_STEP_S_MAX))
+    await trio.to_thread.run_sync(_prepare_directory, directory, place, token)
     request = read_file(directory / REQUEST_FILE, bytes_max=REQUEST_BYTES_MAX, meaning="this device's request")
     await stream.send(request, patience_s=JOIN_STEP_S_MAX)
-    data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, patience_s=_ANSWER_S_MAX)
-    answer = await trio.to_thread.run_sync(_check_answer, data, directory, place, venue_id)
+    data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, patience_s=_RESPONSE_S_MAX)
+    answer = await trio.to_thread.run_sync(_validate_response, data, directory, place, venue_id)
     return await trio.to_thread.run_sync(_install, directory, answer, place)
 
 
-async def _require_office(stream: JoinStream, code: JoinCode) -> bytes:
+async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:
     """The venue id that the office's certificate names, if it is the one whose pin the code carries."""
     shown = stream.certificate
     if not shown or await trio.to_thread.run_sync(welcome_pin, shown) != code.pin:
@@ -173,17 +173,17 @@ async def _require_office(stream: JoinStream, code: JoinCode) -> bytes:
 
 def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
     if (directory / CERTIFICATE_FILE).exists() and load_identity(directory).root.venue_id != venue_id:
-        raise OtherVenue(f"the device in {directory} belongs to another venue than this code; nothing was changed")
+        raise VenueMismatch(f"the device in {directory} belongs to another venue than this code; nothing was changed")
 
 
-def _prepare(directory: Path, place: Place, token: TokenUri | None) -> None:
+def _prepare_directory(directory: Path, place: DeviceAssignment, token: TokenUri | None) -> None:
     """Make the device's keys and request, unless an earlier try did."""
     if not directory.exists():
         directory.parent.mkdir(parents=True, exist_ok=True)
         partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
         try:
             make_device(partial, place.name, token=token)
-            give_name(partial, directory)
+            rename_into_place(partial, directory)
         finally:
             shutil.rmtree(partial, ignore_errors=True)
     if not (directory / REQUEST_FILE).exists():
@@ -193,23 +193,23 @@ def _prepare(directory: Path, place: Place, token: TokenUri | None) -> None:
         )
     name = read_request(directory / REQUEST_FILE).name
     if name != place.name:
-        raise OtherDevice(
+        raise DeviceMismatch(
             f"{directory} holds the device {name!r}, and this code is for {place.name!r}: use its own code, or give "
             f"another --dir. Nothing was changed, and the code is still good"
         )
 
     if token is not None and not (directory / LOG_TOKEN_FILE).exists():
-        raise KeyElsewhere(
+        raise KeyNotInToken(
             f"the device in {directory} made its keys in files before, and a key does not move into a token. Nothing "
             f"was changed: join without --signer, or give a directory that does not exist yet and a code that was not "
             f"used"
         )
 
 
-def _check_answer(data: bytes, directory: Path, place: Place, venue_id: bytes) -> Answer:
+def _validate_response(data: bytes, directory: Path, place: DeviceAssignment, venue_id: bytes) -> EnrolmentResponse:
     raise_refusal(decode_array(data, bytes_max=ENROLMENT_BYTES_MAX))
     link, log = load_signer(directory / LINK_KEY_FILE), load_log_signer(directory)
-    answer = parse_answer(data, link.public_key, log.public_key)
+    answer = parse_response(data, link.public_key, log.public_key)
     if answer.root.venue_id != venue_id:
         raise WrongOffice("the office answered for another venue than its certificate names; nothing was taken")
     if (answer.certificate.name, answer.certificate.roles) != (place.name, place.roles):
@@ -217,21 +217,21 @@ def _check_answer(data: bytes, directory: Path, place: Place, venue_id: bytes) -
     return answer
 
 
-def _install(directory: Path, answer: Answer, place: Place) -> Joined:
+def _install(directory: Path, answer: EnrolmentResponse, place: DeviceAssignment) -> JoinResult:
     if not (directory / CERTIFICATE_FILE).exists():
         install_certificate(directory, answer)
     identity = load_identity(directory)
-    entries = import_starter(identity, answer.starter)
-    zone = None if place.zone is None else _called(place.zone, answer)
+    entries = import_bootstrap(identity, answer.starter)
+    zone = None if place.zone is None else _zone_display_name(place.zone, answer)
     if zone is not None and not (directory / SETTINGS_FILE).exists():
-        write_first_settings(directory, zone)
-    return Joined(identity.certificate, identity.root.fingerprint, zone, entries)
+        write_initial_settings(directory, zone)
+    return JoinResult(identity.certificate, identity.root.fingerprint, zone, entries)
 
 
-def _called(plain: str, answer: Answer) -> str:
+def _zone_display_name(plain: str, answer: EnrolmentResponse) -> str:
     """What the venue document that came with the answer calls the zone with this plain name."""
-    views = Views(answer.root)
-    for brought in check_runs(answer.starter, answer.root):
+    views = DeviceViews(answer.root)
+    for brought in verify_bootstrap(answer.starter, answer.root):
         views.fold(brought.run, brought.genesis, None)
     document = views.venue.document()
     zones = () if document is None else document.zones

@@ -10,7 +10,7 @@ import html
 from collections.abc import Sequence
 from typing import Final
 
-from mesh.core.join import Place
+from mesh.core.join import DeviceAssignment
 from mesh.core.join_code import JoinCode
 from mesh.web.qr import qr_svg
 
@@ -25,33 +25,33 @@ code { display: block; margin-top: 2mm; font: 10.5pt/1.5 ui-monospace, monospace
 """
 
 
-def codes_page(venue: str, fingerprint: str, codes: Sequence[tuple[Place, JoinCode]]) -> str:
+def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[DeviceAssignment, JoinCode]]) -> str:
     """The page for these places, in their order."""
-    cards = "\n".join(_card(place, code) for place, code in codes)
+    cards = "\n".join(_render_slip(place, code) for place, code in codes)
     return (
         f'<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
-        f"<title>Join codes: {_text(venue)}</title>\n"
-        f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{_text(venue)}: join codes</h1>\n"
-        f"<p>Venue fingerprint {_text(fingerprint)}. Each code is good for one device, once. On the device: "
+        f"<title>Join codes: {_escape(venue)}</title>\n"
+        f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{_escape(venue)}: join codes</h1>\n"
+        f"<p>Venue fingerprint {_escape(fingerprint)}. Each code is good for one device, once. On the device: "
         f"<b>tapmesh join CODE</b>. Keep this page like a bunch of keys, and burn it when all have joined.</p>\n"
         f"<ol>\n{cards}\n</ol>\n</body>\n</html>\n"
     )
 
 
-def _card(place: Place, code: JoinCode) -> str:
+def _render_slip(place: DeviceAssignment, code: JoinCode) -> str:
     # Alphanumeric mode: upper case, digits and dashes, so the code stays small and a hand scanner types it as it is.
     svg = qr_svg(str(code), error="q")
     what = ", ".join(sorted(role.value for role in place.roles))
     where = f" in {place.zone}" if place.zone else ""
-    shown = "<br>".join(_text(part) for part in _halves(str(code)))
-    return f"<li>{svg}<div><strong>{_text(place.name)}</strong>{_text(what + where)}<code>{shown}</code></div></li>"
+    shown = "<br>".join(_escape(part) for part in _split_code(str(code)))
+    return f"<li>{svg}<div><strong>{_escape(place.name)}</strong>{_escape(what + where)}<code>{shown}</code></div></li>"
 
 
-def _halves(code: str) -> tuple[str, str]:
+def _split_code(code: str) -> tuple[str, str]:
     """Two lines that fit a card: three groups and two."""
     groups = code.split("-")
     return "-".join(groups[:3]) + "-", "-".join(groups[3:])
 
 
-def _text(text: str) -> str:
+def _escape(text: str) -> str:
     return html.escape(text, quote=True)

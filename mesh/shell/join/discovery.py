@@ -24,12 +24,12 @@ _RESOLVE_MS: Final = 2_000
 _NAME_DIGITS: Final = 16
 
 
-class NoNetworkHere(LocalError):
+class NoNetworkInterface(LocalError):
     """This machine has no network interface to look around on."""
 
 
 @asynccontextmanager
-async def announced(welcome: bytes, port: int, interface: str | None) -> AsyncIterator[str | None]:
+async def announce_office(welcome: bytes, port: int, interface: str | None) -> AsyncIterator[str | None]:
     """Announce the office with this welcome certificate; yields None, or why it cannot be announced."""
     name = hashlib.sha256(welcome).hexdigest()[:_NAME_DIGITS]
     info = ServiceInfo(
@@ -38,7 +38,7 @@ async def announced(welcome: bytes, port: int, interface: str | None) -> AsyncIt
         port=port,
         properties={"v": "1"},
         server=f"tapmesh-join-{name}.local.",
-        addresses=[own.ip.packed for own in _here(interface)],
+        addresses=[own.ip.packed for own in _ipv4_addresses(interface)],
     )
     try:
         zeroconf = await trio.to_thread.run_sync(_open, interface)
@@ -54,15 +54,15 @@ async def announced(welcome: bytes, port: int, interface: str | None) -> AsyncIt
 
 
 @asynccontextmanager
-async def offices(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
-    """Yield a channel on which each announced office arrives, as its addresses; or :class:`NoNetworkHere`."""
+async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
+    """Yield a channel on which each announced office arrives, as its addresses; or :class:`NoNetworkInterface`."""
     send, receive = trio.open_memory_channel[list[Endpoint]](JOIN_OFFICES_MAX)
     token = trio.lowlevel.current_trio_token()
     heard: set[str] = set()
     try:
         zeroconf = await trio.to_thread.run_sync(_open, interface)
     except MDNS_ERRORS as error:
-        raise NoNetworkHere(f"there is no network to find the office on ({error}); nothing was sent") from error
+        raise NoNetworkInterface(f"there is no network to find the office on ({error}); nothing was sent") from error
     try:
         async with trio.open_nursery() as nursery:
 
@@ -102,13 +102,13 @@ def _request(zeroconf: Zeroconf, name: str) -> ServiceInfo | None:
         return None  # a name that cannot be a service's, or zeroconf was closed meanwhile
 
 
-def _here(interface: str | None) -> list[OwnAddress]:
+def _ipv4_addresses(interface: str | None) -> list[OwnAddress]:
     """Where this machine can be reached over IPv4, which is what the office listens at."""
     return [own for own in own_addresses(None if interface is None else [interface]) if own.ip.version == 4]
 
 
 def _open(interface: str | None) -> Zeroconf:
-    here = _here(interface)
+    here = _ipv4_addresses(interface)
     if not here:
         what = "an IPv4 address" if interface is None else f"the address {interface}"
         raise OSError(f"no network interface has {what}")

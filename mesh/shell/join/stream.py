@@ -56,17 +56,17 @@ class JoinStream:
 
     async def receive(self, *, bytes_max: int, patience_s: float) -> bytes:
         """Receive one message of at most `bytes_max` bytes; `patience_s` is for each piece of it."""
-        length = int.from_bytes(await self._exactly(_LENGTH_BYTES, patience_s), "big")
+        length = int.from_bytes(await self._receive_exactly(_LENGTH_BYTES, patience_s), "big")
         if not 0 < length <= bytes_max:
             raise ConnectionLost(f"a message of {length} bytes where at most {bytes_max} are allowed")
-        return await self._exactly(length, patience_s)
+        return await self._receive_exactly(length, patience_s)
 
     async def aclose(self) -> None:
         """Close without waiting for the other end."""
         with trio.CancelScope(shield=True):
             await trio.aclose_forcefully(self._stream)
 
-    async def _exactly(self, count: int, patience_s: float) -> bytes:
+    async def _receive_exactly(self, count: int, patience_s: float) -> bytes:
         data = bytearray()
         try:
             while len(data) < count:
@@ -89,7 +89,7 @@ def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
         context.load_cert_chain(certificate_path, key_path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(f"{certificate_path} and {key_path} do not belong together ({error}): restore them") from error
-    return _configured(context)
+    return _configure(context)
 
 
 def device_context() -> ssl.SSLContext:
@@ -97,10 +97,10 @@ def device_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    return _configured(context)
+    return _configure(context)
 
 
-def _configured(context: ssl.SSLContext) -> ssl.SSLContext:
+def _configure(context: ssl.SSLContext) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols([APPLICATION_PROTOCOL])
     return context

@@ -50,8 +50,8 @@ from mesh.shell.net.mdns import (
     MDNS_ERRORS,
     OwnAddress,
     close_mdns,
-    lack_of_network,
     nearest_first,
+    no_network_reason,
     open_mdns,
     own_addresses,
     register,
@@ -59,7 +59,7 @@ from mesh.shell.net.mdns import (
 
 SERVICE_TYPE: Final = "_tapmesh._tcp.local."
 PROTOCOL_VERSION: Final = "1"
-LOOK_AT_ADDRESSES_S: Final = 10.0
+ADDRESS_POLL_S: Final = 10.0
 RETRY_NETWORK_S: Final = 5.0
 _RESOLVE_MS: Final = 2_000
 _RESOLVERS: Final = 4
@@ -68,7 +68,7 @@ _HEXADECIMAL: Final = frozenset("0123456789abcdef")
 
 
 @dataclass(frozen=True, slots=True)
-class Announcement:
+class NodeAnnouncement:
     """What a node says about itself. `venue` and `node` are 16 hex digits; discovery fills in where it is."""
 
     venue: str
@@ -92,7 +92,7 @@ class PeerFound:
 
 
 @dataclass(frozen=True, slots=True)
-class OwnNameHeard:
+class OwnNameAnnounced:
     """This node's name was announced at another address or port: by a copy of the device, or by a stale record."""
 
     addresses: tuple[str, ...]
@@ -120,13 +120,13 @@ class TooManyNames:
     name: str
 
 
-Notice: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames | OwnNameHeard
+DiscoveryEvent: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames | OwnNameAnnounced
 
 
 class _OwnNameListener(RecordUpdateListener):
     """Inspects each mDNS response, because the cache merges the records of two machines that have one name."""
 
-    def __init__(self, own: Announcement, heard: Callable[[OwnNameHeard], None]) -> None:
+    def __init__(self, own: NodeAnnouncement, heard: Callable[[OwnNameAnnounced], None]) -> None:
         self._own, self._heard = service_info(own), heard
         self._addresses = {ip_address(address).packed for address in own.addresses}
 
@@ -142,26 +142,26 @@ class _OwnNameListener(RecordUpdateListener):
             and (port != self._own.port or record.address not in self._addresses)
         ]
         if port and addresses:
-            self._heard(OwnNameHeard(tuple(addresses[:PEER_ADDRESSES_MAX]), port))
+            self._heard(OwnNameAnnounced(tuple(addresses[:PEER_ADDRESSES_MAX]), port))
 
 
 @dataclass(slots=True)
-class _Heard:
+class _BrowserState:
     """Names that changed and wait to be looked up; only touched in trio's thread."""
 
-    here: Collection[OwnAddress]
+    local_addresses: Collection[OwnAddress]
     """The addresses of this machine meanwhile."""
     names: dict[str, ServiceStateChange] = field(default_factory=dict)
     known: set[str] = field(default_factory=set)
     overflowed: list[str] = field(default_factory=list)
     changed: trio.Event = field(default_factory=trio.Event)
-    own_name: OwnNameHeard | None = None
+    own_name: OwnNameAnnounced | None = None
 
-    def note_own_name(self, notice: OwnNameHeard) -> None:
+    def record_own_name(self, notice: OwnNameAnnounced) -> None:
         self.own_name = notice
         self.changed.set()
 
-    def note(self, name: str, state: ServiceStateChange) -> None:
+    def record_change(self, name: str, state: ServiceStateChange) -> None:
         if name in self.names or len(self.names) < DISCOVERED_NAMES_MAX:
             self.names[name] = state
         elif not self.overflowed:
@@ -171,13 +171,13 @@ class _Heard:
 
 @asynccontextmanager
 async def discovery(
-    own: Announcement, *, interfaces: Sequence[str] | None = None
-) -> AsyncIterator[trio.MemoryReceiveChannel[Notice]]:
+    own: NodeAnnouncement, *, interfaces: Sequence[str] | None = None
+) -> AsyncIterator[trio.MemoryReceiveChannel[DiscoveryEvent]]:
     """Announce `own` and yield a channel of notices about others, until the block ends.
 
     `interfaces` are IPv4 addresses of this machine (`["127.0.0.1"]` keeps everything on it); None means all.
     """
-    send, receive = trio.open_memory_channel[Notice](0)
+    send, receive = trio.open_memory_channel[DiscoveryEvent](0)
     async with trio.open_nursery() as nursery, receive:
         nursery.start_soon(_keep_discovering, own, interfaces, send)
         yield receive
@@ -185,13 +185,13 @@ async def discovery(
 
 
 async def _keep_discovering(
-    own: Announcement, interfaces: Sequence[str] | None, send: trio.MemorySendChannel[Notice]
+    own: NodeAnnouncement, interfaces: Sequence[str] | None, send: trio.MemorySendChannel[DiscoveryEvent]
 ) -> None:
     told = False
     with suppress(trio.BrokenResourceError):  # the receiver went away first
         while True:
             here = await trio.to_thread.run_sync(own_addresses, interfaces)
-            lacking = lack_of_network(here, interfaces)
+            lacking = no_network_reason(here, interfaces)
             if lacking and not told:
                 await send.send(_no_network(lacking))
                 told = True
@@ -215,21 +215,21 @@ def _no_network(why: str) -> NoNetwork:
 async def _discover(
     zeroconf: Zeroconf,
     here: Collection[OwnAddress],
-    own: Announcement,
+    own: NodeAnnouncement,
     interfaces: Sequence[str] | None,
-    send: trio.MemorySendChannel[Notice],
+    send: trio.MemorySendChannel[DiscoveryEvent],
 ) -> None:
     """Run until cancelled, or until this machine's addresses are other ones than `here`; always closes `zeroconf`."""
-    heard = _Heard(here)
+    heard = _BrowserState(here)
     token = trio.lowlevel.current_trio_token()
 
     def on_change(zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange) -> None:
         with suppress(trio.RunFinishedError):
-            token.run_sync_soon(heard.note, name, state_change)
+            token.run_sync_soon(heard.record_change, name, state_change)
 
-    def on_own_name(notice: OwnNameHeard) -> None:
+    def on_own_name(notice: OwnNameAnnounced) -> None:
         with suppress(trio.RunFinishedError):
-            token.run_sync_soon(heard.note_own_name, notice)
+            token.run_sync_soon(heard.record_own_name, notice)
 
     browser = None
     try:
@@ -237,8 +237,8 @@ async def _discover(
         browser = await trio.to_thread.run_sync(partial(ServiceBrowser, zeroconf, SERVICE_TYPE, handlers=[on_change]))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_announce, zeroconf, own, heard.known)
-            nursery.start_soon(_look_up, zeroconf, own, heard, send)
-            await _until_moved(here, interfaces)
+            nursery.start_soon(_resolve_changes, zeroconf, own, heard, send)
+            await _wait_for_address_change(here, interfaces)
             nursery.cancel_scope.cancel()
     finally:
         with trio.CancelScope(shield=True):
@@ -248,28 +248,28 @@ async def _discover(
             await trio.to_thread.run_sync(close_mdns, zeroconf)
 
 
-async def _until_moved(here: Collection[OwnAddress], interfaces: Sequence[str] | None) -> None:
+async def _wait_for_address_change(here: Collection[OwnAddress], interfaces: Sequence[str] | None) -> None:
     """Return when this machine has other addresses, or the same ones on another network card."""
     while True:
-        await trio.sleep(LOOK_AT_ADDRESSES_S)
+        await trio.sleep(ADDRESS_POLL_S)
         if await trio.to_thread.run_sync(own_addresses, interfaces) != here:
             return
 
 
-async def _announce(zeroconf: Zeroconf, own: Announcement, known: Collection[str]) -> None:
+async def _announce(zeroconf: Zeroconf, own: NodeAnnouncement, known: Collection[str]) -> None:
     await trio.to_thread.run_sync(register, zeroconf, service_info(own))
     await keep_announcing(zeroconf, own, known)
 
 
-async def keep_announcing(zeroconf: Zeroconf, own: Announcement, known: Collection[str]) -> None:
+async def keep_announcing(zeroconf: Zeroconf, own: NodeAnnouncement, known: Collection[str]) -> None:
     """Say again and again that this node is here, unasked; `known` are the others now."""
     while True:
-        await trio.sleep(pause_s(own.node, len(known)))
+        await trio.sleep(announcement_interval_s(own.node, len(known)))
         # As it is now: an address may have changed since.
         zeroconf.send(zeroconf.generate_service_broadcast(service_info(own), None))
 
 
-def pause_s(node: str, known: int) -> float:
+def announcement_interval_s(node: str, known: int) -> float:
     """How long to say nothing, with so many others to be heard. Nodes of different names never keep in step.
 
     >>> pause_s("0000000000000000", 0), pause_s("ffffffffffffffff", 0)
@@ -281,7 +281,9 @@ def pause_s(node: str, known: int) -> float:
     return pause * (0.75 + 0.5 * int(node, 16) / 16**_NODE_DIGITS)
 
 
-async def _look_up(zeroconf: Zeroconf, own: Announcement, heard: _Heard, send: trio.MemorySendChannel[Notice]) -> None:
+async def _resolve_changes(
+    zeroconf: Zeroconf, own: NodeAnnouncement, heard: _BrowserState, send: trio.MemorySendChannel[DiscoveryEvent]
+) -> None:
     # Counts and knows no names: one that is told of over IPv4 and IPv6 changes again while it is being looked up.
     resolvers = trio.Semaphore(_RESOLVERS)
     async with trio.open_nursery() as nursery:
@@ -307,10 +309,10 @@ async def _look_up(zeroconf: Zeroconf, own: Announcement, heard: _Heard, send: t
 
 async def _resolve(
     zeroconf: Zeroconf,
-    own: Announcement,
+    own: NodeAnnouncement,
     name: str,
-    heard: _Heard,
-    send: trio.MemorySendChannel[Notice],
+    heard: _BrowserState,
+    send: trio.MemorySendChannel[DiscoveryEvent],
     resolvers: trio.Semaphore,
 ) -> None:
     """Ask what a name stands for and tell, if it is a peer. Names that do not answer are heard of again by mDNS."""
@@ -318,7 +320,7 @@ async def _resolve(
         info = await trio.to_thread.run_sync(partial(_request, zeroconf, name), abandon_on_cancel=True)
     finally:
         resolvers.release()
-    peer = peer_of(info, own, heard.here) if info is not None else None
+    peer = parse_peer(info, own, heard.local_addresses) if info is not None else None
     if peer is None:
         return
     if name not in heard.known and len(heard.known) >= DISCOVERED_NAMES_MAX:
@@ -333,7 +335,7 @@ def instance_name(node: str) -> str:
     return f"{node}.{SERVICE_TYPE}"
 
 
-def service_info(own: Announcement) -> ServiceInfo:
+def service_info(own: NodeAnnouncement) -> ServiceInfo:
     """The records that announce a node."""
     role = {"gateway": "1"} if own.is_gateway else {}
     return ServiceInfo(
@@ -346,12 +348,12 @@ def service_info(own: Announcement) -> ServiceInfo:
     )
 
 
-def peer_of(info: ServiceInfo, own: Announcement, here: Collection[OwnAddress] = ()) -> PeerFound | None:
+def parse_peer(info: ServiceInfo, own: NodeAnnouncement, here: Collection[OwnAddress] = ()) -> PeerFound | None:
     """What an announcement says, if it is of this venue, not one's own, and within every bound; else None.
 
     `here` are this machine's addresses: those of the peer that are near them come first.
     """
-    texts = {key: _text(info.properties.get(key.encode())) for key in ("v", "venue", "zone", "node")}
+    texts = {key: _decode_text(info.properties.get(key.encode())) for key in ("v", "venue", "zone", "node")}
     node, zone = texts["node"], texts["zone"]
     if texts["v"] != PROTOCOL_VERSION or texts["venue"] != own.venue or node is None or node == own.node:
         return None
@@ -374,7 +376,7 @@ def _request(zeroconf: Zeroconf, name: str) -> ServiceInfo | None:
         return None  # a name that cannot be a service's, or zeroconf was closed meanwhile
 
 
-def _text(value: bytes | None) -> str | None:
+def _decode_text(value: bytes | None) -> str | None:
     try:
         return None if value is None else value.decode("utf-8")
     except UnicodeDecodeError:

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.device.outbox import Job, Outbox
+from mesh.device.outbox import LogTransfer, Outbox
 from mesh.limits import KEEPALIVE_S
 from mesh.replication.events import LinkSlow, Received, Serve
 from mesh.shell.devices.device import Device
@@ -21,7 +21,7 @@ READ_BYTES: Final = 256 * 1024
 GATHER_S: Final = 0.25
 """A frame is gathered for at most this long before the node hears of it: on a slow link it must hear that the peer
 lives."""
-PIECES_PER_READ: Final = 4
+CHUNKS_PER_READ: Final = 4
 """Pieces of a log that one visit to the store brings: about a megabyte."""
 STALL_S: Final = KEEPALIVE_S + 0.25
 """After this long without readable data, the kernel is asked whether segments still arrive."""
@@ -60,14 +60,14 @@ class Link:
     def send(self, data: bytes) -> None:
         """Queue a frame."""
         self.outbox.send(data)
-        self._queued()
+        self._on_queued()
 
     def serve(self, effect: Serve) -> None:
         """Queue a log, or part of one."""
         self.outbox.serve(effect)
-        self._queued()
+        self._on_queued()
 
-    def _queued(self) -> None:
+    def _on_queued(self) -> None:
         if self.outbox.is_full:
             self.close("the peer is too slow: it will compare again")
             self.scope.cancel()
@@ -110,22 +110,22 @@ class Link:
 
     async def _read(self, device: Device, scope: trio.CancelScope) -> None:
         while True:
-            await device.precedence.give_way()
+            await device.precedence.yield_to_tap()
             try:
                 data = await self._receive(device)
             except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-                self.closing = self.closing or _broken(error)
+                self.closing = self.closing or _describe_error(error)
                 break
             if not data:
                 self.closing = self.closing or "the peer went away"
                 break
-            await device.precedence.give_way()
+            await device.precedence.yield_to_tap()
             self._record_read(device)
             device.post(Received(self.number, data))
             if self.closing is not None:
                 # Told to close by what was just received: let the writer say why before the stream goes.
                 return
-            await device.replica.room()
+            await device.replica.wait_for_room()
         scope.cancel()
 
     async def _receive(self, device: Device) -> bytes:
@@ -138,7 +138,7 @@ class Link:
         while size < wanted and trio.current_time() < latest and (more := await self.stream.receive_some(READ_BYTES)):
             parts.append(bytes(more))
             size += len(more)
-            await device.precedence.give_way()
+            await device.precedence.yield_to_tap()
         return b"".join(parts)
 
     async def _write(self, device: Device) -> None:
@@ -159,14 +159,14 @@ class Link:
                     await self._wake.wait()
                     continue
                 if self.closing is None:
-                    await device.precedence.give_way()
+                    await device.precedence.yield_to_tap()
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             # Whoever went away needs no goodbye.
-            self.closing = self.closing or _broken(error)
+            self.closing = self.closing or _describe_error(error)
 
-    async def _read_log(self, device: Device, job: Job) -> None:
+    async def _read_log(self, device: Device, job: LogTransfer) -> None:
         log_id = job.effect.log_id
-        read = partial(job.read, log_key=_log_key(device, log_id), pieces_max=PIECES_PER_READ)
+        read = partial(job.read, log_key=_log_key(device, log_id), pieces_max=CHUNKS_PER_READ)
         located = await device.read_store(log_id, read)
         if located is not None:
             device.post(located)
@@ -176,7 +176,7 @@ def _log_key(device: Device, log_id: bytes) -> bytes:
     return device.node.frontier.logs[log_id].genesis.certificate.log_key
 
 
-def _broken(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:
+def _describe_error(error: trio.BrokenResourceError | trio.ClosedResourceError) -> str:
     cause = error.__cause__
     if isinstance(cause, ssl.SSLEOFError | ConnectionError):
         return "the peer went away"

@@ -31,7 +31,7 @@ _ADDRESS_RECORDS: Final = (1, 28)
 class OwnAddress:
     """An address of this machine. A card that was plugged in again has the same address and another `card` number."""
 
-    card: int
+    interface_index: int
     ip: IPv4Address | IPv6Address
     prefix: int
 
@@ -49,23 +49,25 @@ def own_addresses(wanted: Collection[str] | None = None) -> tuple[OwnAddress, ..
         OwnAddress(adapter.index or 0, ip, address.network_prefix)
         for adapter in ifaddr.get_adapters()
         for address in adapter.ips
-        if (ip := _usable(address)) is not None
+        if (ip := _usable_address(address)) is not None
     ]
-    found.sort(key=lambda own: (own.ip.version, own.ip.packed, own.card))
+    found.sort(key=lambda own: (own.ip.version, own.ip.packed, own.interface_index))
     if wanted is not None:
-        cards = {own.card for own in found if str(own.ip) in wanted}
-        return tuple(own for own in found if str(own.ip) in wanted or (own.ip.version == 6 and own.card in cards))
+        cards = {own.interface_index for own in found if str(own.ip) in wanted}
+        return tuple(
+            own for own in found if str(own.ip) in wanted or (own.ip.version == 6 and own.interface_index in cards)
+        )
     return tuple(own for own in found if not own.ip.is_loopback) or tuple(found)
 
 
-def lack_of_network(here: Collection[OwnAddress], wanted: Collection[str] | None = None) -> str:
+def no_network_reason(here: Collection[OwnAddress], wanted: Collection[str] | None = None) -> str:
     """Why other machines cannot be found from these addresses; empty if they can. `wanted` is as above."""
     if wanted is not None:
         return "" if here else f"no network interface has the address {' or '.join(wanted)}"
     return "no network interface has an address" if all(own.ip.is_loopback for own in here) else ""
 
 
-def _usable(address: ifaddr.IP) -> IPv4Address | IPv6Address | None:
+def _usable_address(address: ifaddr.IP) -> IPv4Address | IPv6Address | None:
     if isinstance(address.ip, str):
         return IPv4Address(address.ip)
     host, _, scope = address.ip
@@ -95,7 +97,7 @@ def nearest_first(addresses: Iterable[str], here: Collection[OwnAddress]) -> lis
     return sorted(addresses, key=distance)
 
 
-def beside(address: str, here: Collection[OwnAddress]) -> set[bytes]:
+def addresses_on_same_network(address: str, here: Collection[OwnAddress]) -> set[bytes]:
     """The own addresses, packed, that can be reached where `address` can: of an IPv6 one, only itself.
 
     With a cable and Wi-Fi to one network, both say the same: older devices end when a name changes twice within
@@ -103,14 +105,18 @@ def beside(address: str, here: Collection[OwnAddress]) -> set[bytes]:
     """
     near = {own for own in here if own.ip.version == 4 and str(own.ip) == address}
     while True:
-        more = {own for own in here if any(own.card == other.card or own.reaches(other.ip) for other in near)}
+        more = {
+            own
+            for own in here
+            if any(own.interface_index == other.interface_index or own.reaches(other.ip) for other in near)
+        }
         more = {own for own in more if own.ip.version == 4} - near
         if not more:
             return {own.ip.packed for own in near} or {ip_address(address).packed}
         near |= more
 
 
-class Mdns(Zeroconf):
+class PerNetworkZeroconf(Zeroconf):
     """zeroconf that gives each network the addresses which this machine has there, and no others."""
 
     def __init__(self, here: Collection[OwnAddress]) -> None:
@@ -130,24 +136,24 @@ class Mdns(Zeroconf):
             super().async_send(out, addr, port, v6_flow_scope, transport)
         elif addr is not None:
             source = _source_towards(addr, v6_flow_scope)
-            said = _only(out, set() if source is None else beside(source, self._here))
+            said = _filter_addresses(out, set() if source is None else addresses_on_same_network(source, self._here))
             super().async_send(said, addr, port, v6_flow_scope, transport)
         else:
             for sender in list(self.engine.senders):
-                said = _only(out, beside(sender.interface_key[0], self._here))
+                said = _filter_addresses(out, addresses_on_same_network(sender.interface_key[0], self._here))
                 super().async_send(said, addr, port, v6_flow_scope, sender)
 
 
-def _only(out: Any, addresses: Collection[bytes]) -> Any:
+def _filter_addresses(out: Any, addresses: Collection[bytes]) -> Any:
     """The same message without this machine's other addresses."""
     said = type(out)(out.flags, out.multicast, out.id)
     said.questions, said.authorities = out.questions, out.authorities
-    said.answers = [(record, at) for record, at in out.answers if _belongs(record, addresses)]
-    said.additionals = [record for record in out.additionals if _belongs(record, addresses)]
+    said.answers = [(record, at) for record, at in out.answers if _is_allowed(record, addresses)]
+    said.additionals = [record for record in out.additionals if _is_allowed(record, addresses)]
     return said
 
 
-def _belongs(record: Any, addresses: Collection[bytes]) -> bool:
+def _is_allowed(record: Any, addresses: Collection[bytes]) -> bool:
     return record.type not in _ADDRESS_RECORDS or record.address in addresses
 
 
@@ -166,7 +172,7 @@ def open_mdns(here: Collection[OwnAddress]) -> Zeroconf:
     """mDNS on these addresses; raises one of :data:`MDNS_ERRORS` where that cannot be."""
     if not here:  # Asked first, because zeroconf would leak its listening socket.
         raise OSError("no network interface has an address")
-    return Mdns(here)
+    return PerNetworkZeroconf(here)
 
 
 def register(zeroconf: Zeroconf, info: ServiceInfo) -> None:

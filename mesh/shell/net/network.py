@@ -32,28 +32,20 @@ from mesh.limits import (
     LINKS_MAX,
     REFUSED_PEER_S,
 )
-from mesh.replication.events import LinkDown, LinkUp, Moved, Serve
+from mesh.replication.events import LinkDown, LinkUp, Serve, ZoneChanged
 from mesh.replication.messages import Bye, encode_message
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK, TAKE_TURNS, Overlay
-from mesh.replication.overlay_events import Event, InStep, Linked, Met, Parted
+from mesh.replication.overlay_events import Event, LinkClosed, LinkInSync, LinkOpened, LinkReady
 from mesh.replication.overlay_gateway import GatewayOverlay, entries_by_node
 from mesh.shell.devices.device import Device
-from mesh.shell.net.discovery import (
-    LOOK_AT_ADDRESSES_S,
-    Announcement,
-    NoNetwork,
-    OwnNameHeard,
-    PeerFound,
-    PeerLost,
-    TooManyNames,
-)
+from mesh.shell.net import discovery
 from mesh.shell.net.duplicate_identity import OTHER_INSTANCE, DuplicateDetector
 from mesh.shell.net.link import GOODBYE_S, Link
 from mesh.shell.net.mdns import own_addresses
-from mesh.shell.net.peer_manager import Address, Company, Dialled, kept_addresses
+from mesh.shell.net.peer_manager import Address, DialResult, PeerManager, static_candidates
 from mesh.shell.net.probe import answer_probe
-from mesh.shell.net.tls import PROBE_PROTOCOL, CameAndWent, exchange_instances, negotiated_protocol
-from mesh.shell.net.transport import Carrier, Listening, TlsCarrier
+from mesh.shell.net.tls import PROBE_PROTOCOL, SilentDisconnect, exchange_instances, negotiated_protocol
+from mesh.shell.net.transport import BoundListeners, LinkTransport, TlsTransport
 
 OWN_NAME_PAUSE_S: Final = 2.0
 """The pause between checks of announcements of this device's own name, which anybody can send."""
@@ -70,13 +62,13 @@ class Endpoint:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
     @property
-    def is_everywhere(self) -> bool:
+    def is_wildcard(self) -> bool:
         """Whether this means all networks of the machine, over IPv4 and IPv6."""
         return self.host == "0.0.0.0"
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class NetworkSettings:
     """How a device takes part in the mesh. Port 0 lets the system choose."""
 
     listen: Endpoint
@@ -87,7 +79,7 @@ class Settings:
     """Dial only nodes of the own zone, also where the role would allow others: a courier is in one place at a time."""
 
 
-class _Door(trio.abc.Listener[trio.abc.Stream]):
+class _RateLimitedListener(trio.abc.Listener[trio.abc.Stream]):
     """Accepts connections no faster than one each `ACCEPT_PAUSE_S`; a lone one waits for nothing."""
 
     def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
@@ -109,21 +101,21 @@ class Network:
     """Carries a device's effects out over TLS links; `report` tells people what happens to links."""
 
     device: Device
-    settings: Settings
+    settings: NetworkSettings
     report: Callable[[str], None] = field(default=lambda text: None)
-    carrier: Carrier | None = None
+    transport: LinkTransport | None = None
     """What carries the links; TLS over TCP unless something else was given."""
     links: dict[int, Link] = field(default_factory=dict)
     refused: int = 0
     port: int = 0
-    on_found: Callable[[PeerFound], None] = field(default=lambda peer: None)
+    on_found: Callable[[discovery.PeerFound], None] = field(default=lambda peer: None)
     """Called for every device that discovery reports, in any zone."""
-    _numbers: int = 0
-    _place: trio.CancelScope | None = None
+    _last_link_number: int = 0
+    _zone_scope: trio.CancelScope | None = None
     """Everything that happens where the device is now; cancelled when it is carried to another place."""
-    _arrived: trio.Event = field(default_factory=trio.Event)
+    _zone_entered: trio.Event = field(default_factory=trio.Event)
     _no_links: trio.Event = field(default_factory=trio.Event)
-    _company: Company | None = None
+    _peer_manager: PeerManager | None = None
     """Of the place where the device is."""
     _handshaking: deque[trio.CancelScope] = field(default_factory=deque)
     """Accepted connections before their certificates, the oldest first."""
@@ -158,13 +150,13 @@ class Network:
                 self._duplicates.closed_by(self.links[link].peer, reason)
             self.links[link].close(reason)
 
-    def met(self, link: int) -> None:
-        self._tell_company(Met(link, self.device.node.zone_of(link)))
+    def on_ready(self, link: int) -> None:
+        self._notify_peer_manager(LinkReady(link, self.device.node.zone_of(link)))
 
-    def in_step(self, link: int) -> None:
-        self._tell_company(InStep(link))
+    def on_in_sync(self, link: int) -> None:
+        self._notify_peer_manager(LinkInSync(link))
 
-    def _say_goodbye(self, number: int, reason: str) -> None:
+    def _disconnect(self, number: int, reason: str) -> None:
         """End a link by choice. The node forgets it first: behind a bye nothing may be said."""
         link = self.links.get(number)
         if link is not None and link.closing is None:
@@ -178,16 +170,16 @@ class Network:
         """Take part in the mesh until cancelled; reports the port that is listened on when ready."""
         self.device.links = self
         self.device.node.zone_bound = self.settings.zone_bound
-        carrier = TlsCarrier(self.device.identity, self.report) if self.carrier is None else self.carrier
+        carrier = TlsTransport(self.device.identity, self.report) if self.transport is None else self.transport
         try:
             while True:
                 listening = await self._listen(carrier)
                 self.port = listening.port
-                if self._place is None:
+                if self._zone_scope is None:
                     task_status.started(self.port)
-                with trio.CancelScope() as self._place:
-                    self._arrived.set()
-                    await self._run_here(carrier, listening)
+                with trio.CancelScope() as self._zone_scope:
+                    self._zone_entered.set()
+                    await self._run_in_zone(carrier, listening)
         finally:
             self.device.links = None
             for number in list(self.links):
@@ -199,20 +191,20 @@ class Network:
 
         With port 0 the port is another one afterwards: what knew the old address belongs to the place that was left.
         """
-        self._company = None
-        self.device.post(Moved(zone))
+        self._peer_manager = None
+        self.device.post(ZoneChanged(zone))
         with trio.move_on_after(GOODBYE_S):
             while self.links:
                 self._no_links = trio.Event()
                 await self._no_links.wait()
-        assert self._place is not None, "a network that does not run cannot be moved"
-        self._arrived = trio.Event()
-        self._place.cancel()
-        await self._arrived.wait()
+        assert self._zone_scope is not None, "a network that does not run cannot be moved"
+        self._zone_entered = trio.Event()
+        self._zone_scope.cancel()
+        await self._zone_entered.wait()
 
-    async def _run_here(self, carrier: Carrier, listening: Listening) -> None:
+    async def _run_in_zone(self, carrier: LinkTransport, listening: BoundListeners) -> None:
         async with trio.open_nursery() as nursery:
-            company = self._company = self._company_here(carrier, nursery)
+            company = self._peer_manager = self._create_peer_manager(carrier, nursery)
             nursery.start_soon(self._accept, carrier, listening, nursery)
             nursery.start_soon(company.run)
             if self.settings.interfaces == (self.settings.listen.host,):
@@ -220,11 +212,11 @@ class Network:
             if self.settings.mdns:
                 nursery.start_soon(self._discover, carrier, company)
 
-    async def _accept(self, carrier: Carrier, listening: Listening, links: trio.Nursery) -> None:
-        listeners = [_Door(listener) for listener in listening.listeners]
-        await trio.serve_listeners(partial(self._link, carrier, candidate=None), listeners, handler_nursery=links)
+    async def _accept(self, carrier: LinkTransport, listening: BoundListeners, links: trio.Nursery) -> None:
+        listeners = [_RateLimitedListener(listener) for listener in listening.listeners]
+        await trio.serve_listeners(partial(self._run_link, carrier, candidate=None), listeners, handler_nursery=links)
 
-    async def _listen(self, carrier: Carrier) -> Listening:
+    async def _listen(self, carrier: LinkTransport) -> BoundListeners:
         listen = self.settings.listen
         try:
             listening = await carrier.listen(listen.host, listen.port)
@@ -235,11 +227,11 @@ class Network:
                     f"for any that is free"
                 ) from error
             raise LocalError(f"cannot listen on {listen}: {error.strerror}; nothing was started") from error
-        if listen.is_everywhere and (also := await self._listen_ipv6(carrier, "::", listening.port)):
-            return Listening([*listening.listeners, *also.listeners], listening.port)
+        if listen.is_wildcard and (also := await self._listen_ipv6(carrier, "::", listening.port)):
+            return BoundListeners([*listening.listeners, *also.listeners], listening.port)
         return listening
 
-    async def _follow_link_local(self, carrier: Carrier, links: trio.Nursery) -> None:
+    async def _follow_link_local(self, carrier: LinkTransport, links: trio.Nursery) -> None:
         """Listen on the IPv6 address of the configured interface, which may appear late or change with the adapter."""
 
         async def look_up() -> str | None:
@@ -253,11 +245,11 @@ class Network:
                     nursery.start_soon(self._accept, carrier, listening, links)
                 previous = host
                 while host == previous:
-                    await trio.sleep(LOOK_AT_ADDRESSES_S)
+                    await trio.sleep(discovery.ADDRESS_POLL_S)
                     host = await look_up() or previous
                 nursery.cancel_scope.cancel()
 
-    async def _listen_ipv6(self, carrier: Carrier, host: str, port: int) -> Listening | None:
+    async def _listen_ipv6(self, carrier: LinkTransport, host: str, port: int) -> BoundListeners | None:
         """Listen over IPv6 too, if possible: it keeps working when DHCP leases expire."""
         try:
             return await carrier.listen(host, port)
@@ -271,7 +263,7 @@ class Network:
 
     # -- One link --------------------------------------------------------------------------------------------------
 
-    async def _link(self, carrier: Carrier, stream: trio.abc.Stream, candidate: str | None) -> Dialled:
+    async def _run_link(self, carrier: LinkTransport, stream: trio.abc.Stream, candidate: str | None) -> DialResult:
         """Authenticate and run one link to its end; `candidate` is what was dialled, None for a peer that came."""
         scope = trio.CancelScope()
         link: Link | None = None
@@ -284,7 +276,7 @@ class Network:
                     await self._answer_probe(stream, peer, scope)
                 elif link := await self._admit(stream, peer, instance, scope, candidate):
                     await link.run(self.device)
-        except CameAndWent:
+        except SilentDisconnect:
             pass  # A port monitor.
         except (PeerError, trio.TooSlowError) as error:
             self.refused += 1
@@ -292,21 +284,21 @@ class Network:
             self.report(f"a connection was refused: {reason}")
         finally:
             if link is not None:
-                self._ended(link)
+                self._on_link_ended(link)
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
-        return Dialled(link is not None, node)
+        return DialResult(link is not None, node)
 
     async def _answer_probe(self, stream: trio.abc.Stream, peer: DeviceCertificate, scope: trio.CancelScope) -> None:
         if peer.serial in self._probes:
             self._probes[peer.serial].cancel()
         self._probes[peer.serial] = scope
         if peer.serial in self.device.node.revocations:
-            await _turn_away(stream, f"{peer.name} was revoked by the venue's authority")
+            await _reject(stream, f"{peer.name} was revoked by the venue's authority")
         else:
             await answer_probe(stream, self.device.root.venue_id, self.device.node.zone)
 
-    def _ended(self, link: Link) -> None:
+    def _on_link_ended(self, link: Link) -> None:
         if self.links.pop(link.number, None) is None:
             return
         reason = link.closing or "this end was stopped"
@@ -314,12 +306,12 @@ class Network:
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
         if not met and self._link_to(link.peer) is None and ENOUGH_LINKS not in reason and NEWER_LINK not in reason:
             self.report(f"a link to {link.peer.name} did not come about: {reason}")
-        self._tell_company(Parted(link.number, self._is_refused(link.peer), wait_turn=TAKE_TURNS in reason))
+        self._notify_peer_manager(LinkClosed(link.number, self._is_refused(link.peer), wait_turn=TAKE_TURNS in reason))
         if not self.links:
             self._no_links.set()
 
     async def _authenticate(
-        self, carrier: Carrier, stream: trio.abc.Stream, scope: trio.CancelScope, *, dialled: bool
+        self, carrier: LinkTransport, stream: trio.abc.Stream, scope: trio.CancelScope, *, dialled: bool
     ) -> tuple[DeviceCertificate, bytes | None]:
         """Return the peer's certificate and instance id. Of too many handshakes at once, the oldest is cancelled.
 
@@ -365,20 +357,20 @@ class Network:
         if peer.serial == self.device.certificate.serial:
             return None
         if len(self.links) >= LINKS_MAX or not (revoked or self._has_room(peer, candidate)):
-            await _turn_away(stream, ENOUGH_LINKS if self._company is None else self._company.overlay.refusal)
+            await _reject(stream, ENOUGH_LINKS if self._peer_manager is None else self._peer_manager.overlay.refusal)
             return None
         if (other := self._link_to(peer)) is not None:
             is_same_process = other.instance == instance
             is_crossing = is_same_process and trio.current_time() - other.since < CROSSING_S
             if is_crossing and self._preferred(other) and not self._is_preferred(peer, dialled=candidate is not None):
-                await _turn_away(stream, NEWER_LINK)
+                await _reject(stream, NEWER_LINK)
                 return None
-            self._say_goodbye(other.number, NEWER_LINK if is_same_process else OTHER_INSTANCE)
-        self._numbers += 1
-        link = self.links[self._numbers] = Link(
-            self._numbers, peer, candidate is not None, stream, scope, instance=instance
+            self._disconnect(other.number, NEWER_LINK if is_same_process else OTHER_INSTANCE)
+        self._last_link_number += 1
+        link = self.links[self._last_link_number] = Link(
+            self._last_link_number, peer, candidate is not None, stream, scope, instance=instance
         )
-        self._tell_company(Linked(link.number, peer.node, _bridges(peer), candidate))
+        self._notify_peer_manager(LinkOpened(link.number, peer.node, _bridges_zones(peer), candidate))
         self.device.post(LinkUp(link.number, peer))
         return link
 
@@ -389,10 +381,10 @@ class Network:
         return trio.current_time() < self._refused_until.get(peer.serial, -math.inf)
 
     def _has_room(self, peer: DeviceCertificate, candidate: str | None) -> bool:
-        if self._company is None:
+        if self._peer_manager is None:
             return False  # On the way to another place.
-        overlay = self._company.overlay
-        return overlay.has_room(peer.node, trio.current_time(), bridges=_bridges(peer), candidate=candidate)
+        overlay = self._peer_manager.overlay
+        return overlay.has_room(peer.node, trio.current_time(), bridges=_bridges_zones(peer), candidate=candidate)
 
     def _preferred(self, link: Link) -> bool:
         return self._is_preferred(link.peer, dialled=link.dialled)
@@ -407,10 +399,10 @@ class Network:
     def _is_gateway(self) -> bool:
         return Role.GATEWAY in self.device.certificate.roles and not self.settings.zone_bound
 
-    def _company_here(self, carrier: Carrier, nursery: trio.Nursery) -> Company:
+    def _create_peer_manager(self, carrier: LinkTransport, nursery: trio.Nursery) -> PeerManager:
         """A policy that knows nobody yet but the addresses that a person gave."""
         certificate, settings = self.device.certificate, self.settings
-        addresses = dict(kept_addresses([(peer.host, peer.port) for peer in settings.peers]))
+        addresses = dict(static_candidates([(peer.host, peer.port) for peer in settings.peers]))
         policy: Callable[..., Overlay] = Overlay
         if self._is_gateway:
             policy = partial(GatewayOverlay, count_entries=partial(entries_by_node, self.device.node.frontier))
@@ -419,49 +411,51 @@ class Network:
             self.device.node.zone,
             self.device.surroundings.jitter,
             trio.current_time(),
-            bridges=_bridges(certificate) and not settings.zone_bound,
-            kept=tuple(addresses),
-            passes_by=settings.zone_bound and Role.COURIER in certificate.roles,
+            bridges=_bridges_zones(certificate) and not settings.zone_bound,
+            static_peers=tuple(addresses),
+            is_transient=settings.zone_bound and Role.COURIER in certificate.roles,
             discovers=settings.mdns,
         )
 
-        async def dial(candidate: str, address: Address) -> Dialled:
+        async def dial(candidate: str, address: Address) -> DialResult:
             stream = await _connect(carrier, address)
-            return Dialled(linked=False) if stream is None else await self._link(carrier, stream, candidate)
+            return DialResult(linked=False) if stream is None else await self._run_link(carrier, stream, candidate)
 
-        return Company(overlay, dial, self._say_goodbye, addresses, nursery)
+        return PeerManager(overlay, dial, self._disconnect, addresses, nursery)
 
-    def _tell_company(self, event: Event) -> None:
-        if self._company is not None:
-            self._company.handle(event)
+    def _notify_peer_manager(self, event: Event) -> None:
+        if self._peer_manager is not None:
+            self._peer_manager.handle(event)
 
-    async def _discover(self, carrier: Carrier, company: Company) -> None:
-        own = Announcement(
+    async def _discover(self, carrier: LinkTransport, company: PeerManager) -> None:
+        own = discovery.NodeAnnouncement(
             venue=self.device.root.venue_id.hex()[:16],
             node=self.device.certificate.node,
             zone=self.device.node.zone,
             port=self.port,
             is_gateway=self._is_gateway,
         )
-        suspect, suspects = trio.open_memory_channel[OwnNameHeard](1)
+        suspect, suspects = trio.open_memory_channel[discovery.OwnNameAnnounced](1)
         company.nursery.start_soon(self._check_own_name, carrier, suspects)
         async with carrier.discovery(own, self.settings.interfaces) as notices:
             async for notice in notices:
                 match notice:
-                    case PeerFound():
-                        company.found(notice)
+                    case discovery.PeerFound():
+                        company.on_discovered(notice)
                         self.on_found(notice)
-                    case PeerLost(name):
-                        company.lost(name)
-                    case OwnNameHeard():
+                    case discovery.PeerLost(name):
+                        company.on_lost(name)
+                    case discovery.OwnNameAnnounced():
                         with suppress(trio.WouldBlock):
                             suspect.send_nowait(notice)
-                    case NoNetwork(reason):
+                    case discovery.NoNetwork(reason):
                         self.report(reason)
-                    case TooManyNames(name):
+                    case discovery.TooManyNames(name):
                         self.report(f"more devices announce themselves than are followed; {name} is not tried")
 
-    async def _check_own_name(self, carrier: Carrier, suspects: trio.MemoryReceiveChannel[OwnNameHeard]) -> None:
+    async def _check_own_name(
+        self, carrier: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery.OwnNameAnnounced]
+    ) -> None:
         """Connect to whatever announces this device's name: only a handshake proves that it has the same key."""
         async for suspect in suspects:
             for host in suspect.addresses:
@@ -475,17 +469,17 @@ class Network:
             await trio.sleep(OWN_NAME_PAUSE_S)
 
 
-async def _connect(carrier: Carrier, address: Address) -> trio.abc.Stream | None:
+async def _connect(carrier: LinkTransport, address: Address) -> trio.abc.Stream | None:
     with trio.move_on_after(DIAL_S_MAX), suppress(OSError, UnicodeError):  # UnicodeError: an invalid host name.
         return await carrier.dial(*address)
     return None
 
 
-def _bridges(certificate: DeviceCertificate) -> bool:
+def _bridges_zones(certificate: DeviceCertificate) -> bool:
     return bool(certificate.roles & ACROSS_ZONES)
 
 
-async def _turn_away(stream: trio.abc.Stream, reason: str) -> None:
+async def _reject(stream: trio.abc.Stream, reason: str) -> None:
     """Say why there will be no link, and wait until that was heard: what is unread would end the stream before it."""
     with trio.move_on_after(GOODBYE_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
         await stream.send_all(encode_message(Bye(reason)))

@@ -13,7 +13,7 @@ from typing import TypeAlias
 import trio
 
 from mesh.replication.overlay import Overlay
-from mesh.replication.overlay_events import Dial, DialFailed, Drop, Event, Found, Lost, Tick
+from mesh.replication.overlay_events import CandidateFound, CandidateLost, Dial, DialFailed, Drop, Event, Tick
 from mesh.shell.net.discovery import PeerFound
 
 Address: TypeAlias = tuple[str, int]
@@ -21,7 +21,7 @@ Address: TypeAlias = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Dialled:
+class DialResult:
     """What became of one address: whether there was a link, which is over by now, and who answered, if anybody did."""
 
     linked: bool
@@ -29,11 +29,11 @@ class Dialled:
 
 
 @dataclass(slots=True)
-class Company:
+class PeerManager:
     """The policy of a device, with the tasks that it takes."""
 
     overlay: Overlay
-    dial: Callable[[str, Address], Awaitable[Dialled]]
+    dial: Callable[[str, Address], Awaitable[DialResult]]
     """Dial a candidate at one address, and run what becomes of it to its end."""
     drop: Callable[[int, str], None]
     """Say goodbye on a link."""
@@ -49,9 +49,9 @@ class Company:
         """Keep company until cancelled."""
         while True:
             self.handle(Tick())
-            await self._until_due()
+            await self._wait_for_deadline()
 
-    async def _until_due(self) -> None:
+    async def _wait_for_deadline(self) -> None:
         await trio.lowlevel.checkpoint()
         while trio.current_time() < (deadline := self.overlay.deadline()):
             self._changed = trio.Event()
@@ -68,18 +68,18 @@ class Company:
                     self.drop(link, reason)
         self._changed.set()
 
-    def found(self, peer: PeerFound) -> None:
+    def on_discovered(self, peer: PeerFound) -> None:
         """Discovery tells of somebody, or of new addresses."""
         self._nodes[peer.name] = peer.node
         self.addresses[peer.node] = [(address, peer.port) for address in peer.addresses]
-        self.handle(Found(peer.node, peer.zone, peer.is_gateway))
+        self.handle(CandidateFound(peer.node, peer.zone, peer.is_gateway))
 
-    def lost(self, name: str) -> None:
+    def on_lost(self, name: str) -> None:
         """Discovery says that a name is gone; who is linked stays."""
         node = self._nodes.pop(name, None)
         if node is not None:
             del self.addresses[node]
-            self.handle(Lost(node))
+            self.handle(CandidateLost(node))
 
     async def _dial(self, candidate: str) -> None:
         node = None
@@ -93,6 +93,6 @@ class Company:
         self.handle(DialFailed(candidate, node))
 
 
-def kept_addresses(peers: Sequence[Address]) -> Mapping[str, Sequence[Address]]:
+def static_candidates(peers: Sequence[Address]) -> Mapping[str, Sequence[Address]]:
     """What a person gave, as candidates: their names are their addresses."""
     return {f"{host}:{port}": [(host, port)] for host, port in peers}

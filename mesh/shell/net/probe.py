@@ -46,7 +46,7 @@ _FINISHED: Final = "this was a link test by 'tapmesh doctor'"
 _Result = TypeVar("_Result")
 
 
-class Verdict(Enum):
+class ProbeVerdict(Enum):
     """The outcome of a probe."""
 
     OK = "ok"
@@ -64,13 +64,13 @@ class Verdict(Enum):
 class ProbeResult:
     """A verdict, and its cause in words."""
 
-    verdict: Verdict
+    verdict: ProbeVerdict
     detail: str
 
     @property
     def is_usable(self) -> bool:
         """Whether nothing was found that prevents a link."""
-        return self.verdict in {Verdict.OK, Verdict.PARTIAL}
+        return self.verdict in {ProbeVerdict.OK, ProbeVerdict.PARTIAL}
 
 
 async def answer_probe(stream: trio.abc.Stream, venue_id: bytes, zone: str) -> None:
@@ -140,8 +140,10 @@ class Prober:
             result = self._attempt(host, port, [])
         except TimeoutError:
             detail = "the port opens, but the handshake gets no answer (another program, or large packets are lost)"
-            return ProbeResult(Verdict.STALLED, detail)
-        return ProbeResult(Verdict.STALLED, _LARGE_PACKETS_LOST) if result.verdict is Verdict.PARTIAL else result
+            return ProbeResult(ProbeVerdict.STALLED, detail)
+        return (
+            ProbeResult(ProbeVerdict.STALLED, _LARGE_PACKETS_LOST) if result.verdict is ProbeVerdict.PARTIAL else result
+        )
 
     def _attempt(self, host: str, port: int, padding: list[str]) -> ProbeResult:
         """Connect once; raise `TimeoutError` if the handshake stalls."""
@@ -150,7 +152,9 @@ class Prober:
         try:
             transport = socket.create_connection((host, port), timeout=DIAL_S_MAX)
         except (OSError, UnicodeError) as error:
-            return ProbeResult(Verdict.UNREACHABLE, f"cannot be reached ({getattr(error, 'strerror', '') or error})")
+            return ProbeResult(
+                ProbeVerdict.UNREACHABLE, f"cannot be reached ({getattr(error, 'strerror', '') or error})"
+            )
         with transport:
             transport.settimeout(self.timeout_s)
             try:
@@ -159,10 +163,12 @@ class Prober:
             except TimeoutError:
                 raise
             except (ssl.SSLCertVerificationError, PeerError):
-                return ProbeResult(Verdict.OTHER_EVENT, "its certificate belongs to another event or another program")
+                return ProbeResult(
+                    ProbeVerdict.OTHER_EVENT, "its certificate belongs to another event or another program"
+                )
             except OSError as error:
                 detail = f"another program answers there, not a tapmesh device ({getattr(error, 'reason', error)})"
-                return ProbeResult(Verdict.OTHER_PROGRAM, detail)
+                return ProbeResult(ProbeVerdict.OTHER_PROGRAM, detail)
             with self._locks.setdefault(peer.serial, threading.Lock()):
                 return self._test_peer(connection, peer)
 
@@ -175,23 +181,25 @@ class Prober:
             return result
         if not knows_probes and self.may_be_linked(peer):
             detail = f"{peer.name} runs an earlier release: only the handshake was tested, to keep the running link up"
-            return ProbeResult(Verdict.PARTIAL, detail)
+            return ProbeResult(ProbeVerdict.PARTIAL, detail)
         try:
             return self._exchange(connection, peer)
         except TimeoutError:
-            return ProbeResult(Verdict.STALLED, f"{peer.name} stops answering: {_LARGE_PACKETS_LOST}")
+            return ProbeResult(ProbeVerdict.STALLED, f"{peer.name} stops answering: {_LARGE_PACKETS_LOST}")
         except (PeerError, OSError) as error:
             if ENOUGH_LINKS in str(error):
-                return ProbeResult(Verdict.PARTIAL, f"{peer.name} has no free link: only the handshake was tested")
-            return ProbeResult(Verdict.REFUSED, f"{peer.name} ended the link: {error}")
+                return ProbeResult(ProbeVerdict.PARTIAL, f"{peer.name} has no free link: only the handshake was tested")
+            return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} ended the link: {error}")
 
     def _check_certificate(self, peer: DeviceCertificate) -> ProbeResult | None:
         if peer.serial == self.identity.certificate.serial:
-            return ProbeResult(Verdict.OWN_IDENTITY, "it has this device's own identity")
+            return ProbeResult(ProbeVerdict.OWN_IDENTITY, "it has this device's own identity")
         if peer.serial in self.revoked:
-            return ProbeResult(Verdict.REFUSED, f"{peer.name} was revoked")
+            return ProbeResult(ProbeVerdict.REFUSED, f"{peer.name} was revoked")
         if peer.roles == {Role.SETTLEMENT}:
-            return ProbeResult(Verdict.OTHER_PROGRAM, f"{peer.name} is a settlement service: an upstream, not a peer")
+            return ProbeResult(
+                ProbeVerdict.OTHER_PROGRAM, f"{peer.name} is a settlement service: an upstream, not a peer"
+            )
         return None
 
     def _exchange(self, connection: _Connection, peer: DeviceCertificate) -> ProbeResult:
@@ -204,13 +212,15 @@ class Prober:
         if not accepts_zone(zone, own_roles, hello.zone, peer_roles) and not self.may_be_linked(peer):
             connection.send(Bye(_FINISHED))
             detail = f"{peer.name} is in another zone, {hello.zone!r}; this device is in {zone!r}"
-            return ProbeResult(Verdict.OTHER_ZONE, detail)
+            return ProbeResult(ProbeVerdict.OTHER_ZONE, detail)
         # The peer's digest is not echoed: it would conclude that this device has a replica of its sales.
-        connection.send(Hello(hello.venue_id, plain_zone(zone), bytes(ID_BYTES), aside=hello.aside))
+        connection.send(
+            Hello(hello.venue_id, plain_zone(zone), bytes(ID_BYTES), quarantine_digest=hello.quarantine_digest)
+        )
         responses = (message for message in messages if isinstance(message, Missing))
         for _ in range(_ROUNDS):
             connection.send(*[_WANT] * _WANTS_PER_ROUND)
             for _ in range(_WANTS_PER_ROUND):
                 next(responses)
         connection.send(Bye(_FINISHED))
-        return ProbeResult(Verdict.OK, f"{peer.name} completed the handshake and a full-size exchange")
+        return ProbeResult(ProbeVerdict.OK, f"{peer.name} completed the handshake and a full-size exchange")

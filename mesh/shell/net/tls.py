@@ -72,29 +72,29 @@ def server_context(identity: Identity) -> ssl.SSLContext:
     """The context for accepted links."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0
-    return _configured(context, identity)
+    return _configure(context, identity)
 
 
 def client_context(identity: Identity) -> ssl.SSLContext:
     """The context for links this node opens."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    return _configured(context, identity)
+    return _configure(context, identity)
 
 
-class CameAndWent(HandshakeRefused):
+class SilentDisconnect(HandshakeRefused):
     """The client disconnected without sending anything, as port monitors do."""
 
 
 async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
     """Carry the handshake out and return who is there; any refusal is a :class:`PeerError`. The caller sets the
     deadline (`HANDSHAKE_S_MAX`) and closes the stream."""
-    if stream.server_side and not await _begins_to_speak(stream.transport_stream):
-        raise CameAndWent("whoever connected left without a word")
+    if stream.server_side and not await _peek_first_byte(stream.transport_stream):
+        raise SilentDisconnect("whoever connected left without a word")
     try:
         await stream.do_handshake()
     except trio.BrokenResourceError as error:
-        raise HandshakeRefused(f"no link: {_reason(error)}") from error
+        raise HandshakeRefused(f"no link: {_describe_failure(error)}") from error
     return peer_certificate(stream, root)
 
 
@@ -116,11 +116,11 @@ async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | Non
                 raise HandshakeRefused("no link: the connection was closed during the handshake")
             received += data
     except trio.BrokenResourceError as error:
-        raise HandshakeRefused(f"no link: {_reason(error)}") from error
+        raise HandshakeRefused(f"no link: {_describe_failure(error)}") from error
     return received
 
 
-async def _begins_to_speak(stream: trio.abc.Stream) -> bool:
+async def _peek_first_byte(stream: trio.abc.Stream) -> bool:
     """Whether the first byte came, which is left where it is."""
     if not isinstance(stream, trio.SocketStream):
         return True
@@ -138,7 +138,7 @@ def peer_certificate(stream: trio.SSLStream[_Stream], root: VenueRoot) -> Device
     return parse_device_certificate(der, root)
 
 
-def _configured(context: ssl.SSLContext, identity: Identity) -> ssl.SSLContext:
+def _configure(context: ssl.SSLContext, identity: Identity) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
     context.verify_flags |= _NO_CHECK_TIME
@@ -159,7 +159,7 @@ def _load_chain(context: ssl.SSLContext, certificate_path: Path, key_path: Path)
         ) from error
 
 
-def _reason(error: trio.BrokenResourceError) -> str:
+def _describe_failure(error: trio.BrokenResourceError) -> str:
     cause = error.__cause__
     match cause:
         case ssl.SSLCertVerificationError():

@@ -1,6 +1,6 @@
 """What a network needs from below: a door to listen at, a way to dial, news of who is there, and who somebody is.
 
-:class:`TlsCarrier` is TLS over TCP with mDNS, as everywhere; the simulator has one whose streams are in memory
+:class:`TlsTransport` is TLS over TCP with mDNS, as everywhere; the simulator has one whose streams are in memory
 (docs/adr/0046-simulators.md).
 """
 
@@ -16,23 +16,23 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import HANDSHAKES_MAX
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.discovery import Announcement, Notice, discovery
+from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, discovery
 from mesh.shell.net.listeners import open_listeners
 from mesh.shell.net.tls import LINK_PROTOCOL, PROBE_PROTOCOL, client_context, handshake, server_context, with_full_reads
 
 
 @dataclass(frozen=True, slots=True)
-class Listening:
+class BoundListeners:
     """Where others can reach this device now."""
 
     listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]
     port: int
 
 
-class Carrier(Protocol):
+class LinkTransport(Protocol):
     """Carries the links of one device."""
 
-    async def listen(self, host: str, port: int) -> Listening:
+    async def listen(self, host: str, port: int) -> BoundListeners:
         """Listen, at any port where 0 is asked for; `OSError` where that cannot be."""
         ...
 
@@ -45,14 +45,14 @@ class Carrier(Protocol):
         ...
 
     def discovery(
-        self, own: Announcement, interfaces: Sequence[str] | None
-    ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[Notice]]:
+        self, own: NodeAnnouncement, interfaces: Sequence[str] | None
+    ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[DiscoveryEvent]]:
         """Announce this device, and hear of others, while the block lasts."""
         ...
 
 
-class TlsCarrier:
-    """Implements :class:`Carrier` on this machine's network."""
+class TlsTransport:
+    """Implements :class:`LinkTransport` on this machine's network."""
 
     def __init__(self, identity: Identity, report: Callable[[str], None] = lambda text: None) -> None:
         self._report = report
@@ -62,10 +62,10 @@ class TlsCarrier:
         self._server.set_alpn_protocols([LINK_PROTOCOL, PROBE_PROTOCOL])
         self._client.set_alpn_protocols([LINK_PROTOCOL])
 
-    async def listen(self, host: str, port: int) -> Listening:
+    async def listen(self, host: str, port: int) -> BoundListeners:
         listeners, port = await open_listeners(host, port, self._report, backlog=HANDSHAKES_MAX)
         secured = [trio.SSLListener(listener, self._server) for listener in listeners]
-        return Listening(secured, port)
+        return BoundListeners(secured, port)
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
         return trio.SSLStream(await trio.open_tcp_stream(host, port), self._client)
@@ -75,6 +75,6 @@ class TlsCarrier:
         return await handshake(stream, self._root)
 
     def discovery(
-        self, own: Announcement, interfaces: Sequence[str] | None
-    ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[Notice]]:
+        self, own: NodeAnnouncement, interfaces: Sequence[str] | None
+    ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[DiscoveryEvent]]:
         return discovery(own, interfaces=interfaces)

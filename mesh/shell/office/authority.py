@@ -35,15 +35,15 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.device_name import plain_name, same_device_name
-from mesh.core.enrolment import Request
+from mesh.core.enrolment import EnrolmentRequest
 from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Role
-from mesh.core.revocation import Statement, parse_statement
+from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
-from mesh.shell.office.restore_detection import Origin, note_place, origin_of
-from mesh.shell.system.files import AlreadyThere, CannotRead, make_new_directory, read_file, write_new_file
+from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, record_location
+from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
 
 AUTHORITY_DIRECTORY: Final = "authority"
 MANAGER_DIRECTORY: Final = "manager"
@@ -70,7 +70,7 @@ class NoRoles(LocalError):
     """A certificate without a role would let a device in that may do nothing; nothing was signed."""
 
 
-class PutBack(LocalError):
+class AuthorityRestored(LocalError):
     """The authority is a copy that may not know all it did; nothing was signed."""
 
 
@@ -91,7 +91,7 @@ class Authority:
         paths = sorted((self.directory / ISSUED_DIRECTORY).glob("*.pem"))
         return [parse_device_certificate(read_certificate(path, "an issued certificate"), self.root) for path in paths]
 
-    def holders(self) -> list[DeviceCertificate]:
+    def active_devices(self) -> list[DeviceCertificate]:
         """The devices that have their names now: all but those that were retired or revoked, by serial number."""
         released = self.directory / RELEASED_DIRECTORY
         return [certificate for certificate in self.issued() if not (released / _serial_name(certificate)).exists()]
@@ -109,34 +109,34 @@ class Authority:
 
     def adopt(self, certificate: DeviceCertificate) -> None:
         """Put a certificate into the register that this authority issued and does not remember."""
-        with suppress(AlreadyThere):
+        with suppress(AlreadyExists):
             write_certificate(self._issued_path(certificate), certificate.der)
 
-    def statements(self) -> list[Statement]:
+    def revocations(self) -> list[RevocationStatement]:
         """Every revocation in the register, by device and number."""
         meaning = "a revocation in the authority's register"
         return [
-            parse_statement(read_file(path, bytes_max=ENTRY_BODY_BYTES_MAX, meaning=meaning), self.root)
+            parse_revocation(read_file(path, bytes_max=ENTRY_BODY_BYTES_MAX, meaning=meaning), self.root)
             for path in sorted((self.directory / REVOKED_DIRECTORY).glob("*.cbor"))
         ]
 
-    def keep_statement(self, statement: Statement) -> None:
-        """Put a revocation into the register, or raise `AlreadyThere` where its number was used for that device."""
+    def store_revocation(self, statement: RevocationStatement) -> None:
+        """Put a revocation into the register, or raise `AlreadyExists` where its number was used for that device."""
         directory = self.directory / REVOKED_DIRECTORY
         if not directory.exists():
             make_new_directory(directory)
         write_new_file(directory / f"{statement.serial:040x}-{statement.number:010d}.cbor", statement.body)
 
     @property
-    def is_copy(self) -> bool:
+    def is_restored(self) -> bool:
         """Whether this authority may have done something, elsewhere, that it does not remember."""
-        return origin_of(self.directory / ROOT_KEY_FILE) is Origin.COPY
+        return detect_origin(self.directory / ROOT_KEY_FILE) is AuthorityOrigin.COPY
 
-    def require_whole(self) -> None:
-        """Raise :class:`PutBack` where this authority may have enrolled devices that it does not remember."""
-        if self.is_copy:
+    def require_up_to_date(self) -> None:
+        """Raise :class:`AuthorityRestored` where this authority may have enrolled devices that it does not remember."""
+        if self.is_restored:
             venue = self.directory.parent
-            raise PutBack(
+            raise AuthorityRestored(
                 f"{venue} was put back from a copy, or moved. Which devices were enrolled and which join codes were "
                 f"used after that copy was made is not known here: a device could get a name that another one has, and "
                 f"a used code could let a stranger in. Nothing was done. Let the manager ask a device that runs: "
@@ -144,13 +144,13 @@ class Authority:
                 f"moved --venue {venue}'"
             )
 
-    def sign_request(self, request: Request, roles: frozenset[Role]) -> DeviceCertificate:
+    def sign_request(self, request: EnrolmentRequest, roles: frozenset[Role]) -> DeviceCertificate:
         """Issue a certificate and put it in the register, or raise a `LocalError` having signed nothing."""
         if not roles:
             raise NoRoles("give the device at least one role: without one it is let in and may do nothing")
-        self.require_whole()
-        with self._alone():
-            check_not_issued(request, self.issued(), self.holders())
+        self.require_up_to_date()
+        with self._lock():
+            check_not_issued(request, self.issued(), self.active_devices())
             certificate = issue_device(
                 self.key,
                 self.root,
@@ -167,7 +167,7 @@ class Authority:
         return self.directory / ISSUED_DIRECTORY / f"{_serial_name(certificate)}.pem"
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _lock(self) -> Iterator[None]:
         """Two commands at once would each find the name free; the kernel drops the lock with the process."""
         descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
@@ -183,7 +183,7 @@ class Authority:
 
 def find_device(authority: Authority, words: str) -> list[DeviceCertificate]:
     """The devices that these words mean: a name, who has it now first, or a fingerprint in full, spaced or not."""
-    holding = {certificate.serial for certificate in authority.holders()}
+    holding = {certificate.serial for certificate in authority.active_devices()}
     digits = words.replace(" ", "").lower()
     name = plain_name(words)
     found = [c for c in authority.issued() if name == c.name or digits == c.fingerprint.replace(" ", "")]
@@ -194,7 +194,9 @@ def _serial_name(certificate: DeviceCertificate) -> str:
     return f"{certificate.serial:040x}"
 
 
-def check_not_issued(request: Request, issued: list[DeviceCertificate], holders: list[DeviceCertificate]) -> None:
+def check_not_issued(
+    request: EnrolmentRequest, issued: list[DeviceCertificate], holders: list[DeviceCertificate]
+) -> None:
     """Refuse a key that any issued certificate has, or a name that a device has now; see the rules of this module."""
     for certificate in issued:
         if {request.link_key, request.log_key} & {certificate.link_key, certificate.log_key}:
@@ -219,7 +221,7 @@ def create_authority(directory: Path, venue: str, *, is_test: bool = False) -> A
     key = load_private_key(directory / ROOT_KEY_FILE)
     root = parse_venue_root(issue_root(key, venue=venue, serial=x509.random_serial_number(), is_test=is_test))
     write_certificate(directory / ROOT_FILE, root.der)
-    note_place(directory / ROOT_KEY_FILE)
+    record_location(directory / ROOT_KEY_FILE)
     return Authority(directory, root, key)
 
 

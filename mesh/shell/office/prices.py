@@ -14,48 +14,50 @@ from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.shell.devices.device import open_device
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.venue import NoDocument
-from mesh.spreadsheets.prices import Priced
-from mesh.views.config.automerge_document import Fiscal
+from mesh.spreadsheets.prices import PriceRow
+from mesh.views.config.automerge_document import FiscalCountry
 
 
-class TooMuchText(LocalError):
+class PriceListTooLarge(LocalError):
     """A price list does not fit one entry; nothing was published."""
 
 
 @dataclass(frozen=True, slots=True)
-class Priceable:
+class KnownPrices:
     """What the office knows: the currency, and the price lists that none takes the place of, usually one or none."""
 
     currency: Currency
     lists: tuple[Catalogue, ...]
-    fiscal: Fiscal | None = None
+    fiscal: FiscalCountry | None = None
     """Whose tax office hears of each sale."""
 
 
-async def known_prices(venue: Path) -> Priceable:
+async def known_prices(venue: Path) -> KnownPrices:
     """As the office's manager has it."""
     async with open_device(venue / MANAGER_DIRECTORY) as device:
         document = device.venue.document()
         if document is None:
             raise NoDocument(f"{venue} has no readable venue document: {device.venue.problem()}")
-        return Priceable(document.currency, tuple(device.views.catalogue.rivals()), document.fiscal)
+        return KnownPrices(document.currency, tuple(device.views.catalogue.rivals()), document.fiscal)
 
 
-async def record_prices(venue: Path, priced: Sequence[Priced]) -> Catalogue:
+async def record_prices(venue: Path, priced: Sequence[PriceRow]) -> Catalogue:
     """Put a price list into the manager's log, and return it as bars sell by it. The same list changes nothing."""
     async with open_device(venue / MANAGER_DIRECTORY) as device:
         before = device.views.catalogue.rivals()
-        products = numbered(priced, before)
+        products = assign_numbers(priced, before)
         if len(before) == 1 and before[0].products == products:
             return before[0]
         body = Catalogue(products, tuple(one.digest for one in before)).encode()
         if len(body) > ENTRY_BODY_BYTES_MAX:
-            raise TooMuchText("the names and categories are too long together: nothing was published. Shorten them")
+            raise PriceListTooLarge(
+                "the names and categories are too long together: nothing was published. Shorten them"
+            )
         await device.append(Lane.CONTROL, Kind.CATALOGUE, body)
     return decode_catalogue(body)
 
 
-def numbered(priced: Sequence[Priced], before: Sequence[Catalogue]) -> tuple[Product, ...]:
+def assign_numbers(priced: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
     """Products with their numbers: what was sold under a name keeps its number, whatever it costs now."""
     numbers = {product.name.casefold(): product.number for one in reversed(before) for product in one.products}
     taken = {product.number for one in before for product in one.products}
@@ -69,7 +71,7 @@ def numbered(priced: Sequence[Priced], before: Sequence[Catalogue]) -> tuple[Pro
     return tuple(_product(one, given) for one in priced)
 
 
-def _product(one: Priced, numbers: Mapping[str, int]) -> Product:
+def _product(one: PriceRow, numbers: Mapping[str, int]) -> Product:
     number, deposit = numbers[one.name.casefold()], numbers[one.deposit.casefold()] if one.deposit else 0
     simple = Product(number, one.name, one.category, one.price_minor, one.rate)
     return replace(

@@ -16,8 +16,8 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.limits import DIALS_MAX
-from mesh.shell.devices.device import PeerInStep
-from mesh.shell.devices.key_distribution import complete
+from mesh.shell.devices.device import PeerInSync
+from mesh.shell.devices.key_distribution import distribute_missing_keys
 from mesh.shell.net.discovery import PeerFound
 from mesh.shell.net.network import Endpoint, Network
 from mesh.views.config.history import all_zones
@@ -39,7 +39,7 @@ class PublishingRound:
     def __init__(self, network: Network, retired: Collection[int]) -> None:
         self.reached: dict[str, DeviceCertificate] = {}
         """Devices that confirmed holding the manager's entries, by node name."""
-        self.was_in_step = False
+        self.was_in_sync = False
         """Whether the manager also held everything that one of them held."""
         self.discovered: dict[str, PeerFound] = {}
         """The latest announcement of each node."""
@@ -126,16 +126,18 @@ class PublishingRound:
                 continue
             else:
                 confirmed.add(node)
-                await complete(self._device)  # What the peer knew may show that the bundle key has to be repaired.
+                await distribute_missing_keys(
+                    self._device
+                )  # What the peer knew may show that the bundle key has to be repaired.
             deadline = trio.current_time() + next_s
 
     async def _next_confirmation(self) -> str:
         peer = None
         while peer is None:
             with trio.move_on_after(_POLL_S):
-                while not isinstance(notice := await self._notices.receive(), PeerInStep):
+                while not isinstance(notice := await self._notices.receive(), PeerInSync):
                     pass
-                peer, self.was_in_step = notice.peer, True
+                peer, self.was_in_sync = notice.peer, True
             peer = peer or next(self._acknowledging_peers(), None)
         self.reached[peer.node] = peer
         self._confirmed_versions[peer.node] = self._version()

@@ -9,7 +9,8 @@ Both prove themselves, so whatever the manager's device holds and the register d
 
 What no device that the manager met can tell stays unknown. So a copy (mesh.shell.office.restore_detection) signs for no
 new device
-until the manager has met one, or a person answers for it (:func:`go_on_here`). Codes that were printed before are void
+until the manager has met one, or a person answers for it (:func:`confirm_moved`). Codes that were printed before are
+void
 then, unless that person says otherwise: a device may have joined with one and met nobody since.
 """
 
@@ -21,77 +22,81 @@ from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
-from mesh.core.revocation import Statement
+from mesh.core.revocation import RevocationStatement
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority
 from mesh.shell.office.join_codes import open_office
-from mesh.shell.office.restore_detection import Origin, note_place, origin_of
+from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.lock import StoreInUse
 
 
 @dataclass(frozen=True, slots=True)
-class Learned:
+class RegistryRecovery:
     """What the register did not know until now."""
 
     devices: tuple[DeviceCertificate, ...] = ()
-    revoked: tuple[Statement, ...] = ()
-    void: tuple[str, ...] = ()
+    revoked: tuple[RevocationStatement, ...] = ()
+    voided_codes: tuple[str, ...] = ()
     """Names whose open codes are good no more, because it cannot be known whether they were used."""
-    was_copy: bool = False
+    was_restored: bool = False
     """The register was an old copy until now; what no device that was met knows is still unknown."""
-    alike: tuple[DeviceCertificate, ...] = ()
+    name_clashes: tuple[DeviceCertificate, ...] = ()
     """Devices that have the name of one that was learned: the copy gave it away again, or the first was retired."""
 
 
-async def ask_manager(venue: Path) -> Learned:
+async def recover_from_manager(venue: Path) -> RegistryRecovery:
     """Learn what the manager's device has heard; nothing while another program runs with it."""
     open_authority(venue / AUTHORITY_DIRECTORY)
     try:
         async with open_device(venue / MANAGER_DIRECTORY) as device:
-            return learn(venue, device)
+            return recover_registry(venue, device)
     except StoreInUse:
-        return Learned()
+        return RegistryRecovery()
 
 
-def learn(venue: Path, device: Device, *, has_met: bool = False) -> Learned:
+def recover_registry(venue: Path, device: Device, *, has_met: bool = False) -> RegistryRecovery:
     """Put into the register what the manager's opened device holds; `has_met`: it was in step with another just now."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     issued = {certificate.serial for certificate in authority.issued()}
     devices = tuple(certificate for certificate in device.devices.all() if certificate.serial not in issued)
     for certificate in devices:
         authority.adopt(certificate)
-    learned = Learned(devices, _learn_revoked(venue, authority, device), alike=_alike(authority, devices))
+    learned = RegistryRecovery(
+        devices, _recover_revocations(venue, authority, device), name_clashes=_find_name_clashes(authority, devices)
+    )
     key_file = authority.directory / ROOT_KEY_FILE
-    origin = origin_of(key_file)
-    if origin is Origin.HERE or (origin is Origin.COPY and not (has_met or _lived_on(device))):
+    origin = detect_origin(key_file)
+    if origin is AuthorityOrigin.HERE or (
+        origin is AuthorityOrigin.COPY and not (has_met or _has_forgotten_logs(device))
+    ):
         return learned
-    if origin is Origin.COPY or _lived_on(device):
-        learned = replace(learned, void=open_office(venue).void_unused(), was_copy=True)
-    note_place(key_file)
+    if origin is AuthorityOrigin.COPY or _has_forgotten_logs(device):
+        learned = replace(learned, voided_codes=open_office(venue).void_unused(), was_restored=True)
+    record_location(key_file)
     return learned
 
 
-def go_on_here(venue: Path) -> None:
+def confirm_moved(venue: Path) -> None:
     """A person says that nothing was done with the event since this copy was made: it is as good as the original."""
-    note_place(open_authority(venue / AUTHORITY_DIRECTORY).directory / ROOT_KEY_FILE)
+    record_location(open_authority(venue / AUTHORITY_DIRECTORY).directory / ROOT_KEY_FILE)
 
 
-def _learn_revoked(venue: Path, authority: Authority, device: Device) -> tuple[Statement, ...]:
+def _recover_revocations(venue: Path, authority: Authority, device: Device) -> tuple[RevocationStatement, ...]:
     revocations = device.trust.revocations
-    known = {(statement.serial, statement.number) for statement in authority.statements()}
+    known = {(statement.serial, statement.number) for statement in authority.revocations()}
     heard = [statement for serial in revocations.serials() for statement in revocations.holding(serial)]
     new = {(statement.serial, statement.number): statement for statement in heard}
     for place in new.keys() - known:
-        authority.keep_statement(new[place])
-    for holder in authority.holders():
+        authority.store_revocation(new[place])
+    for holder in authority.active_devices():
         if holder.serial in revocations:
             open_office(venue).free_name(holder)
     return tuple(statement for place, statement in sorted(new.items()) if place not in known)
 
 
-def _alike(authority: Authority, learned: Sequence[DeviceCertificate]) -> tuple[DeviceCertificate, ...]:
+def _find_name_clashes(authority: Authority, learned: Sequence[DeviceCertificate]) -> tuple[DeviceCertificate, ...]:
     """Every device that shares its name with one that was just learned, and that one."""
-    holders = authority.holders() if learned else []
+    holders = authority.active_devices() if learned else []
     pairs = (
         {one, other}
         for one in learned
@@ -102,7 +107,7 @@ def _alike(authority: Authority, learned: Sequence[DeviceCertificate]) -> tuple[
     return tuple(sorted(set[DeviceCertificate]().union(*pairs), key=lambda certificate: certificate.serial))
 
 
-def _lived_on(device: Device) -> bool:
+def _has_forgotten_logs(device: Device) -> bool:
     """Whether the mesh holds logs of this manager that it does not remember: it did more after this copy was made."""
     logs = device.node.frontier.logs
     serial = device.certificate.serial

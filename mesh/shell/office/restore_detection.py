@@ -19,17 +19,17 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from mesh.shell.system.files import AlreadyThere, make_new_directory, write_new_file
+from mesh.shell.system.files import AlreadyExists, make_new_directory, write_new_file
 
-HERE_DIRECTORY: Final = "here"
+LOCATIONS_DIRECTORY: Final = "here"
 _STATX_BTIME: Final = 0x800
 _AT_FDCWD: Final = -100
 _STATX_BYTES: Final = 256
-_BTIME_AT: Final = 80
+_BTIME_OFFSET: Final = 80
 """In `struct statx` (statx(2)): seconds in 8 bytes, then nanoseconds in 4. Python 3.12 does not show it."""
 
 
-class Origin(Enum):
+class AuthorityOrigin(Enum):
     """What is known of where an authority lies."""
 
     HERE = "it has been used here before, or has been settled here"
@@ -37,32 +37,32 @@ class Origin(Enum):
     UNKNOWN = "it is older than these notes"
 
 
-def origin_of(key_file: Path) -> Origin:
+def detect_origin(key_file: Path) -> AuthorityOrigin:
     """Look at the authority whose root key this is."""
-    noted = _noted(key_file)
+    noted = _recorded_times(key_file)
     if not noted:
-        return Origin.UNKNOWN
-    return Origin.HERE if _made_at(key_file) in noted else Origin.COPY
+        return AuthorityOrigin.UNKNOWN
+    return AuthorityOrigin.HERE if _birth_time(key_file) in noted else AuthorityOrigin.COPY
 
 
 def was_copied(key_file: Path) -> bool:
     """Whether this authority, or one that it was copied from, is or ever was a copy."""
-    return origin_of(key_file) is Origin.COPY or len(_noted(key_file)) > 1
+    return detect_origin(key_file) is AuthorityOrigin.COPY or len(_recorded_times(key_file)) > 1
 
 
-def note_place(key_file: Path) -> None:
+def record_location(key_file: Path) -> None:
     """The authority goes on here: what it does not know of its past it has learned, or a person answers for."""
-    with suppress(AlreadyThere):
-        make_new_directory(key_file.parent / HERE_DIRECTORY)
-    with suppress(AlreadyThere):
-        write_new_file(key_file.parent / HERE_DIRECTORY / _made_at(key_file), b"")
+    with suppress(AlreadyExists):
+        make_new_directory(key_file.parent / LOCATIONS_DIRECTORY)
+    with suppress(AlreadyExists):
+        write_new_file(key_file.parent / LOCATIONS_DIRECTORY / _birth_time(key_file), b"")
 
 
-def _noted(key_file: Path) -> set[str]:
-    return {path.name for path in (key_file.parent / HERE_DIRECTORY).glob("[0-9]*")}
+def _recorded_times(key_file: Path) -> set[str]:
+    return {path.name for path in (key_file.parent / LOCATIONS_DIRECTORY).glob("[0-9]*")}
 
 
-def _made_at(path: Path) -> str:
+def _birth_time(path: Path) -> str:
     """When a file was made, in nanoseconds; 0 where the file system does not say: there a copy is not noticed."""
     libc = ctypes.CDLL(None)
     found = ctypes.create_string_buffer(_STATX_BYTES)
@@ -70,6 +70,6 @@ def _made_at(path: Path) -> str:
         return "0"
     if not int.from_bytes(found.raw[:4], sys.byteorder) & _STATX_BTIME:
         return "0"
-    seconds = int.from_bytes(found.raw[_BTIME_AT : _BTIME_AT + 8], sys.byteorder)
-    nanoseconds = int.from_bytes(found.raw[_BTIME_AT + 8 : _BTIME_AT + 12], sys.byteorder)
+    seconds = int.from_bytes(found.raw[_BTIME_OFFSET : _BTIME_OFFSET + 8], sys.byteorder)
+    nanoseconds = int.from_bytes(found.raw[_BTIME_OFFSET + 8 : _BTIME_OFFSET + 12], sys.byteorder)
     return f"{seconds * 1_000_000_000 + nanoseconds}"

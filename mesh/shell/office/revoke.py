@@ -26,13 +26,13 @@ from typing import Final, TypeAlias
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position, entry_id
 from mesh.core.kinds import Kind, Lane
-from mesh.core.revocation import Revocations, Statement, parse_statement, sign_statement
-from mesh.entries.transaction import TapFact
+from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation, sign_revocation
+from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 from mesh.replication.frontier import LogState
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.devices.key_distribution import Rotated, rotate
+from mesh.shell.devices.key_distribution import KeyRotation, rotate
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import (
     AUTHORITY_DIRECTORY,
@@ -43,7 +43,7 @@ from mesh.shell.office.authority import (
     open_authority,
 )
 from mesh.shell.office.join_codes import open_office
-from mesh.shell.office.registry_recovery import Learned, learn
+from mesh.shell.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.shell.office.restore_detection import was_copied
 from mesh.shell.office.venue import NotIssued
 
@@ -51,23 +51,23 @@ _GAP_MAX: Final = 1 << 16
 """Between two statements' numbers of an authority that was put back from a copy."""
 
 
-class OwnManager(LocalError):
+class CannotRemoveOwnManager(LocalError):
     """The office's own manager was to be revoked; nothing was signed."""
 
 
-class NoSuchPlace(LocalError):
+class BadCutoffPosition(LocalError):
     """A cut names a place that the office does not hold, or that is not the device's; nothing was signed."""
 
 
-class SeveralOfThatName(LocalError):
+class AmbiguousDeviceName(LocalError):
     """A cut for one of several devices that had one name; nothing was signed."""
 
 
-class NumbersUsedUp(LocalError):
+class RevocationNumbersExhausted(LocalError):
     """No further statement can be made about a device; nothing was signed."""
 
 
-class Wish(Enum):
+class CutoffPreset(Enum):
     """A cut that is not named place by place."""
 
     HELD = "held"
@@ -77,7 +77,7 @@ class Wish(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class CutoffPosition:
     """One place of a cut as a person names it: LOG:SEQ, or LOG:SEQ:ID. Hexadecimal digits, as many as are needed."""
 
     log: str
@@ -88,55 +88,55 @@ class Place:
         return ":".join(filter(None, (self.log, str(self.seq), self.id)))
 
 
-CutWish: TypeAlias = Wish | Sequence[Place] | None
+CutoffRequest: TypeAlias = CutoffPreset | Sequence[CutoffPosition] | None
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class RevocationResult:
     """What a command has done, as the office's manager sees it; amounts are in the venue's currency."""
 
     device: DeviceCertificate
-    statement: Statement
+    statement: RevocationStatement
     is_new: bool
     """False where the same was said before, and only published again."""
-    no_longer: tuple[TapFact, ...]
+    invalidated: tuple[Transaction, ...]
     """Taps that counted and do not any more."""
-    again: tuple[TapFact, ...]
+    reinstated: tuple[Transaction, ...]
     """Taps that did not count and do now."""
     left_out: int
     """Logs that the cut has no room for; nothing of them counts."""
-    rotated: Rotated | None
-    learned: Learned = field(default_factory=Learned)
+    rotated: KeyRotation | None
+    recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
     """What the register did not know before."""
 
 
-async def revoke(venue: Path, name: str, wish: CutWish) -> Outcome:
+async def revoke(venue: Path, name: str, wish: CutoffRequest) -> RevocationResult:
     """End the trust in an enrolled device, or move its cut; without a wish a revoked device stays as it is."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_device(venue / MANAGER_DIRECTORY) as device:
-        learned = learn(venue, device)
+        learned = recover_registry(venue, device)
         try:
-            certificate = _meant(authority, venue, name, wish)
-            _require_other(device.certificate, certificate)
+            certificate = _resolve_device(authority, venue, name, wish)
+            _require_not_own_manager(device.certificate, certificate)
         except LocalError as error:
             refused = error  # Raised below: from in here it would come in a group.
         else:
             outcome = await _revoke(authority, device, certificate, wish)
-            for twin in _with_its_keys(authority, certificate):
+            for twin in _duplicate_certificates(authority, certificate):
                 await _revoke(authority, device, twin, None)
-            return replace(outcome, learned=learned)
+            return replace(outcome, recovery=learned)
     raise refused
 
 
-def _require_other(manager: DeviceCertificate, meant: DeviceCertificate) -> None:
+def _require_not_own_manager(manager: DeviceCertificate, meant: DeviceCertificate) -> None:
     if meant.serial == manager.serial:
-        raise OwnManager(
+        raise CannotRemoveOwnManager(
             f"{meant.name!r} is the manager that publishes what this authority says, so it cannot revoke itself; "
             f"nothing was signed. If its keys are lost, keep the authority's directory and make another manager first"
         )
 
 
-def _with_its_keys(authority: Authority, revoked: DeviceCertificate) -> list[DeviceCertificate]:
+def _duplicate_certificates(authority: Authority, revoked: DeviceCertificate) -> list[DeviceCertificate]:
     """Its other certificates: an office that was put back may have signed for a device that it did not remember."""
     return [
         certificate
@@ -145,9 +145,11 @@ def _with_its_keys(authority: Authority, revoked: DeviceCertificate) -> list[Dev
     ]
 
 
-async def _revoke(authority: Authority, device: Device, certificate: DeviceCertificate, wish: CutWish) -> Outcome:
+async def _revoke(
+    authority: Authority, device: Device, certificate: DeviceCertificate, wish: CutoffRequest
+) -> RevocationResult:
     office = open_office(authority.directory.parent)
-    said = await _publish_register(authority, device)
+    said = await _publish_revocations(authority, device)
     holding = said.holding(certificate.serial)
     rotated = None
     if holding:
@@ -155,24 +157,32 @@ async def _revoke(authority: Authority, device: Device, certificate: DeviceCerti
         if device.bundle_keys.current() is None:  # An earlier command was interrupted before it rotated the key.
             rotated = await rotate(device)
     if holding and wish is None:
-        return Outcome(certificate, holding[0], False, (), (), 0, rotated)
-    cut, left_out = await _cut(device, certificate, wish, holding)
+        return RevocationResult(certificate, holding[0], False, (), (), 0, rotated)
+    cut, left_out = await _build_cutoff(device, certificate, wish, holding)
     if len(holding) == 1 and dict(holding[0].cut) == cut:
-        return Outcome(certificate, holding[0], False, (), (), left_out, rotated)
+        return RevocationResult(certificate, holding[0], False, (), (), left_out, rotated)
     before = device.cards.counted()
     statement = _sign(authority, certificate.serial, said.number(certificate.serial), cut)
     await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
     office.free_name(certificate)
     after = device.cards.counted()
     rotated = rotated if holding else await rotate(device)
-    return Outcome(certificate, statement, True, _ordered(before - after), _ordered(after - before), left_out, rotated)
+    return RevocationResult(
+        certificate,
+        statement,
+        True,
+        _sort_by_position(before - after),
+        _sort_by_position(after - before),
+        left_out,
+        rotated,
+    )
 
 
-async def rotate_bundle_key(venue: Path) -> Rotated:
+async def rotate_bundle_key(venue: Path) -> KeyRotation:
     """Give the venue a new bundle key, as the office's manager; what the register holds is published first."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_device(venue / MANAGER_DIRECTORY) as device:
-        await _publish_register(authority, device)
+        await _publish_revocations(authority, device)
         known = {certificate.serial for certificate in device.devices.all()}
         for certificate in authority.issued():
             if certificate.serial not in known:
@@ -183,13 +193,13 @@ async def rotate_bundle_key(venue: Path) -> Rotated:
 def retire(venue: Path, name: str) -> tuple[DeviceCertificate, bool]:
     """Free the name of a device that is gone for good; False if it was free already. What it signed counts on."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
-    certificate = _meant(authority, venue, name, None)
+    certificate = _resolve_device(authority, venue, name, None)
     if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
-        raise OwnManager(f"{name!r} is this office's own manager: it is not gone, it would publish this")
+        raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is not gone, it would publish this")
     return certificate, open_office(venue).free_name(certificate)
 
 
-def _meant(authority: Authority, venue: Path, words: str, wish: CutWish) -> DeviceCertificate:
+def _resolve_device(authority: Authority, venue: Path, words: str, wish: CutoffRequest) -> DeviceCertificate:
     found = find_device(authority, words)
     if not found:
         raise NotIssued(
@@ -197,21 +207,21 @@ def _meant(authority: Authority, venue: Path, words: str, wish: CutWish) -> Devi
             f"that are. If this office was put back from a copy, let its manager ask a device that runs: 'tapmesh "
             f"venue publish --venue {venue}'. Nothing was changed"
         )
-    holders = {holder.serial for holder in authority.holders()}
+    holders = {holder.serial for holder in authority.active_devices()}
     several = {certificate.fingerprint: certificate for certificate in found}
     having = {certificate.fingerprint for certificate in found if certificate.serial in holders}
     if len(several) > 1 and (wish is not None or len(having) > 1):
         now = "have that name now" if len(having) > 1 else "were called that"
-        raise SeveralOfThatName(
+        raise AmbiguousDeviceName(
             f"{len(several)} devices {now}, {words!r}; nothing was signed. Say which one by its fingerprint, the "
             f"one that has the name now first: {', '.join(several)}"
         )
     return found[0]
 
 
-async def _publish_register(authority: Authority, device: Device) -> Revocations:
+async def _publish_revocations(authority: Authority, device: Device) -> Revocations:
     """Publish what a command that was broken off left in the register; returns everything that was ever said."""
-    said = Revocations(authority.statements())
+    said = Revocations(authority.revocations())
     for serial in said.serials():
         for statement in said.holding(serial):
             if device.trust.revocations.number(serial) < statement.number:
@@ -222,34 +232,36 @@ async def _publish_register(authority: Authority, device: Device) -> Revocations
     return said
 
 
-def _sign(authority: Authority, serial: int, last: int, cut: Mapping[bytes, Position]) -> Statement:
+def _sign(authority: Authority, serial: int, last: int, cut: Mapping[bytes, Position]) -> RevocationStatement:
     """Sign the statement after number `last`, and put it into the register."""
     number = last + 1
     if was_copied(authority.directory / ROOT_KEY_FILE):
         number += 1 + secrets.randbelow(_GAP_MAX)
     if number > REVOCATION_NUMBER_MAX:
-        raise NumbersUsedUp("this device's statements have used up their numbers; it stays revoked as it is")
-    body = sign_statement(authority.key.sign, serial=serial, number=number, cut=cut)
-    statement = parse_statement(body, authority.root)
-    authority.keep_statement(statement)
+        raise RevocationNumbersExhausted(
+            "this device's statements have used up their numbers; it stays revoked as it is"
+        )
+    body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cut)
+    statement = parse_revocation(body, authority.root)
+    authority.store_revocation(statement)
     return statement
 
 
 # -- The cut -----------------------------------------------------------------------------------------------------------
 
 
-async def _cut(
-    device: Device, certificate: DeviceCertificate, wish: CutWish, holding: Sequence[Statement]
+async def _build_cutoff(
+    device: Device, certificate: DeviceCertificate, wish: CutoffRequest, holding: Sequence[RevocationStatement]
 ) -> tuple[dict[bytes, Position], int]:
     """The places of a wish, and how many logs had no room in the cut."""
     match wish:
-        case Wish.NONE:
+        case CutoffPreset.NONE:
             return {}, 0
-        case None | Wish.HELD:
-            return await held_cut(device, certificate.serial)
+        case None | CutoffPreset.HELD:
+            return await stored_cutoff(device, certificate.serial)
         case places:
             cut = dict(holding[0].cut) if len(holding) == 1 else {}
-            named = dict([await _resolve(device, certificate, place) for place in places])
+            named = dict([await _resolve_position(device, certificate, place) for place in places])
             cut |= named
             # A flood may have filled the cutoff. Named places displace held logs, those with the lowest priority first.
             logs = device.node.frontier.logs
@@ -258,11 +270,11 @@ async def _cut(
             while others and len(cut) > REVOCATION_CUT_LOGS_MAX:
                 left_out += cut.pop(others.pop().log_id).seq > 0
             if len(cut) > REVOCATION_CUT_LOGS_MAX:
-                raise NoSuchPlace(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
+                raise BadCutoffPosition(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
             return cut, left_out
 
 
-async def held_cut(device: Device, serial: int) -> tuple[dict[bytes, Position], int]:
+async def stored_cutoff(device: Device, serial: int) -> tuple[dict[bytes, Position], int]:
     """Where each log of the device stops counting here; and how many logs with entries had no room."""
     logs = device.node.frontier.logs
     held = sorted(logs.keys() & device.trust.logs_of(serial), key=lambda log_id: _priority(logs[log_id]))
@@ -290,7 +302,9 @@ def _priority(log: LogState) -> tuple[int, int, bytes]:
     return (1 if log.genesis.lane is Lane.CONTROL else 2), len(log.genesis.known_heads), log.log_id
 
 
-async def _resolve(device: Device, certificate: DeviceCertificate, place: Place) -> tuple[bytes, Position]:
+async def _resolve_position(
+    device: Device, certificate: DeviceCertificate, place: CutoffPosition
+) -> tuple[bytes, Position]:
     """Find the one entry that a place means among what is held; one named in full need not be held here."""
     logs = device.node.frontier.logs
     found = [log_id for log_id in device.trust.logs_of(certificate.serial) if log_id.hex().startswith(place.log)]
@@ -298,7 +312,7 @@ async def _resolve(device: Device, certificate: DeviceCertificate, place: Place)
         return bytes.fromhex(place.log), Position(place.seq, bytes.fromhex(place.id))
     if len(found) != 1:
         many = "not one log" if not found else "more than one log"
-        raise NoSuchPlace(
+        raise BadCutoffPosition(
             f"{place.log!r} begins {many} of {certificate.name!r} that this office holds; nothing was signed. Give "
             f"more digits, or let the manager's device meet one that holds it"
         )
@@ -309,12 +323,12 @@ async def _resolve(device: Device, certificate: DeviceCertificate, place: Place)
         return log_id, Position(place.seq, bytes.fromhex(place.id))
     if len(ids) != 1:
         choice = ", ".join(identifier.hex() for identifier in ids) or "none is held"
-        raise NoSuchPlace(
+        raise BadCutoffPosition(
             f"{place} does not name one entry ({choice}); nothing was signed. Where the log forked, say which one: "
             f"LOG:SEQ:ID"
         )
     return log_id, Position(place.seq, ids[0])
 
 
-def _ordered(facts: set[TapFact]) -> tuple[TapFact, ...]:
+def _sort_by_position(facts: set[Transaction]) -> tuple[Transaction, ...]:
     return tuple(sorted(facts, key=lambda fact: (fact.log, fact.seq, fact.entry_id)))

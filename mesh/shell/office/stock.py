@@ -16,7 +16,7 @@ from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.views.lists.catalogue import product_name
 
 
-class NotRecorded(LocalError):
+class DeliveryRejected(LocalError):
     """A delivery cannot be recorded like this; nothing was changed."""
 
 
@@ -61,12 +61,14 @@ async def record_delivery(venue: Path, numbers: Mapping[tuple[str, int], int], *
             there = delivered.get((folded_name(bar), product), 0)
             if there + number < 0:
                 name = product_name(catalogue, product)
-                raise NotRecorded(
+                raise DeliveryRejected(
                     f"{-number} {name} cannot be moved away from {bar}: {there} were delivered there. Nothing was "
                     f"recorded: correct the list and give it again"
                 )
         body = Delivery(numbers, max(alike, default=-1) + 1).encode()
         if len(body) > ENTRY_BODY_BYTES_MAX:
-            raise NotRecorded("the names of the bars are too long together: nothing was recorded. Make two lists of it")
+            raise DeliveryRejected(
+                "the names of the bars are too long together: nothing was recorded. Make two lists of it"
+            )
         await device.append(Lane.CONTROL, Kind.STOCK, body)
         return True

@@ -14,14 +14,14 @@ from pathlib import Path
 
 from mesh.core.bundle_key import KEY_BYTES, key_id
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.enrolment import Answer, Request, make_answer
+from mesh.core.enrolment import EnrolmentRequest, EnrolmentResponse, make_response
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
-from mesh.entries.rules import NEWEST
+from mesh.entries.rules import RULES_LATEST
 from mesh.errors import LocalError
 from mesh.shell.devices.device import open_device
-from mesh.shell.devices.key_distribution import complete, publish_card_key
-from mesh.shell.identity.enrolment import check_answer, install_certificate, make_device
+from mesh.shell.devices.key_distribution import distribute_missing_keys, publish_wristband_key
+from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import (
     AUTHORITY_DIRECTORY,
@@ -30,18 +30,18 @@ from mesh.shell.office.authority import (
     create_authority,
     open_authority,
 )
-from mesh.shell.storage.bootstrap import export_starter, import_starter
-from mesh.shell.system.files import give_name, make_new_directory, require_absent
+from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
+from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent
 from mesh.views.config.automerge_document import (
     CARD_ID_KEY_BYTES,
     EVENT_BYTES,
-    DocumentFields,
-    Edit,
+    ConfigEdit,
+    ConfigFields,
     check_fields,
-    first_document,
     make_change,
+    make_initial_change,
 )
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 
 
 class NotIssued(LocalError):
@@ -64,7 +64,7 @@ class NoDocument(LocalError):
     """The manager's device holds no venue document that can be read."""
 
 
-async def create_venue(directory: Path, manager: str, fields: DocumentFields, *, is_test: bool = False) -> VenueRoot:
+async def create_venue(directory: Path, manager: str, fields: ConfigFields, *, is_test: bool = False) -> VenueRoot:
     """Make an event in a new directory: authority, first manager, first venue document. All of it or nothing.
 
     `fields.event` and the two keys for cards are drawn here, whatever they hold. `is_test` makes it a test event.
@@ -76,7 +76,7 @@ async def create_venue(directory: Path, manager: str, fields: DocumentFields, *,
         card_id_key=secrets.token_bytes(CARD_ID_KEY_BYTES),
         card_mac_key=None,
         card_key_id=key_id(card_key),
-        rules=NEWEST,
+        rules=RULES_LATEST,
     )
     check_fields(drawn)
     require_absent(directory)
@@ -84,49 +84,49 @@ async def create_venue(directory: Path, manager: str, fields: DocumentFields, *,
     make_new_directory(partial)
     try:
         root = await _fill_venue(partial, manager, drawn, card_key, is_test=is_test)
-        give_name(partial, directory)
+        rename_into_place(partial, directory)
     finally:
         shutil.rmtree(partial, ignore_errors=True)
     return root
 
 
 async def _fill_venue(
-    directory: Path, manager: str, fields: DocumentFields, card_key: bytes | None = None, *, is_test: bool = False
+    directory: Path, manager: str, fields: ConfigFields, card_key: bytes | None = None, *, is_test: bool = False
 ) -> VenueRoot:
     authority = create_authority(directory / AUTHORITY_DIRECTORY, fields.name, is_test=is_test)
     request = make_device(directory / MANAGER_DIRECTORY, manager)
     certificate = authority.sign_request(request, frozenset({Role.MANAGER}))
-    answer = Answer(authority.root, certificate, ())
+    answer = EnrolmentResponse(authority.root, certificate, ())
     install_certificate(directory / MANAGER_DIRECTORY, answer)
     async with open_device(directory / MANAGER_DIRECTORY) as device:
         log_id = await device.open_lane(Lane.CONTROL)
-        await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, first_document(log_id, fields))
+        await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(log_id, fields))
         if card_key is not None:
-            await publish_card_key(device, card_key)
+            await publish_wristband_key(device, card_key)
     return authority.root
 
 
-async def enrol(venue: Path, request: Request, roles: frozenset[Role]) -> tuple[DeviceCertificate, bytes]:
+async def enrol(venue: Path, request: EnrolmentRequest, roles: frozenset[Role]) -> tuple[DeviceCertificate, bytes]:
     """Sign a request, publish the certificate, and return it with the answer for the device."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     certificate = authority.sign_request(request, roles)
-    return certificate, await _answer(venue, authority, certificate)
+    return certificate, await _build_response(venue, authority, certificate)
 
 
-async def answer_again(venue: Path, name: str) -> tuple[DeviceCertificate, bytes]:
+async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, bytes]:
     """The answer for a device that is in the register already: its file was lost, or the command ended halfway."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
-    for certificate in authority.holders():
+    for certificate in authority.active_devices():
         if certificate.name == name:
-            return certificate, await _answer(venue, authority, certificate)
+            return certificate, await _build_response(venue, authority, certificate)
     raise NotIssued(f"no device called {name!r} is enrolled in {venue}; 'tapmesh venue show' lists those that are")
 
 
-async def _answer(venue: Path, authority: Authority, certificate: DeviceCertificate) -> bytes:
-    return make_answer(authority.root, certificate, await starter(venue))
+async def _build_response(venue: Path, authority: Authority, certificate: DeviceCertificate) -> bytes:
+    return make_response(authority.root, certificate, await build_bootstrap(venue))
 
 
-async def starter(venue: Path) -> tuple[bytes, ...]:
+async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
     """The newest starter: the venue document and every certificate in the register, published first where needed."""
     manager = venue / MANAGER_DIRECTORY
     issued = open_authority(venue / AUTHORITY_DIRECTORY).issued()
@@ -135,14 +135,14 @@ async def starter(venue: Path) -> tuple[bytes, ...]:
         for certificate in issued:
             if certificate.serial not in known:
                 await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
-        await complete(device)
-    return export_starter(load_identity(manager))
+        await distribute_missing_keys(device)
+    return export_bootstrap(load_identity(manager))
 
 
-async def edit_document(venue: Path, edit: Edit) -> VenueDocument:
+async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
     """Change the venue document as the manager; returns it as it is then."""
     async with open_device(venue / MANAGER_DIRECTORY) as device:
-        if edit != Edit():
+        if edit != ConfigEdit():
             log_id = await device.open_lane(Lane.CONTROL)
             body = make_change(device.venue.changes(), log_id, edit)
             await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
@@ -152,22 +152,22 @@ async def edit_document(venue: Path, edit: Edit) -> VenueDocument:
     return document
 
 
-async def allow_small_chips(venue: Path) -> VenueDocument:
+async def allow_small_chips(venue: Path) -> VenueConfig:
     """Give a document that is older than them the key that records on NTAG wristbands need."""
-    document = await edit_document(venue, Edit())
+    document = await edit_document(venue, ConfigEdit())
     if document.takes_small_chips:
         raise HasMacKey(f"{document.name} takes NTAG wristbands already; its key stays as it is")
-    return await edit_document(venue, Edit(card_mac_key=secrets.token_bytes(CARD_MAC_KEY_BYTES)))
+    return await edit_document(venue, ConfigEdit(card_mac_key=secrets.token_bytes(CARD_MAC_KEY_BYTES)))
 
 
-async def take_newest_rules(venue: Path) -> None:
+async def upgrade_rules(venue: Path) -> None:
     """Count money by the newest rules, once every reader and till has said that it knows them."""
-    document = await edit_document(venue, Edit())
-    if document.rules >= NEWEST:
+    document = await edit_document(venue, ConfigEdit())
+    if document.rules >= RULES_LATEST:
         raise HasRules(f"{document.name} counts by these rules already; nothing was changed")
-    holders = open_authority(venue / AUTHORITY_DIRECTORY).holders()
+    holders = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     async with open_device(venue / MANAGER_DIRECTORY) as device:
-        behind = device.views.rules.behind(holders, NEWEST)
+        behind = device.views.rules.behind(holders, RULES_LATEST)
     if behind:
         names = ", ".join(one.name for one in behind)
         raise OlderDevices(
@@ -175,11 +175,11 @@ async def take_newest_rules(venue: Path) -> None:
             f"changed. Update each, and a gateway's settlement service too. Start it, let this office hear of it "
             f"('tapmesh venue publish'), then try again. One that is gone for good: 'tapmesh venue retire'"
         )
-    await edit_document(venue, Edit(rules=NEWEST))
+    await edit_document(venue, ConfigEdit(rules=RULES_LATEST))
 
 
-def accept_answer(directory: Path, data: bytes) -> tuple[Answer, int]:
+def accept_response(directory: Path, data: bytes) -> tuple[EnrolmentResponse, int]:
     """Make the device in `directory` whole with an authority's answer; returns it and how many entries it brought."""
-    answer = check_answer(directory, data)
+    answer = validate_response(directory, data)
     install_certificate(directory, answer)
-    return answer, import_starter(load_identity(directory), answer.starter)
+    return answer, import_bootstrap(load_identity(directory), answer.starter)

@@ -10,7 +10,7 @@ from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.shell.devices.device import open_device
 from mesh.shell.office.authority import MANAGER_DIRECTORY
-from mesh.views.register.voucher_number import SERIAL_DIGITS, make_number
+from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
 
 
 class NoVoucherKey(LocalError):
@@ -18,7 +18,7 @@ class NoVoucherKey(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Vouchers:
+class VoucherBatch:
     """What was made: the digits of each."""
 
     numbers: tuple[str, ...]
@@ -26,7 +26,7 @@ class Vouchers:
     currency: Currency
 
 
-async def make_vouchers(venue: Path, count: int, worth: str) -> Vouchers:
+async def make_vouchers(venue: Path, count: int, worth: str) -> VoucherBatch:
     """So many vouchers of this worth, as a person writes it. Their serials follow each other from a random one on, so
     that no office has to know what another one made."""
     async with open_device(venue / MANAGER_DIRECTORY) as device:
@@ -39,5 +39,5 @@ async def make_vouchers(venue: Path, count: int, worth: str) -> Vouchers:
         )
     worth_minor = document.currency.parse(worth)
     first = secrets.randbelow(10**SERIAL_DIGITS - count + 1)
-    numbers = tuple(make_number(key, worth_minor, first + at) for at in range(count))
-    return Vouchers(numbers, worth_minor, document.currency)
+    numbers = tuple(make_voucher_number(key, worth_minor, first + at) for at in range(count))
+    return VoucherBatch(numbers, worth_minor, document.currency)

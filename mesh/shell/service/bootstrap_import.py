@@ -22,14 +22,14 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from mesh.core.chain import Genesis, check_run, first_bad_signature, parse_genesis, split_run
+from mesh.core.chain import Genesis, first_bad_signature, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode_array, encode
-from mesh.core.enrolment import parse_starter
+from mesh.core.enrolment import parse_bootstrap_bundle
 from mesh.core.entry import BadSignature
 from mesh.errors import LocalError, PeerError, TapmeshError
 from mesh.limits import ENROLMENT_BYTES_MAX, FRAME_BYTES_MAX
-from mesh.replication.events import Brought
-from mesh.shell.storage.bootstrap import COPY_FILE, BadStarter
+from mesh.replication.events import BatchImported
+from mesh.shell.storage.bootstrap import SAVED_BOOTSTRAP_FILE, BadBootstrapBundle
 from mesh.shell.system.files import CannotRead, read_file, write_new_file
 
 if TYPE_CHECKING:
@@ -37,24 +37,24 @@ if TYPE_CHECKING:
     from mesh.shell.devices.device import Device
     from mesh.shell.system.output import Output
 
-BROUGHT_DIRECTORY: Final = "brought"
-_PAUSE_S: Final = 1.0
+SPOOL_DIRECTORY: Final = "brought"
+_POLL_S: Final = 1.0
 """How often a running program looks whether something was brought."""
-_PATIENCE_S: Final = 60.0
+_RESPONSE_TIMEOUT_S: Final = 60.0
 """How long `tapmesh device load` waits for its answer; a large starter takes some seconds."""
-_ANSWER_BYTES_MAX: Final = 4096
+_RESPONSE_BYTES_MAX: Final = 4096
 
 
-class NotTaken(LocalError):
+class BootstrapRejected(LocalError):
     """The running program took nothing of a starter."""
 
 
 # -- Who brings --------------------------------------------------------------------------------------------------------
 
 
-def hand_over(directory: Path, data: bytes) -> int:
+def submit_bootstrap(directory: Path, data: bytes) -> int:
     """Give a starter to the program that runs with this device; returns how many entries were new, or says why not."""
-    place = directory / BROUGHT_DIRECTORY
+    place = directory / SPOOL_DIRECTORY
     place.mkdir(mode=0o700, exist_ok=True)
     path = place / f"{secrets.token_hex(8)}.starter"
     aside = path.with_suffix(".partial")
@@ -65,115 +65,117 @@ def hand_over(directory: Path, data: bytes) -> int:
             os.chown(made, owner.st_uid, owner.st_gid)
     aside.rename(path)
     try:
-        return _wait_for_answer(path.with_suffix(".answer"))
+        return _wait_for_response(path.with_suffix(".answer"))
     finally:
         path.unlink(missing_ok=True)
 
 
-def _wait_for_answer(path: Path) -> int:
-    latest = time.monotonic() + _PATIENCE_S
+def _wait_for_response(path: Path) -> int:
+    latest = time.monotonic() + _RESPONSE_TIMEOUT_S
     while not path.exists():
         if time.monotonic() > latest:
-            raise NotTaken(
+            raise BootstrapRejected(
                 "the program that runs with this device does not take files while it runs; nothing was changed. Stop "
                 "it, load the file, and start it again: it loses nothing by that"
             )
-        time.sleep(_PAUSE_S / 10)
-    answer = decode_array(read_file(path, bytes_max=_ANSWER_BYTES_MAX, meaning="a program's answer"), bytes_max=4096)
+        time.sleep(_POLL_S / 10)
+    answer = decode_array(read_file(path, bytes_max=_RESPONSE_BYTES_MAX, meaning="a program's answer"), bytes_max=4096)
     path.unlink()
     match answer:
         case [int(entries)]:
             return entries
         case [_, str(sentence)]:
-            raise NotTaken(f"the program that runs with this device took nothing of it: {sentence}")
+            raise BootstrapRejected(f"the program that runs with this device took nothing of it: {sentence}")
         case _:
-            raise NotTaken("the program that runs with this device gave an answer that is none")
+            raise BootstrapRejected("the program that runs with this device gave an answer that is none")
 
 
 # -- The program's side ------------------------------------------------------------------------------------------------
 
 
-async def take_brought(device: Device, output: Output) -> None:
+async def watch_bootstrap_spool(device: Device, output: Output) -> None:
     """Take whatever is brought, until cancelled. No file, and no directory that cannot be written, ends the program."""
-    place = device.identity.directory / BROUGHT_DIRECTORY
+    place = device.identity.directory / SPOOL_DIRECTORY
     in_thread = device.surroundings.in_thread
-    await in_thread(partial(_clear_away, place))
+    await in_thread(partial(_remove_stale_responses, place))
     taken: set[Path] = set()
     while True:
-        for path in await in_thread(partial(_waiting, place)):
+        for path in await in_thread(partial(_list_pending, place)):
             if path not in taken:
                 taken.add(path)
-                await in_thread(partial(_answer, path, await _take(device, path, output)))
-        await trio.sleep(_PAUSE_S)
+                await in_thread(partial(_respond, path, await _import_file(device, path, output)))
+        await trio.sleep(_POLL_S)
 
 
-async def _take(device: Device, path: Path, output: Output) -> bytes:
+async def _import_file(device: Device, path: Path, output: Output) -> bytes:
     try:
-        data, runs = await device.surroundings.in_thread(partial(_read, path, device.root))
+        data, runs = await device.surroundings.in_thread(partial(_read_bundle, path, device.root))
     except (PeerError, CannotRead) as error:
         output.emit("not_loaded", f"a file that was brought holds nothing for this device: {error}", reason=str(error))
         return encode([0, str(error)])
     entries = 0
     for run in runs:
-        await device.precedence.give_way()
+        await device.precedence.yield_to_tap()
         entries -= device.entries_held
         device.post(run)
         entries += device.entries_held
     await device.replica.flushed()
     if entries:
-        await device.surroundings.in_thread(partial(_keep, data, device.identity.directory / COPY_FILE))
+        await device.surroundings.in_thread(
+            partial(_save_bundle, data, device.identity.directory / SAVED_BOOTSTRAP_FILE)
+        )
     output.emit("loaded", f"{entries} new entries of the venue were brought in a file", entries=entries)
     return encode([entries])
 
 
-def _clear_away(place: Path) -> None:
+def _remove_stale_responses(place: Path) -> None:
     """Remove answers that nobody waited for."""
     with suppress(OSError):
         for path in place.glob("*.answer"):
             path.unlink(missing_ok=True)
 
 
-def _waiting(place: Path) -> list[Path]:
+def _list_pending(place: Path) -> list[Path]:
     """What was brought and not taken yet."""
     with suppress(OSError):
         return sorted(place.glob("*.starter"))
     return []
 
 
-def _keep(data: bytes, copy: Path) -> None:
+def _save_bundle(data: bytes, copy: Path) -> None:
     """The newest starter stays with the device, as after any other loading (mesh.shell.storage.bootstrap)."""
     with suppress(OSError, TapmeshError):
         copy.unlink(missing_ok=True)
         write_new_file(copy, data, private=True)
 
 
-def _answer(path: Path, answer: bytes) -> None:
+def _respond(path: Path, answer: bytes) -> None:
     """The file is done with, whether or not somebody waits for the answer."""
     with suppress(OSError, TapmeshError):
         write_new_file(path.with_suffix(".answer"), answer, private=True)
         path.unlink(missing_ok=True)
 
 
-def _read(path: Path, root: VenueRoot) -> tuple[bytes, list[Brought]]:
+def _read_bundle(path: Path, root: VenueRoot) -> tuple[bytes, list[BatchImported]]:
     data = read_file(path, bytes_max=ENROLMENT_BYTES_MAX, meaning="a starter")
-    return data, check_runs(parse_starter(data), root)
+    return data, verify_bootstrap(parse_bootstrap_bundle(data), root)
 
 
-def check_runs(starter: Iterable[bytes], root: VenueRoot) -> list[Brought]:
+def verify_bootstrap(starter: Iterable[bytes], root: VenueRoot) -> list[BatchImported]:
     """Every run of a starter, each checked with all its signatures; or a `PeerError`."""
     begun: dict[bytes, Genesis] = {}
-    runs: list[Brought] = []
+    runs: list[BatchImported] = []
     for data in starter:
         match decode_array(data, bytes_max=FRAME_BYTES_MAX):
             case [bytes(log_id), int(count), bytes(blob)]:
-                run = check_run(log_id, split_run(count, blob))
+                run = validate_batch(log_id, split_batch(count, blob))
             case _:
-                raise BadStarter("a run of a starter is [log_id, count, entries]")
+                raise BadBootstrapBundle("a run of a starter is [log_id, count, entries]")
         if run.first_seq == 0:
             begun[log_id] = parse_genesis(run.entries[0], root)
         if log_id not in begun:
-            raise BadStarter("a starter holds each log from its beginning")
+            raise BadBootstrapBundle("a starter holds each log from its beginning")
         if first_bad_signature(run, begun[log_id].certificate.log_key) is not None:
             raise BadSignature("an entry of the starter has a bad signature: ask the authority for a new file")
-        runs.append(Brought(begun[log_id], run))
+        runs.append(BatchImported(begun[log_id], run))
     return runs

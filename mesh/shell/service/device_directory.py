@@ -21,11 +21,11 @@ class DeviceDirectory(click.Path[Path]):
     def convert(self, value: str | os.PathLike[str], param: click.Parameter | None, ctx: click.Context | None) -> Path:
         directory = super().convert(value, param, ctx)
         try:
-            owner = _name(directory.stat().st_uid)
+            owner = _user_name(directory.stat().st_uid)
         except OSError:
             return directory  # not there, as far as this user can see: the command says what that means to it
         if not os.access(directory, os.R_OK | os.X_OK):
-            user = _name(os.geteuid())
+            user = _user_name(os.geteuid())
             self.fail(
                 f"{directory} belongs to {owner}, and this command runs as {user}. Run it as {owner}, or hand the "
                 f"device over: 'sudo chown -R {user} {directory}'. Nothing was changed",
@@ -35,7 +35,7 @@ class DeviceDirectory(click.Path[Path]):
         return directory
 
 
-def _name(number: int) -> str:
+def _user_name(number: int) -> str:
     try:
         return pwd.getpwuid(number).pw_name
     except KeyError:

@@ -8,21 +8,21 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.shell.devices.device import (
-    ConflictSurfaced,
     Device,
-    ForkSurfaced,
-    Noted,
-    Notice,
-    PeerInStep,
-    PeerMet,
-    PeerParted,
-    Planned,
-    RevocationHeard,
+    DeviceNotice,
+    DoubleSpendDetected,
+    DownloadPlanned,
+    ForkDetected,
+    OperatorNote,
+    PeerConnected,
+    PeerDisconnected,
+    PeerInSync,
+    RevocationReceived,
 )
 from mesh.shell.system.output import Json, Output
-from mesh.views.wristbands.evidence import Witnessed, check_case
+from mesh.views.wristbands.evidence import SignedTap, verify_proof
 
-PLAN_ENTRIES_WORTH_A_LINE: Final = 500
+DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
 """People are told of what arrives in bulk; programs are told of everything."""
 
 
@@ -31,34 +31,34 @@ def unix_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def tell(notice: Notice, device: Device, output: Output) -> None:
+def emit_notice(notice: DeviceNotice, device: Device, output: Output) -> None:
     """Say one notice."""
     match notice:
-        case ConflictSurfaced():
-            _tell_conflict(notice, device, output)
-        case ForkSurfaced(log_id, from_seq):
+        case DoubleSpendDetected():
+            _emit_double_spend(notice, device, output)
+        case ForkDetected(log_id, from_seq):
             author = author_name(device, log_id)
             text = (
                 f"FORK in a log of {author}: from entry {from_seq} on it counts for nothing until somebody rules. "
                 f"Its sales are kept and the bar is paid; take that device aside (log {log_id.hex()})"
             )
             output.emit("fork", text, log=log_id.hex(), device=author, from_seq=from_seq)
-        case RevocationHeard():
-            _tell_revocation(notice, device, output)
-        case Planned(log_id, entries, size):
+        case RevocationReceived():
+            _emit_revocation(notice, device, output)
+        case DownloadPlanned(log_id, entries, size):
             text = f"receiving {entries} entries of {author_name(device, log_id)} ({size / 1e6:.1f} MB)"
-            shown = text if entries >= PLAN_ENTRIES_WORTH_A_LINE else None
+            shown = text if entries >= DOWNLOAD_SHOWN_ENTRIES_MIN else None
             output.emit("plan", shown, log=log_id.hex(), entries=entries, bytes=size)
-        case PeerMet(peer):
+        case PeerConnected(peer):
             text = f"linked to {peer.name} ({roles_text(peer)})"
             output.emit("met", text, peer=peer.name, roles=roles(peer))
-        case PeerParted(peer, reason):
+        case PeerDisconnected(peer, reason):
             output.emit("parted", f"link to {peer.name} ended: {reason}", peer=peer.name, reason=reason)
-        case PeerInStep(peer, seconds):
+        case PeerInSync(peer, seconds):
             milliseconds = round(seconds * 1000, 1)
             text = f"in step with {peer.name} after {milliseconds:.0f} ms: both hold {device.entries_held} entries"
             output.emit("in_step", text, peer=peer.name, ms=milliseconds, entries=device.entries_held)
-        case Noted(text):
+        case OperatorNote(text):
             output.emit("note", text, text=text)
 
 
@@ -74,7 +74,7 @@ def device_name(device: Device, serial: int) -> str:
     return f"the device with serial number {serial:x}" if certificate is None else certificate.name
 
 
-def _tell_revocation(notice: RevocationHeard, device: Device, output: Output) -> None:
+def _emit_revocation(notice: RevocationReceived, device: Device, output: Output) -> None:
     statement = notice.statement
     name, own = device_name(device, statement.serial), statement.serial == device.certificate.serial
     places = ", ".join(f"log {log_id.hex()} to entry {place.seq}" for log_id, place in statement.cut.items())
@@ -96,12 +96,12 @@ def _tell_revocation(notice: RevocationHeard, device: Device, output: Output) ->
     )
 
 
-def _tell_conflict(notice: ConflictSurfaced, device: Device, output: Output) -> None:
-    amount = amount_writer(device)
+def _emit_double_spend(notice: DoubleSpendDetected, device: Device, output: Output) -> None:
+    amount = amount_formatter(device)
     at_risk = notice.conflict.at_risk_minor
     # From the proof itself, not from what the view remembers: what is shown is what anyone can check.
-    taps = check_case(notice.case, device.root).taps
-    places = " and ".join(_place(tap, amount) for tap in taps)
+    taps = verify_proof(notice.case, device.root).taps
+    places = " and ".join(_describe_tap(tap, amount) for tap in taps)
     text = (
         f"DOUBLE SPEND of card {notice.conflict.card.hex()}: {amount(at_risk)} at risk. One record was spent at "
         f"{places}. The card is held here from now on; both bars are paid"
@@ -118,14 +118,14 @@ def _tell_conflict(notice: ConflictSurfaced, device: Device, output: Output) -> 
     )
 
 
-def _place(tap: Witnessed, amount: Callable[[int], str]) -> str:
+def _describe_tap(tap: SignedTap, amount: Callable[[int], str]) -> str:
     return (
         f"{tap.device.name} ({amount(tap.tap.fact.amount_minor)}, log {tap.entry.log_id.hex()} seq {tap.entry.seq}, "
         f"entry {tap.entry.id.hex()})"
     )
 
 
-def _tap_fields(tap: Witnessed) -> dict[str, Json]:
+def _tap_fields(tap: SignedTap) -> dict[str, Json]:
     return {
         "reader": tap.device.name,
         "amount_minor": tap.tap.fact.amount_minor,
@@ -137,7 +137,7 @@ def _tap_fields(tap: Witnessed) -> dict[str, Json]:
     }
 
 
-def amount_writer(device: Device) -> Callable[[int], str]:
+def amount_formatter(device: Device) -> Callable[[int], str]:
     """How amounts are written here: in the venue's currency, or in minor units where its document is not held."""
     document = device.venue.document()
     return (lambda amount: f"{amount} minor units") if document is None else document.currency.format

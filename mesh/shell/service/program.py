@@ -14,7 +14,7 @@ A command takes its options from :func:`device_options` and hands them to :func:
 
 The frame opens the device, takes part in the mesh, says READY and tells people and programs what surfaces. SIGTERM and
 SIGINT end what is typed, so that a body ends as it does when staff types `quit`. Errors come out of it, alone or in
-groups; `mesh.commands.output.errors_shown` gives each a paragraph and an exit code.
+groups; `mesh.commands.output.exit_on_error` gives each a paragraph and an exit code.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ import trio
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import ZONE_CHARS_MAX
-from mesh.shell.devices.device import Device, Notice, open_device
-from mesh.shell.net.network import Endpoint, Network, Settings
-from mesh.shell.service.bootstrap_import import take_brought
+from mesh.shell.devices.device import Device, DeviceNotice, open_device
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.service.bootstrap_import import watch_bootstrap_spool
 from mesh.shell.service.device_directory import DeviceDirectory
-from mesh.shell.service.notice_text import roles, roles_text, tell
-from mesh.shell.service.status import Reporter
-from mesh.shell.service.status_socket import NoSocket, answering
+from mesh.shell.service.notice_text import emit_notice, roles, roles_text
+from mesh.shell.service.status import StatusReporter
+from mesh.shell.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.service.status_text import TEST_EVENT
-from mesh.shell.system.garbage_collector import leave_loaded_alone
+from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.output import Json, Output
 from mesh.shell.system.standard_input import input_lines
 from mesh.shell.system.standard_output import queue_standard_output
 
 RELEASE_YEAR: Final = 2026
 """A clock that shows an earlier year than this program was made in is wrong, and only that one surely is."""
-HELD_PAUSE_S: Final = 0.25
+ENTRY_COUNT_INTERVAL_S: Final = 0.25
 """Between two lines that say how much is held."""
-END_S: Final = 10.0
+SHUTDOWN_GRACE_S: Final = 10.0
 """What a program has for its last words after a signal."""
 EVERY_INTERFACE: Final = "0.0.0.0"
 UPSTREAM_HELP: Final = (
@@ -72,7 +72,7 @@ class WrongRole(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class ProgramOptions:
     """The options that all these programs take; see :func:`device_options` for what they mean."""
 
     directory: Path
@@ -88,11 +88,11 @@ class Options:
     network: bool = True
     """False: no other device of the venue is listened to, looked for or dialled."""
 
-    def settings(self, *, zone_bound: bool) -> Settings:
+    def settings(self, *, zone_bound: bool) -> NetworkSettings:
         """How the network is to be used; without --listen on any port of the chosen interface, or of all."""
         listen = self.listen or Endpoint(self.interface or EVERY_INTERFACE, 0)
         interfaces = None if self.interface is None else (self.interface,)
-        return Settings(listen, self.peers, self.mdns, interfaces, zone_bound)
+        return NetworkSettings(listen, self.peers, self.mdns, interfaces, zone_bound)
 
 
 class EndpointType(click.ParamType[Endpoint]):
@@ -139,7 +139,7 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
 
     @wraps(command)  # which also keeps the options that were put on the command below this decorator
     def collect(**given: Any) -> object:
-        options = Options(**{field.name: given.pop(field.name) for field in fields(Options)})
+        options = ProgramOptions(**{field.name: given.pop(field.name) for field in fields(ProgramOptions)})
         return command(options=options, **given)
 
     for decorator in reversed(decorators):
@@ -154,7 +154,7 @@ class Program:
     device: Device
     network: Network
     output: Output
-    options: Options
+    options: ProgramOptions
     typed: trio.MemoryReceiveChannel[str]
     """Lines typed at the program, without empty ones. They end with a signal, and with the input if --until-eof."""
 
@@ -162,7 +162,7 @@ class Program:
         """Say something: `text` to people, or `event` and `fields` as JSON where that was asked for."""
         self.output.emit(event, text, **fields)
 
-    def tell_ready(self, **fields: Json) -> None:
+    def emit_ready(self, **fields: Json) -> None:
         """Say that the program does its work now; once, and with `fields` of its own for programs."""
         certificate, zone = self.device.certificate, self.device.node.zone
         where = f"port {self.network.port}" if self.options.network else "without a network"
@@ -181,8 +181,8 @@ class Program:
         )
 
 
-Body = Callable[[Program], Awaitable[None]]
-Prepare = Callable[[Device, Output], Awaitable[object]]
+ProgramBody = Callable[[Program], Awaitable[None]]
+PrepareHook = Callable[[Device, Output], Awaitable[object]]
 
 
 async def _nothing_to_prepare(device: Device, output: Output) -> None:
@@ -190,20 +190,20 @@ async def _nothing_to_prepare(device: Device, output: Output) -> None:
 
 
 def run_program(
-    options: Options,
-    body: Body,
+    options: ProgramOptions,
+    body: ProgramBody,
     *,
     role: Role | None = None,
     zone_bound: bool = False,
     tells_ready: bool = True,
-    prepare: Prepare = _nothing_to_prepare,
+    prepare: PrepareHook = _nothing_to_prepare,
     output: Output | None = None,
     one_shot: bool = False,
 ) -> None:
     """Run a device with its network until `body` returns or a signal ends it; errors of ours come out.
 
     `role` is what the device must be enrolled as; `zone_bound` is for devices that are in one place at a time. A body
-    that has more to prepare says :meth:`Program.tell_ready` itself: then `tells_ready` is False. `prepare` is for what
+    that has more to prepare says :meth:`Program.emit_ready` itself: then `tells_ready` is False. `prepare` is for what
     should be done before anybody is near: the device is open, and there is no network yet. `output` is for programs
     that speak in other words. A `one_shot` command waits for its output to be written; all others queue it.
     """
@@ -214,28 +214,28 @@ def run_program(
 
 
 async def _run(
-    options: Options,
-    body: Body,
+    options: ProgramOptions,
+    body: ProgramBody,
     output: Output,
     *,
     role: Role | None,
     zone_bound: bool,
     ready: bool,
-    prepare: Prepare,
+    prepare: PrepareHook,
 ) -> None:
     if zone_bound and not options.network:
         raise LocalError("what is carried from zone to zone needs the network that is switched off here; see --network")
-    remark = clock_remark(time.time())
+    remark = clock_warning(time.time())
     if remark is not None:
         output.emit("note", remark, text=remark)
     async with open_device(options.directory, zone=options.zone or "") as device:
-        leave_loaded_alone()
+        freeze_loaded_objects()
         if role is not None and role not in device.certificate.roles:
             raise WrongRole(
                 f"{device.certificate.name} is enrolled as {roles_text(device.certificate)}, not as {role.value}; "
                 f"nothing was started. Use the device that was enrolled for this, or enrol another one"
             )
-        _settle_zone(device, options.zone, output)
+        _choose_zone(device, options.zone, output)
         await prepare(device, output)
         network = Network(
             device, options.settings(zone_bound=zone_bound), lambda text: output.emit("note", text, text=text)
@@ -243,55 +243,60 @@ async def _run(
         notices = device.subscribe()
         async with trio.open_nursery() as nursery:
             send, typed = trio.open_memory_channel[str](0)
-            nursery.start_soon(_listen, send, options, nursery.cancel_scope)
-            nursery.start_soon(_tell_all, notices, device, output)
-            nursery.start_soon(_tell_growth, device, output)
-            nursery.start_soon(take_brought, device, output)
+            nursery.start_soon(_handle_input_and_signals, send, options, nursery.cancel_scope)
+            nursery.start_soon(_emit_notices, notices, device, output)
+            nursery.start_soon(_emit_entry_counts, device, output)
+            nursery.start_soon(watch_bootstrap_spool, device, output)
             if options.network:
                 await nursery.start(network.run)
-            await nursery.start(_answer_status, device, output)
+            await nursery.start(_run_status_server, device, output)
             program = Program(device, network, output, options, typed)
             if options.phones is not None:
-                nursery.start_soon(_service("phones"), program, options.phones)
+                nursery.start_soon(_load_service("phones"), program, options.phones)
             if options.upstreams:
-                nursery.start_soon(_service("upstreams"), program, options.upstreams)
+                nursery.start_soon(_load_service("upstreams"), program, options.upstreams)
             if ready:
-                program.tell_ready()
+                program.emit_ready()
             await body(program)
             nursery.cancel_scope.cancel()
 
 
-def _service(name: str) -> Callable[..., Awaitable[None]]:
+def _load_service(name: str) -> Callable[..., Awaitable[None]]:
     """What runs beside a program where it was asked for; found by its name, as the shell knows no kind of node."""
     (found,) = entry_points(group="tapmesh.services", name=name)
     loaded: Callable[..., Awaitable[None]] = found.load()
     return loaded
 
 
-async def _answer_status(device: Device, output: Output, *, task_status: trio.TaskStatus[None]) -> None:
+async def _run_status_server(device: Device, output: Output, *, task_status: trio.TaskStatus[None]) -> None:
     """Let `tapmesh status` ask; a program whose socket cannot be made sells all the same."""
     try:
-        async with answering(device.identity.directory, Reporter(device).report):
+        async with serve_status(device.identity.directory, StatusReporter(device).report):
             task_status.started()
             await trio.sleep_forever()
-    except NoSocket as error:
+    except StatusSocketError as error:
         output.emit("note", str(error), text=str(error))
         task_status.started()
 
 
-async def _listen(typed: trio.MemorySendChannel[str], options: Options, program: trio.CancelScope) -> None:
-    """Pass on what is typed until a signal comes; a second one, or :data:`END_S`, ends a body that does not end."""
+async def _handle_input_and_signals(
+    typed: trio.MemorySendChannel[str], options: ProgramOptions, program: trio.CancelScope
+) -> None:
+    """Pass on what is typed until a signal comes; a second one, or :data:`SHUTDOWN_GRACE_S`, ends a body that does not
+    end."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with typed, trio.open_nursery() as nursery:
-            nursery.start_soon(_pass_on, typed, options, nursery.cancel_scope)
+            nursery.start_soon(_forward_input, typed, options, nursery.cancel_scope)
             await anext(signals)
             nursery.cancel_scope.cancel()
-        with trio.move_on_after(END_S):
+        with trio.move_on_after(SHUTDOWN_GRACE_S):
             await anext(signals)
         program.cancel()
 
 
-async def _pass_on(typed: trio.MemorySendChannel[str], options: Options, listening: trio.CancelScope) -> None:
+async def _forward_input(
+    typed: trio.MemorySendChannel[str], options: ProgramOptions, listening: trio.CancelScope
+) -> None:
     async with aclosing(input_lines()) as lines:
         async for line in lines:
             if line:
@@ -300,12 +305,12 @@ async def _pass_on(typed: trio.MemorySendChannel[str], options: Options, listeni
         listening.cancel()
 
 
-async def _tell_all(notices: trio.MemoryReceiveChannel[Notice], device: Device, output: Output) -> None:
+async def _emit_notices(notices: trio.MemoryReceiveChannel[DeviceNotice], device: Device, output: Output) -> None:
     async for notice in notices:
-        tell(notice, device, output)
+        emit_notice(notice, device, output)
 
 
-async def _tell_growth(device: Device, output: Output) -> None:
+async def _emit_entry_counts(device: Device, output: Output) -> None:
     """Tell programs what is held, whenever it changed, a few times a second at most."""
     told = None
     while True:
@@ -313,10 +318,10 @@ async def _tell_growth(device: Device, output: Output) -> None:
         if digest != told:
             told = digest
             output.emit("held", None, entries=device.entries_held, digest=digest.hex())
-        await trio.sleep(HELD_PAUSE_S)
+        await trio.sleep(ENTRY_COUNT_INTERVAL_S)
 
 
-def clock_remark(unix_s: float) -> str | None:
+def clock_warning(unix_s: float) -> str | None:
     """What to say about a clock that shows this time; nothing unless it is surely wrong.
 
     >>> clock_remark(0.0)
@@ -330,7 +335,7 @@ def clock_remark(unix_s: float) -> str | None:
     )
 
 
-def _settle_zone(device: Device, asked: str | None, output: Output) -> None:
+def _choose_zone(device: Device, asked: str | None, output: Output) -> None:
     """Take the zone that was asked for, or the only one of the venue."""
     zones = _zones(device)
     if asked is not None:

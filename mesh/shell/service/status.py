@@ -1,6 +1,7 @@
 """One JSON document that says where a device stands: what it holds, its peers, what is missing, what is here only.
 
-The same shape for a device that runs (:class:`Reporter`) and for one whose files are looked at (`status_on_disk`):
+The same shape for a device that runs (:class:`StatusReporter`) and for one whose files are looked at
+(`status_on_disk`):
 there `running` is false, and what only its program would know is null. docs/spec/status.md has the fields.
 """
 
@@ -23,25 +24,25 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane, Role
 from mesh.errors import PeerError
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
-from mesh.replication.durability import OwnLog
-from mesh.replication.events import Contested, Effect, Revoked
+from mesh.replication.durability import OwnLogReplicas
+from mesh.replication.events import Effect, LogUntrusted, Revoked
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.node import Node
-from mesh.replication.progress import Amount, Missing, NodeStatus, PeerProgress
+from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.devices.device import Device
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, Identity, NotEnrolled, read_certificate
 from mesh.shell.service.notice_text import author_name, roles
-from mesh.shell.storage.loading import check_log
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore, StoredLog
+from mesh.shell.storage.loading import read_validated_batches
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
 from mesh.shell.system.alerts import alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
 from mesh.version import VERSION
-from mesh.views.device_views import Views
-from mesh.views.monitoring.money_at_risk import Alone, alone_of
-from mesh.views.wristbands.number import number_of
+from mesh.views.device_views import DeviceViews
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
+from mesh.views.wristbands.number import wristband_number
 
 STATUS_VERSION: Final = 1
 _READ_ENTRIES: Final = 1024
@@ -49,20 +50,20 @@ _READ_ENTRIES: Final = 1024
 
 
 @dataclass(slots=True)
-class _Summed:
+class _CachedTotals:
     """Own entries of one log that were summed up: from after `safe_seq` to `last_seq`."""
 
     safe_seq: int
     last_seq: int
-    alone: Alone
+    totals: MoneyAtRisk
 
 
-class Reporter:
+class StatusReporter:
     """Reports on one open device; remembers the sums, so that a long night alone is not read again each second."""
 
     def __init__(self, device: Device) -> None:
         self._device = device
-        self._summed: dict[bytes, _Summed] = {}
+        self._cache: dict[bytes, _CachedTotals] = {}
 
     async def report(self) -> dict[str, Json]:
         """What is known at this moment."""
@@ -71,21 +72,21 @@ class Reporter:
         own = await self._own(node.own_logs)
         now_s, fiscal = trio.current_time(), device.fiscal()
         return {
-            **_about(device.identity.root, device.certificate, device.surroundings.unix_ms(), running=True),
+            **_header(device.identity.root, device.certificate, device.surroundings.unix_ms(), running=True),
             "zone": device.node.zone,
             "held": {
                 "entries": node.entries,
                 "logs": node.logs,
-                "bytes": await device.surroundings.in_thread(partial(_bytes_of, device.identity.directory)),
+                "bytes": await device.surroundings.in_thread(partial(_disk_usage, device.identity.directory)),
                 "digest": device.node.frontier.digest().hex(),
             },
             "peers": [_peer(peer, now_s) for peer in sorted(node.peers, key=lambda peer: peer.peer.name)],
             "coming": {"entries": node.coming.entries, "bytes": node.coming.bytes},
             "missing": self._missing(node),
-            "stopped": _stopped(device.views),
+            "stopped": _stopped_readers(device.views),
             "beyond_caps": _beyond_caps(device.views),
-            "open": _open(device.views, {device.certificate.serial}, node.peers, device.surroundings.unix_ms()),
-            "carried": _carried(device.views),
+            "open": _open_bars(device.views, {device.certificate.serial}, node.peers, device.surroundings.unix_ms()),
+            "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
             "own": own,
             "warnings": alerts_json([*device.alerts.current(), *output_alerts()]),
@@ -106,41 +107,41 @@ class Reporter:
             for one in found
         ]
 
-    async def here_only(self) -> Alone:
+    async def money_at_risk(self) -> MoneyAtRisk:
         """What money is on this device only."""
-        alone = Alone()
+        alone = MoneyAtRisk()
         for log in self._device.node.status(trio.current_time()).own_logs:
             if self._device.node.frontier.logs[log.log_id].genesis.lane is Lane.MONEY:
-                alone += await self._alone(log, self._safe_seq(log))
+                alone += await self._sum_unreplicated(log, self._safe_seq(log))
         return alone
 
-    def _safe_seq(self, log: OwnLog) -> int:
+    def _safe_seq(self, log: OwnLogReplicas) -> int:
         """Up to here somebody else keeps it, or a receipt covers it."""
         receipt = self._device.views.receipts.safe_seq(log.log_id)
-        contested = self._device.node.contested_from.get(log.log_id)
+        contested = self._device.node.untrusted_from.get(log.log_id)
         return max(log.kept_by_one, receipt if contested is None else min(receipt, contested - 1))
 
-    async def _own(self, logs: Iterable[OwnLog]) -> dict[str, Json]:
-        alone, shown = Alone(), []
+    async def _own(self, logs: Iterable[OwnLogReplicas]) -> dict[str, Json]:
+        alone, shown = MoneyAtRisk(), []
         for log in logs:
             lane = self._device.node.frontier.logs[log.log_id].genesis.lane
             if lane is Lane.MONEY:
-                alone += await self._alone(log, self._safe_seq(log))
+                alone += await self._sum_unreplicated(log, self._safe_seq(log))
             shown.append(_own_log(log, lane, self._device.views.receipts.safe_seq(log.log_id)))
         document = self._device.venue.document()
         return _own_fields(alone, None if document is None else document.currency, self._now_ms(), shown)
 
-    async def _alone(self, log: OwnLog, safe_seq: int) -> Alone:
-        summed = self._summed.get(log.log_id)
+    async def _sum_unreplicated(self, log: OwnLogReplicas, safe_seq: int) -> MoneyAtRisk:
+        summed = self._cache.get(log.log_id)
         if summed is None or summed.safe_seq != safe_seq:
-            summed = self._summed[log.log_id] = _Summed(safe_seq, safe_seq, Alone())
+            summed = self._cache[log.log_id] = _CachedTotals(safe_seq, safe_seq, MoneyAtRisk())
         while summed.last_seq < log.head_seq:
             last = min(log.head_seq, summed.last_seq + _READ_ENTRIES)
             segment = Segment(OWN_BRANCH, summed.last_seq + 1, last)
-            read = partial(_sum_up, log_id=log.log_id, segment=segment)
-            summed.alone += await self._device.read_store(log.log_id, read)
+            read = partial(_sum_segment, log_id=log.log_id, segment=segment)
+            summed.totals += await self._device.read_store(log.log_id, read)
             summed.last_seq = last
-        return summed.alone
+        return summed.totals
 
     def _missing(self, node: NodeStatus) -> dict[str, Json]:
         names = {peer.link: peer.peer.name for peer in node.peers}
@@ -151,7 +152,7 @@ class Reporter:
             "named": [self._missing_log(one, names) for one in newest_first],
         }
 
-    def _missing_log(self, missing: Missing, names: Mapping[int, str]) -> dict[str, Json]:
+    def _missing_log(self, missing: IncompleteLog, names: Mapping[int, str]) -> dict[str, Json]:
         return {
             "log": missing.log_id.hex(),
             "device": author_name(self._device, missing.log_id) if missing.held_seq >= 0 else None,
@@ -167,25 +168,25 @@ class Reporter:
 
 def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
     """Return the status of a running program that takes no part in the mesh: the usual fields, all empty."""
-    views = Views(identity.root)
+    views = DeviceViews(identity.root)
     return {
-        **_about(identity.root, identity.certificate, now_ms, running=True),
+        **_header(identity.root, identity.certificate, now_ms, running=True),
         "zone": None,
         "held": {"entries": 0, "logs": 0, "bytes": 0, "digest": None},
         **dict.fromkeys(("peers", "beyond_caps", "carried", "upstreams"), ()),
         "coming": {"entries": 0, "bytes": 0},
         "missing": {"logs": 0, "entries": 0, "named": []},
-        "stopped": _stopped(views),
-        "open": _open(views, (), (), now_ms),
-        "own": _own_fields(Alone(), None, now_ms, []),
+        "stopped": _stopped_readers(views),
+        "open": _open_bars(views, (), (), now_ms),
+        "own": _own_fields(MoneyAtRisk(), None, now_ms, []),
     }
 
 
-def _sum_up(store: RunStore, *, log_id: bytes, segment: Segment) -> Alone:
-    return alone_of(store.read_entries(log_id, segment))
+def _sum_segment(store: BatchStore, *, log_id: bytes, segment: Segment) -> MoneyAtRisk:
+    return sum_money_at_risk(store.read_entries(log_id, segment))
 
 
-def _about(root: VenueRoot, certificate: DeviceCertificate, now_ms: int, *, running: bool) -> dict[str, Json]:
+def _header(root: VenueRoot, certificate: DeviceCertificate, now_ms: int, *, running: bool) -> dict[str, Json]:
     return {
         "event": "status",
         "version": STATUS_VERSION,
@@ -207,17 +208,17 @@ def _peer(peer: PeerProgress, now_s: float) -> dict[str, Json]:
         "zone": peer.zone,
         "linked_s": round(now_s - peer.met_at, 3),
         "in_step": peer.in_step,
-        "they_lack": _amount(peer.they_lack),
-        "we_lack": _amount(peer.we_lack),
+        "they_lack": _backlog(peer.they_lack),
+        "we_lack": _backlog(peer.we_lack),
         "coming": {"entries": peer.coming.entries, "bytes": peer.coming.bytes},
     }
 
 
-def _amount(amount: Amount) -> dict[str, Json]:
+def _backlog(amount: EntryDeficit) -> dict[str, Json]:
     return {"logs": amount.logs, "entries": amount.entries}
 
 
-def _own_log(log: OwnLog, lane: Lane, receipt_seq: int) -> dict[str, Json]:
+def _own_log(log: OwnLogReplicas, lane: Lane, receipt_seq: int) -> dict[str, Json]:
     return {
         "log": log.log_id.hex(),
         "lane": lane.name,
@@ -233,7 +234,9 @@ def _money(minor: int, currency: Currency | None) -> dict[str, Json]:
     return {"amount_minor": minor, "amount": None if currency is None else currency.format(minor)}
 
 
-def _own_fields(alone: Alone, currency: Currency | None, now_ms: int, logs: list[dict[str, Json]]) -> dict[str, Json]:
+def _own_fields(
+    alone: MoneyAtRisk, currency: Currency | None, now_ms: int, logs: list[dict[str, Json]]
+) -> dict[str, Json]:
     sums: list[Json] = [
         {
             "operation": operation.name.lower(),
@@ -260,7 +263,7 @@ def _own_fields(alone: Alone, currency: Currency | None, now_ms: int, logs: list
     }
 
 
-def _stopped(views: Views) -> dict[str, Json]:
+def _stopped_readers(views: DeviceViews) -> dict[str, Json]:
     """Readers that stopped in good order, and taps that they left open: nobody knows whether those were charged."""
     document, ended = views.venue.document(), views.ends.ended(views.trust.counts)
     left = sorted(((one, tap) for one in ended for tap in one.unfinished), key=lambda both: -both[1].amount_minor)
@@ -270,7 +273,7 @@ def _stopped(views: Views) -> dict[str, Json]:
             "device": one.device.name,
             "operation": tap.operation.name.lower(),
             **_money(tap.amount_minor, currency),
-            "wristband": number_of(tap.card),
+            "wristband": wristband_number(tap.card),
             "tap_id": tap.tap_id.hex(),
         }
         for one, tap in left[:STATUS_UNFINISHED_MAX]
@@ -278,7 +281,7 @@ def _stopped(views: Views) -> dict[str, Json]:
     return {"readers": len(ended), "unfinished": len(left), "named": named}
 
 
-def _beyond_caps(views: Views) -> list[Json]:
+def _beyond_caps(views: DeviceViews) -> list[Json]:
     """Devices that put more on wristbands, or paid out more, than the venue document allows."""
     document = views.venue.document()
     found = [] if document is None else views.cash.beyond(document.caps, document.limits.period)
@@ -294,7 +297,7 @@ def _beyond_caps(views: Views) -> list[Json]:
     ]
 
 
-def _carried(views: Views) -> list[Json]:
+def _courier_loads(views: DeviceViews) -> list[Json]:
     """Phones that have taps of which no receipt is known here, and whose."""
 
     def name(log_id: bytes) -> str:
@@ -311,7 +314,7 @@ def _carried(views: Views) -> list[Json]:
     ]
 
 
-def _open(views: Views, own: Container[int], peers: Iterable[PeerProgress], now_ms: int) -> dict[str, Json]:
+def _open_bars(views: DeviceViews, own: Container[int], peers: Iterable[PeerProgress], now_ms: int) -> dict[str, Json]:
     """Other selling devices that did not close: what they sold since they were last heard of may be on them only."""
     ended = {one.device.serial for one in views.ends.ended(views.trust.counts)}
     linked = {peer.peer.serial for peer in peers}
@@ -336,7 +339,7 @@ def _open(views: Views, own: Container[int], peers: Iterable[PeerProgress], now_
     }
 
 
-def _bytes_of(directory: Path) -> int:
+def _disk_usage(directory: Path) -> int:
     """What both stores take on the disk, with what belongs to them."""
     total = 0
     for path in (path for name in (OWN_FILE, REPLICA_FILE) for path in directory.glob(f"{name}*")):
@@ -358,17 +361,17 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
-    seen = _Seen(certificate, root)
+    seen = _DiskState(certificate, root)
     for name in (OWN_FILE, REPLICA_FILE):
         if (directory / name).exists():
-            with closing(RunStore(directory / name, Durability.PROCESS, read_only=True)) as store:
+            with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
                 seen.read(store, is_own=name == OWN_FILE)
-    alone = Alone()
-    if seen.money:
-        with closing(RunStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
-            for log_id, head_seq in seen.money.items():
+    alone = MoneyAtRisk()
+    if seen.money_heads:
+        with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
+            for log_id, head_seq in seen.money_heads.items():
                 segment = Segment(OWN_BRANCH, seen.views.receipts.safe_seq(log_id) + 1, head_seq)
-                alone += _sum_up(store, log_id=log_id, segment=segment)
+                alone += _sum_segment(store, log_id=log_id, segment=segment)
     document = seen.views.venue.document()
     own = _own_fields(alone, None if document is None else document.currency, now_ms, list(seen.own_logs()))
     alerts = quota_alerts(seen.quotas, seen.views.trust.revocations, certificate.serial)
@@ -378,21 +381,21 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
             ledger["settlement"], ledger_alerts = point.load()(directory, root, certificate)
             alerts += ledger_alerts
     return {
-        **_about(root, certificate, now_ms, running=False),
+        **_header(root, certificate, now_ms, running=False),
         "zone": None,
-        "held": {"entries": seen.entries, "logs": seen.logs, "bytes": _bytes_of(directory), "digest": None},
+        "held": {"entries": seen.entries, "logs": seen.logs, "bytes": _disk_usage(directory), "digest": None},
         **dict.fromkeys(("peers", "coming", "missing", "upstreams")),
-        "stopped": _stopped(seen.views),
+        "stopped": _stopped_readers(seen.views),
         "beyond_caps": None,
-        "carried": _carried(seen.views),
-        "open": _open(seen.views, {certificate.serial}, (), now_ms),
+        "carried": _courier_loads(seen.views),
+        "open": _open_bars(seen.views, {certificate.serial}, (), now_ms),
         "own": own,
         "warnings": alerts_json(alerts),
         **ledger,
     }
 
 
-class _Seen:
+class _DiskState:
     """What is in a device's files. A node finds forks and revocations in them, as it does when the device starts."""
 
     def __init__(self, certificate: DeviceCertificate, root: VenueRoot) -> None:
@@ -400,16 +403,16 @@ class _Seen:
         self._node = Node(certificate, root, "")
         self.quotas = self._node.quotas
         self._own: dict[bytes, tuple[Lane, int]] = {}
-        self.views = Views(root, own_logs=self._own.keys())
-        self.money: dict[bytes, int] = {}
+        self.views = DeviceViews(root, own_logs=self._own.keys())
+        self.money_heads: dict[bytes, int] = {}
         self.entries = 0
         self.logs = 0
 
-    def read(self, store: RunStore, *, is_own: bool) -> None:
+    def read(self, store: BatchStore, *, is_own: bool) -> None:
         if is_own:
             for _, body in store.statements():
                 with suppress(PeerError):
-                    self._heed(self._node.restore_statement(body))
+                    self._apply_effects(self._node.restore_revocation(body))
         for log in store.logs():
             self.logs += 1
             self.entries += sum(branch.head.seq - branch.from_seq + 1 for branch in log.branches)
@@ -417,30 +420,30 @@ class _Seen:
                 genesis = parse_genesis(log.genesis, self._root)
                 if is_own:
                     self._add_own(log, genesis.lane)
-                self._heed(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
+                self._apply_effects(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
                 segments = [Segment(one.number, 1, one.head.seq) for one in log.branches if one.head.seq]
                 self.quotas.charge(genesis, log.log_id, store.measure(log.log_id, segments))
                 if genesis.lane is Lane.CONTROL:
                     self._fold(store, log, genesis)
                 else:
-                    self._hear(store, log, genesis)
+                    self._record_activity(store, log, genesis)
 
-    def _fold(self, store: RunStore, log: StoredLog, genesis: Genesis) -> None:
-        for run in check_log(store, log):
-            self.views.fold(run, genesis, self._node.contested_from.get(log.log_id))
-            self._heed(self._node.restore_control(run))
+    def _fold(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
+        for run in read_validated_batches(store, log):
+            self.views.fold(run, genesis, self._node.untrusted_from.get(log.log_id))
+            self._apply_effects(self._node.restore_control(run))
 
-    def _heed(self, findings: Iterable[Effect]) -> None:
+    def _apply_effects(self, findings: Iterable[Effect]) -> None:
         for finding in findings:
             match finding:
                 case Revoked(statement):
                     self.views.cards.revoke(statement)
-                case Contested(log_id, from_seq) if log_id in self._node.frontier.logs:
+                case LogUntrusted(log_id, from_seq) if log_id in self._node.frontier.logs:
                     self.views.contest(log_id, self._node.frontier.logs[log_id].genesis, from_seq)
                 case _:
                     pass
 
-    def _hear(self, store: RunStore, log: StoredLog, genesis: Genesis) -> None:
+    def _record_activity(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
         """Only when its first and its last entry were signed: the night's taps are not read for that."""
         head = max(log.branches, key=lambda branch: branch.head.seq)
         (last,) = store.read_entries(log.log_id, Segment(head.number, head.head.seq, head.head.seq))
@@ -452,9 +455,9 @@ class _Seen:
         head_seq = log.branches[OWN_BRANCH].head.seq
         self._own[log.log_id] = lane, head_seq
         if lane is Lane.MONEY:
-            self.money[log.log_id] = head_seq
+            self.money_heads[log.log_id] = head_seq
 
     def own_logs(self) -> Iterator[dict[str, Json]]:
         for log_id, (lane, head_seq) in sorted(self._own.items()):
-            own = OwnLog(log_id, head_seq, -1, -1, ())
+            own = OwnLogReplicas(log_id, head_seq, -1, -1, ())
             yield _own_log(own, lane, self.views.receipts.safe_seq(log_id))

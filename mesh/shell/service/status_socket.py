@@ -29,11 +29,11 @@ from mesh.limits import (
     STATUS_REQUEST_BYTES_MAX,
     STATUS_SEND_S_MAX,
 )
-from mesh.shell.net.connection import OneConnection
+from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.system.output import Json
 
 SOCKET_FILE: Final = "status.sock"
-_QUESTION: Final = b"status\n"
+_REQUEST: Final = b"status\n"
 _MODE: Final = 0o600
 _ADDRESS_BYTES_MAX: Final = 107
 """Of a path in a socket's address, its end mark not counted (unix(7))."""
@@ -41,7 +41,7 @@ _READ_BYTES: Final = 64 * 1024
 _HUNG_UP: Final = "it ended, or as many others are asking as it answers at once"
 
 
-class NoSocket(LocalError):
+class StatusSocketError(LocalError):
     """The socket cannot be there: the program runs and sells without it."""
 
 
@@ -49,26 +49,27 @@ class NotRunning(LocalError):
     """No program runs with this device."""
 
 
-class NoAnswer(LocalError):
+class NoStatusResponse(LocalError):
     """A program has the device open, and does not say where it stands."""
 
 
-Report = Callable[[], Awaitable[dict[str, Json]]]
+StatusSource = Callable[[], Awaitable[dict[str, Json]]]
 
 
 # -- The program's side --------------------------------------------------------------------------------------------
 
 
 @asynccontextmanager
-async def answering(directory: Path, report: Report) -> AsyncIterator[None]:
-    """Answer whoever asks for as long as the block lasts; raises :class:`NoSocket` before it where that cannot be.
+async def serve_status(directory: Path, report: StatusSource) -> AsyncIterator[None]:
+    """Answer whoever asks for as long as the block lasts; raises :class:`StatusSocketError` before it where that cannot
+    be.
 
     Only for the process that has the device open (mesh.shell.system.lock): what lies there from before was left behind.
     """
     listener = _listen(directory)
     try:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_accept, listener, _Desk(report))
+            nursery.start_soon(_accept, listener, _Responder(report))
             yield
             nursery.cancel_scope.cancel()
     finally:
@@ -80,7 +81,7 @@ async def answering(directory: Path, report: Report) -> AsyncIterator[None]:
 def _listen(directory: Path) -> trio.socket.SocketType:
     path = directory / SOCKET_FILE
     try:
-        _clear_away(path)
+        _remove_stale_socket(path)
         plain = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
         try:
             # Before it has a name: so it never is open to others, whatever the umask.
@@ -93,13 +94,13 @@ def _listen(directory: Path) -> trio.socket.SocketType:
             plain.close()
             raise
     except OSError as error:
-        raise NoSocket(
+        raise StatusSocketError(
             f"'tapmesh status' cannot ask this program, because {path} cannot be made: {error.strerror}. "
             f"Everything else works, and no money is affected"
         ) from error
 
 
-def _clear_away(path: Path) -> None:
+def _remove_stale_socket(path: Path) -> None:
     try:
         mode = path.lstat().st_mode
     except FileNotFoundError:
@@ -122,26 +123,26 @@ def _address(path: Path) -> Iterator[str]:
         os.close(directory)
 
 
-class _Desk:
+class _Responder:
     """Gives answers, the same one to those who ask at nearly the same time."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: StatusSource) -> None:
         self._report = report
         self._lock = trio.Lock()
         self._line = b""
-        self._good_until = -1.0
+        self._expires_at = -1.0
         self.clients = 0
 
     async def line(self) -> bytes:
         async with self._lock:
-            if trio.current_time() >= self._good_until:
+            if trio.current_time() >= self._expires_at:
                 document = await self._report()
                 self._line = json.dumps(document, ensure_ascii=False).encode("utf-8") + b"\n"
-                self._good_until = trio.current_time() + STATUS_PAUSE_S
+                self._expires_at = trio.current_time() + STATUS_PAUSE_S
             return self._line
 
 
-async def _accept(listener: trio.socket.SocketType, desk: _Desk) -> None:
+async def _accept(listener: trio.socket.SocketType, desk: _Responder) -> None:
     async with trio.open_nursery() as nursery:
         while True:
             try:
@@ -157,11 +158,11 @@ async def _accept(listener: trio.socket.SocketType, desk: _Desk) -> None:
             nursery.start_soon(_serve, trio.SocketStream(client), desk)
 
 
-async def _serve(stream: trio.SocketStream, desk: _Desk) -> None:
+async def _serve(stream: trio.SocketStream, desk: _Responder) -> None:
     try:
-        with OneConnection():
+        with ConnectionGuard():
             async with stream:
-                while await _is_asked(stream):
+                while await _receive_request(stream):
                     line = await desk.line()
                     with trio.move_on_after(STATUS_SEND_S_MAX) as patience:
                         await stream.send_all(line)
@@ -171,7 +172,7 @@ async def _serve(stream: trio.SocketStream, desk: _Desk) -> None:
         desk.clients -= 1
 
 
-async def _is_asked(stream: trio.SocketStream) -> bool:
+async def _receive_request(stream: trio.SocketStream) -> bool:
     """Whether the next line is a question; False at the end, for anything else, and after a long silence."""
     said = b""
     with trio.move_on_after(STATUS_IDLE_S_MAX):
@@ -180,59 +181,59 @@ async def _is_asked(stream: trio.SocketStream) -> bool:
             said += more
             if not more or len(said) > STATUS_REQUEST_BYTES_MAX:
                 return False
-    return said == _QUESTION
+    return said == _REQUEST
 
 
 # -- Who asks ------------------------------------------------------------------------------------------------------
 
 
 @dataclass(slots=True)
-class Asking:
+class StatusClient:
     """A connection to a running program."""
 
     _socket: socket.socket
     _directory: Path
 
-    def ask(self) -> dict[str, Any]:
-        """Where it stands now; :class:`NoAnswer` if it ended or is stuck."""
+    def request(self) -> dict[str, Any]:
+        """Where it stands now; :class:`NoStatusResponse` if it ended or is stuck."""
         try:
-            self._socket.sendall(_QUESTION)
-            line = self._line()
+            self._socket.sendall(_REQUEST)
+            line = self._read_line()
         except TimeoutError as error:
-            raise self._no_answer("it took too long") from error
+            raise self._error("it took too long") from error
         except OSError as error:
-            raise self._no_answer(_HUNG_UP) from error
+            raise self._error(_HUNG_UP) from error
         try:
             document = json.loads(line)
         except ValueError as error:
-            raise self._no_answer("it said what is no status") from error
+            raise self._error("it said what is no status") from error
         if not isinstance(document, dict) or document.get("event") != "status":
-            raise self._no_answer("it said what is no status")
+            raise self._error("it said what is no status")
         return document
 
-    def _line(self) -> bytes:
+    def _read_line(self) -> bytes:
         parts, size = [], 0
         while True:
             part = self._socket.recv(_READ_BYTES)
             parts.append(part)
             size += len(part)
             if not part:
-                raise self._no_answer(_HUNG_UP)
+                raise self._error(_HUNG_UP)
             if part.endswith(b"\n"):
                 return b"".join(parts)
             if size > STATUS_ANSWER_BYTES_MAX:
-                raise self._no_answer("it said too much")
+                raise self._error("it said too much")
 
-    def _no_answer(self, why: str) -> NoAnswer:
-        return NoAnswer(
+    def _error(self, why: str) -> NoStatusResponse:
+        return NoStatusResponse(
             f"the program that runs with the device in {self._directory} did not say where it stands: {why}. That says "
             f"nothing about its money: what it showed as done is on its disk. Ask again, or look at its own output"
         )
 
 
 @contextmanager
-def asking(directory: Path, patience_s: float) -> Iterator[Asking]:
-    """Connect to the program that runs with this device; `NotRunning` or `NoAnswer` where none answers."""
+def connect_status(directory: Path, patience_s: float) -> Iterator[StatusClient]:
+    """Connect to the program that runs with this device; `NotRunning` or `NoStatusResponse` where none answers."""
     path = directory / SOCKET_FILE
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC) as plain:
         plain.settimeout(patience_s)
@@ -242,10 +243,10 @@ def asking(directory: Path, patience_s: float) -> Iterator[Asking]:
         except (FileNotFoundError, ConnectionRefusedError) as error:
             raise NotRunning(f"no program runs with the device in {directory}") from error
         except PermissionError as error:
-            raise NoAnswer(
+            raise NoStatusResponse(
                 f"{path} belongs to another user, who alone may ask: nothing was changed, and no money is affected. "
                 f"Ask as the user that the program runs as, for example with sudo -u"
             ) from error
         except OSError as error:
-            raise NoAnswer(f"{path} cannot be asked: {error.strerror}; nothing was changed") from error
-        yield Asking(plain, directory)
+            raise NoStatusResponse(f"{path} cannot be asked: {error.strerror}; nothing was changed") from error
+        yield StatusClient(plain, directory)

@@ -16,112 +16,104 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from mesh.core import chain
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import (
-    Genesis,
-    Run,
-    check_run,
-    encode_run,
-    first_bad_signature,
-    parse_genesis,
-    split_run,
-)
 from mesh.core.codec import decode_array, encode
-from mesh.core.enrolment import make_starter, parse_starter
+from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, BadSignature
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
-from mesh.limits import ENROLMENT_BYTES_MAX, RUN_BYTES_MAX, RUN_ENTRIES_MAX
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENROLMENT_BYTES_MAX
 from mesh.replication.frontier import Branch, Segment
 from mesh.shell.identity.keys import Identity
-from mesh.shell.storage.damage import is_gone
-from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, Durability, RunStore, StoredLog
+from mesh.shell.storage.damage import is_missing_or_empty
+from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability, StoredLog
 from mesh.shell.system.files import read_file, write_new_file
-from mesh.shell.system.lock import exclusive
+from mesh.shell.system.lock import lock_directory
 
-COPY_FILE: Final = "venue.starter"
-_RUN_FRAME_BYTES_MAX: Final = RUN_BYTES_MAX + 64
+SAVED_BOOTSTRAP_FILE: Final = "venue.starter"
+_BATCH_FRAME_BYTES_MAX: Final = BATCH_BYTES_MAX + 64
 
 
-class BadStarter(PeerError):
+class BadBootstrapBundle(PeerError):
     """A starter's runs are not of a shape that is known here, or have a gap; nothing of them was stored."""
 
 
-class StarterContradicts(PeerError):
+class BootstrapConflict(PeerError):
     """A starter and this device hold two different entries for one place in a log; nothing of it was stored."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Checked:
+class _VerifiedLog:
     """One log of a starter, complete from its genesis, every signature verified."""
 
-    genesis: Genesis
-    run: Run
+    genesis: chain.Genesis
+    batch: chain.EntryBatch
 
 
-def export_starter(identity: Identity) -> tuple[bytes, ...]:
+def export_bootstrap(identity: Identity) -> tuple[bytes, ...]:
     """Every run of this device's own control logs, oldest log first. The device must not be open elsewhere."""
-    with exclusive(identity.directory):
-        store = RunStore(identity.directory / OWN_FILE, Durability.POWER_CUT)
+    with lock_directory(identity.directory):
+        store = BatchStore(identity.directory / OWN_FILE, Durability.POWER_CUT)
         try:
-            return tuple(_encoded(store, identity))
+            return tuple(_encode_control_logs(store, identity))
         finally:
             store.close()
 
 
-def import_starter(identity: Identity, runs: Iterable[bytes]) -> int:
+def import_bootstrap(identity: Identity, runs: Iterable[bytes]) -> int:
     """Check a starter and store what is new of it; returns how many entries were. All of it or nothing."""
     runs = tuple(runs)
-    with exclusive(identity.directory):
-        entries = _add(runs, identity.directory / REPLICA_FILE, identity.root)
-        copy = identity.directory / COPY_FILE
+    with lock_directory(identity.directory):
+        entries = _import_batches(runs, identity.directory / REPLICA_FILE, identity.root)
+        copy = identity.directory / SAVED_BOOTSTRAP_FILE
         if entries or not copy.exists():
             copy.unlink(missing_ok=True)
-            write_new_file(copy, make_starter(runs))
+            write_new_file(copy, encode_bootstrap_bundle(runs))
     return entries
 
 
-def begin_replica(directory: Path, root: VenueRoot) -> None:
+def seed_missing_replica(directory: Path, root: VenueRoot) -> None:
     """Where replica.db is gone, begin it with the starter that is kept; the caller has the device for itself."""
-    if is_gone(directory / REPLICA_FILE):
-        add_kept_starter(directory, directory / REPLICA_FILE, root)
+    if is_missing_or_empty(directory / REPLICA_FILE):
+        import_saved_bootstrap(directory, directory / REPLICA_FILE, root)
 
 
-def add_kept_starter(directory: Path, replica: Path, root: VenueRoot) -> None:
+def import_saved_bootstrap(directory: Path, replica: Path, root: VenueRoot) -> None:
     """Put into a new replica.db what the starter has that this device was given last, if it was given one."""
-    copy = directory / COPY_FILE
+    copy = directory / SAVED_BOOTSTRAP_FILE
     if copy.exists():
         data = read_file(copy, bytes_max=ENROLMENT_BYTES_MAX, meaning="the starter that this device was given")
         with suppress(PeerError):  # the copy is damaged too: other devices have it
-            _add(parse_starter(data), replica, root)
+            _import_batches(parse_bootstrap_bundle(data), replica, root)
 
 
-def _add(runs: Iterable[bytes], replica: Path, root: VenueRoot) -> int:
-    checked = [_check(log_id, entries, root) for log_id, entries in _joined(runs).items()]
-    with closing(RunStore(replica, Durability.POWER_CUT)) as store:
+def _import_batches(runs: Iterable[bytes], replica: Path, root: VenueRoot) -> int:
+    checked = [_verify_log(log_id, entries, root) for log_id, entries in _group_by_log(runs).items()]
+    with closing(BatchStore(replica, Durability.POWER_CUT)) as store:
         held = {log.log_id: log for log in store.logs()}
-        news = [(log, _news(store, held.get(log.run.log_id), log.run)) for log in checked]
+        news = [(log, _select_new_entries(store, held.get(log.batch.log_id), log.batch)) for log in checked]
         with store.transaction():
             for log, new in news:
-                _store(store, log.genesis, new)
+                _store_batch(store, log.genesis, new)
         return sum(len(new.entries) for _log, new in news)
 
 
-def _encoded(store: RunStore, identity: Identity) -> Iterator[bytes]:
+def _encode_control_logs(store: BatchStore, identity: Identity) -> Iterator[bytes]:
     for log in store.logs():
-        if parse_genesis(log.genesis, identity.root).lane is not Lane.CONTROL:
+        if chain.parse_genesis(log.genesis, identity.root).lane is not Lane.CONTROL:
             continue
-        for entries in _packed(store.runs(log.log_id)):
-            yield encode([log.log_id, len(entries), encode_run(entries)])
+        for entries in _merge_batches(store.runs(log.log_id)):
+            yield encode([log.log_id, len(entries), chain.encode_batch(entries)])
 
 
-def _packed(runs: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
+def _merge_batches(runs: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
     """Join small runs up to the bounds of one."""
     packed: list[bytes] = []
     size = 0
     for run in runs:
         added = sum(map(len, run)) + 5 * len(run)
-        if packed and (len(packed) + len(run) > RUN_ENTRIES_MAX or size + added > RUN_BYTES_MAX):
+        if packed and (len(packed) + len(run) > BATCH_ENTRIES_MAX or size + added > BATCH_BYTES_MAX):
             yield packed
             packed, size = [], 0
         packed, size = packed + run, size + added
@@ -129,40 +121,40 @@ def _packed(runs: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
         yield packed
 
 
-def _joined(runs: Iterable[bytes]) -> dict[bytes, list[bytes]]:
+def _group_by_log(runs: Iterable[bytes]) -> dict[bytes, list[bytes]]:
     """The entries of each log, in the order in which its runs come."""
     joined: dict[bytes, list[bytes]] = {}
     for data in runs:
-        match decode_array(data, bytes_max=_RUN_FRAME_BYTES_MAX):
+        match decode_array(data, bytes_max=_BATCH_FRAME_BYTES_MAX):
             case [bytes(log_id), int(count), bytes(blob)] if len(log_id) == LOG_ID_BYTES and count is not True:
-                joined.setdefault(log_id, []).extend(split_run(count, blob))
+                joined.setdefault(log_id, []).extend(chain.split_batch(count, blob))
             case _:
-                raise BadStarter("a run of a starter is [log_id, count, entries]")
+                raise BadBootstrapBundle("a run of a starter is [log_id, count, entries]")
     return joined
 
 
-def _check(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _Checked:
-    run = check_run(log_id, entries)
+def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _VerifiedLog:
+    run = chain.validate_batch(log_id, entries)
     if run.first_seq != 0:
-        raise BadStarter("a starter holds each log from its beginning")
-    genesis = parse_genesis(entries[0], root)
-    bad = first_bad_signature(run, genesis.certificate.log_key)
+        raise BadBootstrapBundle("a starter holds each log from its beginning")
+    genesis = chain.parse_genesis(entries[0], root)
+    bad = chain.first_bad_signature(run, genesis.certificate.log_key)
     if bad is not None:
         raise BadSignature(f"the starter's entry at seq {bad} has a bad signature: ask the authority for a new file")
-    return _Checked(genesis, run)
+    return _VerifiedLog(genesis, run)
 
 
-def _store(store: RunStore, genesis: Genesis, new: Run) -> None:
+def _store_batch(store: BatchStore, genesis: chain.Genesis, new: chain.EntryBatch) -> None:
     if new.entries and new.first_seq == 0:
         store.add_log(new.log_id, genesis.entry)
         store.add_branch(new.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-    for start in range(0, len(new.entries), RUN_ENTRIES_MAX):
-        stop = start + RUN_ENTRIES_MAX
-        piece = Run(new.log_id, new.entries[start:stop], new.fields[start:stop], new.ids[start:stop])
-        store.append_run(piece, 0, verified=True)
+    for start in range(0, len(new.entries), BATCH_ENTRIES_MAX):
+        stop = start + BATCH_ENTRIES_MAX
+        piece = chain.EntryBatch(new.log_id, new.entries[start:stop], new.fields[start:stop], new.ids[start:stop])
+        store.append_batch(piece, 0, verified=True)
 
 
-def _news(store: RunStore, held: StoredLog | None, run: Run) -> Run:
+def _select_new_entries(store: BatchStore, held: StoredLog | None, run: chain.EntryBatch) -> chain.EntryBatch:
     """What `run` has beyond what is held. A log held in several pieces is left to the mesh, which can join them."""
     if held is None:
         return run
@@ -172,7 +164,7 @@ def _news(store: RunStore, held: StoredLog | None, run: Run) -> Run:
         case _:
             return run.tail(len(run.entries))
     if any(mine != theirs for mine, theirs in zip(ours, run.entries, strict=False)):
-        raise StarterContradicts(
+        raise BootstrapConflict(
             f"this device and the starter hold different entries for one place of log {run.log_id.hex()}: the "
             f"manager's key signed twice. Nothing was stored; let the device sync, it keeps the proof."
         )

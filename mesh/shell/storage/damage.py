@@ -13,28 +13,28 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.files import write_new_file
 
-MARK_SUFFIX: Final = ".made"
+MARKER_SUFFIX: Final = ".made"
 
 
-class StoreGone(StoreDamaged):
+class StoreMissing(StoreDamaged):
     """own.db was there once and is not any more."""
 
 
-def open_own(path: Path, *, vfs: str | None = None) -> RunStore:
+def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
     """Open and check own.db, making it at this device's first start only; raises :class:`StoreDamaged`."""
-    mark = path.with_name(path.name + MARK_SUFFIX)
-    if mark.exists() and is_gone(path):
-        raise StoreGone(
+    mark = path.with_name(path.name + MARKER_SUFFIX)
+    if mark.exists() and is_missing_or_empty(path):
+        raise StoreMissing(
             f"{path} is gone or empty, though this device has sold or signed before. It holds every sale that has not "
             f"reached another device yet: put the file back, with the one that ends in -wal. If it is lost for good, "
             f"delete {mark.name}: the device then begins anew, and what other devices hold of its sales still counts"
         )
-    with own_damage_explained(path):
-        store = RunStore(path, Durability.POWER_CUT, vfs=vfs)
+    with explain_own_damage(path):
+        store = BatchStore(path, Durability.POWER_CUT, vfs=vfs)
         try:
             store.check()
             if not mark.exists():
@@ -45,13 +45,13 @@ def open_own(path: Path, *, vfs: str | None = None) -> RunStore:
     return store
 
 
-def is_gone(path: Path) -> bool:
+def is_missing_or_empty(path: Path) -> bool:
     """Whether a store is not there, or has nothing in it."""
     return not path.exists() or path.stat().st_size == 0
 
 
 @contextmanager
-def own_damage_explained(path: Path) -> Iterator[None]:
+def explain_own_damage(path: Path) -> Iterator[None]:
     """Add to the name of the damage what it means for the money, and what to do."""
     try:
         yield
@@ -64,7 +64,7 @@ def own_damage_explained(path: Path) -> Iterator[None]:
 
 
 @contextmanager
-def replica_damage_explained(path: Path) -> Iterator[None]:
+def explain_replica_damage(path: Path) -> Iterator[None]:
     """As for own.db."""
     try:
         yield

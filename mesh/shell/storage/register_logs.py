@@ -17,74 +17,77 @@ from mesh.core.currency import Currency
 from mesh.core.device_name import same_device_name
 from mesh.core.entry import Entry
 from mesh.core.kinds import SELLING, Lane
-from mesh.entries.table import broken_rule
+from mesh.entries.table import validation_error
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_certificate
-from mesh.shell.storage.read_only import Look, SeenLog, look_into
-from mesh.views.device_views import Views
+from mesh.shell.storage.read_only import InspectedLog, StoreInspector, inspect_directory
+from mesh.views.device_views import DeviceViews
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.day import money_logs
-from mesh.views.register.sales import Reckoned, reckoned
+from mesh.views.register.sales import DaySales, sales_by_day
 
 
-class NoRegister(LocalError):
+class UnknownRegister(LocalError):
     """No register of that name is known here."""
 
 
 @dataclass(frozen=True, slots=True)
-class Books:
+class RegisterJournal:
     """One register's days, the oldest first."""
 
     register: DeviceCertificate
-    days: tuple[Reckoned, ...]
+    days: tuple[DaySales, ...]
     missing: int
     """Entries that are known to exist and are not here."""
-    not_counted: int
+    invalid: int
     """Entries behind a fork or a revocation, and those that break a rule of their kind."""
 
 
 @dataclass(frozen=True, slots=True)
-class Library:
+class RegisterJournals:
     """The books that were asked for, and what their numbers mean. `problems` is what could not be read."""
 
-    books: tuple[Books, ...]
+    journals: tuple[RegisterJournal, ...]
     currency: Currency
-    views: Views
+    views: DeviceViews
     problems: Sequence[str]
 
-    def product(self, catalogue: bytes, number: int) -> str:
+    def product_name(self, catalogue: bytes, number: int) -> str:
         """A product's name by the price list that it was sold by; empty for an amount that was typed."""
         listed = self.views.catalogue.named(catalogue.hex()) if catalogue else None
         found = None if listed is None else listed.product(number)
         return "" if found is None else found.name
 
-    def cashier(self, number: int) -> str:
+    def cashier_name(self, number: int) -> str:
         """Who has this number; empty for nobody."""
         staff = self.views.staff.current()
         return "" if staff is None else staff.name_of(number)
 
 
 @dataclass(frozen=True, slots=True)
-class _Begun:
+class _ReadableLog:
     """A log whose beginning can be read."""
 
-    seen: SeenLog
+    inspected: InspectedLog
     genesis: Genesis
 
     @property
     def log_id(self) -> bytes:
-        return self.seen.log_id
+        return self.inspected.log_id
 
 
-def read_books(directory: Path, name: str | None) -> Library:
+def read_journals(directory: Path, name: str | None) -> RegisterJournals:
     """The books of the register in `directory`, or of every register called `name` whose log is held there."""
-    look = look_into(directory)
+    look = inspect_directory(directory)
     own = parse_device_certificate(
         read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), look.root
     )
     logs = look.logs()
-    contested, begun = look.contested_from(logs), [_Begun(log, log.genesis) for log in logs if log.genesis is not None]
-    views, trust = _control(look, begun, contested), look.trust(logs, contested)
+    contested, begun = (
+        look.untrusted_from(logs),
+        [_ReadableLog(log, log.genesis) for log in logs if log.genesis is not None],
+    )
+    views, trust = _fold_control_logs(look, begun, contested), look.trust(logs, contested)
     document = views.venue.document()
     if document is None and look.problems:
         raise StorageError(
@@ -93,7 +96,7 @@ def read_books(directory: Path, name: str | None) -> Library:
         )
     if document is None:
         raise LocalError(f"{directory} holds no venue document, so the currency is not known: let it meet its venue")
-    by_device: defaultdict[int, list[_Begun]] = defaultdict(list)
+    by_device: defaultdict[int, list[_ReadableLog]] = defaultdict(list)
     for log in begun:
         by_device[log.genesis.certificate.serial].append(log)
     sellers = {log.genesis.certificate.serial: log.genesis.certificate for log in begun}
@@ -101,29 +104,35 @@ def read_books(directory: Path, name: str | None) -> Library:
     asked = [one for one in sellers.values() if (one == own if name is None else same_device_name(one.name, name))]
     if not asked:
         known = ", ".join(sorted({repr(one.name) for one in sellers.values() if one.roles & SELLING})) or "none"
-        raise NoRegister(
+        raise UnknownRegister(
             f"nothing of a register called {name!r} is held in {directory} (there are {known}). If it sold, it has met "
             f"no device yet that told this one: look there"
         )
-    books = tuple(_books(look, one, by_device[one.serial], trust) for one in sorted(asked, key=lambda one: one.serial))
-    return Library(books, document.currency, views, tuple(dict.fromkeys(look.problems)))
+    books = tuple(
+        _read_journal(look, one, by_device[one.serial], trust) for one in sorted(asked, key=lambda one: one.serial)
+    )
+    return RegisterJournals(books, document.currency, views, tuple(dict.fromkeys(look.problems)))
 
 
-def _control(look: Look, begun: Sequence[_Begun], contested: Mapping[bytes, int]) -> Views:
+def _fold_control_logs(
+    look: StoreInspector, begun: Sequence[_ReadableLog], contested: Mapping[bytes, int]
+) -> DeviceViews:
     """What the venue published: price lists, staff, its document."""
-    views = Views(look.root)
+    views = DeviceViews(look.root)
     control = [log for log in begun if log.genesis.lane is Lane.CONTROL]
     for log in control:
         views.cards.open_log(log.log_id, log.genesis)
-    for statement in look.statements([log.seen for log in control]):
+    for statement in look.revocations([log.inspected for log in control]):
         views.cards.revoke(statement)
     for log in control:
-        for run in look.runs(log.seen):
+        for run in look.batches(log.inspected):
             views.fold(run, log.genesis, contested.get(log.log_id))
     return views
 
 
-def _books(look: Look, register: DeviceCertificate, logs: Sequence[_Begun], trust: TrustView) -> Books:
+def _read_journal(
+    look: StoreInspector, register: DeviceCertificate, logs: Sequence[_ReadableLog], trust: TrustView
+) -> RegisterJournal:
     named: defaultdict[bytes, int] = defaultdict(lambda: -1)
     for log in logs:
         for head in log.genesis.known_heads:
@@ -133,23 +142,23 @@ def _books(look: Look, register: DeviceCertificate, logs: Sequence[_Begun], trus
     def entries() -> Iterator[Entry]:
         nonlocal missing, not_counted
         for log in money_logs(logs):
-            held = _held(look, log)
+            held = _entries_by_seq(look, log)
             missing += max(named[log.log_id], *held, -1) + 1 - len(held)
             for seq, seen in sorted(held.items()):
-                wrong = broken_rule(seen, log.genesis, look.root)
+                wrong = validation_error(seen, log.genesis, look.root)
                 if wrong is None and trust.counts(log.log_id, seq, seen.id):
                     yield seen
                 else:
                     not_counted += 1
 
-    days = tuple(reckoned(entries()))
-    return Books(register, days, missing, not_counted)
+    days = tuple(sales_by_day(entries()))
+    return RegisterJournal(register, days, missing, not_counted)
 
 
-def _held(look: Look, log: _Begun) -> dict[int, Entry]:
+def _entries_by_seq(look: StoreInspector, log: _ReadableLog) -> dict[int, Entry]:
     """A log's entries by their places; of a fork the branch that was there first."""
     found: dict[int, Entry] = {}
-    for seen in look.entries(log.seen):
+    for seen in look.entries(log.inspected):
         if seen.entry is not None:
             found.setdefault(seen.seq, seen.entry)
     return found

@@ -19,20 +19,20 @@ from enum import Enum
 from pathlib import Path
 from typing import Final, TypeVar
 
-from mesh.core.chain import PackedRun, Run, encode_run, split_run
+from mesh.core.chain import EntryBatch, PackedBatch, encode_batch, split_batch
 from mesh.core.entry import Position, entry_id
 from mesh.errors import LocalError, PeerError
-from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
-from mesh.ports import Piece
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from mesh.ports import Chunk
 from mesh.replication.frontier import Branch, Segment
 from mesh.shell.storage.store_file import StoreDamaged, StoreFile
 
 OWN_FILE: Final = "own.db"
 REPLICA_FILE: Final = "replica.db"
 
-_INSERT_RUN: Final = "INSERT INTO run (log, branch, first_seq, last_seq, tip, verified, entries) VALUES "
-_RUN_VALUES: Final = "(?, ?, ?, ?, ?, ?, ?)"
-_ROWS_AT_ONCE: Final = 64
+_INSERT_BATCH: Final = "INSERT INTO run (log, branch, first_seq, last_seq, tip, verified, entries) VALUES "
+_BATCH_VALUES: Final = "(?, ?, ?, ?, ?, ?, ?)"
+_ROWS_PER_INSERT: Final = 64
 
 _Result = TypeVar("_Result")
 
@@ -56,7 +56,7 @@ class StoredLog:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredRun:
+class StoredBatch:
     """One row: consecutive entries of one branch as they were accepted. `blob` is undecoded."""
 
     branch: int
@@ -66,14 +66,14 @@ class StoredRun:
     blob: bytes
 
 
-class RunStore:
+class BatchStore:
     """One file; implements `mesh.ports.Store`. Not for two threads at once; every method may block on the disk."""
 
     def __init__(self, path: Path, durability: Durability, *, vfs: str | None = None, read_only: bool = False) -> None:
         self.path = path
-        self._numbers: dict[bytes, int] = {}
-        self._branches_held: set[tuple[bytes, int]] = set()
-        self._runs: list[tuple[object, ...]] = []
+        self._log_numbers: dict[bytes, int] = {}
+        self._known_branches: set[tuple[bytes, int]] = set()
+        self._pending_rows: list[tuple[object, ...]] = []
         """Runs of the open transaction. They are inserted together: to a thread each statement is a wait for the lock
         of the interpreter, and to the loop that holds it an interruption."""
         self._file = StoreFile(path, durability.value, vfs=vfs, read_only=read_only)
@@ -89,24 +89,24 @@ class RunStore:
             except LocalError:
                 self._forget_transaction()
                 raise
-            self._insert_runs()
+            self._insert_pending()
 
-    def _insert_runs(self) -> None:
-        rows, self._runs = self._runs, []
-        for at in range(0, len(rows), _ROWS_AT_ONCE):
-            part = rows[at : at + _ROWS_AT_ONCE]
+    def _insert_pending(self) -> None:
+        rows, self._pending_rows = self._pending_rows, []
+        for at in range(0, len(rows), _ROWS_PER_INSERT):
+            part = rows[at : at + _ROWS_PER_INSERT]
             self._db.execute(
-                _INSERT_RUN + ", ".join([_RUN_VALUES] * len(part)), [value for row in part for value in row]
+                _INSERT_BATCH + ", ".join([_BATCH_VALUES] * len(part)), [value for row in part for value in row]
             )
 
     def _forget_transaction(self) -> None:
-        self._runs.clear()
-        self._numbers.clear()
-        self._branches_held.clear()
+        self._pending_rows.clear()
+        self._log_numbers.clear()
+        self._known_branches.clear()
 
     def _execute(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
         # Not inside: a write that fails here is the transaction's to report, which then writes nothing more.
-        self._insert_runs()
+        self._insert_pending()
         yield from self._file.read(sql, values)
 
     # -- Writing (inside a transaction) ----------------------------------------------------------------------------
@@ -117,43 +117,43 @@ class RunStore:
     def add_branch(
         self, log_id: bytes, number: int, from_seq: int, prev: bytes, *, parent: int | None, attached: bool
     ) -> None:
-        if (log_id, number) not in self._branches_held:
-            row = (self._log(log_id), number, from_seq, prev, parent, attached)
+        if (log_id, number) not in self._known_branches:
+            row = (self._log_number(log_id), number, from_seq, prev, parent, attached)
             self._db.execute("INSERT OR IGNORE INTO branch VALUES (?, ?, ?, ?, ?, ?)", row)
-            self._branches_held.add((log_id, number))
+            self._known_branches.add((log_id, number))
 
-    def append_run(self, run: Run | PackedRun, branch: int, *, verified: bool) -> None:
+    def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
         """Store a run that follows what the branch holds. `verified` says that every signature in it was checked."""
-        log = self._log(run.log_id)
-        self._runs.append((log, branch, run.first_seq, run.last_seq, run.tip_id, verified, run.blob))
+        log = self._log_number(run.log_id)
+        self._pending_rows.append((log, branch, run.first_seq, run.last_seq, run.tip_id, verified, run.blob))
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
         """An island was joined to branch `into`."""
-        log = self._log(log_id)
-        self._insert_runs()
-        self._branches_held.discard((log_id, branch))
+        log = self._log_number(log_id)
+        self._insert_pending()
+        self._known_branches.discard((log_id, branch))
         self._db.execute("UPDATE run SET branch = ? WHERE log = ? AND branch = ?", (into, log, branch))
         self._db.execute("DELETE FROM branch WHERE log = ? AND number = ?", (log, branch))
 
     def attach(self, log_id: bytes, branch: int, parent: int) -> None:
         """An island turned out to hang from `parent`."""
-        row = (parent, self._log(log_id), branch)
+        row = (parent, self._log_number(log_id), branch)
         self._db.execute("UPDATE branch SET attached = 1, parent = ? WHERE log = ? AND number = ?", row)
 
     def mark_verified(self, numbers: Sequence[int]) -> None:
         """Every signature in these runs has been checked."""
-        self._insert_runs()
+        self._insert_pending()
         self._db.executemany("UPDATE run SET verified = 1 WHERE number = ?", [(number,) for number in numbers])
 
-    def _log(self, log_id: bytes) -> int:
-        number = self._numbers.get(log_id)
+    def _log_number(self, log_id: bytes) -> int:
+        number = self._log_numbers.get(log_id)
         if number is None:
             row = next(self._execute("SELECT number FROM log WHERE log_id = ?", (log_id,)), None)
             if row is None:
                 raise LocalError(f"log {log_id.hex()} is not in {self.path}")
             (found,) = row
             assert isinstance(found, int)
-            number = self._numbers[log_id] = found
+            number = self._log_numbers[log_id] = found
         return number
 
     # -- Reading ---------------------------------------------------------------------------------------------------
@@ -191,12 +191,12 @@ class RunStore:
         for count, blob in self._execute(sql, (log, branch)):
             assert isinstance(count, int) and isinstance(blob, bytes)
             try:
-                return entry_id(split_run(count, blob)[0])
+                return entry_id(split_batch(count, blob)[0])
             except PeerError as error:
                 raise StoreDamaged(f"{self.path} holds a run that is none ({error}); it was left as it is") from error
         return None
 
-    def read_run(self, log_id: bytes, segment: Segment) -> Piece | None:
+    def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         """As many whole runs from `segment.first_seq` on as fit one frame; None where nothing is left.
 
         A piece ends where a stored run ends (its last signature was verified), or at the segment's end.
@@ -205,32 +205,32 @@ class RunStore:
             "SELECT first_seq, last_seq, entries FROM run WHERE log = ? AND branch = ? AND last_seq >= ? "
             "AND first_seq <= ? ORDER BY first_seq"
         )
-        values = (self._log(log_id), segment.branch, segment.first_seq, segment.last_seq)
+        values = (self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq)
         blobs: list[bytes] = []
         count, size, next_seq, cut = 0, 0, segment.first_seq, False
         for first, run_last, stored in self._execute(sql, values):
             assert isinstance(first, int) and isinstance(run_last, int) and isinstance(stored, bytes)
             last, blob = min(run_last, segment.last_seq), stored
             if first < segment.first_seq or run_last > segment.last_seq:
-                entries = split_run(run_last - first + 1, stored)
-                blob = encode_run(entries[max(0, segment.first_seq - first) : last - first + 1])
+                entries = split_batch(run_last - first + 1, stored)
+                blob = encode_batch(entries[max(0, segment.first_seq - first) : last - first + 1])
             added = last - next_seq + 1
-            if count and (count + added > RUN_ENTRIES_MAX or size + len(blob) > RUN_BYTES_MAX):
+            if count and (count + added > BATCH_ENTRIES_MAX or size + len(blob) > BATCH_BYTES_MAX):
                 break
             blobs.append(blob)
             count, size, next_seq, cut = count + added, size + len(blob), last + 1, last < run_last
-        return Piece(count, b"".join(blobs), next_seq, cut) if count else None
+        return Chunk(count, b"".join(blobs), next_seq, cut) if count else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         """The raw entries of one segment."""
         entries: list[bytes] = []
         while segment.first_seq <= segment.last_seq:
-            piece = self.read_run(log_id, segment)
+            piece = self.read_batch(log_id, segment)
             if piece is None:
                 raise StoreDamaged(
                     f"{self.path}: log {log_id.hex()} lacks seq {segment.first_seq}, which it should hold"
                 )
-            entries += split_run(piece.count, piece.blob)
+            entries += split_batch(piece.count, piece.blob)
             segment = Segment(segment.branch, piece.next_seq, segment.last_seq)
         return entries
 
@@ -238,9 +238,9 @@ class RunStore:
         """Every entry held at one seq of a log, in whatever branches: one, or several where the log forked."""
         sql = "SELECT first_seq, last_seq, entries FROM run WHERE log = ? AND first_seq <= ? AND last_seq >= ?"
         found: list[bytes] = []
-        for first, last, blob in self._execute(sql, (self._log(log_id), seq, seq)):
+        for first, last, blob in self._execute(sql, (self._log_number(log_id), seq, seq)):
             assert isinstance(first, int) and isinstance(last, int) and isinstance(blob, bytes)
-            found.append(split_run(last - first + 1, blob)[seq - first])
+            found.append(split_batch(last - first + 1, blob)[seq - first])
         return found
 
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
@@ -251,8 +251,8 @@ class RunStore:
         for position in locator:
             for segment in segments:
                 if segment.first_seq <= position.seq <= segment.last_seq:
-                    piece = self.read_run(log_id, Segment(segment.branch, position.seq, position.seq))
-                    if piece is not None and entry_id(split_run(piece.count, piece.blob)[0]) == position.id:
+                    piece = self.read_batch(log_id, Segment(segment.branch, position.seq, position.seq))
+                    if piece is not None and entry_id(split_batch(piece.count, piece.blob)[0]) == position.id:
                         return position
         return None
 
@@ -264,7 +264,9 @@ class RunStore:
         )
         total = 0
         for segment in segments:
-            for (size,) in self._execute(sql, (self._log(log_id), segment.branch, segment.first_seq, segment.last_seq)):
+            for (size,) in self._execute(
+                sql, (self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq)
+            ):
                 assert isinstance(size, int)
                 total += size
         return total
@@ -282,24 +284,24 @@ class RunStore:
             "SELECT coalesce(sum(length(entries)), 0), coalesce(sum((last_seq - first_seq + 1) * (verified = 0)), 0) "
             "FROM run WHERE log = ?"
         )
-        ((size, unverified),) = self._execute(sql, (self._log(log_id),))
+        ((size, unverified),) = self._execute(sql, (self._log_number(log_id),))
         assert isinstance(size, int) and isinstance(unverified, int)
         return size, unverified
 
-    def stored_runs(self, log_id: bytes) -> Iterator[StoredRun]:
+    def stored_batches(self, log_id: bytes) -> Iterator[StoredBatch]:
         """Every row of a log, branch by branch, for looking at what is there."""
         sql = "SELECT branch, first_seq, last_seq, verified, entries FROM run WHERE log = ? ORDER BY branch, first_seq"
-        for branch, first, last, verified, blob in self._execute(sql, (self._log(log_id),)):
+        for branch, first, last, verified, blob in self._execute(sql, (self._log_number(log_id),)):
             assert isinstance(branch, int) and isinstance(first, int) and isinstance(last, int)
             assert isinstance(blob, bytes)
-            yield StoredRun(branch, first, last, bool(verified), blob)
+            yield StoredBatch(branch, first, last, bool(verified), blob)
 
     def runs(self, log_id: bytes) -> Iterator[list[bytes]]:
         """The entries of every stored run of a log, branch by branch, for folding views again."""
         sql = "SELECT last_seq - first_seq + 1, entries FROM run WHERE log = ? ORDER BY branch, first_seq"
-        for count, blob in self._execute(sql, (self._log(log_id),)):
+        for count, blob in self._execute(sql, (self._log_number(log_id),)):
             assert isinstance(count, int) and isinstance(blob, bytes)
-            yield split_run(count, blob)
+            yield split_batch(count, blob)
 
     def unverified_entries(self) -> int:
         """How many entries lie in runs whose signatures were not all checked yet."""
@@ -318,7 +320,7 @@ class RunStore:
         for number, log_id, count, blob in self._execute(sql, (after, limit)):
             assert isinstance(number, int) and isinstance(log_id, bytes)
             assert isinstance(count, int) and isinstance(blob, bytes)
-            found.append((number, log_id, split_run(count, blob)))
+            found.append((number, log_id, split_batch(count, blob)))
         return found
 
     # -- Intents and evidence (own.db) -----------------------------------------------------------------------------

@@ -15,8 +15,8 @@ from urllib.parse import quote
 import apsw
 
 from mesh.errors import LocalError, StorageError
-from mesh.shell.system.tap_delays import at_the_disk
-from mesh.shell.system.wal import write_out
+from mesh.shell.system.tap_delays import timed_commit
+from mesh.shell.system.wal import checkpoint_wal
 
 APPLICATION_ID: Final = 0x7461706D  # "tapm"
 SCHEMA_VERSION: Final = 1
@@ -38,7 +38,7 @@ CREATE INDEX run_unverified ON run (number) WHERE verified = 0;
 CREATE TABLE intent (tap_id BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE evidence (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
 """
-_ADDED: Final = """
+_SCHEMA_ADDITIONS: Final = """
 CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
 """
 """What version 1 has come to have since: programs that do not know it leave it alone, so the version stays."""
@@ -49,7 +49,7 @@ class StoreDamaged(StorageError):
 
 
 @contextmanager
-def _opening(path: Path) -> Iterator[None]:
+def _translate_open_errors(path: Path) -> Iterator[None]:
     """Say whether a file is damaged, or whole on a disk that cannot be used now: an operator does different things."""
     try:
         yield
@@ -71,16 +71,16 @@ class StoreFile:
         flags = apsw.SQLITE_OPEN_URI | (
             apsw.SQLITE_OPEN_READONLY if read_only else apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
         )
-        with _opening(path):
+        with _translate_open_errors(path):
             self.db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags, vfs=vfs)
         try:
-            with _opening(path):
+            with _translate_open_errors(path):
                 self.db.set_busy_timeout(5_000)
                 # Closing writes the log into the file: not before it is known to be ours, or it is not left as it was.
                 self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
                 if not read_only:
                     self._prepare(synchronous)
-                self._require_ours()
+                self._check_format()
                 self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0)
         except BaseException:
             self.db.close()
@@ -91,14 +91,14 @@ class StoreFile:
         is_new = tables == (0,) and self.db.execute("PRAGMA user_version").fetchone() == (0,)
         if not is_new:
             # Before the journal mode is set: that writes to the file.
-            self._require_ours()
+            self._check_format()
         mode = self.db.execute("PRAGMA journal_mode=wal").fetchall()
         if mode != [("wal",)]:
             raise StorageError(f"{self.path}: this file system does not allow a write-ahead log ({mode[0][0]})")
         self.db.execute(f"PRAGMA synchronous={synchronous}")
         self.db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
         # What a failed commit left behind must not be taken for durable: write everything out before anything else.
-        write_out(self.db, self.path)
+        checkpoint_wal(self.db, self.path)
         with self.transaction():
             if is_new:
                 self.db.execute(_SCHEMA)
@@ -107,9 +107,9 @@ class StoreFile:
             # be back, without what its failed sync had lost, and would put old pages over new ones. A commit that
             # writes makes it durable; one that finds everything done (`INSERT OR IGNORE`) does not.
             self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
-            self.db.execute(_ADDED)
+            self.db.execute(_SCHEMA_ADDITIONS)
 
-    def _require_ours(self) -> None:
+    def _check_format(self) -> None:
         application = self.db.execute("PRAGMA application_id").fetchone()
         ((version,),) = self.db.execute("PRAGMA user_version").fetchall()
         if application != (APPLICATION_ID,):
@@ -164,7 +164,7 @@ class StoreFile:
             except LocalError:
                 self.db.execute("ROLLBACK")
                 raise
-            with at_the_disk():
+            with timed_commit():
                 self.db.execute("COMMIT")
         except apsw.Error as error:
             self._failed = True

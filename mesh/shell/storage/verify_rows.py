@@ -44,7 +44,7 @@ class BranchRow:
 
 
 @dataclass(frozen=True, slots=True)
-class RunRow:
+class BatchRow:
     """One stored run, undecoded."""
 
     branch: int
@@ -55,12 +55,12 @@ class RunRow:
 
 
 @dataclass(slots=True)
-class Rows:
+class RowReader:
     """A file opened for looking. `unreadable` fills up with what SQLite could not read."""
 
     path: Path
     connection: apsw.Connection
-    lies_still: bool
+    is_immutable: bool
     """Read without locks because nothing had it open."""
     unreadable: list[str] = field(default_factory=list)
 
@@ -68,11 +68,11 @@ class Rows:
         self.connection.close()
 
     @property
-    def disturbed(self) -> bool:
+    def was_opened_concurrently(self) -> bool:
         """Some program opened the file while it was read as if none had."""
-        return self.lies_still and _log_file(self.path).exists()
+        return self.is_immutable and _wal_path(self.path).exists()
 
-    def faults(self) -> Iterator[str]:
+    def integrity_errors(self) -> Iterator[str]:
         """What SQLite's own check finds."""
         try:
             for (text,) in self.connection.execute("PRAGMA integrity_check(10)"):
@@ -81,7 +81,7 @@ class Rows:
         except apsw.Error as error:
             yield str(error)
 
-    def entries(self) -> int | None:
+    def count_entries(self) -> int | None:
         """How many entries the file says it has; None where that cannot be read."""
         try:
             row = self.connection.execute("SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM run").fetchone()
@@ -92,7 +92,7 @@ class Rows:
     def logs(self) -> list[LogRow]:
         """Every log that can be read, in the order in which they came."""
         found: list[LogRow] = []
-        for row in self._found("log", "number, log_id, genesis"):
+        for row in self._scan_table("log", "number, log_id, genesis"):
             match row:
                 case (int(number), bytes(log_id), bytes(genesis)):
                     found.append(LogRow(number, log_id, genesis))
@@ -103,7 +103,7 @@ class Rows:
     def branches(self, log: int) -> list[BranchRow]:
         sql = "SELECT number, from_seq, prev, attached FROM branch WHERE log = ? ORDER BY number"
         found: list[BranchRow] = []
-        for row in self._all(sql, log):
+        for row in self._query(sql, log):
             match row:
                 case (int(number), int(from_seq), bytes(prev), int(attached)):
                     found.append(BranchRow(number, from_seq, prev, bool(attached)))
@@ -111,10 +111,10 @@ class Rows:
                     self.unreadable.append(f"a branch of log {log} has values that cannot be its own")
         return found
 
-    def places(self) -> dict[int, list[tuple[int, int, int]]]:
+    def batch_locations(self) -> dict[int, list[tuple[int, int, int]]]:
         """Of each log the places of its runs: branch, first seq, number of the row; in order."""
         found: dict[int, list[tuple[int, int, int]]] = {}
-        for row in self._found("run", "number, log, branch, first_seq", index="run_place"):
+        for row in self._scan_table("run", "number, log, branch, first_seq", index="run_place"):
             match row:
                 case (int(number), int(log), int(branch), int(first_seq)):
                     found.setdefault(log, []).append((branch, first_seq, number))
@@ -124,7 +124,7 @@ class Rows:
             places.sort()
         return found
 
-    def run(self, number: int) -> RunRow | None:
+    def batch(self, number: int) -> BatchRow | None:
         """One row, or None where the file does not give it."""
         sql = "SELECT branch, first_seq, last_seq, tip, entries FROM run WHERE number = ?"
         try:
@@ -133,14 +133,14 @@ class Rows:
             return None
         match row:
             case (int(branch), int(first_seq), int(last_seq), bytes(tip), bytes(blob)):
-                return RunRow(branch, first_seq, last_seq, tip, blob)
+                return BatchRow(branch, first_seq, last_seq, tip, blob)
             case _:
                 return None
 
     def evidence(self) -> list[tuple[bytes, bytes]]:
         """Stored cases."""
         found: list[tuple[bytes, bytes]] = []
-        for row in self._all("SELECT digest, body FROM evidence"):
+        for row in self._query("SELECT digest, body FROM evidence"):
             match row:
                 case (bytes(digest), bytes(body)):
                     found.append((digest, body))
@@ -148,11 +148,11 @@ class Rows:
                     self.unreadable.append("a stored case has values that cannot be its own")
         return found
 
-    def statements(self) -> list[bytes]:
+    def revocations(self) -> list[bytes]:
         """Stored revocation statements; files of before there were any have no table for them."""
         found: list[bytes] = []
-        if self._all("SELECT 1 FROM sqlite_schema WHERE name = 'statement'"):
-            for row in self._all("SELECT body FROM statement"):
+        if self._query("SELECT 1 FROM sqlite_schema WHERE name = 'statement'"):
+            for row in self._query("SELECT body FROM statement"):
                 match row:
                     case (bytes(body),):
                         found.append(body)
@@ -160,7 +160,7 @@ class Rows:
                         self.unreadable.append("a stored statement has values that cannot be its own")
         return found
 
-    def _found(self, table: str, columns: str, index: str | None = None) -> list[tuple[object, ...]]:
+    def _scan_table(self, table: str, columns: str, index: str | None = None) -> list[tuple[object, ...]]:
         """Every row that any way of reading brings, by its number; a damaged page hides only what is on it."""
         by_number: dict[object, tuple[object, ...]] = {}
         hint = f" INDEXED BY {index}" if index else ""
@@ -171,13 +171,13 @@ class Rows:
         )
         for sql in ways:
             before = len(self.unreadable)
-            for row in self._all(sql):
+            for row in self._query(sql):
                 by_number.setdefault(row[0], row)
             if len(self.unreadable) == before:
                 break
         return [by_number[number] for number in sorted(by_number, key=_as_int)]
 
-    def _all(self, sql: str, *values: int) -> list[tuple[object, ...]]:
+    def _query(self, sql: str, *values: int) -> list[tuple[object, ...]]:
         rows: list[tuple[object, ...]] = []
         try:
             rows.extend(self.connection.execute(sql, values))
@@ -186,9 +186,9 @@ class Rows:
         return rows
 
 
-def open_rows(path: Path) -> Rows:
+def open_rows(path: Path) -> RowReader:
     """Open a store for looking, or raise :class:`CannotOpen`."""
-    lies_still = not _log_file(path).exists()
+    lies_still = not _wal_path(path).exists()
     # A file with a write-ahead log is in use, or was when it was copied: then SQLite must read both.
     uri = f"file:{quote(str(path))}?{'immutable=1' if lies_still else 'psow=0'}"
     try:
@@ -204,10 +204,10 @@ def open_rows(path: Path) -> Rows:
     if application != (APPLICATION_ID,) or version != (SCHEMA_VERSION,):
         connection.close()
         raise CannotOpen(f"{path} is not a store that this program reads; nothing was changed")
-    return Rows(path, connection, lies_still)
+    return RowReader(path, connection, lies_still)
 
 
-def _log_file(path: Path) -> Path:
+def _wal_path(path: Path) -> Path:
     return path.with_name(f"{path.name}-wal")
 
 

@@ -19,7 +19,7 @@ from mesh.errors import LocalError, StorageError
 _NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS})
 
 
-class AlreadyThere(LocalError):
+class AlreadyExists(LocalError):
     """The file or directory exists; nothing was written over it."""
 
 
@@ -32,7 +32,7 @@ class KeyFileExposed(LocalError):
 
 
 def write_new_file(path: Path, data: bytes, *, private: bool = False) -> None:
-    """Create `path` with `data`, durably and whole, or raise :class:`AlreadyThere` or :class:`StorageError`."""
+    """Create `path` with `data`, durably and whole, or raise :class:`AlreadyExists` or :class:`StorageError`."""
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     try:
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600 if private else 0o644)
@@ -41,19 +41,19 @@ def write_new_file(path: Path, data: bytes, *, private: bool = False) -> None:
                 file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
-            _name(partial, path)
+            _link_into_place(partial, path)
         finally:
             partial.unlink(missing_ok=True)
         sync_directory(path.parent)
     except FileExistsError as error:
-        raise AlreadyThere(f"{path} is there already and was not touched; move it away if it is not needed") from error
+        raise AlreadyExists(f"{path} is there already and was not touched; move it away if it is not needed") from error
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
         raise LocalError(f"{path} cannot be written: {error.strerror}; nothing was changed") from error
     except OSError as error:
         raise StorageError(f"{path} could not be written durably: {error.strerror}; check the disk") from error
 
 
-def _name(partial: Path, path: Path) -> None:
+def _link_into_place(partial: Path, path: Path) -> None:
     """Give a finished file its name, or raise FileExistsError."""
     try:
         path.hardlink_to(partial)
@@ -66,23 +66,23 @@ def _name(partial: Path, path: Path) -> None:
 
 
 def make_new_directory(path: Path, *, private: bool = True) -> None:
-    """Create `path` (mode 0700 if private), or raise :class:`AlreadyThere`."""
+    """Create `path` (mode 0700 if private), or raise :class:`AlreadyExists`."""
     try:
         path.mkdir(mode=0o700 if private else 0o755)
         sync_directory(path.parent)
     except FileExistsError as error:
-        raise AlreadyThere(f"{path} is there already and was not touched; give another directory") from error
+        raise AlreadyExists(f"{path} is there already and was not touched; give another directory") from error
     except OSError as error:
         raise LocalError(f"{path} cannot be created: {error.strerror}; nothing was changed") from error
 
 
 def require_absent(path: Path) -> None:
-    """Raise :class:`AlreadyThere` before anything is done for a file or directory that must be new."""
+    """Raise :class:`AlreadyExists` before anything is done for a file or directory that must be new."""
     if path.exists() or path.is_symlink():
-        raise AlreadyThere(f"{path} is there already and was not touched; give another name. Nothing was done")
+        raise AlreadyExists(f"{path} is there already and was not touched; give another name. Nothing was done")
 
 
-def give_name(partial: Path, directory: Path) -> None:
+def rename_into_place(partial: Path, directory: Path) -> None:
     """Give a finished directory its name, durably; one that holds something is never replaced."""
     require_absent(directory)
     try:

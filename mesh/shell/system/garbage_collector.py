@@ -10,17 +10,17 @@ import gc
 import time
 from typing import Final, Literal, Self
 
-_NEW_OBJECTS: Final = 20_000
+_GEN0_THRESHOLD: Final = 20_000
 """Containers made and not yet let go before a collection: a few megabytes at most, where there are cycles at all."""
 
 
-def leave_loaded_alone() -> None:
+def freeze_loaded_objects() -> None:
     """Call once the program is loaded: what is there now stays, and no collection looks through it again."""
     gc.freeze()
-    gc.set_threshold(_NEW_OBJECTS)
+    gc.set_threshold(_GEN0_THRESHOLD)
 
 
-class Pauses:
+class GcPauseTimer:
     """How long the collector worked while this was entered: nobody else got anywhere meanwhile."""
 
     def __init__(self) -> None:
@@ -28,13 +28,13 @@ class Pauses:
         self._began_ns = 0
 
     def __enter__(self) -> Self:
-        gc.callbacks.append(self._note)
+        gc.callbacks.append(self._on_collection)
         return self
 
     def __exit__(self, *_: object) -> None:
-        gc.callbacks.remove(self._note)
+        gc.callbacks.remove(self._on_collection)
 
-    def _note(self, phase: Literal["start", "stop"], _info: dict[str, int]) -> None:
+    def _on_collection(self, phase: Literal["start", "stop"], _info: dict[str, int]) -> None:
         if phase == "start":
             self._began_ns = time.perf_counter_ns()
         else:

@@ -16,7 +16,7 @@ class StoreInUse(LocalError):
 
 
 @contextmanager
-def exclusive(directory: Path) -> Iterator[None]:
+def lock_directory(directory: Path) -> Iterator[None]:
     """Hold the device in `directory` for this process; the kernel lets go when the process ends, however it ends."""
     path = directory / "lock"
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

@@ -18,26 +18,26 @@ class Output:
     """Says each thing once, in the one form or the other. A listener that has gone away stops nothing."""
 
     as_json: bool
-    aside: bool = False
+    use_stderr: bool = False
     """Standard output is a screen now: lines go to standard error, and nowhere where that is the same terminal."""
-    is_news: Callable[[str, Mapping[str, Json]], bool] = lambda event, fields: True
+    shows_text: Callable[[str, Mapping[str, Json]], bool] = lambda event, fields: True
     """Whether people are told of an event with these fields; programs are told of every one."""
-    _gone: bool = False
+    _pipe_closed: bool = False
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
         """Say that `event` happened: `text` to people (None: they need not know), `fields` to programs."""
-        line = text if self.is_news(event, fields) else None
+        line = text if self.shows_text(event, fields) else None
         if self.as_json:
             line = json.dumps({"event": event, **fields}, ensure_ascii=False)
-        if line is None or self._gone or (self.aside and sys.stderr.isatty()):
+        if line is None or self._pipe_closed or (self.use_stderr and sys.stderr.isatty()):
             return
         try:
-            click.echo(line, err=self.aside)
+            click.echo(line, err=self.use_stderr)
         except BrokenPipeError:
             # Whoever read this ended first; a bar goes on selling.
-            self._gone = True
+            self._pipe_closed = True
 
 
-def to_the_log(text: str) -> None:
+def log_to_stderr(text: str) -> None:
     """For what has no `Output` at hand: standard error, unless that is a terminal, which may show a reader's screen."""
-    Output(as_json=False, aside=True).emit("note", text)
+    Output(as_json=False, use_stderr=True).emit("note", text)

@@ -24,7 +24,7 @@ _Result = TypeVar("_Result")
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
-class InThread(Protocol):
+class ThreadRunner(Protocol):
     """Runs what blocks, beside the loop: as `trio.to_thread.run_sync`, with its limiter and no arguments."""
 
     async def __call__(
@@ -37,7 +37,7 @@ class InThread(Protocol):
         ...
 
 
-class _AtOnce:
+class _EagerLimiter:
     """A limiter that lets work begin at once where there is room: trio's own always takes a round of the loop first."""
 
     def __init__(self, limiter: trio.CapacityLimiter) -> None:
@@ -55,7 +55,7 @@ class _AtOnce:
 
 async def _in_thread(work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
     # By its documentation `run_sync` takes whatever has these two methods; its annotation does not say so.
-    at_once = cast(trio.CapacityLimiter, _AtOnce(limiter or trio.to_thread.current_default_thread_limiter()))
+    at_once = cast(trio.CapacityLimiter, _EagerLimiter(limiter or trio.to_thread.current_default_thread_limiter()))
     return await trio.to_thread.run_sync(work, limiter=at_once)
 
 
@@ -68,7 +68,7 @@ def _monotonic_us() -> int:
 
 
 @cache
-def _start() -> str:
+def _boot_id() -> str:
     """Another text after each start of the machine; where that cannot be known, of the program."""
     try:
         return _BOOT_ID.read_text(encoding="ascii").strip()
@@ -76,9 +76,9 @@ def _start() -> str:
         return os.urandom(16).hex()
 
 
-def _since_start() -> tuple[str, int]:
+def _since_boot() -> tuple[str, int]:
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-    return _start(), time.clock_gettime_ns(clock) // 1_000_000
+    return _boot_id(), time.clock_gettime_ns(clock) // 1_000_000
 
 
 def _free_bytes(directory: Path) -> int:
@@ -86,10 +86,10 @@ def _free_bytes(directory: Path) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class Runtime:
     """The machine under one device."""
 
-    in_thread: InThread = _in_thread
+    in_thread: ThreadRunner = _in_thread
     cores: int = os.cpu_count() or 1
     """How many pieces of work are worth doing at once."""
     random_bytes: Callable[[int], bytes] = os.urandom
@@ -100,7 +100,7 @@ class Surroundings:
     """The wall clock, which may show anything."""
     monotonic_us: Callable[[], int] = _monotonic_us
     """Called in threads too."""
-    since_start: Callable[[], tuple[str, int]] = _since_start
+    since_start: Callable[[], tuple[str, int]] = _since_boot
     """Names this start of the machine, and says how many milliseconds ago it was. Nobody can set that; it goes on while
     the machine sleeps, and other programs see the same."""
     vfs: str | None = None
@@ -109,4 +109,4 @@ class Surroundings:
     """What this program may still write to the disk under a directory. May block."""
 
 
-REAL: Final = Surroundings()
+SYSTEM_RUNTIME: Final = Runtime()

@@ -1,6 +1,7 @@
 """What a tap waited for besides its own work, so that a slow one can be explained.
 
-Whoever serves a tap puts a :class:`Stalls` into :data:`STALLS`. What is done for it adds to that one; what others do at
+Whoever serves a tap puts a :class:`TapDelays` into :data:`TAP_DELAYS`. What is done for it adds to that one; what
+others do at
 the same moment counts only where the tap waits for it.
 """
 
@@ -14,7 +15,7 @@ from typing import Final, Literal
 
 
 @dataclass(slots=True)
-class Stalls:
+class TapDelays:
     """Microseconds of each kind so far, by the clock `now_us`."""
 
     now_us: Callable[[], int]
@@ -28,13 +29,13 @@ class Stalls:
     """What a thread had done was there, and the event loop was busy."""
 
 
-STALLS: Final[ContextVar[Stalls | None]] = ContextVar("STALLS", default=None)
+TAP_DELAYS: Final[ContextVar[TapDelays | None]] = ContextVar("STALLS", default=None)
 
 
 @contextmanager
-def in_turn(lock: AbstractContextManager[object], waited_for: Literal["store_us", "views_us"]) -> Iterator[None]:
+def timed_lock(lock: AbstractContextManager[object], waited_for: Literal["store_us", "views_us"]) -> Iterator[None]:
     """Hold the lock of the device's own store, or of the views, and note what the tap waited for it."""
-    stalls = STALLS.get()
+    stalls = TAP_DELAYS.get()
     asked_us = 0 if stalls is None else stalls.now_us()
     with lock:
         if stalls is not None:
@@ -43,9 +44,9 @@ def in_turn(lock: AbstractContextManager[object], waited_for: Literal["store_us"
 
 
 @contextmanager
-def at_the_disk() -> Iterator[None]:
+def timed_commit() -> Iterator[None]:
     """Around a commit."""
-    stalls = STALLS.get()
+    stalls = TAP_DELAYS.get()
     began_us = 0 if stalls is None else stalls.now_us()
     yield
     if stalls is not None:

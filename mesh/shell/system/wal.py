@@ -15,26 +15,26 @@ from typing import Final
 
 import apsw
 
-from mesh.shell.system.output import to_the_log
+from mesh.shell.system.output import log_to_stderr
 
 _TRIES: Final = 2
 """Each waits as long as the connection's busy timeout says."""
 
 
-def write_out(db: apsw.Connection, path: Path) -> None:
+def checkpoint_wal(db: apsw.Connection, path: Path) -> None:
     """Put everything from the log into the file, and truncate the log."""
     for _ in range(_TRIES):
         ((is_blocked, _, _),) = db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         if not is_blocked:
             return
-    readers = ", ".join(_readers(path)) or "another process"
-    to_the_log(
+    readers = ", ".join(_find_readers(path)) or "another process"
+    log_to_stderr(
         f"{path} is being read by {readers}, so its log could not be written out at this start. Everything works. If "
         f"the last run ended with an error of the disk, end that process and start again"
     )
 
 
-def _readers(path: Path) -> Iterator[str]:
+def _find_readers(path: Path) -> Iterator[str]:
     """Processes that have the file open, as far as this user may see them."""
     real = path.resolve()
     for process in Path("/proc").glob("[0-9]*"):

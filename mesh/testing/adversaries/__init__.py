@@ -17,20 +17,20 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.testing.adversaries.base import Crooked
-from mesh.testing.adversaries.equivocator import Equivocator, walks
+from mesh.testing.adversaries.base import AdversaryProcess
+from mesh.testing.adversaries.equivocator import Equivocator, schedule_moves
 from mesh.testing.adversaries.gossip_liars import Flooder, FrontierLiar, SilentAnnouncer
-from mesh.testing.adversaries.keys import GoesOn, copy_in_time, restore_in_time, revoke_in_time
-from mesh.testing.adversaries.protocol_violators import Puppet, RuleBreaker
+from mesh.testing.adversaries.keys import RevokedSeller, schedule_disk_clone, schedule_restore, schedule_revocation
+from mesh.testing.adversaries.protocol_violators import CompromisedHost, RuleBreaker
 from mesh.testing.adversaries.signers import Brancher, Forger
 from mesh.testing.adversaries.swindler import Swindler
 from mesh.testing.scenario import Adversary, BadScenario
-from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import Crowd
-from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
 
-PROGRAMS: Final[dict[Adversary, type[Crooked]]] = {
+PROGRAMS: Final[dict[Adversary, type[AdversaryProcess]]] = {
     program.kind: program
     for program in (
         Equivocator,
@@ -39,76 +39,76 @@ PROGRAMS: Final[dict[Adversary, type[Crooked]]] = {
         SilentAnnouncer,
         Flooder,
         Brancher,
-        GoesOn,
+        RevokedSeller,
         RuleBreaker,
         Swindler,
-        Puppet,
+        CompromisedHost,
     )
 }
 HONEST: Final = frozenset({Adversary.RESTORED_BACKUP, Adversary.CLONED_CARD_STORAGE, Adversary.PUPPET})
 """Kinds whose device signs nothing that it should not: nobody may hold anything against it."""
 NEEDS_GUESTS: Final = frozenset({Adversary.EQUIVOCATOR, Adversary.FORGER, Adversary.REVOKED, Adversary.PUPPET})
 GUESTS_EVERY_S: Final = (4.0, 12.0)
-HONEST_NEIGHBOURS: Final = 2
-WITHHOLDS: Final = 0.5
+HONEST_PEERS_MIN: Final = 2
+WITHHELD_SHARE: Final = 0.5
 """Share of the logs that a dishonest gateway keeps to itself."""
 
 
-def let_in(world: World, crowd: Crowd) -> None:
+def add_adversaries(world: World, crowd: Crowd) -> None:
     """Make the scenario's adversaries a part of the world, before it is switched on."""
-    if not world.crooked:
+    if not world.adversaries:
         return
-    chance = world.chance("adversaries")
+    chance = world.make_rng("adversaries")
     # Where there is money on wristbands, and somebody else to lie to.
     zones = [zone.name for zone in world.scenario.zones if zone.readers and zone.tills]
     zones = zones or [zone.name for zone in world.scenario.zones]
-    for kind, enrolled in world.crooked:
+    for kind, enrolled in world.adversaries:
         is_gateway = kind is Adversary.WITHHOLDING_GATEWAY
         device = world.add_device(enrolled, chance.choice(_gateway_zones(world) if is_gateway else zones))
-        world.starter.give_to(device)
+        world.bootstrap.install_on(device)
         device.is_honest = kind in HONEST
         if kind in PROGRAMS:
             device.program = PROGRAMS[kind]
         if not is_gateway:
-            crowd.opens(device)
-        _plan(world, crowd, kind, device, chance.choice(zones))
+            crowd.add_bar(device)
+        _schedule_events(world, crowd, kind, device, chance.choice(zones))
         if kind in NEEDS_GUESTS:
             _send_guests(world, crowd, kind, device)
-    _link_past_liars(world)
+    _prevent_eclipse(world)
 
 
-def _link_past_liars(world: World) -> None:
+def _prevent_eclipse(world: World) -> None:
     """Where a scenario has many liars in few devices, four links could be liars alone, and no protocol helps against
     that; where they are few among many, rotation sees to it."""
     for device in world.devices.values():
         liars = sum(other.zone == device.zone and not other.is_honest for other in world.devices.values())
-        device.links_wanted = max(device.links_wanted, liars + HONEST_NEIGHBOURS)
+        device.links_wanted = max(device.links_wanted, liars + HONEST_PEERS_MIN)
 
 
-def _send_guests(world: World, crowd: Crowd, kind: Adversary, bar: Device) -> None:
+def _send_guests(world: World, crowd: Crowd, kind: Adversary, bar: SimDevice) -> None:
     """Who can do nothing without having sold something gets a guest now and then, until it has done it."""
-    chance = world.chance(f"guests of {bar.name}")
+    chance = world.make_rng(f"guests of {bar.name}")
 
     def send() -> None:
-        if world.healing or world.fired[kind.value] >= world.scenario.adversaries[kind.value]:
+        if world.is_healed or world.fired[kind.value] >= world.scenario.adversaries[kind.value]:
             return
-        crowd.sends_somebody(bar)
+        crowd.send_guest_to(bar)
         world.clock.after(chance.uniform(*GUESTS_EVERY_S), send)
 
     world.clock.after(chance.uniform(*GUESTS_EVERY_S), send)
 
 
-def _plan(world: World, crowd: Crowd, kind: Adversary, device: Device, elsewhere: str) -> None:
+def _schedule_events(world: World, crowd: Crowd, kind: Adversary, device: SimDevice, elsewhere: str) -> None:
     """What happens at a moment of the run."""
     match kind:
         case Adversary.EQUIVOCATOR:
-            walks(world, device)
+            schedule_moves(world, device)
         case Adversary.REVOKED:
-            revoke_in_time(world, device)
+            schedule_revocation(world, device)
         case Adversary.RESTORED_BACKUP:
-            restore_in_time(world, device)
+            schedule_restore(world, device)
         case Adversary.CLONED_CARD_STORAGE:
-            copy_in_time(world, crowd, device, elsewhere)
+            schedule_disk_clone(world, crowd, device, elsewhere)
         case Adversary.WITHHOLDING_GATEWAY:
             _withhold(world, device)
         case _:
@@ -123,17 +123,17 @@ def _gateway_zones(world: World) -> list[str]:
     return zones
 
 
-def _withhold(world: World, gateway: Device) -> None:
-    chance = world.chance(f"adversary {gateway.name}")
+def _withhold(world: World, gateway: SimDevice) -> None:
+    chance = world.make_rng(f"adversary {gateway.name}")
     kept: dict[bytes, bool] = {}
 
     def withholds(log_id: bytes) -> bool:
         if log_id not in kept:
-            kept[log_id] = chance.random() < WITHHOLDS
+            kept[log_id] = chance.random() < WITHHELD_SHARE
             world.fired[Adversary.WITHHOLDING_GATEWAY.value] += kept[log_id]
         return kept[log_id]
 
-    def begin(device: Device, process: Process) -> None:
+    def begin(device: SimDevice, process: SimProcess) -> None:
         world.gateways[device.name].withholds = withholds
 
-    world.on_boot(gateway.name, begin)
+    world.set_boot_hook(gateway.name, begin)

@@ -12,24 +12,24 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from mesh.core.chain import Run, encode_run
+from mesh.core.chain import EntryBatch, encode_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Position, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.device.own_logs import Draft
+from mesh.device.own_logs import EntryDraft
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.replication.events import AppendProof, Effect
-from mesh.replication.messages import RunMessage, encode_message
+from mesh.replication.messages import BatchMessage, encode_message
 from mesh.testing.scenario import Adversary
-from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import VenueDevice
-from mesh.testing.virtual.storage import Storage
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 from reader.card import seal
 
 
-def dearer(tap: TapBody, device: VenueDevice, chance: random.Random) -> TapBody | None:
+def inflate_sale(tap: TapBody, device: EnrolledDevice, chance: random.Random) -> TapBody | None:
     """The same sale for more money, sealed anew; None where there is nothing more to take."""
     record = decode_record(tap.written[:RECORD_BYTES])
     if tap.operation is not Operation.SALE or not record.balance:
@@ -39,52 +39,54 @@ def dearer(tap: TapBody, device: VenueDevice, chance: random.Random) -> TapBody 
     return replace(tap, amount_minor=tap.amount_minor + more, written=seal(record, device))
 
 
-class Crooked(Process):
+class AdversaryProcess(SimProcess):
     """One running program of an adversary. `tricks` is its own source of chance."""
 
     kind: ClassVar[Adversary]
-    accuses: ClassVar[bool] = False
+    publishes_fork_proofs: ClassVar[bool] = False
     """Whether it signs proof of others' forks, as honest devices do."""
 
-    def __init__(self, world: World, enrolled: VenueDevice, storage: Storage, zone: str, chance: random.Random) -> None:
+    def __init__(
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+    ) -> None:
         super().__init__(world, enrolled, storage, zone, chance)
-        self.venue = world
-        self.tricks = world.chance(f"adversary {self.name} {world.clock.now_us}")
+        self.simulation = world
+        self.attack_rng = world.make_rng(f"adversary {self.name} {world.clock.now_us}")
 
     def append_all(
         self,
-        drafts: Sequence[Draft],
+        drafts: Sequence[EntryDraft],
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[Run], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda run: None,
     ) -> None:
         """Whoever lies about money writes no lines of what was sold."""
         (draft,) = (draft for draft in drafts if draft.kind != Kind.SALE)
         self.append(draft.lane, draft.kind, draft.body, also=also, done=done)
 
-    def did(self, count: int = 1) -> None:
+    def count_attack(self, count: int = 1) -> None:
         """It has really done its bad thing, so often."""
-        self.venue.fired[self.kind.value] += count
+        self.simulation.fired[self.kind.value] += count
 
-    def now_and_then(self, pause_s: tuple[float, float], work: Callable[[], None]) -> None:
+    def repeat(self, pause_s: tuple[float, float], work: Callable[[], None]) -> None:
         """Do something again and again until the process ends or the venue is healed."""
 
         def again() -> None:
-            if self.alive and not self.venue.healing:
+            if self.alive and not self.simulation.is_healed:
                 work()
-                self.now_and_then(pause_s, work)
+                self.repeat(pause_s, work)
 
-        self.world.clock.after(self.tricks.uniform(*pause_s), again)
+        self.world.clock.after(self.attack_rng.uniform(*pause_s), again)
 
     def money_head(self) -> tuple[bytes, Position] | None:
         """The log that this process writes its sales to, and where it stands; None before its genesis."""
         head = self.logs.heads.get(Lane.MONEY)
         return None if head is None else (head.log_id, Position(head.seq, head.id))
 
-    def sign_freely(self, log_id: bytes, seq: int, prev: bytes, kind: int, body: bytes) -> bytes:
+    def sign_unchecked(self, log_id: bytes, seq: int, prev: bytes, kind: int, body: bytes) -> bytes:
         """An entry at any seq, however often: the bare key remembers nothing."""
         return sign_entry(
-            self.enrolled.sign_anything,
+            self.enrolled.sign_raw,
             log_id=log_id,
             seq=seq,
             prev=prev,
@@ -98,19 +100,19 @@ class Crooked(Process):
         entries: list[bytes] = []
         seq, prev = (0, NO_PREV) if before is None else (before.seq + 1, before.id)
         for kind, body in bodies:
-            entries.append(self.sign_freely(log_id if seq else b"", seq, prev, kind, body))
+            entries.append(self.sign_unchecked(log_id if seq else b"", seq, prev, kind, body))
             seq, prev = seq + 1, entry_id(entries[-1])
             log_id = log_id or prev[:LOG_ID_BYTES]
         return entries
 
     def push(self, number: int, log_id: bytes, entries: list[bytes]) -> None:
         """Send a run that nobody asked for: its author may."""
-        self._send(number, encode_message(RunMessage(log_id, len(entries), encode_run(entries), hops=0)))
+        self._send(number, encode_message(BatchMessage(log_id, len(entries), encode_batch(entries), hops=0)))
 
     def live_links(self) -> list[int]:
         return sorted(self.node.links.keys() & self.links.keys())
 
-    def _carry_out(self, effect: Effect) -> None:
-        if isinstance(effect, AppendProof) and not self.accuses:
+    def _execute(self, effect: Effect) -> None:
+        if isinstance(effect, AppendProof) and not self.publishes_fork_proofs:
             return  # nobody signs proof against himself, and it leaves that against others to others
-        super()._carry_out(effect)
+        super()._execute(effect)

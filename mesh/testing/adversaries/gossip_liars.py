@@ -18,21 +18,21 @@ from mesh.replication.messages import (
     FrontierPart,
     Message,
     Missing,
-    Tell,
+    SummaryRequest,
     Want,
     decode_message,
     encode_message,
 )
-from mesh.testing.adversaries.base import Crooked
+from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import VenueDevice
-from mesh.testing.virtual.network import End
-from mesh.testing.virtual.storage import Storage
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.network import ConnectionEnd
+from mesh.testing.virtual.storage import SimStorage
 
-LIES: Final = 0.4
+LIE_PROBABILITY: Final = 0.4
 """Share of what the liar says that is not true."""
-BEYOND_MAX: Final = 1000
+SEQ_EXCESS_MAX: Final = 1000
 VOLLEY_EVERY_S: Final = (0.2, 0.6)
 VOLLEYS_MAX: Final = 18
 """Between two starts. A flood has no end, but what it does to the others shows after the first few."""
@@ -46,54 +46,54 @@ LARGEST_KIND: Final = 4711
 """No kind that anybody knows: stored, forwarded, counts for nothing."""
 
 
-class FrontierLiar(Crooked):
+class FrontierLiar(AdversaryProcess):
     """Claims heads that do not exist, hides heads that it has, tells and asks for digests of nothing; it does serve."""
 
     kind = Adversary.FRONTIER_LIAR
 
     def _send(self, number: int, data: bytes) -> None:
         said = decode_message(data[4:])
-        told = self._lie(said)
+        told = self._falsify(said)
         if told is not None:
             super()._send(number, data if told is said else encode_message(told))
         if told is not said:
-            self.did()
+            self.count_attack()
 
-    def _lie(self, message: Message) -> Message | None:
+    def _falsify(self, message: Message) -> Message | None:
         """What it says instead; None: nothing."""
-        if self.tricks.random() >= LIES:
+        if self.attack_rng.random() >= LIE_PROBABILITY:
             return message
         match message:
             case FrontierPart(logs):
-                return replace(message, logs=tuple(made_up for log in logs for made_up in self._summary(log)))
+                return replace(message, logs=tuple(made_up for log in logs for made_up in self._falsify_summary(log)))
             case Announce(heads):
-                return Announce(tuple((log_id, self._beyond(head)) for log_id, head in heads), hops=0)
+                return Announce(tuple((log_id, self._invent_head(head)) for log_id, head in heads), hops=0)
             case Digest():
-                return Digest(self.tricks.randbytes(ID_BYTES))
+                return Digest(self.attack_rng.randbytes(ID_BYTES))
             case BucketLogs(buckets, digests):
-                return BucketLogs(buckets, tuple(map(self._otherwise, digests)))
-            case Tell(digests):
-                return Tell(tuple(map(self._otherwise, digests)))
+                return BucketLogs(buckets, tuple(map(self._falsify_digest, digests)))
+            case SummaryRequest(digests):
+                return SummaryRequest(tuple(map(self._falsify_digest, digests)))
             case Missing():
                 return None
             case _:
                 return message
 
-    def _summary(self, log: LogSummary) -> list[LogSummary]:
+    def _falsify_summary(self, log: LogSummary) -> list[LogSummary]:
         """Nothing of this log, or one head more than there is."""
-        if not log.heads or self.tricks.random() < 0.5:
+        if not log.heads or self.attack_rng.random() < 0.5:
             return []
-        heads = [*log.heads, self._beyond(max(log.heads))][-BRANCHES_PER_LOG_MAX:]
-        return [replace(log, heads=tuple(sorted(heads)), islands=())]
+        heads = [*log.heads, self._invent_head(max(log.heads))][-BRANCHES_PER_LOG_MAX:]
+        return [replace(log, heads=tuple(sorted(heads)), detached=())]
 
-    def _otherwise(self, digest: bytes) -> bytes:
-        return digest if self.tricks.random() < 0.5 else self.tricks.randbytes(len(digest))
+    def _falsify_digest(self, digest: bytes) -> bytes:
+        return digest if self.attack_rng.random() < 0.5 else self.attack_rng.randbytes(len(digest))
 
-    def _beyond(self, head: Position) -> Position:
-        return Position(head.seq + self.tricks.randint(0, BEYOND_MAX), self.tricks.randbytes(ID_BYTES))
+    def _invent_head(self, head: Position) -> Position:
+        return Position(head.seq + self.attack_rng.randint(0, SEQ_EXCESS_MAX), self.attack_rng.randbytes(ID_BYTES))
 
 
-class SilentAnnouncer(Crooked):
+class SilentAnnouncer(AdversaryProcess):
     """Announces logs and heads like everybody else, as if they were all its own, and never serves a want."""
 
     kind = Adversary.SILENT_ANNOUNCER
@@ -107,10 +107,10 @@ class SilentAnnouncer(Crooked):
         # Its own node is told the truth, so that it goes on wanting what others have.
         located = self.store_of(effect.log_id).locate(effect.log_id, effect.segments, effect.locator)
         self.post_soon(Located(number, effect.log_id, effect.locator, located))
-        self.did()
+        self.count_attack()
 
 
-class Flooder(Crooked):
+class Flooder(AdversaryProcess):
     """Floods every link, as fast as the wire takes it, until it is hung up on; then it comes back.
 
     With digests that are never the same, heads of logs that do not exist, wants of one log from its beginning over and
@@ -119,17 +119,19 @@ class Flooder(Crooked):
 
     kind = Adversary.FLOODER
 
-    def __init__(self, world: World, enrolled: VenueDevice, storage: Storage, zone: str, chance: random.Random) -> None:
+    def __init__(
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+    ) -> None:
         super().__init__(world, enrolled, storage, zone, chance)
         self._volleys = 0
-        self._largest = 0
+        self._large_entries = 0
 
-    def link_up(self, end: End) -> None:
+    def link_up(self, end: ConnectionEnd) -> None:
         super().link_up(end)
         self._volley_later(end.number)
 
     def _volley_later(self, number: int) -> None:
-        self.world.clock.after(self.tricks.uniform(*VOLLEY_EVERY_S), lambda: self._volley(number))
+        self.world.clock.after(self.attack_rng.uniform(*VOLLEY_EVERY_S), lambda: self._volley(number))
 
     def _volley(self, number: int) -> None:
         if not self.alive or number not in self.links or self._volleys >= VOLLEYS_MAX:
@@ -140,15 +142,15 @@ class Flooder(Crooked):
         self._volleys += 1
         messages = self._storm() if self._volleys % STORM_EVERY == 0 else self._burst()
         self._send(number, b"".join(map(encode_message, messages)))
-        self.did(len(messages))
+        self.count_attack(len(messages))
 
     def _burst(self) -> list[Message]:
         """What an honest peer might say, and would not say so often."""
-        if self._largest < LARGEST_ENTRIES_MAX and not self.venue.healing:
-            self._largest += 1
-            self.append(Lane.TELEMETRY, LARGEST_KIND, self.tricks.randbytes(ENTRY_BODY_BYTES_MAX))
-        digests: list[Message] = [Digest(self.tricks.randbytes(ID_BYTES)) for _ in range(DIGESTS)]
-        heads = [(self.tricks.randbytes(LOG_ID_BYTES), self._head()) for _ in range(UNKNOWN_LOGS)]
+        if self._large_entries < LARGEST_ENTRIES_MAX and not self.simulation.is_healed:
+            self._large_entries += 1
+            self.append(Lane.TELEMETRY, LARGEST_KIND, self.attack_rng.randbytes(ENTRY_BODY_BYTES_MAX))
+        digests: list[Message] = [Digest(self.attack_rng.randbytes(ID_BYTES)) for _ in range(DIGESTS)]
+        heads = [(self.attack_rng.randbytes(LOG_ID_BYTES), self._random_head()) for _ in range(UNKNOWN_LOGS)]
         return [*digests, Announce(tuple(heads))]
 
     def _storm(self) -> list[Message]:
@@ -156,5 +158,5 @@ class Flooder(Crooked):
         log = max(self.node.frontier.logs.values(), key=lambda log: (max(log.heads()).seq, log.log_id))
         return [Want(log.log_id, max(log.heads()), ())] * (WANTS_IN_FLIGHT_PER_LINK_MAX + 1)
 
-    def _head(self) -> Position:
-        return Position(self.tricks.randint(0, BEYOND_MAX), self.tricks.randbytes(ID_BYTES))
+    def _random_head(self) -> Position:
+        return Position(self.attack_rng.randint(0, SEQ_EXCESS_MAX), self.attack_rng.randbytes(ID_BYTES))

@@ -11,21 +11,21 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.tap_body import decode_tap
-from mesh.limits import RUN_ENTRIES_MAX
+from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.replication.events import Effect, Revoked
 from mesh.replication.frontier import Segment
-from mesh.testing.adversaries.base import Crooked, dearer
+from mesh.testing.adversaries.base import AdversaryProcess, inflate_sale
 from mesh.testing.scenario import Adversary
-from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import VenueDevice
-from mesh.testing.virtual.network import End
-from mesh.testing.virtual.storage import Storage
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.network import ConnectionEnd
+from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 
 REVOKED_AT: Final = (0.3, 0.5)
@@ -33,28 +33,30 @@ BACKUP_AT: Final = (0.2, 0.4)
 RESTORED_AFTER: Final = (0.1, 0.3)
 COPIED_AT: Final = (0.2, 0.5)
 """Shares of the safety phase."""
-LOOKS_EVERY_S: Final = 2.0
-OFFICE_LOOKS_EVERY_S: Final = 0.25
+RETRY_S: Final = 2.0
+OFFICE_POLL_S: Final = 0.25
 """An office to which many liars talk is seldom idle, and for less than a second."""
-OFF_S: Final = 3.0
-FORKS_AT: Final = 0.5
+POWER_OFF_S: Final = 3.0
+FORK_PROBABILITY: Final = 0.5
 """Chance that a sale of a bar whose key was stolen is the one that has a rival."""
-HOLDERS_ENOUGH: Final = 3
+SAFE_REPLICAS: Final = 3
 """With so many others holding an entry it must be there at the end, whatever one or two of them lose meanwhile."""
 
 
-class GoesOn(Crooked):
+class RevokedSeller(AdversaryProcess):
     """A bar that the authority revoked and that will not hear of it: it sells, signs, and calls on everybody."""
 
     kind = Adversary.REVOKED
 
-    def __init__(self, world: World, enrolled: VenueDevice, storage: Storage, zone: str, chance: random.Random) -> None:
+    def __init__(
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+    ) -> None:
         super().__init__(world, enrolled, storage, zone, chance)
         self._has_forked = False
 
     @property
     def is_revoked(self) -> bool:
-        office = self.venue.office.process
+        office = self.simulation.office.process
         return office is not None and self.enrolled.certificate.serial in office.node.revocations
 
     def append(
@@ -64,65 +66,65 @@ class GoesOn(Crooked):
         body: bytes,
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[Run], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda run: None,
     ) -> None:
         if self.is_revoked:
-            self.did()
-        forks = kind == Kind.TAP and not self._has_forked and self.tricks.random() < FORKS_AT
+            self.count_attack()
+        forks = kind == Kind.TAP and not self._has_forked and self.attack_rng.random() < FORK_PROBABILITY
 
-        def signed(run: Run) -> None:
+        def signed(run: EntryBatch) -> None:
             done(run)
             if forks:
                 self._fork(run)
 
         super().append(lane, kind, body, also=also, done=signed)
 
-    def _fork(self, run: Run) -> None:
+    def _fork(self, run: EntryBatch) -> None:
         """Whoever has the key signs a dearer sale at the same seq: the authority's cut will name one of the two."""
         self._has_forked = True
-        rival = dearer(decode_tap(run.fields[-1][6]), self.enrolled, self.tricks)
+        rival = inflate_sale(decode_tap(run.fields[-1][6]), self.enrolled, self.attack_rng)
         links = self.live_links()
         if rival is None or not links or not self.alive:
             return
         chain = self.storage.own.read_entries(run.log_id, Segment(0, 0, run.last_seq - 1))
         before = Position(run.last_seq - 1, run.fields[-1][3])
         entries = chain + self.sign_chain(before, run.log_id, [(Kind.TAP, rival.encode())])
-        self.push(self.tricks.choice(links), run.log_id, entries[:RUN_ENTRIES_MAX])
+        self.push(self.attack_rng.choice(links), run.log_id, entries[:BATCH_ENTRIES_MAX])
 
-    def link_up(self, end: End) -> None:
+    def link_up(self, end: ConnectionEnd) -> None:
         if self.is_revoked:
-            self.did()
+            self.count_attack()
         super().link_up(end)
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _execute(self, effect: Effect) -> None:
         about_itself = isinstance(effect, Revoked) and effect.statement.serial == self.enrolled.certificate.serial
         if not about_itself:
-            super()._carry_out(effect)
+            super()._execute(effect)
 
 
-def revoke_in_time(world: World, bar: Device) -> None:
+def schedule_revocation(world: World, bar: SimDevice) -> None:
     """In mid-run the office publishes the authority's word: what it holds of the bar's logs counts, nothing else."""
 
     def revoke() -> None:
         office = world.office.process
-        if world.healing or (office is not None and bar.certificate.serial in office.node.revocations):
+        if world.is_healed or (office is not None and bar.certificate.serial in office.node.revocations):
             return
-        world.clock.after(OFFICE_LOOKS_EVERY_S, revoke)
+        world.clock.after(OFFICE_POLL_S, revoke)
         if office is None or office.is_busy:
             return
-        cut = _heads_of(world, bar)
+        cut = _heads_at_office(world, bar)
         if any(head.seq > 0 for head in cut.values()):
-            said = world.venue.revoke(bar.enrolled, cut)
-            office.append(Lane.CONTROL, Kind.REVOCATION, said, done=lambda run: _is_said(world, bar, cut))
+            said = world.authority.revoke(bar.enrolled, cut)
+            office.append(Lane.CONTROL, Kind.REVOCATION, said, done=lambda run: _record_revocation(world, bar, cut))
 
-    world.clock.at(world.scenario.duration_s * _share(world, bar, REVOKED_AT), revoke)
+    world.clock.at(world.scenario.duration_s * _draw_fraction(world, bar, REVOKED_AT), revoke)
 
 
-def _is_said(world: World, bar: Device, cut: dict[bytes, Position]) -> None:
+def _record_revocation(world: World, bar: SimDevice, cut: dict[bytes, Position]) -> None:
     world.truth.revoked[bar.certificate.serial] = cut
 
 
-def _heads_of(world: World, bar: Device) -> dict[bytes, Position]:
+def _heads_at_office(world: World, bar: SimDevice) -> dict[bytes, Position]:
     """Every log of a device that is known at the office, up to where it is held there."""
     assert world.office.process is not None
     frontier = world.office.process.node.frontier
@@ -133,33 +135,33 @@ def _heads_of(world: World, bar: Device) -> dict[bytes, Position]:
 # -- A backup ----------------------------------------------------------------------------------------------------------
 
 
-def restore_in_time(world: World, bar: Device) -> None:
+def schedule_restore(world: World, bar: SimDevice) -> None:
     """Some time after a backup of own.db was taken, the power goes and the backup is put in its place."""
 
     def take() -> None:
         if bar.process is None or not bar.storage.own.log_ids():
-            world.clock.after(LOOKS_EVERY_S, take)
+            world.clock.after(RETRY_S, take)
             return
         backup = bar.storage.own.copy()
-        wait_s = world.scenario.duration_s * _share(world, bar, RESTORED_AFTER)
+        wait_s = world.scenario.duration_s * _draw_fraction(world, bar, RESTORED_AFTER)
         world.clock.after(wait_s, lambda: restore(backup))
 
     def restore(backup: MemoryStore) -> None:
-        if world.healing:
+        if world.is_healed:
             return
         if bar.process is None:
-            world.clock.after(LOOKS_EVERY_S, lambda: restore(backup))
+            world.clock.after(RETRY_S, lambda: restore(backup))
             return
-        bar.power_cut(OFF_S)
-        world.truth.rolled_away |= _only_here(world, bar, backup)
+        bar.power_cut(POWER_OFF_S)
+        world.truth.lost_to_restore |= _taps_lost_by_restore(world, bar, backup)
         bar.storage.own = backup
         world.fired[Adversary.RESTORED_BACKUP.value] += 1
         world.trace.note(world.clock.now_us, bar.name, "own.db is put back to a backup")
 
-    world.clock.at(world.scenario.duration_s * _share(world, bar, BACKUP_AT), take)
+    world.clock.at(world.scenario.duration_s * _draw_fraction(world, bar, BACKUP_AT), take)
 
 
-def _only_here(world: World, bar: Device, backup: MemoryStore) -> set[bytes]:
+def _taps_lost_by_restore(world: World, bar: SimDevice, backup: MemoryStore) -> set[bytes]:
     """Tap ids of the sales that go with the newer store and that not enough others hold: those are lost to the venue.
 
     Whoever puts a backup back destroys the only copy of them, as a fire would. Everything else comes back from peers,
@@ -173,11 +175,7 @@ def _only_here(world: World, bar: Device, backup: MemoryStore) -> set[bytes]:
         held = [store.own.ids_of(log.log_id) | store.replica.ids_of(log.log_id) for store in others]
         for data in own.read_entries(log.log_id, Segment(0, 0, log.branches[0].head.seq)):
             entry = decode_entry(data)
-            if (
-                entry.kind == Kind.TAP
-                and entry.id not in kept
-                and sum(entry.id in ids for ids in held) < HOLDERS_ENOUGH
-            ):
+            if entry.kind == Kind.TAP and entry.id not in kept and sum(entry.id in ids for ids in held) < SAFE_REPLICAS:
                 found.add(decode_tap(entry.body).tap_id)
     return found
 
@@ -185,24 +183,24 @@ def _only_here(world: World, bar: Device, backup: MemoryStore) -> set[bytes]:
 # -- A copied card -----------------------------------------------------------------------------------------------------
 
 
-def copy_in_time(world: World, crowd: Crowd, bar: Device, zone: str) -> None:
+def schedule_disk_clone(world: World, crowd: Crowd, bar: SimDevice, zone: str) -> None:
     """The whole card storage of a running bar is copied, and a second box runs from the copy in some zone."""
 
     def copy() -> None:
-        if world.healing:
+        if world.is_healed:
             return
         if bar.process is None or not bar.storage.own.log_ids():
-            world.clock.after(LOOKS_EVERY_S, copy)
+            world.clock.after(RETRY_S, copy)
             return
         second = world.add_device(bar.enrolled, zone, f"{bar.name} (copy)")
         second.links_wanted = bar.links_wanted
         second.storage.own, second.storage.replica = bar.storage.own.copy(), bar.storage.replica.copy()
         second.boot()
-        crowd.opens(second)
+        crowd.add_bar(second)
         world.fired[Adversary.CLONED_CARD_STORAGE.value] += 1
 
-    world.clock.at(world.scenario.duration_s * _share(world, bar, COPIED_AT), copy)
+    world.clock.at(world.scenario.duration_s * _draw_fraction(world, bar, COPIED_AT), copy)
 
 
-def _share(world: World, bar: Device, between: tuple[float, float]) -> float:
-    return world.chance(f"adversary {bar.name} {between}").uniform(*between)
+def _draw_fraction(world: World, bar: SimDevice, between: tuple[float, float]) -> float:
+    return world.make_rng(f"adversary {bar.name} {between}").uniform(*between)

@@ -6,32 +6,32 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-from mesh.core.chain import NONCE_BYTES, Run, encode_genesis
+from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position, entry_id
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody, decode_tap
-from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, decode_record, key_id, record_hash
-from mesh.limits import RUN_ENTRIES_MAX
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, key_id, record_hash
+from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.replication.frontier import Segment
-from mesh.testing.adversaries.base import Crooked
+from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import VenueDevice
-from mesh.testing.virtual.storage import Storage
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
 from reader.card import seal
 
 FORGES_EVERY_S: Final = (2.0, 10.0)
 BRANCHES_EVERY_S: Final = (1.0, 4.0)
 FORKS_AT_ONCE: Final = 4
-TRUNK: Final = 8
+TRUNK_ENTRIES: Final = 8
 """Entries of the log that is branched: room for forks below forks."""
-HEAD_IS_NEAR: Final = 2
+NEAR_HEAD_ENTRIES: Final = 2
 LOGS_MAX: Final = 12
 """A venue has room for 65,536 logs; filling that up takes a liar hours, and a simulation all its time."""
 
 
-class Forger(Crooked):
+class Forger(AdversaryProcess):
     """Signs sales for wristbands that it has served, as if they had been presented again at its counter.
 
     It needs nobody's help for that: the sealed record that it wrote is in its own log. The forged tap consumes that
@@ -40,13 +40,15 @@ class Forger(Crooked):
 
     kind = Adversary.FORGER
 
-    def __init__(self, world: World, enrolled: VenueDevice, storage: Storage, zone: str, chance: random.Random) -> None:
+    def __init__(
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+    ) -> None:
         super().__init__(world, enrolled, storage, zone, chance)
         self._seen: list[TapBody] = []
 
     def start(self) -> None:
         super().start()
-        self.now_and_then(FORGES_EVERY_S, self._forge)
+        self.repeat(FORGES_EVERY_S, self._forge)
 
     def append(
         self,
@@ -55,7 +57,7 @@ class Forger(Crooked):
         body: bytes,
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[Run], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda run: None,
     ) -> None:
         if kind == Kind.TAP:
             self._seen.append(decode_tap(body))
@@ -64,12 +66,12 @@ class Forger(Crooked):
     def _forge(self) -> None:
         if not self._seen:
             return
-        true = self.tricks.choice(self._seen)
+        true = self.attack_rng.choice(self._seen)
         shown = decode_record(true.written[:RECORD_BYTES])
         if shown.balance == 0:
             return
-        amount = self.tricks.randint(1, shown.balance)
-        record = CardRecord(
+        amount = self.attack_rng.randint(1, shown.balance)
+        record = WristbandRecord(
             card=shown.card,
             event=shown.event,
             seq=shown.seq + 1,
@@ -80,63 +82,67 @@ class Forger(Crooked):
             reader=key_id(self.enrolled.public_key),
             parent=record_hash(true.written)[:8],
         )
-        tap_id = self.tricks.randbytes(TAP_ID_BYTES)
+        tap_id = self.attack_rng.randbytes(TAP_ID_BYTES)
         written = seal(record, self.enrolled)
         body = TapBody(tap_id, Operation.SALE, amount, true.written, written, true.document).encode()
-        super().append(Lane.MONEY, Kind.TAP, body, done=lambda run: self.did())
+        super().append(Lane.MONEY, Kind.TAP, body, done=lambda run: self.count_attack())
 
 
-class Brancher(Crooked):
+class Brancher(AdversaryProcess):
     """Forks its money log at every seq, in as many branches as it can, hands out pieces without a beginning, and opens
     as many logs as it can. Each peer gets others. Its sales go on beside that."""
 
     kind = Adversary.BRANCHER
 
-    def __init__(self, world: World, enrolled: VenueDevice, storage: Storage, zone: str, chance: random.Random) -> None:
+    def __init__(
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+    ) -> None:
         super().__init__(world, enrolled, storage, zone, chance)
         self._logs = 0
 
     def start(self) -> None:
         super().start()
-        self.now_and_then(BRANCHES_EVERY_S, self._branch)
+        self.repeat(BRANCHES_EVERY_S, self._branch)
 
     def _branch(self) -> None:
         links, money = self.live_links(), self.money_head()
         if not links or money is None:
             return
         log_id, head = money
-        if head.seq < TRUNK:
-            self.append(Lane.MONEY, *self._anything())
+        if head.seq < TRUNK_ENTRIES:
+            self.append(Lane.MONEY, *self._filler())
             return
         chain = self.storage.own.read_entries(log_id, Segment(0, 0, head.seq))
-        is_late = self.world.clock.now > self.venue.scenario.duration_s / 2
+        is_late = self.world.clock.now > self.simulation.scenario.duration_s / 2
         # First near its head, until nobody has room for more branches, and then below all that they know.
-        lowest = 1 if is_late else max(1, len(chain) - HEAD_IS_NEAR)
+        lowest = 1 if is_late else max(1, len(chain) - NEAR_HEAD_ENTRIES)
         for _ in range(FORKS_AT_ONCE):
-            self._fork(self.tricks.choice(links), log_id, chain[: self.tricks.randint(lowest, len(chain))])
-        self._island(self.tricks.choice(links), log_id, head.seq)
+            self._fork(self.attack_rng.choice(links), log_id, chain[: self.attack_rng.randint(lowest, len(chain))])
+        self._send_detached_segment(self.attack_rng.choice(links), log_id, head.seq)
         if self._logs < LOGS_MAX:
             self._logs += 1
-            self._open_log(self.tricks.choice(links))
+            self._open_log(self.attack_rng.choice(links))
 
     def _fork(self, number: int, log_id: bytes, chain: list[bytes]) -> None:
         """One to three entries of a branch of its own, behind the beginning of the log."""
         before = Position(len(chain) - 1, entry_id(chain[-1]))
-        rivals = self.sign_chain(before, log_id, [self._anything() for _ in range(self.tricks.randint(1, 3))])
-        self.push(number, log_id, (chain + rivals)[:RUN_ENTRIES_MAX])
-        self.did()
+        rivals = self.sign_chain(before, log_id, [self._filler() for _ in range(self.attack_rng.randint(1, 3))])
+        self.push(number, log_id, (chain + rivals)[:BATCH_ENTRIES_MAX])
+        self.count_attack()
 
-    def _island(self, number: int, log_id: bytes, top: int) -> None:
-        before = Position(top + self.tricks.randint(1, 1000), self.tricks.randbytes(ID_BYTES))
-        self.push(number, log_id, self.sign_chain(before, log_id, [self._anything()]))
-        self.did()
+    def _send_detached_segment(self, number: int, log_id: bytes, top: int) -> None:
+        before = Position(top + self.attack_rng.randint(1, 1000), self.attack_rng.randbytes(ID_BYTES))
+        self.push(number, log_id, self.sign_chain(before, log_id, [self._filler()]))
+        self.count_attack()
 
     def _open_log(self, number: int) -> None:
-        lane = self.tricks.choice(list(Lane))
-        genesis = encode_genesis(self.enrolled.certificate.der, self.tricks.randbytes(NONCE_BYTES), lane, [])
-        entries = self.sign_chain(None, b"", [(Kind.GENESIS, genesis), self._anything()])
+        lane = self.attack_rng.choice(list(Lane))
+        genesis = encode_genesis(self.enrolled.certificate.der, self.attack_rng.randbytes(NONCE_BYTES), lane, [])
+        entries = self.sign_chain(None, b"", [(Kind.GENESIS, genesis), self._filler()])
         self.push(number, entry_id(entries[0])[:LOG_ID_BYTES], entries)
-        self.did()
+        self.count_attack()
 
-    def _anything(self) -> tuple[Kind, bytes]:
-        return Kind.ABORT, AbortBody(self.tricks.randbytes(TAP_ID_BYTES), self.tricks.randbytes(ID_BYTES)).encode()
+    def _filler(self) -> tuple[Kind, bytes]:
+        return Kind.ABORT, AbortBody(
+            self.attack_rng.randbytes(TAP_ID_BYTES), self.attack_rng.randbytes(ID_BYTES)
+        ).encode()

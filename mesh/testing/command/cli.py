@@ -14,21 +14,21 @@ import click
 from rich.console import Console
 from rich.progress import Progress
 
-from mesh.commands.output import errors_shown, say
+from mesh.commands.output import echo, exit_on_error
 from mesh.errors import LocalError
-from mesh.testing.command.packaged import find_scenario, packaged
-from mesh.testing.command.report import Shown, as_json, in_words, shrunk_text
-from mesh.testing.command.shrink import TRIES, Shrunk, shrink
+from mesh.testing.command.packaged import find_scenario, list_packaged
+from mesh.testing.command.report import SimReport, as_json, format_report, format_shrunk
+from mesh.testing.command.shrink import DEFAULT_TRIES, ShrinkResult, shrink
 from mesh.testing.run import play
 from mesh.testing.scenario import Scenario
-from mesh.testing.sweep import Played, cores, players, replay_command, result, sweep
+from mesh.testing.sweep import SeedResult, available_cores, replay_command, sweep, wait_for_result, worker_pool
 
 SEED_MAX: Final = 2**32 - 1
 SEEDS_MAX: Final = 1_000_000
-Progressed = Callable[[float, str], None]
+ProgressCallback = Callable[[float, str], None]
 
 
-class BadRequest(LocalError):
+class BadSimOptions(LocalError):
     """Options that do not go together, or say nothing that can be played."""
 
 
@@ -44,7 +44,7 @@ class BadRequest(LocalError):
 @click.option("--shrink", "shrinks", is_flag=True, help="Where a check is violated, look for a smaller scenario.")
 @click.option(
     "--tries",
-    default=TRIES,
+    default=DEFAULT_TRIES,
     show_default=True,
     metavar="N",
     type=click.IntRange(1),
@@ -71,31 +71,33 @@ def sim(scenario: str | None, *, lists: bool, in_json: bool, shrinks: bool, **op
       tapmesh sim full-chaos --seed 17 --shrink > smaller.toml
     """
     if lists:
-        _list()
+        _list_scenarios()
         return
-    with errors_shown():
+    with exit_on_error():
         if scenario is None:
-            raise BadRequest("say which scenario: 'tapmesh sim full-chaos', or a file; 'tapmesh sim --list' names all")
-        shown = _play(scenario, find_scenario(scenario), shrinks=shrinks, **options)  # type: ignore[arg-type]
+            raise BadSimOptions(
+                "say which scenario: 'tapmesh sim full-chaos', or a file; 'tapmesh sim --list' names all"
+            )
+        shown = _run(scenario, find_scenario(scenario), shrinks=shrinks, **options)  # type: ignore[arg-type]
     if in_json:
-        say(json.dumps(as_json(shown), indent=2))
+        echo(json.dumps(as_json(shown), indent=2))
     elif shown.shrunk is not None:
-        say(shrunk_text(shown.shrunk, shown.failed[0]))
+        echo(format_shrunk(shown.shrunk, shown.failed[0]))
     else:
-        for line in in_words(shown):
-            say(line)
+        for line in format_report(shown):
+            echo(line)
     if shown.failed:
         raise click.exceptions.Exit(1)
 
 
-def _list() -> None:
-    names = packaged()
+def _list_scenarios() -> None:
+    names = list_packaged()
     width = max(map(len, names))
     for name, about in names.items():
-        say(f"{name:<{width}}  {about}")
+        echo(f"{name:<{width}}  {about}")
 
 
-def _play(
+def _run(
     named: str,
     scenario: Scenario,
     *,
@@ -105,57 +107,63 @@ def _play(
     shrinks: bool,
     tries: int,
     jobs: int | None,
-) -> Shown:
+) -> SimReport:
     """Everything that was asked for, and how long it took."""
     if seeds is not None and seed is not None:
-        raise BadRequest("--seed is for one seed and --seeds for many: leave one of them out")
+        raise BadSimOptions("--seed is for one seed and --seeds for many: leave one of them out")
     if trace is not None and (seeds is not None or shrinks):
-        raise BadRequest("--trace writes what happens in one run: leave it out, or leave --seeds and --shrink out")
+        raise BadSimOptions("--trace writes what happens in one run: leave it out, or leave --seeds and --shrink out")
     began = time.monotonic()
     only = scenario.seed if seed is None else seed
     if seeds is not None:
-        played = _many(scenario, _parsed(seeds), jobs or cores())
+        played = _run_seeds(scenario, _parse_seed_range(seeds), jobs or available_cores())
     elif shrinks:
-        played = _many(scenario, range(only, only + 1), 1)
+        played = _run_seeds(scenario, range(only, only + 1), 1)
     else:
-        played = [_one(scenario, only, named, trace)]
+        played = [_run_seed(scenario, only, named, trace)]
     shrunk = None
     if shrinks:
         first = next((one for one in played if not one.holds), None)
         if first is None:
-            raise BadRequest(f"every check holds in {named} with {_these(played)}: there is nothing to make smaller")
-        shrunk = _smaller(scenario, first, tries)
-    return Shown(named, scenario, played, time.monotonic() - began, shrunk)
+            raise BadSimOptions(
+                f"every check holds in {named} with {_describe_seeds(played)}: there is nothing to make smaller"
+            )
+        shrunk = _shrink_failure(scenario, first, tries)
+    return SimReport(named, scenario, played, time.monotonic() - began, shrunk)
 
 
-def _these(played: list[Played]) -> str:
+def _describe_seeds(played: list[SeedResult]) -> str:
     return f"seed {played[0].seed}" if len(played) == 1 else f"seeds {played[0].seed} to {played[-1].seed}"
 
 
-def _parsed(seeds: str) -> range:
+def _parse_seed_range(seeds: str) -> range:
     first, dash, last = seeds.partition("-")
     if not (dash and first.isascii() and first.isdigit() and last.isascii() and last.isdigit()):
-        raise BadRequest(f"--seeds: {seeds!r} is no range of seeds: write --seeds 1-200")
+        raise BadSimOptions(f"--seeds: {seeds!r} is no range of seeds: write --seeds 1-200")
     if not int(first) <= int(last) <= SEED_MAX:
-        raise BadRequest(f"--seeds: {seeds!r} goes from the lower to the higher, which is at most {SEED_MAX}")
+        raise BadSimOptions(f"--seeds: {seeds!r} goes from the lower to the higher, which is at most {SEED_MAX}")
     found = range(int(first), int(last) + 1)
     if len(found) > SEEDS_MAX:
-        raise BadRequest(f"--seeds: {len(found)} seeds are too many for one command, {SEEDS_MAX} may be played")
+        raise BadSimOptions(f"--seeds: {len(found)} seeds are too many for one command, {SEEDS_MAX} may be played")
     return found
 
 
-def _one(scenario: Scenario, seed: int, named: str, trace: Path | None) -> Played:
+def _run_seed(scenario: Scenario, seed: int, named: str, trace: Path | None) -> SeedResult:
     """One seed in this process, line by line if a trace is wanted."""
-    with _progress(f"{scenario.name}, seed {seed}") as told, _lines_to(trace) as tell, _replay_noted(named, seed):
+    with (
+        _progress_bar(f"{scenario.name}, seed {seed}") as told,
+        _open_trace(trace) as tell,
+        _add_replay_note(named, seed),
+    ):
         outcome = play(
             scenario, seed, tell=tell, progress=lambda part, world: told(part, f"{len(world.truth.paid)} paid")
         )
-    return Played(seed, outcome)
+    return SeedResult(seed, outcome)
 
 
-def _many(scenario: Scenario, seeds: range, at_once: int) -> list[Played]:
-    played: list[Played] = []
-    with _progress(f"{scenario.name}, seeds {seeds[0]} to {seeds[-1]}") as told:
+def _run_seeds(scenario: Scenario, seeds: range, at_once: int) -> list[SeedResult]:
+    played: list[SeedResult] = []
+    with _progress_bar(f"{scenario.name}, seeds {seeds[0]} to {seeds[-1]}") as told:
         for one in sweep(scenario, seeds, at_once=min(at_once, len(seeds))):
             played.append(one)
             broken = sum(not each.holds for each in played)
@@ -163,23 +171,23 @@ def _many(scenario: Scenario, seeds: range, at_once: int) -> list[Played]:
     return played
 
 
-def _smaller(scenario: Scenario, failed: Played, tries: int) -> Shrunk:
+def _shrink_failure(scenario: Scenario, failed: SeedResult, tries: int) -> ShrinkResult:
     """The smallest scenario found that breaks one of the same things."""
 
     def told(tried: int, what: str) -> None:
         progressed(tried / tries, f"run {tried} of at most {tries}: {what}")
 
-    with _progress("Making it smaller") as progressed, players(1) as pool:
+    with _progress_bar("Making it smaller") as progressed, worker_pool(1) as pool:
 
         def still_breaks(smaller: Scenario) -> bool:
-            run = result(failed.seed, pool.submit(play, smaller, failed.seed))
+            run = wait_for_result(failed.seed, pool.submit(play, smaller, failed.seed))
             return bool(run.broken & failed.broken)
 
         return shrink(scenario, still_breaks, tries=tries, tell=told)
 
 
 @contextmanager
-def _replay_noted(named: str, seed: int) -> Iterator[None]:
+def _add_replay_note(named: str, seed: int) -> Iterator[None]:
     """An error of the program ends the command; its traceback then says how to see it again."""
     try:
         yield
@@ -190,20 +198,20 @@ def _replay_noted(named: str, seed: int) -> Iterator[None]:
 
 
 @contextmanager
-def _lines_to(path: Path | None) -> Iterator[Callable[[str], None] | None]:
+def _open_trace(path: Path | None) -> Iterator[Callable[[str], None] | None]:
     if path is None:
         yield None
         return
     try:
         file = path.open("w", encoding="utf-8")
     except OSError as error:
-        raise BadRequest(f"the trace cannot be written to {path}: {error.strerror}") from error
+        raise BadSimOptions(f"the trace cannot be written to {path}: {error.strerror}") from error
     with file:
         yield lambda line: print(line, file=file)
 
 
 @contextmanager
-def _progress(what: str) -> Iterator[Progressed]:
+def _progress_bar(what: str) -> Iterator[ProgressCallback]:
     """A bar on standard error where somebody watches; it is gone when the work is done."""
     if not sys.stderr.isatty():
         yield lambda part, text: None

@@ -13,22 +13,22 @@ SUFFIX: Final = ".toml"
 _FOLDER: Final = files("mesh.testing") / "scenarios"
 
 
-def packaged() -> dict[str, str]:
+def list_packaged() -> dict[str, str]:
     """Every packaged scenario by name, with what its first comment says about it."""
     found = {one.name.removesuffix(SUFFIX): one for one in _FOLDER.iterdir() if one.name.endswith(SUFFIX)}
     return {name: _first_comment(found[name].read_text(encoding="utf-8")) for name in sorted(found)}
 
 
-def packaged_text(name: str) -> str:
+def read_packaged(name: str) -> str:
     """The TOML of a packaged scenario."""
     return (_FOLDER / f"{name}{SUFFIX}").read_text(encoding="utf-8")
 
 
 def find_scenario(named: str) -> Scenario:
     """The scenario that a person names: a packaged one, or a file. Raises :class:`BadScenario`."""
-    names = list(packaged())
+    names = list(list_packaged())
     if named in names:
-        return parse_scenario(packaged_text(named))
+        return parse_scenario(read_packaged(named))
     if named.endswith(SUFFIX) or Path(named).exists():
         return load_scenario(Path(named))
     close = difflib.get_close_matches(named, names, n=1)

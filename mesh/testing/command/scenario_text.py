@@ -23,24 +23,24 @@ def as_toml(scenario: Scenario) -> str:
     """
     plain: list[str] = []
     tables: list[str] = []
-    for name, value in _unusual(scenario):
+    for name, value in _non_default_fields(scenario):
         if isinstance(value, tuple) and value and is_dataclass(value[0]):
             for item in value:
-                tables += ["", f"[[{name}]]", *_lines(item)]
+                tables += ["", f"[[{name}]]", *_format_table(item)]
         elif is_dataclass(value):
-            tables += ["", f"[{name}]", *_lines(value)]
+            tables += ["", f"[{name}]", *_format_table(value)]
         elif isinstance(value, Mapping):
             tables += ["", f"[{name}]", *(f"{key} = {count}" for key, count in value.items())]
         else:
-            plain.append(f"{name} = {_written(value)}")
+            plain.append(f"{name} = {_format_value(value)}")
     return "\n".join([*plain, *tables])
 
 
-def _lines(table: object) -> list[str]:
-    return [f"{name} = {_written(value)}" for name, value in _unusual(table)]
+def _format_table(table: object) -> list[str]:
+    return [f"{name} = {_format_value(value)}" for name, value in _non_default_fields(table)]
 
 
-def _unusual(table: Any) -> Iterator[tuple[str, object]]:
+def _non_default_fields(table: Any) -> Iterator[tuple[str, object]]:
     """(name, value) of the fields that differ from their default, or have none."""
     for one in fields(table):
         value = getattr(table, one.name)
@@ -49,21 +49,21 @@ def _unusual(table: Any) -> Iterator[tuple[str, object]]:
             yield one.name, value
 
 
-def _written(value: object) -> str:
+def _format_value(value: object) -> str:
     match value:
         case bool():
             return "true" if value else "false"
         case str():
-            return '"' + "".join(_escaped(letter) for letter in value) + '"'
+            return '"' + "".join(_escape(letter) for letter in value) + '"'
         case tuple():
-            return f"[{', '.join(map(_written, value))}]"
+            return f"[{', '.join(map(_format_value, value))}]"
         case float() if value == int(value):
             return str(int(value))
         case _:
             return repr(value)
 
 
-def _escaped(letter: str) -> str:
+def _escape(letter: str) -> str:
     """One character of a basic string of TOML."""
     if letter in {'"', "\\"}:
         return f"\\{letter}"

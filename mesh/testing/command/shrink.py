@@ -14,33 +14,33 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from mesh.testing.scenario import BadScenario, Courier, Scenario, Zone, check
+from mesh.testing.scenario import BadScenario, CourierConfig, Scenario, ZoneConfig, validate_scenario
 
-TRIES: Final = 150
+DEFAULT_TRIES: Final = 150
 """How many runs a search may take, if nobody says otherwise."""
-DURATION_S_LEAST: Final = 10.0
+DURATION_S_MIN: Final = 10.0
 
-Change: TypeAlias = Callable[[Scenario], Scenario]
+Transform: TypeAlias = Callable[[Scenario], Scenario]
 
 
 @dataclass(frozen=True, slots=True)
 class Reduction:
     """One way to make a scenario smaller; where there is nothing to make smaller, the same scenario comes back."""
 
-    what: str
-    change: Change
+    description: str
+    change: Transform
 
 
 @dataclass(frozen=True, slots=True)
-class Shrunk:
+class ShrinkResult:
     """The smallest scenario found."""
 
     scenario: Scenario
     tried: int
     """Runs that the search took."""
-    kept: tuple[str, ...]
+    applied: tuple[str, ...]
     """What was made smaller, in order."""
-    given_up: bool
+    out_of_tries: bool
     """The bound of runs ended the search; it may be possible to go on."""
 
 
@@ -48,9 +48,9 @@ def shrink(
     scenario: Scenario,
     still_breaks: Callable[[Scenario], bool],
     *,
-    tries: int = TRIES,
+    tries: int = DEFAULT_TRIES,
     tell: Callable[[int, str], None] = lambda tried, what: None,
-) -> Shrunk:
+) -> ShrinkResult:
     """The smallest scenario found of which `still_breaks` holds. `tell` hears, before each run, what is tried."""
     kept: list[str] = []
     failed: list[Scenario] = []
@@ -58,26 +58,26 @@ def shrink(
     while goes_on:
         goes_on = False
         for reduction in reductions(scenario):
-            while (smaller := _applied(reduction, scenario)) is not None and smaller not in failed:
+            while (smaller := _apply(reduction, scenario)) is not None and smaller not in failed:
                 if tried >= tries:
-                    return Shrunk(scenario, tried, tuple(kept), given_up=True)
+                    return ShrinkResult(scenario, tried, tuple(kept), out_of_tries=True)
                 tried += 1
-                tell(tried, reduction.what)
+                tell(tried, reduction.description)
                 if not still_breaks(smaller):
                     failed.append(smaller)
                     break
                 scenario, goes_on = smaller, True
-                kept.append(reduction.what)
-    return Shrunk(scenario, tried, tuple(kept), given_up=False)
+                kept.append(reduction.description)
+    return ShrinkResult(scenario, tried, tuple(kept), out_of_tries=False)
 
 
-def _applied(reduction: Reduction, scenario: Scenario) -> Scenario | None:
+def _apply(reduction: Reduction, scenario: Scenario) -> Scenario | None:
     """The smaller scenario; None where the reduction changes nothing, or what is left makes no sense."""
     smaller = reduction.change(scenario)
     if smaller == scenario:
         return None
     try:
-        check(smaller)
+        validate_scenario(smaller)
     except BadScenario:
         return None
     return smaller
@@ -91,31 +91,33 @@ def reductions(scenario: Scenario) -> Iterator[Reduction]:
     faults, adversaries = list(scenario.faults), list(scenario.adversaries)
     if adversaries:
         yield Reduction("no adversaries", lambda now: replace(now, adversaries={}))
-    for kinds in _parts(faults):
+    for kinds in _bisections(faults):
         yield Reduction(f"no {', '.join(kinds)}", partial(_without_faults, kinds=kinds))
-    for kinds in _parts(list(scenario.actions)):
+    for kinds in _bisections(list(scenario.actions)):
         yield Reduction(f"no {', '.join(kinds)}", partial(_without_actions, kinds=kinds))
     for name in adversaries:
         yield Reduction(f"no {name}", partial(_without_adversary, name=name))
     for courier in scenario.couriers:
         yield Reduction(f"no courier {' - '.join(courier.route)}", partial(_without_courier, courier=courier))
     if scenario.phones.count:
-        yield Reduction("no phones", partial(_phones, count=0))
-        yield Reduction("one phone", partial(_phones, count=1))
+        yield Reduction("no phones", partial(_limit_phones, count=0))
+        yield Reduction("one phone", partial(_limit_phones, count=1))
     for zone in scenario.zones:
         yield Reduction(f"no zone {zone.name}", partial(_without_zone, name=zone.name))
-    yield Reduction("half of the time", _half_the_time)
-    yield Reduction("half of the people", _half_the_people)
-    yield from _calmer()
+    yield Reduction("half of the time", _shorten)
+    yield Reduction("half of the people", _halve_people)
+    yield from _noise_reductions()
     for zone in scenario.zones:
         for kind in ("readers", "tills", "gateways"):
-            yield Reduction(f"one of the {kind} less in {zone.name}", partial(_one_less, name=zone.name, kind=kind))
+            yield Reduction(
+                f"one of the {kind} less in {zone.name}", partial(_remove_device, name=zone.name, kind=kind)
+            )
     for name in faults:
-        yield Reduction(f"{name} half as often", partial(_half_as_often, name=name))
-    yield Reduction("a tenth less time", partial(_half_the_time, part=0.9))
+        yield Reduction(f"{name} half as often", partial(_halve_fault, name=name))
+    yield Reduction("a tenth less time", partial(_shorten, part=0.9))
 
 
-def _calmer() -> Iterator[Reduction]:
+def _noise_reductions() -> Iterator[Reduction]:
     """What makes people and the network well behaved."""
     yield Reduction("no slow links", lambda now: replace(now, slow_links=0))
     usual = Scenario("usual", ())
@@ -123,11 +125,11 @@ def _calmer() -> Iterator[Reduction]:
     yield Reduction("usual disks", lambda now: replace(now, disk=usual.disk))
     yield Reduction("cheap signatures", lambda now: replace(now, real_signatures=0.0))
     for name in ("moves", "walks_away", "cancels"):
-        yield Reduction(f"nobody {name.replace('_', ' ')}", partial(_nobody, name=name))
+        yield Reduction(f"nobody {name.replace('_', ' ')}", partial(_disable_behaviour, name=name))
     yield Reduction("people hold again", lambda now: replace(now, people=replace(now.people, holds_again=1.0)))
 
 
-def _parts(names: list[str]) -> Iterator[tuple[str, ...]]:
+def _bisections(names: list[str]) -> Iterator[tuple[str, ...]]:
     """All of them, then halves, quarters and so on down to each by itself."""
     size = len(names)
     while size:
@@ -151,18 +153,18 @@ def _without(counts: Mapping[str, int], names: set[str]) -> dict[str, int]:
     return {name: count for name, count in counts.items() if name not in names}
 
 
-def _half_as_often(scenario: Scenario, name: str) -> Scenario:
+def _halve_fault(scenario: Scenario, name: str) -> Scenario:
     count = scenario.faults.get(name, 0)
     if count < 2:
         return scenario
     return replace(scenario, faults={**scenario.faults, name: count // 2})
 
 
-def _without_courier(scenario: Scenario, courier: Courier) -> Scenario:
+def _without_courier(scenario: Scenario, courier: CourierConfig) -> Scenario:
     return replace(scenario, couriers=tuple(one for one in scenario.couriers if one != courier))
 
 
-def _phones(scenario: Scenario, count: int) -> Scenario:
+def _limit_phones(scenario: Scenario, count: int) -> Scenario:
     return replace(scenario, phones=replace(scenario.phones, count=min(count, scenario.phones.count)))
 
 
@@ -176,24 +178,24 @@ def _without_zone(scenario: Scenario, name: str) -> Scenario:
     )
 
 
-def _half_the_time(scenario: Scenario, part: float = 0.5) -> Scenario:
+def _shorten(scenario: Scenario, part: float = 0.5) -> Scenario:
     """The safety phase, not the bound of the liveness phase: what takes too long would take too long for less."""
     lasts = round(scenario.duration_s * part, 1)
-    return scenario if lasts < DURATION_S_LEAST else replace(scenario, duration_s=lasts)
+    return scenario if lasts < DURATION_S_MIN else replace(scenario, duration_s=lasts)
 
 
-def _half_the_people(scenario: Scenario) -> Scenario:
+def _halve_people(scenario: Scenario) -> Scenario:
     count = scenario.people.count
     return scenario if count < 2 else replace(scenario, people=replace(scenario.people, count=count // 2))
 
 
-def _nobody(scenario: Scenario, name: str) -> Scenario:
+def _disable_behaviour(scenario: Scenario, name: str) -> Scenario:
     nobody: dict[str, Any] = {name: 0.0}
     return replace(scenario, people=replace(scenario.people, **nobody))
 
 
-def _one_less(scenario: Scenario, name: str, kind: str) -> Scenario:
-    def smaller(zone: Zone) -> Zone:
+def _remove_device(scenario: Scenario, name: str, kind: str) -> Scenario:
+    def smaller(zone: ZoneConfig) -> ZoneConfig:
         fewer: dict[str, Any] = {kind: max(0, getattr(zone, kind) - 1)}
         return replace(zone, **fewer) if zone.name == name else zone
 

@@ -17,19 +17,19 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from mesh.core.chain import split_run
+from mesh.core.chain import split_batch
 from mesh.core.codec import decode_array
 from mesh.core.entry import Entry, Position, decode_entry, entry_id, verify_signature
 from mesh.core.kinds import Operation, Role
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.transaction import TapFact
+from mesh.entries.transaction import Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, key_id, record_hash
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.testing.venue_sim.device import Device
-from mesh.views.wristbands.view import CardsView
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.views.wristbands.view import WristbandsView
 
-NEEDS: Final[dict[Operation, Role]] = {
+REQUIRED_ROLE: Final[dict[Operation, Role]] = {
     Operation.ISSUE: Role.TILL,
     Operation.TOP_UP: Role.TILL,
     Operation.SALE: Role.READER,
@@ -38,57 +38,57 @@ NEEDS: Final[dict[Operation, Role]] = {
     Operation.PAYOUT: Role.TILL,
     Operation.REISSUE: Role.TILL,
 }
-LOWERS: Final = frozenset({Operation.SALE, Operation.PAYOUT})
+DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT})
 
-Cuts = Mapping[int, Mapping[bytes, Position]]
+Cutoffs = Mapping[int, Mapping[bytes, Position]]
 """By serial number of a revoked device: what counts of its logs, each up to a place; of others nothing."""
 
 
 @dataclass(slots=True)
-class _Held:
+class _AuditedLog:
     """Everything that one device holds of one log."""
 
-    author: Device | None
+    author: SimDevice | None
     """None: nobody whom the authority enrolled."""
     by_prefix: dict[bytes, Entry]
-    contested_from: int | None
+    untrusted_from: int | None
     """The smallest seq with two entries, or with a bad signature."""
-    cut: frozenset[bytes] | None
+    within_cutoff: frozenset[bytes] | None
     """Ids of the cut's entry and of its ancestors; None where the author was not revoked."""
 
 
-def audit(device: Device, view: CardsView, enrolled: Mapping[bytes, Device], cuts: Cuts) -> Iterator[str]:
+def audit(device: SimDevice, view: WristbandsView, enrolled: Mapping[bytes, SimDevice], cuts: Cutoffs) -> Iterator[str]:
     """A sentence for each tap that counts at a device and must not. `enrolled` is by the certificate's DER.
 
     The taps of honest devices are passed over: people saw those, and that is what they are compared with.
     """
-    logs: dict[int, _Held] = {}
+    logs: dict[int, _AuditedLog] = {}
     ids = view.log_ids()
     for card in view.cards():
         account = view.account(card)
         of_liars = []
         for fact in account.counted:
             if fact.log not in logs:
-                logs[fact.log] = _held(device, ids[fact.log], enrolled, cuts)
+                logs[fact.log] = _load_log(device, ids[fact.log], enrolled, cuts)
             log = logs[fact.log]
             if log.author is not None and log.author.is_honest:
                 continue
             of_liars.append((log, fact))
-            why = _why_not(log, fact)
+            why = _find_entry_defect(log, fact)
             if why:
                 whose = "a stranger" if log.author is None else log.author.name
                 yield f"{device.name} counts an entry of {whose} {why}"
-        yield from _twice(device, of_liars)
-        yield from _voids(device, of_liars)
+        yield from _check_duplicates(device, of_liars)
+        yield from _check_voids(device, of_liars)
 
 
-def signed_by_its_author(genesis: bytes, entry: bytes, enrolled: Mapping[bytes, Device]) -> bool:
+def is_signed_by_author(genesis: bytes, entry: bytes, enrolled: Mapping[bytes, SimDevice]) -> bool:
     """Whether an entry was signed by whom its log's genesis names, and that is somebody of the venue."""
     author = enrolled.get(_certificate_in(genesis))
     return author is not None and all(_is_signed(data, author.certificate.log_key) for data in (genesis, entry))
 
 
-def _twice(device: Device, facts: Iterable[tuple[_Held, TapFact]]) -> Iterator[str]:
+def _check_duplicates(device: SimDevice, facts: Iterable[tuple[_AuditedLog, Transaction]]) -> Iterator[str]:
     tap_ids: set[object] = set()
     writes: set[object] = set()
     for log, fact in facts:
@@ -102,7 +102,7 @@ def _twice(device: Device, facts: Iterable[tuple[_Held, TapFact]]) -> Iterator[s
         writes.add(write)
 
 
-def _voids(device: Device, facts: Iterable[tuple[_Held, TapFact]]) -> Iterator[str]:
+def _check_voids(device: SimDevice, facts: Iterable[tuple[_AuditedLog, Transaction]]) -> Iterator[str]:
     left: dict[object, int] = {}
     voids = []
     for log, fact in facts:
@@ -120,27 +120,32 @@ def _voids(device: Device, facts: Iterable[tuple[_Held, TapFact]]) -> Iterator[s
         yield f"{device.name} counts a void of more than was sold"
 
 
-def _held(device: Device, log_id: bytes, enrolled: Mapping[bytes, Device], cuts: Cuts) -> _Held:
+def _load_log(device: SimDevice, log_id: bytes, enrolled: Mapping[bytes, SimDevice], cuts: Cutoffs) -> _AuditedLog:
     entries = {
         entry_id(data): data
         for store in (device.storage.own, device.storage.replica)
         if log_id in store.log_ids()
-        for run in store.stored_runs(log_id)
-        for data in split_run(run.last_seq - run.first_seq + 1, run.blob)
+        for run in store.stored_batches(log_id)
+        for data in split_batch(run.last_seq - run.first_seq + 1, run.blob)
     }
     decoded = {identifier: decode_entry(data) for identifier, data in entries.items()}
     genesis = next(entry for entry in decoded.values() if entry.seq == 0)
     author = enrolled.get(_certificate_in(genesis.data))
     key = b"" if author is None else author.certificate.log_key
     if author is not None and author.is_honest:
-        return _Held(author, {}, None, None)
+        return _AuditedLog(author, {}, None, None)
     cut = None
     if author is not None and author.certificate.serial in cuts:
         cut = _ancestors(decoded, cuts[author.certificate.serial].get(log_id))
-    return _Held(author, {identifier[:16]: entry for identifier, entry in decoded.items()}, _bad(decoded, key), cut)
+    return _AuditedLog(
+        author,
+        {identifier[:16]: entry for identifier, entry in decoded.items()},
+        _first_untrusted_seq(decoded, key),
+        cut,
+    )
 
 
-def _bad(entries: Mapping[bytes, Entry], key: bytes) -> int | None:
+def _first_untrusted_seq(entries: Mapping[bytes, Entry], key: bytes) -> int | None:
     seen: set[int] = set()
     bad = []
     for entry in entries.values():
@@ -159,7 +164,7 @@ def _ancestors(entries: Mapping[bytes, Entry], cut: Position | None) -> frozense
     return frozenset(found)
 
 
-def _why_not(log: _Held, fact: TapFact) -> str:
+def _find_entry_defect(log: _AuditedLog, fact: Transaction) -> str:
     """Why this entry may not count; empty if it may."""
     entry = log.by_prefix.get(fact.entry_id)
     if log.author is None:
@@ -168,20 +173,20 @@ def _why_not(log: _Held, fact: TapFact) -> str:
         return "that it does not hold"
     if not _is_signed(entry.data, log.author.certificate.log_key):
         return "that its author did not sign"
-    if log.cut is not None:
-        if entry.id not in log.cut:
+    if log.within_cutoff is not None:
+        if entry.id not in log.within_cutoff:
             return "outside the cut of its author's revocation"
-    elif log.contested_from is not None and entry.seq >= log.contested_from:
+    elif log.untrusted_from is not None and entry.seq >= log.untrusted_from:
         return "at or after a fork or a bad signature"
-    return _against_the_tap(log.author, entry)
+    return _find_tap_defect(log.author, entry)
 
 
-def _against_the_tap(author: Device, entry: Entry) -> str:
+def _find_tap_defect(author: SimDevice, entry: Entry) -> str:
     tap = decode_tap(entry.body)
     if tap.encode() != entry.body:
         return "that is not encoded in the one way there is"
     operation = Operation(tap.operation)
-    if operation not in NEEDS or NEEDS[operation] not in author.certificate.roles:
+    if operation not in REQUIRED_ROLE or REQUIRED_ROLE[operation] not in author.certificate.roles:
         return f"without the role for {operation.name}"
     written = decode_record(tap.written[:RECORD_BYTES])
     read = decode_record(tap.witness[:RECORD_BYTES]) if tap.witness else None
@@ -194,7 +199,7 @@ def _against_the_tap(author: Device, entry: Entry) -> str:
     if not follows:
         return "whose record does not follow the one that was read"
     before = 0 if read is None else read.balance
-    if written.balance != before + (-tap.amount_minor if operation in LOWERS else tap.amount_minor):
+    if written.balance != before + (-tap.amount_minor if operation in DEBITS else tap.amount_minor):
         return "whose balance is not the one read, changed by the amount"
     return ""
 

@@ -1,7 +1,7 @@
 """What must hold at the end of every run, each with a name. docs/SIMULATOR.md has a page on each.
 
 Everything here compares what the logs and the ledger say with what people saw and what really happened
-(:class:`mesh.testing.venue_sim.ground_truth.Truth`), which no log has had a part in.
+(:class:`mesh.testing.venue_sim.ground_truth.GroundTruth`), which no log has had a part in.
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from typing import Final
 
 from gateway.settlement.ledger import Account
 from mesh.core.chain import parse_genesis
-from mesh.entries.transaction import MOVED_AWAY, TapFact
+from mesh.entries.transaction import MOVED_AWAY, Transaction
 from mesh.limits import BRANCHES_PER_LOG_MAX, LOGS_MAX, OPEN_INTENTS_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
-from mesh.testing.invariants.audit import audit, signed_by_its_author
-from mesh.testing.invariants.registers import registers_agree
-from mesh.testing.invariants.settlement import settled_whole
+from mesh.testing.invariants.audit import audit, is_signed_by_author
+from mesh.testing.invariants.registers import check_registers
+from mesh.testing.invariants.settlement import check_settlement
 from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.world import World, held_in
-from mesh.views.wristbands.view import CardsView
-from reader.card import Blank, Shown, card_id, read_card
-from reader.orders.saved_order import split
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.world import World, digest_without
+from mesh.views.wristbands.view import WristbandsView
+from reader.card import BlankWristband, ValidWristband, card_id, read_card
+from reader.orders.saved_order import split_intent_rows
 
-CARDS_LOOKED_AT: Final = 5_000
+BALANCE_SAMPLE_SIZE: Final = 5_000
 """Cards whose balances are compared one by one, device by device."""
 
 
-class Check(Enum):
+class Invariant(Enum):
     """The checkers, by the names that people read."""
 
     DURABLE_BEFORE_VISIBLE = "durable-before-visible"
@@ -57,19 +57,19 @@ class Check(Enum):
 class Violation:
     """One thing that does not hold."""
 
-    check: Check
+    check: Invariant
     sentence: str
 
     def __str__(self) -> str:
         return f"{self.check.value}: {self.sentence}"
 
 
-def examine(world: World) -> list[Violation]:
+def check_invariants(world: World) -> list[Violation]:
     """Every check over a world that has come together; empty if all hold."""
-    return [Violation(check, sentence) for check, look in CHECKS.items() for sentence in look(world)]
+    return [Violation(check, sentence) for check, look in CHECKERS.items() for sentence in look(world)]
 
 
-def connected(world: World) -> list[Device]:
+def running_devices(world: World) -> list[SimDevice]:
     """Who is up and can be reached by the others, if only by a courier."""
     return [device for device in world.honest if device.is_up]
 
@@ -77,33 +77,33 @@ def connected(world: World) -> list[Device]:
 # -- Durable before visible --------------------------------------------------------------------------------------------
 
 
-def _durable_before_visible(world: World) -> Iterator[str]:
-    for device, to in world.truth.visible_too_early:
+def _check_durable_before_visible(world: World) -> Iterator[str]:
+    for device, to in world.truth.sent_before_durable:
         yield f"{device} sent {to} entries of its own that were not on its disk yet"
     for holder in world.honest:
-        if holder.lives.words_broken:
-            yield f"{holder.name} lost what it had told {holder.lives.words_broken} times to be on its disk for good"
+        if holder.stats.broken_durability_claims:
+            yield f"{holder.name} lost what it had told {holder.stats.broken_durability_claims} times to be on its disk for good"
 
 
 # -- Nothing acknowledged is lost --------------------------------------------------------------------------------------
 
 
-def _nothing_lost(world: World) -> Iterator[str]:
+def _check_nothing_lost(world: World) -> Iterator[str]:
     """Every entry that was durable on an honest device is everywhere, unless the device is gone with its disk."""
     for author in world.honest:
-        if author.gone:
+        if author.is_lost:
             continue
         for log_id, ids in author.storage.own.entry_ids().items():
-            for holder in connected(world):
+            for holder in running_devices(world):
                 if holder is author:
                     continue
                 held = holder.storage.replica.ids_of(log_id) | holder.storage.own.ids_of(log_id)
                 if missing := len(ids - held):
                     yield f"{holder.name} lacks {missing} of {len(ids)} entries of a log of {author.name}"
     shown = set(world.truth.paid)
-    signed = {fact.tap_id for view in _views(world)[:1] for fact in _all_facts(view)}
-    gone = {device.name for device in world.devices.values() if device.gone or not device.is_honest}
-    for tap_id in shown - signed - world.truth.rolled_away:
+    signed = {fact.tap_id for view in _views(world)[:1] for fact in _all_transactions(view)}
+    gone = {device.name for device in world.devices.values() if device.is_lost or not device.is_honest}
+    for tap_id in shown - signed - world.truth.lost_to_restore:
         if world.truth.paid[tap_id].device not in gone:
             yield f"an order that {world.truth.paid[tap_id].device} called paid is in no log"
 
@@ -111,7 +111,7 @@ def _nothing_lost(world: World) -> Iterator[str]:
 # -- Money -------------------------------------------------------------------------------------------------------------
 
 
-def _money_conserved(world: World) -> Iterator[str]:
+def _check_money_conserved(world: World) -> Iterator[str]:
     """Greens are the counted debits, to the cent; what was credited and not spent is what the cards have left."""
     views = _views(world)
     if not views:
@@ -127,9 +127,9 @@ def _money_conserved(world: World) -> Iterator[str]:
     aborted = {fact.tap_id for card in view.cards() for fact in view.account(card).uncounted}
     for tap_id, paid in world.truth.paid.items():
         fact = by_tap.get(tap_id)
-        if fact is None and (world.devices[paid.device].gone or tap_id in world.truth.rolled_away):
+        if fact is None and (world.devices[paid.device].is_lost or tap_id in world.truth.lost_to_restore):
             continue  # it was on that device only, and is lost with it
-        if tap_id in world.truth.given_back:
+        if tap_id in world.truth.refunded_in_ledger:
             if fact is not None:
                 yield f"{paid.device} gave {paid.amount_minor} of a cancelled order back, and it is still debited"
             continue
@@ -141,25 +141,25 @@ def _money_conserved(world: World) -> Iterator[str]:
         elif (fact.amount_minor, fact.named_operation) != (paid.amount_minor, paid.operation):
             yield f"{paid.device} showed {paid.amount_minor} as paid, and {fact.amount_minor} is counted"
     for tap_id in by_tap.keys() - world.truth.paid.keys():
-        if not _may_be_unshown(world, tap_id):
+        if not _was_lost_before_display(world, tap_id):
             yield f"{by_tap[tap_id].amount_minor} was debited and never shown as paid"
-    yield from _ledger(world, view)
+    yield from _check_ledger(world, view)
 
 
-def _may_be_unshown(world: World, tap_id: bytes) -> bool:
+def _was_lost_before_display(world: World, tap_id: bytes) -> bool:
     """Committed on a device that died for good before it could show it: nobody is left to show it."""
     for device in world.devices.values():
         rows = device.storage.own.intents()
-        _, half = split(rows) if device.gone else ([], None)
-        parts = () if half is None else half.rung.paid
-        if device.gone and (tap_id in dict(rows) or any(part.reference == tap_id for part in parts)):
+        _, half = split_intent_rows(rows) if device.is_lost else ([], None)
+        parts = () if half is None else half.order.payments
+        if device.is_lost and (tap_id in dict(rows) or any(part.reference == tap_id for part in parts)):
             return True
     return False
 
 
-def _ledger(world: World, view: CardsView) -> Iterator[str]:
+def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
     ledger = world.settlement.ledger
-    if ledger is None or not world.every_gateway:
+    if ledger is None or not world.all_gateways:
         if world.gateways:
             yield "the settlement service is down at the end"
         return
@@ -174,7 +174,7 @@ def _ledger(world: World, view: CardsView) -> Iterator[str]:
         yield f"{paid_in} paid in less {sold} sold are not the balances {balances}"
     uncounted = [fact for card in view.cards() for fact in view.account(card).uncounted]
     contested_minor = _total(uncounted, SALE=1)
-    if world.overflowing():
+    if world.overflowing_logs():
         # The service may have room for other branches of a liar than this device. It pays those from suspense; and what
         # this device contests may lie before the first fork that the service holds, and is an ordinary sale there.
         contested_minor += max(0, totals.accounts[Account.SUSPENSE])
@@ -188,7 +188,7 @@ def _ledger(world: World, view: CardsView) -> Iterator[str]:
         yield f"{moved} left a lost wristband and did not come to another"
 
 
-def _total(facts: Iterable[TapFact], **signs: int) -> int:
+def _total(facts: Iterable[Transaction], **signs: int) -> int:
     """The amounts of these operations, each with its sign."""
     return sum(fact.amount_minor * signs.get(fact.named_operation.name, 0) for fact in facts)
 
@@ -196,48 +196,51 @@ def _total(facts: Iterable[TapFact], **signs: int) -> int:
 # -- Conflicts and accusations -----------------------------------------------------------------------------------------
 
 
-def _conflicts_surfaced(world: World) -> Iterator[str]:
+def _check_conflicts_proven(world: World) -> Iterator[str]:
     """Each conflict that the merged logs show was proven, offline, at every device that is connected."""
     views = _views(world)
     if not views:
         return
     in_conflict = {conflict.card for conflict in views[0].all_conflicts()}
     for card in sorted(in_conflict):
-        for device in connected(world):
+        for device in running_devices(world):
             assert device.process is not None
             if card not in device.process.prover.proven:
                 yield f"{device.name} did not prove the conflict of card {card.hex()}"
-    yield from _found(world, views[0], in_conflict)
+    yield from _check_double_spends_detected(world, views[0], in_conflict)
 
 
-def _found(world: World, view: CardsView, in_conflict: set[bytes]) -> Iterator[str]:
+def _check_double_spends_detected(world: World, view: WristbandsView, in_conflict: set[bytes]) -> Iterator[str]:
     """Every wristband that really bought twice with one state is in conflict, whatever a view made of it."""
     counted = {fact.tap_id for card in set(world.truth.double_spent.values()) for fact in view.account(card).counted}
     for (one, other), card in world.truth.double_spent.items():
         if card not in in_conflict and {one, other} <= counted:
             yield f"card {card.hex()} paid twice with one state, and nobody noticed"
-        elif not {one, other} - world.truth.given_back <= counted and not _lost_with_a_device(world, one, other):
+        elif not {one, other} - world.truth.refunded_in_ledger <= counted and not _lost_with_a_device(
+            world, one, other
+        ):
             yield f"card {card.hex()} paid twice with one state, and one of the two does not count"
 
 
 def _lost_with_a_device(world: World, *tap_ids: bytes) -> bool:
     """Whether one of these orders was on a device only that is gone, or was rolled back, with its disk."""
     return any(
-        world.devices[world.truth.paid[tap_id].device].gone or tap_id in world.truth.rolled_away for tap_id in tap_ids
+        world.devices[world.truth.paid[tap_id].device].is_lost or tap_id in world.truth.lost_to_restore
+        for tap_id in tap_ids
     )
 
 
-def _nobody_framed(world: World) -> Iterator[str]:
+def _check_no_false_accusations(world: World) -> Iterator[str]:
     """No card is held that was never copied nor lied about; no honest device is contested, revoked or hung up on."""
     views = _views(world)
     for conflict in views[0].all_conflicts() if views else ():
         named = {_author(world, tap.log_id) for tap in conflict.taps}
         liars = {device.name for device in world.devices.values() if not device.is_honest}
-        if conflict.card not in world.truth.copied_cards and not named & liars:
+        if conflict.card not in world.truth.cloned_wristbands and not named & liars:
             yield f"card {conflict.card.hex()} is held, and was never copied"
-    for device in connected(world):
+    for device in running_devices(world):
         assert device.process is not None
-        for log_id, seq in device.process.node.contested_from.items():
+        for log_id, seq in device.process.node.untrusted_from.items():
             author = _author(world, log_id)
             if author in world.devices and world.devices[author].is_honest:
                 yield f"{device.name} contests a log of {author} from seq {seq}, and {author} never signed two ways"
@@ -252,29 +255,30 @@ def _nobody_framed(world: World) -> Iterator[str]:
 # -- Convergence -------------------------------------------------------------------------------------------------------
 
 
-def _convergence(world: World) -> Iterator[str]:
+def _check_convergence(world: World) -> Iterator[str]:
     """Byte-identical logs and equal views at every device that is connected.
 
     Left out is nothing but the entries of logs of which a liar signed more branches than a device keeps
-    (:meth:`World.overflowing`): each device may hold others of those. What follows from them for anybody's money has to
+    (:meth:`World.overflowing_logs`): each device may hold others of those. What follows from them for anybody's money
+    has to
     be the same all the same.
     """
-    devices = connected(world)
+    devices = running_devices(world)
     if not devices:
         return
     first, *others = devices
-    overflowing = world.overflowing()
+    overflowing = world.overflowing_logs()
     # A wristband that appears only in excess branches is unknown to some devices. All must agree on its balance.
-    compared = {card for device in devices if device.process for card in _looked_at(device.process.cards)}
-    expected = _summary(first, overflowing, compared)
+    compared = {card for device in devices if device.process for card in _sample_wristbands(device.process.cards)}
+    expected = _summarise_state(first, overflowing, compared)
     for device in others:
-        found = _summary(device, overflowing, compared)
+        found = _summarise_state(device, overflowing, compared)
         for name, value in expected.items():
             if found[name] != value:
                 yield f"{device.name} and {first.name} differ in {name}"
 
 
-def _summary(device: Device, overflowing: frozenset[bytes], compared: set[bytes]) -> dict[str, object]:
+def _summarise_state(device: SimDevice, overflowing: frozenset[bytes], compared: set[bytes]) -> dict[str, object]:
     process = device.process
     assert process is not None
     cards = process.cards
@@ -282,7 +286,7 @@ def _summary(device: Device, overflowing: frozenset[bytes], compared: set[bytes]
     return {
         "logs": {log_id: ids for log_id, ids in logs.items() if log_id not in overflowing},
         "names of logs": logs.keys(),
-        "frontier": held_in(process.node.frontier, overflowing),
+        "frontier": digest_without(process.node.frontier, overflowing),
         "facts": cards.digest() if not overflowing else None,
         "balances": {card: cards.account(card).balance_minor for card in compared},
         "conflicts": {(conflict.card, conflict.consumed) for conflict in cards.all_conflicts()},
@@ -290,17 +294,17 @@ def _summary(device: Device, overflowing: frozenset[bytes], compared: set[bytes]
         "venue document": process.views.venue.document(),
         "devices": process.views.devices.all(),
         "revocations": sorted(process.views.trust.revocations.serials()),
-        "contested logs": process.node.contested_from,
+        "contested logs": process.node.untrusted_from,
     }
 
 
-def _looked_at(cards: CardsView) -> list[bytes]:
+def _sample_wristbands(cards: WristbandsView) -> list[bytes]:
     """Every card, or of many some: a balance is a function of facts and trust, which are compared whole."""
     every = sorted(cards.cards())
-    return every[:: 1 + len(every) // CARDS_LOOKED_AT]
+    return every[:: 1 + len(every) // BALANCE_SAMPLE_SIZE]
 
 
-def _redundancy(world: World) -> Iterator[str]:
+def _check_redundancy(world: World) -> Iterator[str]:
     """An entry enters a node once, or nearly: what was sent against what had to be."""
     accepted = sum(device.accepted for device in world.honest)
     sent = sum(world.truth.sent[device.name] for device in world.honest)
@@ -311,9 +315,9 @@ def _redundancy(world: World) -> Iterator[str]:
 # -- Bounds ------------------------------------------------------------------------------------------------------------
 
 
-def _bounded(world: World) -> Iterator[str]:
+def _check_bounds(world: World) -> Iterator[str]:
     """Nothing grew past its bound, whoever pushed."""
-    for device in connected(world):
+    for device in running_devices(world):
         process = device.process
         assert process is not None
         logs = process.node.frontier.logs
@@ -322,10 +326,10 @@ def _bounded(world: World) -> Iterator[str]:
         widest = max((len(log.branches) for log in logs.values()), default=0)
         if widest > BRANCHES_PER_LOG_MAX:
             yield f"{device.name} holds {widest} branches of one log"
-        if process.most_outbox_bytes > OUTBOX_BYTES_MAX:
-            yield f"{device.name} had {process.most_outbox_bytes} bytes waiting for one peer"
-        if process.most_jobs > 2 * WANTS_IN_FLIGHT_PER_LINK_MAX:
-            yield f"{device.name} had {process.most_jobs} logs to serve on one link"
+        if process.peak_outbox_bytes > OUTBOX_BYTES_MAX:
+            yield f"{device.name} had {process.peak_outbox_bytes} bytes waiting for one peer"
+        if process.peak_jobs > 2 * WANTS_IN_FLIGHT_PER_LINK_MAX:
+            yield f"{device.name} had {process.peak_jobs} logs to serve on one link"
         if len(device.storage.own.intents()) > OPEN_INTENTS_MAX:
             yield f"{device.name} has {len(device.storage.own.intents())} open taps"
 
@@ -333,17 +337,17 @@ def _bounded(world: World) -> Iterator[str]:
 # -- Whoever breaks a rule ---------------------------------------------------------------------------------------------
 
 
-def _rules_enforced(world: World) -> Iterator[str]:
+def _check_rules_enforced(world: World) -> Iterator[str]:
     """Whoever broke a rule on a link was hung up on; nobody has a link to a device that is known to be revoked."""
-    for device_name, liar, rule in sorted(set(world.truth.let_pass)):
+    for device_name, liar, rule in sorted(set(world.truth.tolerated_violations)):
         yield f"{device_name} kept its link to {liar}, who {rule}"
-    for device in connected(world):
+    for device in running_devices(world):
         assert device.process is not None
         for link in device.process.links.values():
             if link.end.peer.serial in world.truth.revoked:
                 yield f"{device.name} has a link to {link.end.peer.name}, which is revoked"
-    enrolled = _enrolled(world)
-    for device in connected(world)[:1]:
+    enrolled = _devices_by_certificate(world)
+    for device in running_devices(world)[:1]:
         assert device.process is not None
         for log in device.process.node.frontier.logs.values():
             if log.genesis.certificate.der not in enrolled:
@@ -352,109 +356,109 @@ def _rules_enforced(world: World) -> Iterator[str]:
         yield f"{name} sold to a wristband whose record no reader ever sealed"
 
 
-def _counted_rightly(world: World) -> Iterator[str]:
+def _check_adversary_taps(world: World) -> Iterator[str]:
     """Of what liars signed nothing counts that may not, worked out from the bytes
     (:mod:`mesh.testing.invariants.audit`)."""
-    devices = connected(world)
+    devices = running_devices(world)
     if devices and any(not device.is_honest for device in world.devices.values()):
         process = devices[0].process
         assert process is not None
-        yield from audit(devices[0], process.cards, _enrolled(world), world.truth.revoked)
+        yield from audit(devices[0], process.cards, _devices_by_certificate(world), world.truth.revoked)
 
 
-def _evidence_signed(world: World) -> Iterator[str]:
+def _check_evidence_signed(world: World) -> Iterator[str]:
     """Whatever a device holds against anybody was signed by whom it accuses."""
-    enrolled = _enrolled(world)
-    for device in connected(world):
+    enrolled = _devices_by_certificate(world)
+    for device in running_devices(world):
         assert device.process is not None
         for genesis, entry in device.process.prover.proofs.taps.values():
-            if not signed_by_its_author(genesis, entry, enrolled):
+            if not is_signed_by_author(genesis, entry, enrolled):
                 yield f"{device.name} keeps a case with an entry that its author did not sign"
 
 
-def _wristbands_good(world: World) -> Iterator[str]:
+def _check_wristbands_readable(world: World) -> Iterator[str]:
     """Whatever tears and power cuts did to it: every wristband that was never copied can be read at the end."""
-    for device in connected(world)[:1]:
+    for device in running_devices(world)[:1]:
         assert device.process is not None
         keys = device.process.views.devices.sealing_keys
         for band in world.truth.bands:
             view = read_card(band.content, keys)
-            if card_id(CARD_ID_KEY, band.serial, b"") not in world.truth.copied_cards and not isinstance(
-                view, Shown | Blank
+            if card_id(CARD_ID_KEY, band.serial, b"") not in world.truth.cloned_wristbands and not isinstance(
+                view, ValidWristband | BlankWristband
             ):
                 yield f"{band.name} can be read nowhere any more: {type(view).__name__.lower()}"
 
 
-def _limits_kept(world: World) -> Iterator[str]:
+def _check_offline_limits(world: World) -> Iterator[str]:
     """No honest device let a wristband go further offline than the venue allows
     (:mod:`mesh.testing.venue_sim.limit_oracle`)."""
-    for name, wrong in world.truth.past_limits:
+    for name, wrong in world.truth.limit_violations:
         yield f"{name} {wrong}"
 
 
-def _enrolled(world: World) -> dict[bytes, Device]:
+def _devices_by_certificate(world: World) -> dict[bytes, SimDevice]:
     return {device.certificate.der: device for device in world.devices.values()}
 
 
 # -- The run itself ----------------------------------------------------------------------------------------------------
 
 
-def _faults_fired(world: World) -> Iterator[str]:
+def _check_faults_fired(world: World) -> Iterator[str]:
     """A run in which something that was to go wrong never did proves nothing about it."""
     for name, count in {**world.scenario.faults, **world.scenario.adversaries, **world.scenario.actions}.items():
         if count and not world.fired[name]:
             yield f"{name} was to happen {count} times and never did: lengthen the run, or leave it out"
 
 
-def _in_time(world: World) -> Iterator[str]:
+def _check_converged_in_time(world: World) -> Iterator[str]:
     """Once all was healed, everything came together within the scenario's bound."""
-    if world.together_at is None:
-        yield f"{world.scenario.settle_s:g} s after healing the venue had not come together: {world.still_open()}"
+    if world.converged_at is None:
+        yield f"{world.scenario.settle_s:g} s after healing the venue had not come together: {world.describe_divergence()}"
 
 
-def _liveness(world: World) -> Iterator[str]:
+def _check_liveness(world: World) -> Iterator[str]:
     """New sales settled and were acknowledged within the bound (:mod:`mesh.testing.invariants.liveness`)."""
     for problem in world.truth.stalled:
         yield f"after {world.scenario.liveness_s:g} s, {problem}"
 
 
-CHECKS: Final[dict[Check, Callable[[World], Iterator[str]]]] = {
-    Check.DURABLE_BEFORE_VISIBLE: _durable_before_visible,
-    Check.NOTHING_ACKNOWLEDGED_IS_LOST: _nothing_lost,
-    Check.MONEY_CONSERVED: _money_conserved,
-    Check.CONFLICTS_SURFACED: _conflicts_surfaced,
-    Check.NOBODY_FRAMED: _nobody_framed,
-    Check.CONVERGENCE: _convergence,
-    Check.REDUNDANCY: _redundancy,
-    Check.BOUNDED: _bounded,
-    Check.FAULTS_FIRED: _faults_fired,
-    Check.IN_TIME: _in_time,
-    Check.RULES_ENFORCED: _rules_enforced,
-    Check.COUNTED_RIGHTLY: _counted_rightly,
-    Check.EVIDENCE_SIGNED: _evidence_signed,
-    Check.SETTLED_WHOLE: settled_whole,
-    Check.WRISTBANDS_GOOD: _wristbands_good,
-    Check.LIMITS_KEPT: _limits_kept,
-    Check.REGISTERS_AGREE: registers_agree,
-    Check.LIVENESS: _liveness,
+CHECKERS: Final[dict[Invariant, Callable[[World], Iterator[str]]]] = {
+    Invariant.DURABLE_BEFORE_VISIBLE: _check_durable_before_visible,
+    Invariant.NOTHING_ACKNOWLEDGED_IS_LOST: _check_nothing_lost,
+    Invariant.MONEY_CONSERVED: _check_money_conserved,
+    Invariant.CONFLICTS_SURFACED: _check_conflicts_proven,
+    Invariant.NOBODY_FRAMED: _check_no_false_accusations,
+    Invariant.CONVERGENCE: _check_convergence,
+    Invariant.REDUNDANCY: _check_redundancy,
+    Invariant.BOUNDED: _check_bounds,
+    Invariant.FAULTS_FIRED: _check_faults_fired,
+    Invariant.IN_TIME: _check_converged_in_time,
+    Invariant.RULES_ENFORCED: _check_rules_enforced,
+    Invariant.COUNTED_RIGHTLY: _check_adversary_taps,
+    Invariant.EVIDENCE_SIGNED: _check_evidence_signed,
+    Invariant.SETTLED_WHOLE: check_settlement,
+    Invariant.WRISTBANDS_GOOD: _check_wristbands_readable,
+    Invariant.LIMITS_KEPT: _check_offline_limits,
+    Invariant.REGISTERS_AGREE: check_registers,
+    Invariant.LIVENESS: _check_liveness,
 }
 
 
 # -- Looking -----------------------------------------------------------------------------------------------------------
 
 
-def _views(world: World) -> list[CardsView]:
-    return [device.process.cards for device in connected(world) if device.process is not None]
+def _views(world: World) -> list[WristbandsView]:
+    return [device.process.cards for device in running_devices(world) if device.process is not None]
 
 
-def _all_facts(view: CardsView) -> Iterator[TapFact]:
+def _all_transactions(view: WristbandsView) -> Iterator[Transaction]:
     for card in view.cards():
         account = view.account(card)
         yield from account.counted
         yield from account.uncounted
 
 
-def _logs_of(world: World, view: CardsView, wanted: Callable[[Device], bool]) -> set[int]:
+def _logs_of(world: World, view: WristbandsView, wanted: Callable[[SimDevice], bool]) -> set[int]:
     """The view's numbers of the logs that these devices write."""
     found = set()
     for number, log_id in view.log_ids().items():
@@ -471,10 +475,10 @@ def _author(world: World, log_id: bytes) -> str:
     for device in world.devices.values():
         for stored in device.storage.own.logs():
             if stored.log_id == log_id:
-                return parse_genesis(stored.genesis, world.venue.root).certificate.name
+                return parse_genesis(stored.genesis, world.authority.root).certificate.name
     return ""
 
 
-def unfinished(world: World) -> Tally[str]:
+def count_open_taps(world: World) -> Tally[str]:
     """Open taps by device: orders whose wristband never came back, amounts unknown."""
-    return Tally({d.name: n for d in world.devices.values() if (n := len(d.storage.own.intents())) and not d.gone})
+    return Tally({d.name: n for d in world.devices.values() if (n := len(d.storage.own.intents())) and not d.is_lost})

@@ -11,14 +11,14 @@ from typing import Final
 
 from gateway.settlement.ledger import Account
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.entries.wristband_record import CardRecord, record_hash
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.people import LAST_ROUND_PAUSE_S, Attendee, Crowd, card_of
-from mesh.testing.venue_sim.process import Process
+from mesh.entries.wristband_record import WristbandRecord, record_hash
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.people import LAST_ROUND_PAUSE_S, Attendee, Crowd, wristband_id_of
+from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.testing.venue_sim.wristband import Wristband
-from mesh.testing.virtual.coroutines import drive, sleep, wait_for
-from reader.card import Shown, read_card
+from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.virtual.coroutines import run_coroutine, sleep, wait_for
+from reader.card import ValidWristband, read_card
 
 TOP_UP_MINOR: Final = 10
 PRICE_MINOR: Final = 1
@@ -32,7 +32,7 @@ class LivenessProbe:
 
     def __init__(self, world: World, crowd: Crowd) -> None:
         self._world, self._crowd, self._clock = world, crowd, world.clock
-        self._devices = [device for device in world.honest if not device.gone]
+        self._devices = [device for device in world.honest if not device.is_lost]
         self._running = True
         self._waiting: dict[str, str] = {}
         """By bar: the problem to report if its current step never completes."""
@@ -42,9 +42,9 @@ class LivenessProbe:
     def start(self) -> None:
         """Send one guest to every device that sells."""
         for number, bar in enumerate(device for device in self._devices if device.sells):
-            band = Wristband(f"test wristband of {bar.name}", (FIRST_SERIAL + number).to_bytes(7, "big"))
+            band = SimWristband(f"test wristband of {bar.name}", (FIRST_SERIAL + number).to_bytes(7, "big"))
             guest = Attendee(f"test guest of {bar.name}", band, bar.zone, is_probe=True)
-            drive(self._follow_sale(bar, guest), lambda: self._running, lambda _: None)
+            run_coroutine(self._follow_sale(bar, guest), lambda: self._running, lambda _: None)
 
     def stop(self) -> None:
         """Abandon the unfinished test sales."""
@@ -61,8 +61,8 @@ class LivenessProbe:
             yield from _missing_revocations(self._world, device.process)
             yield from _wrong_configuration(self._world, device.process)
 
-    async def _follow_sale(self, bar: Device, guest: Attendee) -> None:
-        name, card = bar.name, card_of(guest.band)
+    async def _follow_sale(self, bar: SimDevice, guest: Attendee) -> None:
+        name, card = bar.name, wristband_id_of(guest.band)
         self._waiting[name] = f"no till has topped up the test wristband for {name}"
         await wait_for(self._clock, lambda: self._crowd.last_round_over)
         await sleep(self._clock, 2 * LAST_ROUND_PAUSE_S)  # The last guest's wristband is still on a reader.
@@ -88,8 +88,8 @@ class LivenessProbe:
             del self._waiting[name]
 
     async def _pay(
-        self, guest: Attendee, counters: Sequence[Device], operation: Operation, amount_minor: int
-    ) -> CardRecord:
+        self, guest: Attendee, counters: Sequence[SimDevice], operation: Operation, amount_minor: int
+    ) -> WristbandRecord:
         """Repeat an order until one of `counters` approves it; return the wristband's new record."""
         crowd = self._crowd
         while True:
@@ -102,7 +102,7 @@ class LivenessProbe:
             await wait_for(self._clock, lambda: not guest.is_busy)
             if visit.tap_id in self._world.truth.paid:
                 shown = read_card(guest.band.content, keys)
-                assert isinstance(shown, Shown), "an approved tap leaves a readable record"
+                assert isinstance(shown, ValidWristband), "an approved tap leaves a readable record"
                 return shown.record
 
     def _posted_sales(self, card: bytes) -> list[int]:
@@ -110,34 +110,34 @@ class LivenessProbe:
         lines = {} if ledger is None else ledger.card(card).books.lines
         return [-amount for (_, account), amount in lines.items() if account == Account.VENUE_SALES]
 
-    def _note_money_heads(self, bar: Device) -> None:
+    def _note_money_heads(self, bar: SimDevice) -> None:
         if bar.process is not None:
             for log_id, log in bar.process.node.frontier.logs.items():
                 if log_id in bar.process.own_logs and log.genesis.lane is Lane.MONEY:
                     self._money_heads[log_id] = bar.name, max(log.heads()).seq
 
-    def _unacknowledged(self, process: Process) -> Iterator[str]:
+    def _unacknowledged(self, process: SimProcess) -> Iterator[str]:
         """Guests move between bars, so every device needs the receipts for every bar, also for its older logs."""
         heads = self._money_heads.items()
-        authors = {author for log_id, (author, seq) in heads if not process.counts_as_settled(log_id, seq)}
+        authors = {author for log_id, (author, seq) in heads if not process.is_settled(log_id, seq)}
         if authors:
             yield f"{process.name} does not count all sales of {', '.join(sorted(authors))} as settled"
 
 
-def _is_acknowledged(bar: Device, card: bytes, record: CardRecord) -> bool:
+def _is_acknowledged(bar: SimDevice, card: bytes, record: WristbandRecord) -> bool:
     if bar.process is None:
         return False
     entry = bar.process.cards.writer_of(card, record_hash(record.encode()))
-    return entry is not None and bar.process.counts_as_settled(*entry)
+    return entry is not None and bar.process.is_settled(*entry)
 
 
-def _missing_revocations(world: World, process: Process) -> Iterator[str]:
+def _missing_revocations(world: World, process: SimProcess) -> Iterator[str]:
     missing = [serial for serial in world.truth.revoked if serial not in process.views.trust.revocations]
     if missing:
         yield f"{process.name} lacks {len(missing)} of {len(world.truth.revoked)} revocations"
 
 
-def _wrong_configuration(world: World, process: Process) -> Iterator[str]:
+def _wrong_configuration(world: World, process: SimProcess) -> Iterator[str]:
     """Compare a device with the office, and with what the operator entered."""
     document, office = process.views.venue.document(), world.office.process
     if document is None:

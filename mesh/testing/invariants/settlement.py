@@ -9,24 +9,24 @@ from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.tap_body import decode_tap
 from mesh.replication.frontier import Segment
-from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
 
 
-def settled_whole(world: World) -> Iterator[str]:
+def check_settlement(world: World) -> Iterator[str]:
     """The service holds every branch that a gateway holds, says of each honest log what is in it, and no receipt is in
     a log of a gateway that the service did not sign."""
     gateways = [world.devices[name] for name in world.gateways if world.devices[name].is_honest]
-    yield from _branches(world, [gateway for gateway in gateways if gateway.is_up])
-    yield from _sums(world)
-    yield from _false_acknowledgements(world)
+    yield from _check_branches(world, [gateway for gateway in gateways if gateway.is_up])
+    yield from _check_totals(world)
+    yield from _check_no_false_acknowledgements(world)
     for gateway in gateways:
-        for receipt in _receipts(gateway):
+        for receipt in _published_acknowledgements(gateway):
             if hashlib.sha256(receipt).digest() not in world.settlement.signed:
                 yield f"{gateway.name} published a receipt that the service never signed"
 
 
-def _false_acknowledgements(world: World) -> Iterator[str]:
+def _check_no_false_acknowledgements(world: World) -> Iterator[str]:
     """No device counts an entry as settled that the live ledger lacks, whatever an earlier ledger acknowledged."""
     ledger = world.settlement.ledger
     if ledger is None:
@@ -38,16 +38,16 @@ def _false_acknowledgements(world: World) -> Iterator[str]:
             continue
         for log_id, author in authors.items():
             seq = heights.get(log_id, -1) + 1
-            if device.process.counts_as_settled(log_id, seq):
+            if device.process.is_settled(log_id, seq):
                 yield f"{device.name} counts entry {seq} of a log of {author} as settled, but the ledger lacks it"
 
 
-def _branches(world: World, gateways: list[Device]) -> Iterator[str]:
+def _check_branches(world: World, gateways: list[SimDevice]) -> Iterator[str]:
     ledger = world.settlement.ledger
-    if ledger is None or world.together_at is None:
+    if ledger is None or world.converged_at is None:
         return
     settled = {log.log_id: set(log.heads) for log in ledger.heads()}
-    overflowing = world.overflowing()
+    overflowing = world.overflowing_logs()
     for gateway in gateways:
         assert gateway.process is not None
         for log_id, log in gateway.process.node.frontier.logs.items():
@@ -63,7 +63,7 @@ def _is_newer(lacks: set[Position], settled: set[Position]) -> bool:
     return len(lacks) == 1 and len(settled) == 1 and min(lacks).seq > min(settled).seq
 
 
-def _sums(world: World) -> Iterator[str]:
+def _check_totals(world: World) -> Iterator[str]:
     ledger = world.settlement.ledger
     if ledger is None:
         return
@@ -79,7 +79,7 @@ def _sums(world: World) -> Iterator[str]:
                     )
 
 
-def _own_chain(device: Device, log_id: bytes, last_seq: int) -> list[bytes]:
+def _own_chain(device: SimDevice, log_id: bytes, last_seq: int) -> list[bytes]:
     """An honest device's own log, from its own disk. What a backup or a copied card lacked came back from peers, and is
     filed as a branch behind what was there."""
     own = device.storage.own
@@ -97,7 +97,7 @@ def _sale_minor(data: bytes) -> int:
     return {Operation.SALE: tap.amount_minor, Operation.VOID: -tap.amount_minor}.get(tap.operation, 0)
 
 
-def _receipts(gateway: Device) -> Iterator[bytes]:
+def _published_acknowledgements(gateway: SimDevice) -> Iterator[bytes]:
     if Role.GATEWAY not in gateway.certificate.roles:
         return
     own = gateway.storage.own

@@ -1,7 +1,7 @@
 """One device of a simulated venue through all its lives: opened, linked, selling; without power, and back again.
 
 Everything between the disk and the wire is the product: `open_device` with its stores, replica, verifier and prover,
-`Network` with its links, `Terminal` with the tap machine over `OwnJournal`. Only the machine under it is simulated.
+`Network` with its links, `TapLoop` with the tap machine over `DeviceJournal`. Only the machine under it is simulated.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ import trio
 
 from mesh.core.kinds import Lane
 from mesh.errors import StorageError
-from mesh.shell.devices.device import ConflictSurfaced, Device, ForkSurfaced, Notice, open_device
-from mesh.shell.net.network import Endpoint, Network, Settings
+from mesh.shell.devices.device import Device, DeviceNotice, DoubleSpendDetected, ForkDetected, open_device
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.notice_text import author_name
-from mesh.testing.shell.checkout import Counter
-from mesh.testing.shell.invariants import Watch, WatchedLinks, WatchedVenue, require
-from mesh.testing.shell.machine import Machine, Signal
-from mesh.testing.shell.split_payments import InParts, Place, Staff
-from mesh.testing.shell.transport import Air, AirCarrier
-from reader.program.app import COMMANDS_WAITING_MAX, identity_of, verify_receipts
+from mesh.testing.shell.checkout import CheckoutHardware
+from mesh.testing.shell.invariants import DurabilityMonitor, MonitoredLinks, MonitoredVenue, require
+from mesh.testing.shell.machine import ChangeSignal, SimMachine
+from mesh.testing.shell.split_payments import RunningCheckout, ScriptedOrder, SimCashier
+from mesh.testing.shell.transport import MemoryNetwork, MemoryTransport
+from reader.program.app import COMMANDS_WAITING_MAX, identity_of, verify_acknowledgements
 from reader.program.journal import open_journal
-from reader.program.tap_loop import Terminal
-from reader.program.telemetry import tell_of_taps
+from reader.program.tap_loop import TapLoop
+from reader.program.telemetry import publish_latency
 from reader.tap.commands import Command
 from reader.tap.events import Green, Screen
 from reader.tap.venue_views import VenueViews
@@ -35,36 +35,36 @@ BOOT_S: Final = (2.0, 20.0)
 """From losing the power to running again."""
 
 
-class Board:
+class ShellDevice:
     """:meth:`run` until cancelled. While it is up, `device` is there, and `terminal` too where it sells."""
 
     def __init__(
         self,
-        machine: Machine,
-        air: Air,
-        watch: Watch,
+        machine: SimMachine,
+        air: MemoryNetwork,
+        watch: DurabilityMonitor,
         zone: str,
         *,
         sells: bool,
         chance: random.Random,
-        staff: Staff,
+        staff: SimCashier,
     ) -> None:
-        self.machine, self.watch, self.zone, self.sells = machine, watch, zone, sells
+        self.machine, self.monitor, self.zone, self.sells = machine, watch, zone, sells
         self.staff = staff
         self.device: Device | None = None
-        self.terminal: Terminal | None = None
-        self.counter: Counter | None = None
+        self.terminal: TapLoop | None = None
+        self.checkout: CheckoutHardware | None = None
         self.screens: list[Screen] = []
         """What was seen here in all lives."""
         self.tears = 0
-        self.surfaced: set[bytes] = set()
+        self.reported_conflicts: set[bytes] = set()
         """Cards whose conflict was told to people here."""
-        self.changed = Signal()
+        self.changed = ChangeSignal()
         self.queue = trio.Lock()
         """People at one counter take turns."""
-        self._air, self._chance = air, chance
+        self._network, self._rng = air, chance
         self._scope = trio.CancelScope()
-        self._stops = False
+        self._restart_requested = False
         self._commands: trio.MemorySendChannel[Command] | None = None
 
     @property
@@ -85,24 +85,24 @@ class Board:
 
     def all_screens(self) -> list[Screen]:
         """What was seen here in all lives, this one included."""
-        return [*self.screens, *(self.counter.screens if self.counter else ())]
+        return [*self.screens, *(self.checkout.screens if self.checkout else ())]
 
-    async def sees_through(self, orders: Iterable[InParts], patience_s: float) -> None:
+    async def complete_orders(self, orders: Iterable[ScriptedOrder], patience_s: float) -> None:
         """Have these paid, or taken back, one after the other and nobody else's in between, however often the power
         goes; those that are left when it does not come back are not."""
         async with self.queue:
             for order in orders:
-                while await self.up(patience_s):
-                    terminal, counter = self.terminal, self.counter
+                while await self.wait_until_up(patience_s):
+                    terminal, counter = self.terminal, self.checkout
                     assert terminal is not None and counter is not None, "it sells"
-                    place = Place(terminal, counter, self.command, partial(self._is_there, counter))
-                    if await order.see_through(place, self.staff, self.all_screens):
+                    place = RunningCheckout(terminal, counter, self.command, partial(self._is_running, counter))
+                    if await order.complete(place, self.staff, self.all_screens):
                         break
 
-    def _is_there(self, counter: Counter) -> bool:
-        return self.counter is counter and self.machine.is_on
+    def _is_running(self, counter: CheckoutHardware) -> bool:
+        return self.checkout is counter and self.machine.is_on
 
-    async def up(self, seconds: float) -> bool:
+    async def wait_until_up(self, seconds: float) -> bool:
         """Wait until the device works (and sells, if it does); False if it took too long."""
         with trio.move_on_after(seconds):
             while self.device is None or not self.machine.is_on:
@@ -114,15 +114,15 @@ class Board:
         """One life after the other."""
         while True:
             try:
-                await self._live()
+                await self._run_process()
             except* StorageError:
                 if self.machine.is_on and not self.machine.has_failed:
                     raise
             finally:
-                self._bury()
-            await trio.sleep(self._chance.uniform(*BOOT_S))
-            if self._stops:
-                self._stops = False
+                self._clear_process()
+            await trio.sleep(self._rng.uniform(*BOOT_S))
+            if self._restart_requested:
+                self._restart_requested = False
             elif self.machine.is_on and self.machine.has_failed:
                 self.machine.next_process()
             else:
@@ -132,74 +132,74 @@ class Board:
     def restart(self) -> None:
         """Stop the program as people do, and start it again."""
         self.machine.note("is stopped")
-        self._stops = True
-        self._bury()
+        self._restart_requested = True
+        self._clear_process()
         self._scope.cancel()
 
-    def _bury(self) -> None:
-        if self.counter is not None:
-            self.screens += self.counter.screens
-            self.tears += self.counter.tears
-        self.device = self.terminal = self.counter = self._commands = None
+    def _clear_process(self) -> None:
+        if self.checkout is not None:
+            self.screens += self.checkout.screens
+            self.tears += self.checkout.tears
+        self.device = self.terminal = self.checkout = self._commands = None
         self.changed.set()
 
-    async def _live(self) -> None:
+    async def _run_process(self) -> None:
         machine = self.machine
         machine.before_start()
         with trio.CancelScope() as self._scope:
-            machine.when_cut = self._scope.cancel
+            machine.on_power_cut = self._scope.cancel
             async with open_device(machine.directory, zone=self.zone, surroundings=machine.surroundings) as device:
                 machine.note(f"is open with {device.entries_held} entries")
-                carrier = AirCarrier(self._air, machine, device.root)
-                network = Network(device, Settings(Endpoint(self.name, 0)), machine.note, carrier)
+                carrier = MemoryTransport(self._network, machine, device.root)
+                network = Network(device, NetworkSettings(Endpoint(self.name, 0)), machine.note, carrier)
                 notices = device.subscribe()
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._hear, notices)
+                    nursery.start_soon(self._consume_notices, notices)
                     await nursery.start(network.run)
                     # Nothing can have been sent yet: whoever dials takes longer than this.
-                    device.links = WatchedLinks(network, self.watch, device)
+                    device.links = MonitoredLinks(network, self.monitor, device)
                     if self.sells:
-                        await self._open_counter(device, nursery)
+                        await self._open_checkout(device, nursery)
                     self.device = device
                     self.changed.set()
                     await trio.sleep_forever()
 
-    async def _open_counter(self, device: Device, nursery: trio.Nursery) -> None:
-        venue = WatchedVenue(
+    async def _open_checkout(self, device: Device, nursery: trio.Nursery) -> None:
+        venue = MonitoredVenue(
             VenueViews(device.views, lambda log_id: author_name(device, log_id), device.surroundings.monotonic_us),
             device,
         )
 
         def before_green(green: Green) -> None:
-            self.watch.look(device, green.intent.tap_id)
-            venue.before_green(green)
+            self.monitor.check(device, green.intent.tap_id)
+            venue.before_approval(green)
 
         await device.open_lane(Lane.MONEY)
-        self.counter = Counter(self.machine, self._chance, before_green)
+        self.checkout = CheckoutHardware(self.machine, self._rng, before_green)
         journal = await open_journal(device)
         surroundings = self.machine.surroundings
-        self.terminal = Terminal(
-            self.counter,
+        self.terminal = TapLoop(
+            self.checkout,
             journal,
             venue,
             identity_of(device),
-            self.counter,
+            self.checkout,
             surroundings,
             precedence=device.precedence,
         )
         self._commands, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
         nursery.start_soon(self.terminal.run, receive)
-        nursery.start_soon(verify_receipts, device)
-        nursery.start_soon(tell_of_taps, self.terminal.recorder, device)
+        nursery.start_soon(verify_acknowledgements, device)
+        nursery.start_soon(publish_latency, self.terminal.recorder, device)
 
-    async def _hear(self, notices: trio.MemoryReceiveChannel[Notice]) -> None:
+    async def _consume_notices(self, notices: trio.MemoryReceiveChannel[DeviceNotice]) -> None:
         async for notice in notices:
             match notice:
-                case ConflictSurfaced(conflict, case):
+                case DoubleSpendDetected(conflict, case):
                     self.machine.note(f"tells of a conflict on {conflict.card.hex()}", case)
                     if self.machine.is_on:
-                        self.surfaced.add(conflict.card)
-                case ForkSurfaced(log_id, from_seq):
+                        self.reported_conflicts.add(conflict.card)
+                case ForkDetected(log_id, from_seq):
                     require(False, "no honest device forks", f"{self.name}: log {log_id.hex()} from {from_seq}")
                 case _:
                     self.machine.note(type(notice).__name__)

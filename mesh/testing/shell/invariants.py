@@ -1,8 +1,8 @@
 """What must hold in a venue of simulated machines, while it runs and at its end.
 
 * *Durable before visible*: at everything a device hands to a link, and at every green light, what it shows of its own
-  logs is what its disk would hold if the power went at this moment (:class:`Watch`).
-* *Nobody sells to a record that is known there to be spent* (:class:`WatchedVenue`).
+  logs is what its disk would hold if the power went at this moment (:class:`DurabilityMonitor`).
+* *Nobody sells to a record that is known there to be spent* (:class:`MonitoredVenue`).
 * *No acknowledged entry lost*: whatever was shown to others is in everybody's logs at the end.
 * *Every green is a counted debit*, to the cent, and nothing else is one.
 * *Each register agrees with its drawer and its card terminal* (:mod:`mesh.testing.venue_sim.cash_drawer`).
@@ -25,32 +25,32 @@ from mesh.core.kinds import Kind, Operation
 from mesh.core.online_check import CheckRequest
 from mesh.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.entries.transaction import CREDITS, HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import RECORD_BYTES, CardRecord, decode_record, record_hash
+from mesh.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
 from mesh.ports import Links
 from mesh.replication.events import Serve
 from mesh.replication.frontier import Segment
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.store import OWN_FILE, Durability, RunStore
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Fate
-from mesh.testing.shell.machine import Machine
-from mesh.views.register.vouchers import Use
-from mesh.views.wristbands.caps import Cash
-from mesh.views.wristbands.view import CardStanding
+from mesh.testing.shell.machine import SimMachine
+from mesh.views.register.vouchers import Redemption
+from mesh.views.wristbands.caps import TillTotals
+from mesh.views.wristbands.view import WristbandStanding
 from reader.card import BLANK_HASH
-from reader.tap.events import Amber, Green, Notice, Screen, Settled
-from reader.tap.ports import Venue
-from reader.wristbands.authorisation import Presented
-from reader.wristbands.offline_limits import Asked, Backing
-from reader.wristbands.statement import AccountLines
+from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
+from reader.tap.ports import TapVenue
+from reader.wristbands.authorisation import PresentedWristband
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.statement import MiniStatement
 from reader.wristbands.terms import VenueTerms
 
 DURABLE_BEFORE_VISIBLE: Final = "durable before visible"
-ACKNOWLEDGED_STAYS: Final = "no acknowledged entry lost"
-GREEN_IS_COUNTED: Final = "every green is a counted debit"
+NO_ENTRY_LOST: Final = "no acknowledged entry lost"
+APPROVALS_MATCH_LOGS: Final = "every green is a counted debit"
 SAME_BYTES: Final = "everybody holds the same bytes"
 SAME_VIEWS: Final = "everybody makes the same of them"
-SPENT_ONCE_WHERE_KNOWN: Final = "nobody sells to a record that is known there to be spent"
-CONFLICTS_SURFACE: Final = "each conflict surfaces at every device"
+SPENT_RECORDS_DECLINED: Final = "nobody sells to a record that is known there to be spent"
+CONFLICTS_REPORTED: Final = "each conflict surfaces at every device"
 HONEST_IS_SERVED: Final = "no honest wristband is refused"
 REGISTERS_AGREE: Final = "each register agrees with its drawer and its card terminal"
 LIVENESS: Final = "within a bounded time everybody holds the same"
@@ -59,7 +59,7 @@ FAULTS_HAPPEN: Final = "each kind of fault happens"
 _TAP: Final = int(Kind.TAP)
 
 
-class Violation(AssertionError):
+class InvariantError(AssertionError):
     """A rule was broken: `rule` is one of the names above."""
 
     def __init__(self, rule: str, what: str) -> None:
@@ -69,38 +69,38 @@ class Violation(AssertionError):
 
 def require(holds: bool, rule: str, what: str) -> None:
     if not holds:
-        raise Violation(rule, what)
+        raise InvariantError(rule, what)
 
 
 @dataclass(slots=True)
-class Watch:
+class DurabilityMonitor:
     """Looks at one device from the side of everybody who cannot take back what they have seen."""
 
-    machine: Machine
+    machine: SimMachine
     scratch: DiskVfs
     """For reading images, apart from the running device's files and locks."""
     directory: Path
     """Where the images' lock files go."""
-    shown: dict[bytes, Position] = field(default_factory=dict)
+    published: dict[bytes, Position] = field(default_factory=dict)
     """The newest entry of each of its logs that anybody may have seen."""
-    looks: int = 0
+    checks: int = 0
 
-    def look(self, device: Device, tap_id: bytes | None = None) -> None:
+    def check(self, device: Device, tap_id: bytes | None = None) -> None:
         """The device is about to show what it has; with `tap_id` a green light too."""
         heads = {
             log_id: max(branch.head for branch in device.node.frontier.logs[log_id].branches.values())
             for log_id in sorted(device.own_logs)
             if log_id in device.node.frontier.logs
         }
-        news = {log_id: head for log_id, head in heads.items() if self.shown.get(log_id) != head}
+        news = {log_id: head for log_id, head in heads.items() if self.published.get(log_id) != head}
         if not news and tap_id is None:
             return
-        self.looks += 1
+        self.checks += 1
         own = str(self.machine.directory / OWN_FILE)
         image = self.machine.disk.medium.after_power_cut(Fate.DROPPED, random.Random(0))
         here = str(self.directory / OWN_FILE)
         self.scratch.insert(Disk({here + path[len(own) :]: data for path, data in image.items() if own in path}))
-        with closing(RunStore(Path(here), Durability.POWER_CUT, vfs=self.scratch.name)) as store:
+        with closing(BatchStore(Path(here), Durability.POWER_CUT, vfs=self.scratch.name)) as store:
             held = {log.log_id: log.branches[0].head for log in store.logs()}
             for log_id, head in news.items():
                 found = store.read_at(log_id, head.seq) if log_id in held else []
@@ -114,57 +114,57 @@ class Watch:
                 DURABLE_BEFORE_VISIBLE,
                 f"{self.machine.name} shows green for a tap that is not on its disk",
             )
-        self.shown |= news
+        self.published |= news
 
 
-def _all_entries(store: RunStore, heads: Mapping[bytes, Position]) -> list[bytes]:
+def _all_entries(store: BatchStore, heads: Mapping[bytes, Position]) -> list[bytes]:
     return [entry for log_id, head in heads.items() for entry in store.read_entries(log_id, Segment(0, 0, head.seq))]
 
 
-class WatchedLinks:
+class MonitoredLinks:
     """Implements `mesh.ports.Links` around a device's own, and looks before anything goes out."""
 
-    def __init__(self, inner: Links, watch: Watch, device: Device) -> None:
-        self._inner, self._watch, self._device = inner, watch, device
+    def __init__(self, inner: Links, watch: DurabilityMonitor, device: Device) -> None:
+        self._inner, self._monitor, self._device = inner, watch, device
 
     def send(self, link: int, data: bytes) -> None:
-        self._look()
+        self._check()
         self._inner.send(link, data)
 
     def serve(self, effect: Serve) -> None:
-        self._look()
+        self._check()
         self._inner.serve(effect)
 
     def close(self, link: int, reason: str, *, blame_peer: bool) -> None:
-        self._watch.machine.note(f"closes link {link}: {reason}")
-        require(not blame_peer, "no honest device is blamed", f"{self._watch.machine.name} closes a link: {reason}")
+        self._monitor.machine.note(f"closes link {link}: {reason}")
+        require(not blame_peer, "no honest device is blamed", f"{self._monitor.machine.name} closes a link: {reason}")
         self._inner.close(link, reason, blame_peer=blame_peer)
 
-    def met(self, link: int) -> None:
-        self._inner.met(link)
+    def on_ready(self, link: int) -> None:
+        self._inner.on_ready(link)
 
-    def in_step(self, link: int) -> None:
-        self._inner.in_step(link)
+    def on_in_sync(self, link: int) -> None:
+        self._inner.on_in_sync(link)
 
-    def _look(self) -> None:
-        if self._watch.machine.is_on:
-            self._watch.look(self._device)
+    def _check(self) -> None:
+        if self._monitor.machine.is_on:
+            self._monitor.check(self._device)
 
 
-class WatchedVenue:
-    """Implements `reader.tap.ports.Venue` around a device's own, and remembers which wristbands it could have known
+class MonitoredVenue:
+    """Implements `reader.tap.ports.TapVenue` around a device's own, and remembers which wristbands it could have known
     about.
 
     What is known is read off the accounts of the merged logs, not off the standing that the terminal asks for.
     """
 
-    def __init__(self, inner: Venue, device: Device) -> None:
+    def __init__(self, inner: TapVenue, device: Device) -> None:
         self._inner, self._device = inner, device
         self._spent: set[bytes] = set()
         """Tap ids of orders for which the wristband showed a record that this device knew to be spent."""
 
-    def still(self) -> AbstractContextManager[object]:
-        return self._inner.still()
+    def locked(self) -> AbstractContextManager[object]:
+        return self._inner.locked()
 
     def terms(self) -> VenueTerms | None:
         return self._inner.terms()
@@ -172,10 +172,10 @@ class WatchedVenue:
     def keys_by_id(self, key_id: bytes) -> Sequence[bytes]:
         return self._inner.keys_by_id(key_id)
 
-    def account_of(self, presented: Presented) -> AccountLines:
+    def account_of(self, presented: PresentedWristband) -> MiniStatement:
         return self._inner.account_of(presented)
 
-    def voucher_uses(self, number: bytes) -> Sequence[Use]:
+    def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._inner.voucher_uses(number)
 
     def name_of(self, log_id: bytes) -> str:
@@ -183,33 +183,33 @@ class WatchedVenue:
 
     def standing(
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
-    ) -> CardStanding:
+    ) -> WristbandStanding:
         counted = self._device.cards.account(card).counted
         if any(fact.consumed == record_hash[:HASH_PREFIX_BYTES] and fact.tap_id != tap_id for fact in counted):
             self._spent.add(tap_id)
         return self._inner.standing(card, record_hash, parent, tap_id, writer)
 
-    def backing(self, card: bytes, record: CardRecord) -> Backing:
-        return self._inner.backing(card, record)
+    def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
+        return self._inner.settlement_status(card, record)
 
-    def signed(self) -> Mapping[int, Cash]:
-        return self._inner.signed()
+    def till_totals(self) -> Mapping[int, TillTotals]:
+        return self._inner.till_totals()
 
-    def asked(self, request: CheckRequest, tap_id: bytes) -> None:
-        self._inner.asked(request, tap_id)
+    def on_check_requested(self, request: CheckRequest, tap_id: bytes) -> None:
+        self._inner.on_check_requested(request, tap_id)
 
-    def check_news(self, tap_id: bytes) -> Asked | None:
-        return self._inner.check_news(tap_id)
+    def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
+        return self._inner.poll_check(tap_id)
 
-    def before_green(self, green: Green) -> None:
+    def before_approval(self, green: Green) -> None:
         """Somebody is about to be told that it is paid."""
         name = self._device.certificate.name
-        known = not green.already and green.intent.tap_id in self._spent
-        require(not known, SPENT_ONCE_WHERE_KNOWN, f"{name} sells to a record that it knows to be spent")
+        known = not green.already_paid and green.intent.tap_id in self._spent
+        require(not known, SPENT_RECORDS_DECLINED, f"{name} sells to a record that it knows to be spent")
 
 
 @dataclass(frozen=True, slots=True)
-class Sale:
+class ObservedSale:
     """Money that a person saw move: a green light, or "PAID" after a restart."""
 
     tap_id: bytes
@@ -220,14 +220,16 @@ class Sale:
     """Hash of the record that was on the wristband before."""
 
 
-def sales_seen(screens: Sequence[Screen]) -> dict[bytes, Sale]:
+def observed_sales(screens: Sequence[Screen]) -> dict[bytes, ObservedSale]:
     """What people saw paid on one bar's screen, by tap id."""
-    seen: dict[bytes, Sale] = {}
+    seen: dict[bytes, ObservedSale] = {}
     for screen in screens:
         if isinstance(screen, Green):
             intent = screen.intent
             consumed = record_hash(intent.witness) if intent.witness else BLANK_HASH
-            seen[intent.tap_id] = Sale(intent.tap_id, intent.card, intent.operation, intent.amount_minor, consumed)
+            seen[intent.tap_id] = ObservedSale(
+                intent.tap_id, intent.card, intent.operation, intent.amount_minor, consumed
+            )
     return seen
 
 
@@ -236,29 +238,37 @@ def paid_after_restart(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation
     return {
         screen.tap_id: (screen.operation, screen.amount_minor)
         for screen in screens
-        if isinstance(screen, Amber) and screen.notice is Notice.PAID_BEFORE_RESTART and screen.operation is not None
+        if isinstance(screen, Amber) and screen.notice is TapNotice.PAID_BEFORE_RESTART and screen.operation is not None
     }
 
 
-def parts_seen(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation, int]]:
+def observed_partial_payments(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation, int]]:
     """What wristbands paid of an order, or got back, as the screens of one bar said it of orders in parts."""
-    rungs = [screen.rung for screen in screens if isinstance(screen, Amber | Settled) and screen.rung is not None]
-    rungs += [screen.intent.rung for screen in screens if isinstance(screen, Green) and screen.intent.rung is not None]
+    rungs = [
+        screen.order for screen in screens if isinstance(screen, Amber | OrderSettled) and screen.order is not None
+    ]
+    rungs += [
+        screen.intent.order for screen in screens if isinstance(screen, Green) and screen.intent.order is not None
+    ]
     return {
         part.reference: (Operation.SALE if part.amount_minor > 0 else Operation.VOID, abs(part.amount_minor))
         for rung in rungs
-        for part in rung.paid
+        for part in rung.payments
         if part.card
     }
 
 
-def check_money(device: Device, seen: Mapping[bytes, Sale], paid: Mapping[bytes, tuple[Operation, int]]) -> None:
+def check_money(
+    device: Device, seen: Mapping[bytes, ObservedSale], paid: Mapping[bytes, tuple[Operation, int]]
+) -> None:
     """What people saw is what the merged logs count, tap by tap and wristband by wristband."""
     counted: dict[bytes, tuple[Operation, int]] = {}
     for card in sorted(device.cards.cards()):
         account = device.cards.account(card)
         require(
-            not account.uncounted, GREEN_IS_COUNTED, f"card {card.hex()} has {len(account.uncounted)} uncounted taps"
+            not account.uncounted,
+            APPROVALS_MATCH_LOGS,
+            f"card {card.hex()} has {len(account.uncounted)} uncounted taps",
         )
         for fact in account.counted:
             counted[fact.tap_id] = (Operation(fact.operation), fact.amount_minor)
@@ -268,26 +278,28 @@ def check_money(device: Device, seen: Mapping[bytes, Sale], paid: Mapping[bytes,
         lit = sum(signs[sale.operation in CREDITS] * sale.amount_minor for sale in own)
         require(
             lit == sum(fact.delta_minor for fact in facts),
-            GREEN_IS_COUNTED,
+            APPROVALS_MATCH_LOGS,
             f"card {card.hex()}: the lights said {lit}, the ledger {sum(fact.delta_minor for fact in facts)}",
         )
     lights = {tap_id: (sale.operation, sale.amount_minor) for tap_id, sale in seen.items()} | dict(paid)
     missing = {tap_id for tap_id in lights if counted.get(tap_id) != lights[tap_id]}
-    require(not missing, GREEN_IS_COUNTED, f"{len(missing)} greens at {device.certificate.name} are counted nowhere")
+    require(
+        not missing, APPROVALS_MATCH_LOGS, f"{len(missing)} greens at {device.certificate.name} are counted nowhere"
+    )
     unseen = counted.keys() - lights.keys()
-    require(not unseen, GREEN_IS_COUNTED, f"{len(unseen)} debits that nobody saw a green for")
+    require(not unseen, APPROVALS_MATCH_LOGS, f"{len(unseen)} debits that nobody saw a green for")
 
 
-def cards_seen_sold_twice(seen: Mapping[bytes, Sale]) -> set[bytes]:
+def observed_double_spends(seen: Mapping[bytes, ObservedSale]) -> set[bytes]:
     """Cards of which one record was consumed by two greens."""
     return _consumed_twice((sale.card, sale.consumed, sale.tap_id) for sale in seen.values())
 
 
-def cards_sold_twice(logs: Mapping[bytes, list[bytes]]) -> set[bytes]:
+def logged_double_spends(logs: Mapping[bytes, list[bytes]]) -> set[bytes]:
     """Cards of which one record was consumed by two taps, read off the entries without any view."""
     bodies = [decode_tap(entry.body) for log in logs.values() for entry in map(decode_entry, log) if entry.kind == _TAP]
     return _consumed_twice(
-        (decode_record(body.written[:RECORD_BYTES]).card, _read(body), body.tap_id) for body in bodies
+        (decode_record(body.written[:RECORD_BYTES]).card, _consumed_hash(body), body.tap_id) for body in bodies
     )
 
 
@@ -297,7 +309,7 @@ def aborted_writes(logs: Mapping[bytes, list[bytes]]) -> set[bytes]:
     return {decode_abort(entry.body).written_hash for entry in entries if entry.kind == Kind.ABORT}
 
 
-def _read(body: TapBody) -> bytes:
+def _consumed_hash(body: TapBody) -> bytes:
     return record_hash(body.witness) if body.witness else BLANK_HASH
 
 
@@ -309,7 +321,7 @@ def _consumed_twice(taps: Iterable[tuple[bytes, bytes, bytes]]) -> set[bytes]:
     return {card for (card, _), tap_ids in by_record.items() if len(tap_ids) > 1}
 
 
-async def whole_logs(device: Device) -> dict[bytes, list[bytes]]:
+async def read_all_logs(device: Device) -> dict[bytes, list[bytes]]:
     """Every entry that a device holds, by log; an honest venue has no forks and no islands left."""
     logs: dict[bytes, list[bytes]] = {}
     for log_id, log in sorted(device.node.frontier.logs.items()):
@@ -319,14 +331,14 @@ async def whole_logs(device: Device) -> dict[bytes, list[bytes]]:
     return logs
 
 
-def check_shown(logs: Mapping[bytes, list[bytes]], watches: Sequence[Watch]) -> None:
+def check_published_entries(logs: Mapping[bytes, list[bytes]], watches: Sequence[DurabilityMonitor]) -> None:
     """Whatever anybody was shown is there; hash links answer for what is before it."""
     for watch in watches:
-        for log_id, head in watch.shown.items():
+        for log_id, head in watch.published.items():
             entries = logs.get(log_id, [])
             require(
                 head.seq < len(entries) and entry_id(entries[head.seq]) == head.id,
-                ACKNOWLEDGED_STAYS,
+                NO_ENTRY_LOST,
                 f"entry {head.seq} of {watch.machine.name}'s log {log_id.hex()} was shown and is gone",
             )
 
@@ -336,9 +348,9 @@ def check_same_views(one: Device, other: Device) -> None:
     cards = sorted(one.cards.cards())
     pairs = [
         (cards, sorted(other.cards.cards())),
-        ([_facts(one, card) for card in cards], [_facts(other, card) for card in cards]),
+        ([_summarise_account(one, card) for card in cards], [_summarise_account(other, card) for card in cards]),
         (one.cards.refused(), other.cards.refused()),
-        (one.node.contested_from, other.node.contested_from),
+        (one.node.untrusted_from, other.node.untrusted_from),
         (one.venue.document(), other.venue.document()),
     ]
     for number, (mine, theirs) in enumerate(pairs):
@@ -349,7 +361,7 @@ def check_same_views(one: Device, other: Device) -> None:
         )
 
 
-def _facts(device: Device, card: bytes) -> object:
+def _summarise_account(device: Device, card: bytes) -> object:
     account = device.cards.account(card)
     taps = [(fact.consumed, fact.written, fact.tap_id, fact.entry_id, fact.amount_minor) for fact in account.counted]
     conflicts = [(branches.consumed, branches.totals_minor) for branches in account.conflicts]

@@ -12,17 +12,17 @@ import trio
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.testing.disk import simulated_disk
-from mesh.testing.shell.checkout import Band, Pull
-from mesh.testing.shell.device import Board
-from mesh.testing.shell.final_checks import LIVENESS_S_MAX, Outcome, Reckoning
-from mesh.testing.shell.invariants import Watch
-from mesh.testing.shell.machine import Machine
-from mesh.testing.shell.people import PATIENCE_S, Result, sale, settle, top_up, visit
-from mesh.testing.shell.split_payments import CardReader, InParts, Staff, Way
-from mesh.testing.shell.transport import Air
-from mesh.testing.virtual.authority import Venue, VenueDevice, seed_of
+from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
+from mesh.testing.shell.device import ShellDevice
+from mesh.testing.shell.final_checks import LIVENESS_S_MAX, FinalChecks, ShellRunResult
+from mesh.testing.shell.invariants import DurabilityMonitor
+from mesh.testing.shell.machine import SimMachine
+from mesh.testing.shell.people import PATIENCE_S, VisitResult, resolve_open_taps, sale, top_up, visit
+from mesh.testing.shell.split_payments import InstantCardTerminal, ScriptedOrder, ScriptedPayment, SimCashier
+from mesh.testing.shell.transport import MemoryNetwork
+from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority, derive_seed
 from mesh.testing.virtual.trace import Trace
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from reader.tap.events import PayCard, PayCash
@@ -35,7 +35,7 @@ SELLERS: Final = (
 )
 NORTH: Final = "north"
 SOUTH: Final = "south"
-HONEST: Final = 6
+HONEST_GUESTS: Final = 6
 """Wristbands of guests who cheat nobody; two more are cheats'."""
 START_MINOR: Final = 10_000
 CAP_MINOR: Final = 5_000
@@ -43,7 +43,7 @@ CUT_OPERATIONS_MAX: Final = 24
 """A tap takes about so many operations of the disk."""
 PARTS_OPERATIONS_MAX: Final = 60
 """An order in three parts takes about so many."""
-TAKEN_BACK: Final = 0.4
+VOID_PROBABILITY: Final = 0.4
 CUTS_TRIED_MAX: Final = 5
 FAILURES_MAX: Final = 6
 CLONE_TRIES_MAX: Final = 8
@@ -52,7 +52,7 @@ TORN_SHARE: Final = 0.35
 RESET_SHARE: Final = 0.3
 
 
-class Evening:
+class ShellScenario:
     """The devices, the wristbands, and the order of events of one seed."""
 
     def __init__(
@@ -66,129 +66,131 @@ class Evening:
         disk_fails: bool,
     ) -> None:
         self._seed = seed
-        self._chance = random.Random(f"{seed}/evening")
+        self._rng = random.Random(f"{seed}/evening")
         self._trace = trace
         self._lies_about_sync = lies_about_sync
         self._disk_fails = disk_fails
-        self._air = Air(seed)
-        self._fields = DocumentFields(
+        self._network = MemoryNetwork(seed)
+        self._config = ConfigFields(
             name=f"Simulated {seed}",
             currency="EUR",
             exponent=2,
             zones=(NORTH, SOUTH),
             per_tap_cap_minor=CAP_MINOR,
-            event=seed_of(seed, "event")[:4],
-            card_id_key=seed_of(seed, "ids")[:16],
-            card_mac_key=seed_of(seed, "macs")[:16],
+            event=derive_seed(seed, "event")[:4],
+            card_id_key=derive_seed(seed, "ids")[:16],
+            card_mac_key=derive_seed(seed, "macs")[:16],
         )
         self._scratch = open_things.enter_context(simulated_disk())
-        venue = Venue(f"simulated {seed}")
-        count = self._chance.randint(2, len(SELLERS))
-        two_zones = count > 2 and self._chance.random() < 0.5
+        venue = VenueAuthority(f"simulated {seed}")
+        count = self._rng.randint(2, len(SELLERS))
+        two_zones = count > 2 and self._rng.random() < 0.5
         enrolled = [venue.device(name, *roles) for name, roles in SELLERS[:count]]
         office = venue.device("office", Role.MANAGER, Role.COURIER)
         self._certificates = [device.certificate.der for device in [*enrolled, office]]
-        self._office = self._board(office, directory, open_things, NORTH, sells=False)
+        self._office = self._make_board(office, directory, open_things, NORTH, sells=False)
         self._bars = [
-            self._board(device, directory, open_things, SOUTH if two_zones and number % 2 else NORTH, sells=True)
+            self._make_board(device, directory, open_things, SOUTH if two_zones and number % 2 else NORTH, sells=True)
             for number, device in enumerate(enrolled)
         ]
         self._boards = [self._office, *self._bars]
-        self._reckoning = Reckoning(seed, self._boards, self._air, trace, self._fields.card_id_key)
-        self._bands = [self._band(number) for number in range(HONEST + 2)]
+        self._checks = FinalChecks(seed, self._boards, self._network, trace, self._config.card_id_key)
+        self._bands = [self._make_wristband(number) for number in range(HONEST_GUESTS + 2)]
 
-    def _board(
-        self, enrolled: VenueDevice, directory: Path, open_things: ExitStack, zone: str, *, sells: bool
-    ) -> Board:
+    def _make_board(
+        self, enrolled: EnrolledDevice, directory: Path, open_things: ExitStack, zone: str, *, sells: bool
+    ) -> ShellDevice:
         name = enrolled.certificate.name
         place, scratch = enrolled.write_directory(directory / name), directory / f"{name} seen"
         scratch.mkdir()
         vfs = open_things.enter_context(simulated_disk())
-        machine = Machine(
+        machine = SimMachine(
             self._seed, enrolled.certificate, place, vfs, self._trace, lies_about_sync=self._lies_about_sync
         )
         chance, shy = random.Random(f"{self._seed}/{name}/counter"), random.Random(f"{self._seed}/{name}/card terminal")
-        staff = Staff(self._fields.card_id_key, cards=CardReader(says=lambda: shy.random() < 0.7))
-        watch = Watch(machine, self._scratch, scratch)
-        return Board(machine, self._air, watch, zone, sells=sells, chance=chance, staff=staff)
+        staff = SimCashier(
+            self._config.card_id_key, card_terminal=InstantCardTerminal(responds=lambda: shy.random() < 0.7)
+        )
+        watch = DurabilityMonitor(machine, self._scratch, scratch)
+        return ShellDevice(machine, self._network, watch, zone, sells=sells, chance=chance, staff=staff)
 
-    def _band(self, number: int) -> Band:
+    def _make_wristband(self, number: int) -> EmulatedWristband:
         """Every second evening every second one has a small chip; in half of those the copied one is among them."""
         chip = Chip.NTAG213 if self._seed % 2 == 0 and (number + self._seed // 2) % 2 else Chip.ISO_DEP
-        return Band(f"band {number}", blank_image(seed_of(self._seed, "band", number)[:8], chip))
+        return EmulatedWristband(f"band {number}", blank_image(derive_seed(self._seed, "band", number)[:8], chip))
 
     # -- The evening -----------------------------------------------------------------------------------------------
 
-    async def play(self) -> Outcome:
+    async def play(self) -> ShellRunResult:
         async with trio.open_nursery() as nursery:
             for board in self._boards:
                 nursery.start_soon(board.run)
-            await self._before_doors()
-            clone = await self._trouble()
-            self._air.heal()
+            await self._prepare_venue()
+            clone = await self._run_fault_phase()
+            self._network.heal()
             for bar in self._bars:
-                await settle(bar, [*self._bands, clone])
-            await self._reckoning.until_equal()
-            for band in self._bands[:HONEST]:
-                await self._reckoning.wristband_shows_what_is_left(band)
+                await resolve_open_taps(bar, [*self._bands, clone])
+            await self._checks.wait_for_convergence()
+            for band in self._bands[:HONEST_GUESTS]:
+                await self._checks.check_honest_balance(band)
             for band in [*self._bands, clone]:
-                await self._reckoning.third_tap_is_declined(band)
-            await self._reckoning.until_equal()
-            outcome = await self._reckoning.check()
+                await self._checks.check_blocked_if_double_spent(band)
+            await self._checks.wait_for_convergence()
+            outcome = await self._checks.check()
             nursery.cancel_scope.cancel()
         return outcome
 
-    async def _before_doors(self) -> None:
+    async def _prepare_venue(self) -> None:
         """The office publishes the venue; the till fills every wristband; everybody hears of both."""
-        assert await self._office.up(LIVENESS_S_MAX)
+        assert await self._office.wait_until_up(LIVENESS_S_MAX)
         device = self._office.opened
         log_id = await device.open_lane(Lane.CONTROL)
-        await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, first_document(log_id, self._fields))
+        await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(log_id, self._config))
         for der in self._certificates:
             await device.append(Lane.CONTROL, Kind.DEVICE, der)
-        await self._reckoning.until_equal()
+        await self._checks.wait_for_convergence()
         # As over night. A clean end syncs what others sent; a power cut takes a bar back to it, not to nothing.
         for board in self._boards:
             board.restart()
-        await self._reckoning.until_equal()
+        await self._checks.wait_for_convergence()
         for band in self._bands:
-            assert await visit(self._bars[0], band, top_up(START_MINOR), self._chance) is Result.PAID
-        await self._reckoning.until_equal()
+            assert await visit(self._bars[0], band, top_up(START_MINOR), self._rng) is VisitResult.PAID
+        await self._checks.wait_for_convergence()
 
-    async def _trouble(self) -> Band:
+    async def _run_fault_phase(self) -> EmulatedWristband:
         """Streams are reset, devices are apart, a bar loses its power; meanwhile guests buy. Returns the clone."""
-        honest, (cheat, copied) = self._bands[:HONEST], self._bands[HONEST:]
+        honest, (cheat, copied) = self._bands[:HONEST_GUESTS], self._bands[HONEST_GUESTS:]
         in_parts = honest.pop()
         unlucky = honest.pop() if self._disk_fails else None
         clone = copied.clone("clone")
-        self._air.trouble = True
+        self._network.resets_enabled = True
         done = trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._reset_streams, done)
             async with trio.open_nursery() as people:
                 for band in honest[1:]:
-                    people.start_soon(self._guest, band)
+                    people.start_soon(self._run_guest, band)
                 people.start_soon(self._power_cut, honest[0])
                 people.start_soon(self._roll_back, cheat)
-                people.start_soon(self._clone, copied, clone)
-                people.start_soon(self._pays_in_parts, in_parts)
+                people.start_soon(self._double_spend, copied, clone)
+                people.start_soon(self._pay_split_orders, in_parts)
                 if unlucky is not None:
                     people.start_soon(self._disk_failure, unlucky)
-            await self._tear(honest[1])
+            await self._ensure_torn_write(honest[1])
             done.set()
             nursery.cancel_scope.cancel()
         return clone
 
-    async def _guest(self, band: Band) -> None:
+    async def _run_guest(self, band: EmulatedWristband) -> None:
         chance = random.Random(f"{self._seed}/{band.name}")
         for _ in range(chance.randint(3, 5)):
             await trio.sleep(chance.uniform(0.0, 15.0))
-            pull = chance.choice([Pull.READING, Pull.WRITING, Pull.WRITING, Pull.READING_BACK])
+            pull = chance.choice([TearPoint.READING, TearPoint.WRITING, TearPoint.WRITING, TearPoint.READING_BACK])
             torn = chance.random() < TORN_SHARE
             bar = chance.choice(self._bars)
             await visit(bar, band, sale(chance.randint(50, 900)), chance, pull=pull if torn else None)
 
-    async def _power_cut(self, band: Band) -> None:
+    async def _power_cut(self, band: EmulatedWristband) -> None:
         """A bar loses its power in mid-tap: before some operation of its disk, or while the wristband is written."""
         chance = random.Random(f"{self._seed}/power")
         most, cuts = CUT_OPERATIONS_MAX, chance.randint(1, 2)
@@ -196,7 +198,7 @@ class Evening:
             await trio.sleep(chance.uniform(1.0, 15.0))
             bar, order = chance.choice(self._bars), sale(chance.randint(50, 900))
             if chance.random() < 0.3:
-                await visit(bar, band, order, chance, pull=Pull.WRITING_WITHOUT_POWER)
+                await visit(bar, band, order, chance, pull=TearPoint.WRITING_WITHOUT_POWER)
             else:
                 await visit(bar, band, order, chance, cut_after_operations=chance.randint(1, most))
                 bar.machine.disk.cut_at = None
@@ -204,10 +206,10 @@ class Evening:
             if sum(board.machine.power_cuts for board in self._boards) >= cuts:
                 break
 
-    async def _pays_in_parts(self, band: Band) -> None:
+    async def _pay_split_orders(self, band: EmulatedWristband) -> None:
         """Orders that a wristband, cash and a card pay in turn; during one of them the power goes."""
         chance = random.Random(f"{self._seed}/parts")
-        kinds: list[tuple[Way, ...]] = [
+        kinds: list[tuple[ScriptedPayment, ...]] = [
             (band, PayCash(100), PayCard()),
             (PayCash(100), band, PayCard()),
             (band, PayCash(100), band),
@@ -217,15 +219,15 @@ class Evening:
         for number, ways in enumerate(chance.sample(kinds, 2)):
             await trio.sleep(chance.uniform(1.0, 15.0))
             bar, amount = chance.choice(self._bars), chance.randint(400, 900)
-            orders = [InParts(amount, ways, chance.randint(50, 200))]
-            if chance.random() < TAKEN_BACK:
-                orders.append(InParts(amount, ways, is_back=True))
+            orders = [ScriptedOrder(amount, ways, chance.randint(50, 200))]
+            if chance.random() < VOID_PROBABILITY:
+                orders.append(ScriptedOrder(amount, ways, is_void=True))
             if not number:
                 bar.machine.cut_power_soon(chance.randint(1, PARTS_OPERATIONS_MAX))
-            await bar.sees_through(orders, PATIENCE_S)
+            await bar.complete_orders(orders, PATIENCE_S)
             bar.machine.disk.cut_at = None
 
-    async def _disk_failure(self, band: Band) -> None:
+    async def _disk_failure(self, band: EmulatedWristband) -> None:
         """A bar's disk refuses something in mid-tap, the program ends and is started again on the same machine."""
         chance = random.Random(f"{self._seed}/failing disk")
         for _ in range(FAILURES_MAX):
@@ -235,7 +237,7 @@ class Evening:
             await visit(bar, band, sale(chance.randint(50, 900)), chance)
             bar.machine.disk.failure = None
 
-    async def _roll_back(self, band: Band) -> None:
+    async def _roll_back(self, band: EmulatedWristband) -> None:
         """Somebody spends, puts an older state back onto the wristband, and spends at another bar; or tries to."""
         chance = random.Random(f"{self._seed}/{band.name}")
         for _ in range(2):
@@ -246,29 +248,29 @@ class Evening:
             await trio.sleep(chance.uniform(0.0, 3.0))
             await visit(chance.choice(self._bars), band, sale(chance.randint(50, 900)), chance)
 
-    async def _tear(self, band: Band) -> None:
+    async def _ensure_torn_write(self, band: EmulatedWristband) -> None:
         """Where no wristband was pulled away by chance, one is."""
         for _ in range(TEARS_TRIED_MAX):
-            if self._reckoning.tears():
+            if self._checks.tears():
                 break
-            await visit(self._bars[0], band, sale(100), self._chance, pull=Pull.WRITING)
+            await visit(self._bars[0], band, sale(100), self._rng, pull=TearPoint.WRITING)
 
-    async def _clone(self, copied: Band, clone: Band) -> None:
+    async def _double_spend(self, copied: EmulatedWristband, clone: EmulatedWristband) -> None:
         """One state of a wristband is spent at two bars that cannot hear of each other."""
         chance = random.Random(f"{self._seed}/clone")
         await trio.sleep(chance.uniform(5.0, 20.0))
         one, other = chance.sample(self._bars, 2)
         others = [board.name for board in self._boards if board not in {one, other}]
         near = [name for name in others if chance.random() < 0.5]
-        self._air.split([[one.name, *near], [other.name, *(name for name in others if name not in near)]])
+        self._network.partition([[one.name, *near], [other.name, *(name for name in others if name not in near)]])
         for bar, band in ((one, copied), (other, clone)):
             for _ in range(CLONE_TRIES_MAX):
-                if await visit(bar, band, sale(chance.randint(50, 900)), chance, gives_up=0.0) is Result.PAID:
+                if await visit(bar, band, sale(chance.randint(50, 900)), chance, gives_up=0.0) is VisitResult.PAID:
                     break
         await trio.sleep(chance.uniform(5.0, 20.0))
-        self._air.split([])
+        self._network.partition([])
 
     async def _reset_streams(self, done: trio.Event) -> None:
         while not done.is_set():
-            await trio.sleep(self._chance.uniform(3.0, 12.0))
-            self._air.reset_some(RESET_SHARE)
+            await trio.sleep(self._rng.uniform(3.0, 12.0))
+            self._network.reset_some(RESET_SHARE)

@@ -15,208 +15,206 @@ import trio
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Operation
-from mesh.entries.sale import TenderKind
+from mesh.entries.sale import PaymentMethod
 from mesh.shell.devices.device import Device
-from mesh.shell.storage.store import RunStore
-from mesh.testing.shell.checkout import Band, Counter
-from mesh.testing.venue_sim.cash_drawer import Till, disagreements
+from mesh.shell.storage.store import BatchStore
+from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband
+from mesh.testing.venue_sim.cash_drawer import SimCashDrawer, reconcile_register
 from reader.card import card_id
 from reader.orders.intent import Basket, Intent
-from reader.orders.order import Rung
-from reader.orders.saved_order import split
-from reader.program.tap_loop import Terminal
+from reader.orders.order import CheckoutOrder
+from reader.orders.saved_order import split_intent_rows
+from reader.program.tap_loop import TapLoop
 from reader.register.own_sales import newest_first
-from reader.tap.commands import CardSaid, Command, Ring, TakeBackLast
-from reader.tap.events import (
-    Amber,
-    AskTerminal,
-    Cancel,
-    CardCharged,
-    CardNotCharged,
-    Green,
-    Notice,
-    NotServed,
-    PayCard,
-    PayCash,
-    PayVoucher,
-    PayWristband,
-    Screen,
-    Served,
-    Settled,
-)
-from reader.tap.phases import Armed, Asking, AskingTerminal, AtTerminal, Idle, Unfinished
+from reader.tap import events
+from reader.tap.commands import BankCardResult, Command, NewOrder, VoidLastSale
+from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
 
-LOOKS_MAX: Final = 60
-LOOK_S: Final = 0.8
+POLLS_MAX: Final = 60
+POLL_S: Final = 0.8
 """Two polls of the terminal: it has done what was typed, and noticed that a wristband is gone."""
-VERDICT_S: Final = 4.0
+VERDICT_TIMEOUT_S: Final = 4.0
 
-Way: TypeAlias = "Band | PayCash | PayCard | PayVoucher"
+ScriptedPayment: TypeAlias = "EmulatedWristband | events.PayCash | events.PayCard | events.PayVoucher"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class RunningCheckout:
     """A counter that has power, as whoever stands at it has it before them."""
 
-    terminal: Terminal
-    counter: Counter
+    terminal: TapLoop
+    hardware: CheckoutHardware
     command: Callable[[Command], None]
     """Staff types something."""
     is_up: Callable[[], bool] = lambda: True
 
 
 @dataclass(slots=True)
-class CardReader:
+class InstantCardTerminal:
     """A card terminal that charges at once, and then may keep that to itself."""
 
-    says: Callable[[], bool] = lambda: True
-    taken_minor: int = 0
+    responds: Callable[[], bool] = lambda: True
+    charged_minor: int = 0
     has_charged: bool = False
     """What it shows of the newest request."""
 
-    def ask(self, asked: AskTerminal, command: Callable[[Command], None]) -> None:
-        self.taken_minor += asked.amount_minor
+    def charge(self, asked: events.RequestCardPayment, command: Callable[[Command], None]) -> None:
+        self.charged_minor += asked.amount_minor
         self.has_charged = True
-        if self.says():
-            command(CardSaid(CardCharged(b"***1234 77"), asked.request))
+        if self.responds():
+            command(BankCardResult(events.CardCharged(b"***1234 77"), asked.request))
 
 
 @dataclass(slots=True)
-class Staff:
+class SimCashier:
     """One bar's, through all its lives."""
 
     card_id_key: bytes
-    till: Till = field(default_factory=Till)
-    cards: CardReader = field(default_factory=CardReader)
-    asked_for_minor: int = 0
+    drawer: SimCashDrawer = field(default_factory=SimCashDrawer)
+    card_terminal: InstantCardTerminal = field(default_factory=InstantCardTerminal)
+    cash_requested_minor: int = 0
     """Cash that guests were asked for."""
     _seen: int = 0
 
-    def catches_up(self, screens: Sequence[Screen]) -> list[Screen]:
+    def read_new_screens(self, screens: Sequence[events.Screen]) -> list[events.Screen]:
         """Look at what was shown since; `screens` are those of all lives."""
         new = list(screens[self._seen :])
         self._seen = len(screens)
         for screen in new:
-            self.cards.taken_minor -= self.till.sees(screen)
+            self.card_terminal.charged_minor -= self.drawer.on_screen(screen)
         return new
 
-    def card_of(self, band: Band) -> bytes:
+    def wristband_id_of(self, band: EmulatedWristband) -> bytes:
         return card_id(self.card_id_key, band.image.uid, band.image.serial)
 
-    async def disagrees(self, device: Device) -> list[str]:
+    async def reconcile(self, device: Device) -> list[str]:
         """What the register's log says otherwise than the people at it."""
         logs = [device.node.frontier.logs[log_id] for log_id in device.own_logs]
 
-        def read(store: RunStore) -> list[Entry]:
+        def read(store: BatchStore) -> list[Entry]:
             return list(newest_first(logs, store.read_entries))[::-1]
 
         entries = await device.read_store(logs[0].log_id, read)
-        _, half = split(await device.read_own(lambda store: store.intents()))
-        return list(disagreements(self.till, self.cards.taken_minor, entries, half))
+        _, half = split_intent_rows(await device.read_own(lambda store: store.intents()))
+        return list(reconcile_register(self.drawer, self.card_terminal.charged_minor, entries, half))
 
 
 @dataclass(slots=True)
-class InParts:
+class ScriptedOrder:
     """One order, with what pays it in turn. A wristband pays `part_minor`, or as the last way all that is left."""
 
     amount_minor: int
-    ways: Sequence[Way]
+    payments: Sequence[ScriptedPayment]
     part_minor: int = 0
-    is_back: bool = False
+    is_void: bool = False
     """Staff takes the last sale back instead of ringing something up."""
     is_over: bool = False
     _nonces: set[bytes] = field(default_factory=set)
     """It was rung up again where the power went before anything was kept."""
 
-    async def see_through(self, place: Place, staff: Staff, screens: Callable[[], Sequence[Screen]]) -> bool:
+    async def complete(
+        self, place: RunningCheckout, staff: SimCashier, screens: Callable[[], Sequence[events.Screen]]
+    ) -> bool:
         """Go on with it until a screen says that it is over; False if the power goes."""
-        place.terminal.ask_card_terminal = lambda asked: staff.cards.ask(asked, place.command)
-        for _ in range(LOOKS_MAX):
-            await trio.sleep(LOOK_S)
+        place.terminal.ask_card_terminal = lambda asked: staff.card_terminal.charge(asked, place.command)
+        for _ in range(POLLS_MAX):
+            await trio.sleep(POLL_S)
             if not place.is_up():
                 return False
-            over = {_over(screen) for screen in staff.catches_up(screens())}
+            over = {_completed_nonce(screen) for screen in staff.read_new_screens(screens())}
             self.is_over = self.is_over or not over.isdisjoint(self._nonces)
-            if await self._acts(place, staff):
+            if await self._step(place, staff):
                 return True
         raise AssertionError(f"staff cannot bring an order to its end: {place.terminal.machine.phase}")
 
-    async def _acts(self, place: Place, staff: Staff) -> bool:
+    async def _step(self, place: RunningCheckout, staff: SimCashier) -> bool:
         """The next thing that the screen asks for; True if nothing is left to be done."""
         machine = place.terminal.machine
-        if any(one.committed for one in machine.open) or (machine.half is not None and machine.half.rung.is_settled):
-            place.command(Served())
+        if any(one.committed for one in machine.open_intents) or (
+            machine.partial is not None and machine.partial.order.is_settled
+        ):
+            place.command(events.Served())
             return False
         match machine.phase:
-            case AtTerminal():
-                place.command(Cancel())
-            case AskingTerminal():
-                place.command(CardCharged() if staff.cards.has_charged else CardNotCharged())
-            case Asking():
-                place.command(NotServed())
+            case AwaitingTerminal():
+                place.command(events.Cancel())
+            case ConfirmingCharge():
+                place.command(events.CardCharged() if staff.card_terminal.has_charged else events.CardNotCharged())
+            case ConfirmingServed():
+                place.command(events.NotServed())
             case Unfinished(intent=intent):
-                await self._hold(place, staff, intent.card)
-            case Armed(basket=Basket(rung=Rung() as rung)) | Idle(unpaid=Basket(rung=Rung() as rung)):
-                await self._pays(place, staff, rung)
+                await self._present(place, staff, intent.card)
+            case (
+                Armed(basket=Basket(order=CheckoutOrder() as rung)) | Idle(unpaid=Basket(order=CheckoutOrder() as rung))
+            ):
+                await self._pay(place, staff, rung)
             case _ if self.is_over:
                 return True
             case _:
-                place.command(TakeBackLast() if self.is_back else Ring(Operation.SALE, self.amount_minor))
+                place.command(VoidLastSale() if self.is_void else NewOrder(Operation.SALE, self.amount_minor))
         return False
 
-    async def _pays(self, place: Place, staff: Staff, rung: Rung) -> None:
+    async def _pay(self, place: RunningCheckout, staff: SimCashier, rung: CheckoutOrder) -> None:
         """What is still to be paid, or given back."""
         self._nonces.add(rung.nonce)
-        if rung.back:
-            await self._gives_back(place, staff, rung)
+        if rung.refunds_due:
+            await self._refund(place, staff, rung)
             return
-        way = self.ways[min(len(rung.paid), len(self.ways) - 1)]
-        is_last = len(rung.paid) >= len(self.ways) - 1
+        way = self.payments[min(len(rung.payments), len(self.payments) - 1)]
+        is_last = len(rung.payments) >= len(self.payments) - 1
         match way:
-            case PayCash(handed_minor=handed):
-                due = rung.left_minor if is_last or handed is None else handed
-                staff.asked_for_minor += due - staff.till.on_counter_minor
-                staff.till.on_counter_minor = due
-                place.command(PayCash(due))
-            case PayCard():
-                staff.cards.has_charged = False
+            case events.PayCash(handed_minor=handed):
+                due = rung.remaining_minor if is_last or handed is None else handed
+                staff.cash_requested_minor += due - staff.drawer.on_counter_minor
+                staff.drawer.on_counter_minor = due
+                place.command(events.PayCash(due))
+            case events.PayCard():
+                staff.card_terminal.has_charged = False
                 place.command(way)
-            case PayVoucher():
+            case events.PayVoucher():
                 place.command(way)
-            case Band() as band:
-                place.command(PayWristband(None if is_last else self.part_minor))
-                await trio.sleep(LOOK_S)
-                await self._hold(place, staff, staff.card_of(band))
+            case EmulatedWristband() as band:
+                place.command(events.PayWristband(None if is_last else self.part_minor))
+                await trio.sleep(POLL_S)
+                await self._present(place, staff, staff.wristband_id_of(band))
 
-    async def _gives_back(self, place: Place, staff: Staff, rung: Rung) -> None:
-        if rung.back[0].card:
+    async def _refund(self, place: RunningCheckout, staff: SimCashier, rung: CheckoutOrder) -> None:
+        if rung.refunds_due[0].card:
             if isinstance(place.terminal.machine.phase, Idle):
-                place.command(PayWristband())
-                await trio.sleep(LOOK_S)
-            await self._hold(place, staff, rung.back[0].card)
+                place.command(events.PayWristband())
+                await trio.sleep(POLL_S)
+            await self._present(place, staff, rung.refunds_due[0].card)
         else:
-            staff.cards.has_charged = False
-            others: dict[TenderKind, Command] = {TenderKind.CARD: PayCard(), TenderKind.VOUCHER: PayVoucher()}
-            place.command(others.get(rung.back[0].kind, PayCash()))
+            staff.card_terminal.has_charged = False
+            others: dict[PaymentMethod, Command] = {
+                PaymentMethod.CARD: events.PayCard(),
+                PaymentMethod.VOUCHER: events.PayVoucher(),
+            }
+            place.command(others.get(rung.refunds_due[0].kind, events.PayCash()))
 
-    async def _hold(self, place: Place, staff: Staff, card: bytes) -> None:
+    async def _present(self, place: RunningCheckout, staff: SimCashier, card: bytes) -> None:
         """The wristband that the screen asks for; where that is somebody's who left before, staff gives it up."""
-        band = next((way for way in self.ways if isinstance(way, Band) and staff.card_of(way) == card), None)
+        band = next(
+            (way for way in self.payments if isinstance(way, EmulatedWristband) and staff.wristband_id_of(way) == card),
+            None,
+        )
         if band is None:
-            place.command(Cancel())
+            place.command(events.Cancel())
             return
-        since = len(place.counter.screens)
-        place.counter.hold(band)
-        await place.counter.verdict(since, VERDICT_S)
-        place.counter.take_away()
+        since = len(place.hardware.screens)
+        place.hardware.present(band)
+        await place.hardware.wait_for_verdict(since, VERDICT_TIMEOUT_S)
+        place.hardware.remove_wristband()
 
 
-def _over(screen: Screen) -> bytes:
+def _completed_nonce(screen: events.Screen) -> bytes:
     """The order that a screen calls paid, or given back, by its nonce; empty if none."""
     match screen:
-        case Settled(rung=rung) | Green(intent=Intent(rung=Rung() as rung)):
+        case events.OrderSettled(order=rung) | events.Green(intent=Intent(order=CheckoutOrder() as rung)):
             return rung.nonce
-        case Amber(notice=notice, rung=Rung() as rung) if rung.is_settled or notice is Notice.PAID_BEFORE_RESTART:
+        case events.Amber(notice=notice, order=CheckoutOrder() as rung) if (
+            rung.is_settled or notice is events.TapNotice.PAID_BEFORE_RESTART
+        ):
             return rung.nonce
         case _:
             return b""

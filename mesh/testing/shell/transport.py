@@ -1,6 +1,7 @@
 """The air between simulated devices: streams in memory with latency, cut at any byte, stalled while devices are apart.
 
-:class:`AirCarrier` takes the place of `mesh.shell.net.transport.TlsCarrier`. A handshake is the two certificates in the
+:class:`MemoryTransport` takes the place of `mesh.shell.net.transport.TlsTransport`. A handshake is the two certificates
+in the
 clear, checked against the venue's root by each side: who holds the key to one is not tested here, nor is anything else
 of TLS; the system tests have the real thing.
 
@@ -25,47 +26,47 @@ import trio
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.errors import PeerError
 from mesh.limits import CERTIFICATE_BYTES_MAX, HANDSHAKES_MAX
-from mesh.shell.net.discovery import Announcement, Notice, PeerFound
-from mesh.shell.net.transport import Listening
-from mesh.testing.shell.machine import Machine, Signal
+from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, PeerFound
+from mesh.shell.net.transport import BoundListeners
+from mesh.testing.shell.machine import ChangeSignal, SimMachine
 
 LATENCY_S: Final = (0.0005, 0.02)
-PIECE_BYTES_MAX: Final = 16 * 1024
+SEGMENT_BYTES_MAX: Final = 16 * 1024
 WINDOW_BYTES: Final = 64 * 1024
 """On the way one way; beyond this a sender waits."""
-NOBODY_S: Final = (0.5, 3.0)
+DIAL_TIMEOUT_S: Final = (0.5, 3.0)
 """How long dialling takes where nobody hears it."""
-HEARD_S: Final = (0.1, 1.3)
+DISCOVERY_DELAY_S: Final = (0.1, 1.3)
 """From an announcement to those who hear it."""
 RESET_BYTES_MAX: Final = 40_000
-RESETS_IN_TROUBLE: Final = 0.5
+RESET_PROBABILITY: Final = 0.5
 """Share of the streams that a reset ends, while there is trouble."""
 
 
-class Ending(Enum):
+class EndOfStream(Enum):
     """What arrives behind the last byte."""
 
     CLOSED = "closed"
     RESET = "reset"
 
 
-class HandshakeBroke(PeerError):
+class SimHandshakeError(PeerError):
     """The stream ended before both certificates had arrived."""
 
 
 @dataclass(slots=True)
-class _Way:
+class _Pipe:
     """One direction of a stream: what is under way, and when each piece arrives."""
 
     latency_s: float
-    chance: random.Random
-    arriving: deque[tuple[float, bytes | Ending]] = field(default_factory=deque)
+    rng: random.Random
+    arriving: deque[tuple[float, bytes | EndOfStream]] = field(default_factory=deque)
     size: int = 0
-    changed: Signal = field(default_factory=Signal)
+    changed: ChangeSignal = field(default_factory=ChangeSignal)
 
-    def put(self, what: bytes | Ending) -> None:
+    def put(self, what: bytes | EndOfStream) -> None:
         before = self.arriving[-1][0] if self.arriving else 0.0
-        at = max(before, trio.current_time() + self.latency_s * self.chance.uniform(1.0, 3.0))
+        at = max(before, trio.current_time() + self.latency_s * self.rng.uniform(1.0, 3.0))
         self.arriving.append((at, what))
         self.size += len(what) if isinstance(what, bytes) else 0
         self.changed.set()
@@ -73,9 +74,9 @@ class _Way:
     def take(self, bytes_max: int) -> bytes:
         at, what = self.arriving[0]
         match what:
-            case Ending.CLOSED:
+            case EndOfStream.CLOSED:
                 return b""
-            case Ending.RESET:
+            case EndOfStream.RESET:
                 raise trio.BrokenResourceError("the stream was reset") from ConnectionResetError()
             case bytes():
                 del self.arriving[0]
@@ -88,11 +89,11 @@ class _Way:
 
 
 @dataclass(slots=True)
-class _Wire:
+class _Duplex:
     """What both ends of one stream share."""
 
-    ways: tuple[_Way, _Way]
-    carries_bytes: int | None
+    pipes: tuple[_Pipe, _Pipe]
+    bytes_until_reset: int | None
     """The reset comes behind so many bytes, both ways counted."""
     is_reset: bool = False
 
@@ -100,20 +101,20 @@ class _Wire:
         """End the stream both ways behind what was sent."""
         if not self.is_reset:
             self.is_reset = True
-            for way in self.ways:
-                way.put(Ending.RESET)
+            for way in self.pipes:
+                way.put(EndOfStream.RESET)
 
 
-class End(trio.abc.Stream):
+class MemoryStream(trio.abc.Stream):
     """One end of a stream; `dialled` says which one."""
 
-    def __init__(self, air: Air, machine: Machine, peer: str, wire: _Wire, *, dialled: bool) -> None:
-        self.wire = wire
+    def __init__(self, air: MemoryNetwork, machine: SimMachine, peer: str, wire: _Duplex, *, dialled: bool) -> None:
+        self.duplex = wire
         self.is_closed = False
-        self._air, self._machine, self._peer = air, machine, peer
+        self._network, self._machine, self._peer = air, machine, peer
         self._disk = machine.disk
         """Of the life that this end belongs to: the next one has other streams."""
-        self._out, self._into = wire.ways if dialled else wire.ways[::-1]
+        self._outgoing, self._incoming = wire.pipes if dialled else wire.pipes[::-1]
 
     @property
     def _is_alive(self) -> bool:
@@ -127,49 +128,49 @@ class End(trio.abc.Stream):
         await trio.lowlevel.checkpoint()
         while left:
             self._require_open()
-            if self.wire.is_reset or not self._is_alive:
+            if self.duplex.is_reset or not self._is_alive:
                 raise trio.BrokenResourceError("the stream was reset")
-            if self._out.size >= WINDOW_BYTES:
-                await self._out.changed.wait()
+            if self._outgoing.size >= WINDOW_BYTES:
+                await self._outgoing.changed.wait()
                 continue
-            size = min(len(left), self._out.chance.randint(1, PIECE_BYTES_MAX))
-            self._carry(left[:size])
+            size = min(len(left), self._outgoing.rng.randint(1, SEGMENT_BYTES_MAX))
+            self._transmit(left[:size])
             left = left[size:]
 
-    def _carry(self, piece: bytes) -> None:
-        wire = self.wire
-        if wire.carries_bytes is not None:
-            piece = piece[: wire.carries_bytes]
-            wire.carries_bytes -= len(piece)
+    def _transmit(self, piece: bytes) -> None:
+        wire = self.duplex
+        if wire.bytes_until_reset is not None:
+            piece = piece[: wire.bytes_until_reset]
+            wire.bytes_until_reset -= len(piece)
         if piece:
             self._machine.note(f"sends to {self._peer}", piece)
-            self._out.put(piece)
-        if wire.carries_bytes == 0:
-            self._air.resets += 1
+            self._outgoing.put(piece)
+        if wire.bytes_until_reset == 0:
+            self._network.resets += 1
             wire.reset()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         await trio.lowlevel.checkpoint()
-        way = self._into
+        way = self._incoming
         while True:
             self._require_open()
             if not self._is_alive:
                 raise trio.BrokenResourceError("the power is gone")
             if not way.arriving:
                 await way.changed.wait()
-            elif self._air.apart(self._machine.name, self._peer):
-                await self._until_either(way.changed, self._air.changed)
+            elif self._network.is_partitioned(self._machine.name, self._peer):
+                await self._wait_for_any(way.changed, self._network.changed)
             elif way.arriving[0][0] > trio.current_time():
                 with trio.move_on_at(way.arriving[0][0]):
                     await way.changed.wait()
             else:
-                return way.take(PIECE_BYTES_MAX if max_bytes is None else max_bytes)
+                return way.take(SEGMENT_BYTES_MAX if max_bytes is None else max_bytes)
 
     @staticmethod
-    async def _until_either(*signals: Signal) -> None:
+    async def _wait_for_any(*signals: ChangeSignal) -> None:
         async with trio.open_nursery() as nursery:
 
-            async def one(signal: Signal) -> None:
+            async def one(signal: ChangeSignal) -> None:
                 await signal.wait()
                 nursery.cancel_scope.cancel()
 
@@ -185,114 +186,114 @@ class End(trio.abc.Stream):
         if self.is_closed:
             return
         self.is_closed = True
-        if not self.wire.is_reset:
+        if not self.duplex.is_reset:
             if self._is_alive:
-                self._out.put(Ending.CLOSED)
-            elif self._out.chance.random() < 0.5:
-                self._out.put(Ending.RESET)
-        self._into.changed.set()
-        self._out.changed.set()
+                self._outgoing.put(EndOfStream.CLOSED)
+            elif self._outgoing.rng.random() < 0.5:
+                self._outgoing.put(EndOfStream.RESET)
+        self._incoming.changed.set()
+        self._outgoing.changed.set()
 
     def _require_open(self) -> None:
         if self.is_closed:
             raise trio.ClosedResourceError("this end was closed")
 
 
-class _Door(trio.abc.Listener[trio.abc.Stream]):
+class _MemoryListener(trio.abc.Listener[trio.abc.Stream]):
     """Where streams to one device come in."""
 
-    def __init__(self, air: Air, name: str) -> None:
-        self.knocks, self._opens = trio.open_memory_channel[End](HANDSHAKES_MAX)
-        self._air, self._name = air, name
+    def __init__(self, air: MemoryNetwork, name: str) -> None:
+        self.backlog, self._incoming = trio.open_memory_channel[MemoryStream](HANDSHAKES_MAX)
+        self._network, self._name = air, name
 
     async def accept(self) -> trio.abc.Stream:
-        return await self._opens.receive()
+        return await self._incoming.receive()
 
     async def aclose(self) -> None:
-        self._air.doors.pop(self._name, None)
-        self._opens.close()
+        self._network.listeners.pop(self._name, None)
+        self._incoming.close()
         await trio.lowlevel.checkpoint()
 
 
-class Air:
+class MemoryNetwork:
     """Who can hear whom, and every stream between them."""
 
     def __init__(self, seed: int) -> None:
-        self.doors: dict[str, tuple[int, _Door, Machine]] = {}
-        self.announced: dict[str, Announcement] = {}
-        self.changed = Signal()
-        self.trouble = False
+        self.listeners: dict[str, tuple[int, _MemoryListener, SimMachine]] = {}
+        self.announced: dict[str, NodeAnnouncement] = {}
+        self.changed = ChangeSignal()
+        self.resets_enabled = False
         """Whether new streams may end by a reset."""
         self.resets = 0
         self.streams = 0
         self._sides: dict[str, int] = {}
-        self._chance = random.Random(f"{seed}/air")
-        self._ends: list[End] = []
+        self._rng = random.Random(f"{seed}/air")
+        self._ends: list[MemoryStream] = []
         self._port = 7000
 
-    def split(self, sides: Iterable[Iterable[str]]) -> None:
+    def partition(self, sides: Iterable[Iterable[str]]) -> None:
         """From now on only devices on one side hear each other."""
         self._sides = {name: number for number, side in enumerate(sides) for name in side}
         self.changed.set()
 
     def heal(self) -> None:
         """Everybody hears everybody, and no new stream is reset."""
-        self.trouble = False
-        self.split([])
+        self.resets_enabled = False
+        self.partition([])
         for end in self._ends:
-            end.wire.carries_bytes = None
+            end.duplex.bytes_until_reset = None
 
-    def apart(self, one: str, other: str) -> bool:
+    def is_partitioned(self, one: str, other: str) -> bool:
         return self._sides.get(one) != self._sides.get(other)
 
     def reset_some(self, share: float) -> None:
         """Reset so many of the streams that are open, and one at least."""
-        ends = [end for end in self._ends if not end.is_closed and not end.wire.is_reset]
-        for end in self._chance.sample(ends, min(len(ends), max(1, round(share * len(ends))))):
+        ends = [end for end in self._ends if not end.is_closed and not end.duplex.is_reset]
+        for end in self._rng.sample(ends, min(len(ends), max(1, round(share * len(ends))))):
             self.resets += 1
-            end.wire.reset()
+            end.duplex.reset()
 
-    def open_door(self, machine: Machine) -> Listening:
+    def listen(self, machine: SimMachine) -> BoundListeners:
         self._port += 1
-        door = _Door(self, machine.name)
-        self.doors[machine.name] = (self._port, door, machine)
-        return Listening([door], self._port)
+        door = _MemoryListener(self, machine.name)
+        self.listeners[machine.name] = (self._port, door, machine)
+        return BoundListeners([door], self._port)
 
-    async def connect(self, machine: Machine, name: str, port: int) -> End:
+    async def connect(self, machine: SimMachine, name: str, port: int) -> MemoryStream:
         """Dial; `OSError` where nobody is, or nobody hears it."""
-        await trio.sleep(self._chance.uniform(*LATENCY_S))
-        known = self.doors.get(name)
-        if self.apart(machine.name, name) or (known is not None and not known[2].is_on):
-            await trio.sleep(self._chance.uniform(*NOBODY_S))
+        await trio.sleep(self._rng.uniform(*LATENCY_S))
+        known = self.listeners.get(name)
+        if self.is_partitioned(machine.name, name) or (known is not None and not known[2].is_on):
+            await trio.sleep(self._rng.uniform(*DIAL_TIMEOUT_S))
             raise TimeoutError(f"nobody answers at {name}")
         if known is None or known[0] != port:
             raise ConnectionRefusedError(f"{name} does not listen at {port}")
-        resets = self.trouble and self._chance.random() < RESETS_IN_TROUBLE
-        carries = self._chance.randint(0, RESET_BYTES_MAX) if resets else None
-        latency_s = self._chance.uniform(*LATENCY_S)
-        wire = _Wire((_Way(latency_s, self._chance), _Way(latency_s, self._chance)), carries)
-        here = End(self, machine, name, wire, dialled=True)
-        there = End(self, known[2], machine.name, wire, dialled=False)
+        resets = self.resets_enabled and self._rng.random() < RESET_PROBABILITY
+        carries = self._rng.randint(0, RESET_BYTES_MAX) if resets else None
+        latency_s = self._rng.uniform(*LATENCY_S)
+        wire = _Duplex((_Pipe(latency_s, self._rng), _Pipe(latency_s, self._rng)), carries)
+        here = MemoryStream(self, machine, name, wire, dialled=True)
+        there = MemoryStream(self, known[2], machine.name, wire, dialled=False)
         try:
-            known[1].knocks.send_nowait(there)
+            known[1].backlog.send_nowait(there)
         except (trio.WouldBlock, trio.BrokenResourceError) as error:
             raise ConnectionRefusedError(f"{name} takes no more") from error
-        self._ends = [end for end in self._ends if not end.is_closed and not end.wire.is_reset] + [here]
+        self._ends = [end for end in self._ends if not end.is_closed and not end.duplex.is_reset] + [here]
         self.streams += 1
         return here
 
-    def announce(self, name: str, own: Announcement) -> None:
+    def announce(self, name: str, own: NodeAnnouncement) -> None:
         self.announced[name] = own
         self.changed.set()
 
-    async def hear(self, machine: Machine, send: trio.MemorySendChannel[Notice]) -> None:
+    async def discover(self, machine: SimMachine, send: trio.MemorySendChannel[DiscoveryEvent]) -> None:
         """Tell a device of everybody within hearing, and again whenever somebody says something else."""
-        told: dict[str, Announcement] = {}
+        told: dict[str, NodeAnnouncement] = {}
         while True:
             for name, said in sorted(self.announced.items()):
-                if name == machine.name or told.get(name) == said or self.apart(machine.name, name):
+                if name == machine.name or told.get(name) == said or self.is_partitioned(machine.name, name):
                     continue
-                await trio.sleep(self._chance.uniform(*HEARD_S))
+                await trio.sleep(self._rng.uniform(*DISCOVERY_DELAY_S))
                 told[name] = said
                 await send.send(PeerFound(name, (name,), said.port, said.zone, said.node))
                 break
@@ -300,51 +301,51 @@ class Air:
                 await self.changed.wait()
 
 
-class AirCarrier:
-    """Implements `mesh.shell.net.transport.Carrier` for one device."""
+class MemoryTransport:
+    """Implements `mesh.shell.net.transport.LinkTransport` for one device."""
 
-    def __init__(self, air: Air, machine: Machine, root: VenueRoot) -> None:
-        self._air, self._machine, self._root = air, machine, root
+    def __init__(self, air: MemoryNetwork, machine: SimMachine, root: VenueRoot) -> None:
+        self._network, self._machine, self._root = air, machine, root
 
-    async def listen(self, host: str, port: int) -> Listening:
+    async def listen(self, host: str, port: int) -> BoundListeners:
         await trio.lowlevel.checkpoint()
-        return self._air.open_door(self._machine)
+        return self._network.listen(self._machine)
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
-        return await self._air.connect(self._machine, host, port)
+        return await self._network.connect(self._machine, host, port)
 
     async def authenticate(self, stream: trio.abc.Stream) -> DeviceCertificate:
         own = self._machine.certificate.der
         try:
             await stream.send_all(len(own).to_bytes(2, "big") + own)
-            size = int.from_bytes(await _exactly(stream, 2), "big")
+            size = int.from_bytes(await _receive_exactly(stream, 2), "big")
             if size > CERTIFICATE_BYTES_MAX:
-                raise HandshakeBroke("no certificate has that size")
-            return parse_device_certificate(await _exactly(stream, size), self._root)
+                raise SimHandshakeError("no certificate has that size")
+            return parse_device_certificate(await _receive_exactly(stream, size), self._root)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            raise HandshakeBroke("the connection broke during the handshake") from error
+            raise SimHandshakeError("the connection broke during the handshake") from error
 
     def discovery(
-        self, own: Announcement, interfaces: Sequence[str] | None
-    ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[Notice]]:
+        self, own: NodeAnnouncement, interfaces: Sequence[str] | None
+    ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[DiscoveryEvent]]:
         return self._discovery(own)
 
     @asynccontextmanager
-    async def _discovery(self, own: Announcement) -> AsyncIterator[trio.MemoryReceiveChannel[Notice]]:
-        send, receive = trio.open_memory_channel[Notice](0)
-        self._air.announce(self._machine.name, own)
+    async def _discovery(self, own: NodeAnnouncement) -> AsyncIterator[trio.MemoryReceiveChannel[DiscoveryEvent]]:
+        send, receive = trio.open_memory_channel[DiscoveryEvent](0)
+        self._network.announce(self._machine.name, own)
         async with trio.open_nursery() as nursery, receive:
-            nursery.start_soon(self._air.hear, self._machine, send)
+            nursery.start_soon(self._network.discover, self._machine, send)
             yield receive
             nursery.cancel_scope.cancel()
 
 
-async def _exactly(stream: trio.abc.Stream, size: int) -> bytes:
+async def _receive_exactly(stream: trio.abc.Stream, size: int) -> bytes:
     parts: list[bytes] = []
     while size:
         part = bytes(await stream.receive_some(size))
         if not part:
-            raise HandshakeBroke("the connection broke during the handshake")
+            raise SimHandshakeError("the connection broke during the handshake")
         parts.append(part)
         size -= len(part)
     return b"".join(parts)

@@ -6,74 +6,76 @@ from collections.abc import Sequence
 from typing import Final
 
 from mesh.core.bundle_key import KeyName, encode_sealed_keys, key_id, may_hold_bundle_key, seal_for
-from mesh.core.chain import NONCE_BYTES, Run, check_run, encode_genesis
+from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id, sign_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.core.offline_limits import StatedLimits
-from mesh.device.writing import write_runs
-from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, RUN_ENTRIES_MAX
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.device.writing import write_batches
+from mesh.limits import BATCH_ENTRIES_MAX, BUNDLE_BOXES_PER_ENTRY_MAX
 from mesh.testing.scenario import Scenario
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.process import DOORS_MS
-from mesh.testing.virtual.authority import VenueDevice, seed_of
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.process import START_UNIX_MS
+from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 
 CARD_ID_KEY: Final = bytes(16)
 
 
-class Starter:
+class BootstrapLog:
     """The office's control log as it is before doors."""
 
     def __init__(
-        self, office: VenueDevice, scenario: Scenario, devices: Sequence[VenueDevice], settlement: VenueDevice
+        self, office: EnrolledDevice, scenario: Scenario, devices: Sequence[EnrolledDevice], settlement: EnrolledDevice
     ) -> None:
         self._office = office
         self.entries: list[bytes] = []
-        nonce = seed_of(office.certificate.serial, "starter")[:NONCE_BYTES]
+        nonce = derive_seed(office.certificate.serial, "starter")[:NONCE_BYTES]
         self.log_id = b""
         genesis = self._append(Kind.GENESIS, encode_genesis(office.certificate.der, nonce, Lane.CONTROL, ()))
         self.log_id = entry_id(genesis)[:LOG_ID_BYTES]
-        self._append(Kind.VENUE_CHANGE, first_document(self.log_id, fields_of(office, scenario)))
+        self._append(Kind.VENUE_CHANGE, make_initial_change(self.log_id, make_venue_config(office, scenario)))
         for device in (*devices, settlement):
             self._append(Kind.DEVICE, device.certificate.der)
         if scenario.phones.count or scenario.actions:
             self._append_bundle_key((*devices, settlement))
-        at = range(0, len(self.entries), RUN_ENTRIES_MAX)
-        self.runs: list[Run] = [check_run(self.log_id, self.entries[i : i + RUN_ENTRIES_MAX]) for i in at]
+        at = range(0, len(self.entries), BATCH_ENTRIES_MAX)
+        self.batches: list[EntryBatch] = [
+            validate_batch(self.log_id, self.entries[i : i + BATCH_ENTRIES_MAX]) for i in at
+        ]
 
-    def _append_bundle_key(self, devices: Sequence[VenueDevice]) -> None:
-        key = seed_of(self._office.venue.name, "bundle key")
+    def _append_bundle_key(self, devices: Sequence[EnrolledDevice]) -> None:
+        key = derive_seed(self._office.venue.name, "bundle key")
         holders = [device.certificate for device in devices if may_hold_bundle_key(device.certificate.roles)]
-        boxes = [(one.serial, seal_for(key, one.link_key, seed_of(key, one.serial))) for one in holders]
+        boxes = [(one.serial, seal_for(key, one.link_key, derive_seed(key, one.serial))) for one in holders]
         for at in range(0, len(boxes), BUNDLE_BOXES_PER_ENTRY_MAX):
             part = dict(boxes[at : at + BUNDLE_BOXES_PER_ENTRY_MAX])
             self._append(Kind.BUNDLE_KEY, encode_sealed_keys(KeyName(1, key_id(key)), part))
 
     def _append(self, kind: Kind, body: bytes) -> bytes:
         entry = sign_entry(
-            self._office.sign_anything,
+            self._office.sign_raw,
             log_id=self.log_id,
             seq=len(self.entries),
             prev=entry_id(self.entries[-1]) if self.entries else NO_PREV,
-            time_ms=DOORS_MS,
+            time_ms=START_UNIX_MS,
             kind=int(kind),
             body=body,
         )
         self.entries.append(entry)
         return entry
 
-    def give_to(self, device: Device) -> None:
+    def install_on(self, device: SimDevice) -> None:
         """Put the log on a device's disk: the office's own store, or another's replica."""
         is_office = device.enrolled is self._office
         store = device.storage.own if is_office else device.storage.replica
-        store.transact(lambda store: write_runs(store, self.runs))
+        store.transact(lambda store: write_batches(store, self.batches))
         if not is_office:
-            device.storage.starter = store.copy()
+            device.storage.bootstrap = store.copy()
 
 
-def fields_of(office: VenueDevice, scenario: Scenario) -> DocumentFields:
+def make_venue_config(office: EnrolledDevice, scenario: Scenario) -> ConfigFields:
     """The venue document of a scenario."""
-    return DocumentFields(
+    return ConfigFields(
         name=scenario.name[:64],
         currency="EUR",
         exponent=2,
@@ -81,7 +83,7 @@ def fields_of(office: VenueDevice, scenario: Scenario) -> DocumentFields:
         per_tap_cap_minor=scenario.limits.per_tap_cap_cents,
         event=office.venue.root.venue_id[:4],
         card_id_key=CARD_ID_KEY,
-        limits=StatedLimits(
+        limits=ConfiguredLimits(
             offline_ceiling_minor=scenario.limits.offline_ceiling_cents,
             offline_taps_max=scenario.limits.offline_taps,
             velocity_taps_max=scenario.limits.velocity_taps,

@@ -12,95 +12,99 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, TypeAlias
 
-from mesh.testing.virtual.clock import Clock
+from mesh.testing.virtual.clock import VirtualClock
 from reader.bank_cards.worker import STILL_BUSY
-from reader.tap.events import CardCharged, CardNotCharged, CardUnknown
+from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown
 
-SOON_S: Final = (0.5, 2.5)
-LATE_S: Final = (9.0, 30.0)
+RESPONSE_S: Final = (0.5, 2.5)
+LATE_RESPONSE_S: Final = (9.0, 30.0)
 """Longer than staff waits."""
 
-Said: TypeAlias = CardCharged | CardNotCharged | CardUnknown
+ChargeResponse: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
 
 
-class Mood(Enum):
+class TerminalBehaviour(Enum):
     """What a terminal does with a request."""
 
     CHARGES = "charges"
     DECLINES = "declines"
     CHARGES_SILENTLY = "charges silently"
     DECLINES_SILENTLY = "declines silently"
-    HANGS_UP = "hangs up"
+    DISCONNECTS = "hangs up"
     """It charges, and the connection breaks."""
     CHARGES_LATE = "charges late"
 
 
 @dataclass(slots=True, eq=False)
-class Request:
+class ChargeAttempt:
     """What it was asked, and what it shows of that."""
 
     amount_minor: int
-    answer: Callable[[Said], None]
-    is_over: bool = False
+    respond: Callable[[ChargeResponse], None]
+    is_finished: bool = False
     has_charged: bool = False
     was_denied: bool = False
     """Staff had said that it charged nothing, which was so then."""
 
 
-class CardMachine:
+class SimCardTerminal:
     """One bar's."""
 
-    def __init__(self, clock: Clock, chance: random.Random) -> None:
-        self._clock, self._random = clock, chance
-        self.trouble = 0.0
+    def __init__(self, clock: VirtualClock, chance: random.Random) -> None:
+        self._clock, self._rng = clock, chance
+        self.failure_rate = 0.0
         """Share of the requests that are not simply paid."""
-        self.taken_minor = 0
+        self.charged_minor = 0
         """What it took from cards, less what it gave back to them."""
-        self.newest: Request | None = None
+        self.last_request: ChargeAttempt | None = None
         """What its display shows."""
-        self.asked = 0
-        self.denied: list[Request] = []
+        self.request_count = 0
+        self.unreported: list[ChargeAttempt] = []
         """Those that charged a card afterwards all the same, until somebody gives that back."""
 
-    def ask(self, amount_minor: int, answer: Callable[[Said], None]) -> None:
+    def charge(self, amount_minor: int, answer: Callable[[ChargeResponse], None]) -> None:
         """Take this much, or give it back where it is less than nothing. While it is busy it says so, as the product's
         card desk does."""
-        if self.newest is not None and not self.newest.is_over:
+        if self.last_request is not None and not self.last_request.is_finished:
             answer(CardNotCharged(STILL_BUSY))
             return
-        self.asked += 1
-        request = self.newest = Request(amount_minor, answer)
-        has_trouble = self._random.random() < self.trouble
-        mood = self._random.choice([mood for mood in Mood if mood is not Mood.CHARGES]) if has_trouble else Mood.CHARGES
-        after_s = self._random.uniform(*(LATE_S if mood is Mood.CHARGES_LATE else SOON_S))
-        self._clock.after(after_s, lambda: self._decides(request, mood))
+        self.request_count += 1
+        request = self.last_request = ChargeAttempt(amount_minor, answer)
+        has_trouble = self._rng.random() < self.failure_rate
+        mood = (
+            self._rng.choice([mood for mood in TerminalBehaviour if mood is not TerminalBehaviour.CHARGES])
+            if has_trouble
+            else TerminalBehaviour.CHARGES
+        )
+        after_s = self._rng.uniform(*(LATE_RESPONSE_S if mood is TerminalBehaviour.CHARGES_LATE else RESPONSE_S))
+        self._clock.after(after_s, lambda: self._complete(request, mood))
 
-    def _decides(self, request: Request, mood: Mood) -> None:
-        request.is_over = True
-        request.has_charged = mood not in {Mood.DECLINES, Mood.DECLINES_SILENTLY}
+    def _complete(self, request: ChargeAttempt, mood: TerminalBehaviour) -> None:
+        request.is_finished = True
+        request.has_charged = mood not in {TerminalBehaviour.DECLINES, TerminalBehaviour.DECLINES_SILENTLY}
         if request.has_charged:
-            self.taken_minor += request.amount_minor
-            self.denied += [request] * request.was_denied
+            self.charged_minor += request.amount_minor
+            self.unreported += [request] * request.was_denied
         match mood:
-            case Mood.CHARGES | Mood.CHARGES_LATE:
-                request.answer(CardCharged(b"***1234 77"))
-            case Mood.DECLINES:
-                request.answer(CardNotCharged("the card was refused"))
-            case Mood.HANGS_UP:
-                request.answer(CardUnknown())
-            case Mood.CHARGES_SILENTLY | Mood.DECLINES_SILENTLY:
+            case TerminalBehaviour.CHARGES | TerminalBehaviour.CHARGES_LATE:
+                request.respond(CardCharged(b"***1234 77"))
+            case TerminalBehaviour.DECLINES:
+                request.respond(CardNotCharged("the card was refused"))
+            case TerminalBehaviour.DISCONNECTS:
+                request.respond(CardResultUnknown())
+            case TerminalBehaviour.CHARGES_SILENTLY | TerminalBehaviour.DECLINES_SILENTLY:
                 pass
 
-    def by_hand(self, amount_minor: int) -> None:
+    def charge_manually(self, amount_minor: int) -> None:
         """Staff types it into the terminal."""
-        self.taken_minor += amount_minor
+        self.charged_minor += amount_minor
 
-    def owns_up(self, request: Request) -> None:
+    def mark_reported(self, request: ChargeAttempt) -> None:
         """Staff is asked again, for the power went before the register had kept their no; now they see the charge."""
-        if request in self.denied:
-            self.denied.remove(request)
+        if request in self.unreported:
+            self.unreported.remove(request)
 
-    def undo(self) -> None:
+    def refund_late_charge(self) -> None:
         """Staff has heard that it charged a card after all, and gives that money back."""
-        if self.denied:
-            self.by_hand(-self.denied.pop().amount_minor)
+        if self.unreported:
+            self.charge_manually(-self.unreported.pop().amount_minor)

@@ -12,33 +12,33 @@ from functools import partial
 from typing import Final
 
 from mesh.testing.scenario import Fault
-from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import Crowd
-from mesh.testing.venue_sim.settlement import forged_receipt
+from mesh.testing.venue_sim.settlement import forge_acknowledgement
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband_faults import WristbandFaults
-from mesh.testing.virtual.network import Connection
+from mesh.testing.virtual.network import SimConnection
 
 FIRST_AT: Final = 0.1
 LAST_AT: Final = 0.85
 """Faults are spread over this part of the safety phase."""
 LONG_LAST_AT: Final = 0.4
-TAKES_LONG: Final = frozenset({Fault.TORN_TWICE})
+LONG_FAULTS: Final = frozenset({Fault.TORN_TWICE})
 """What needs one visit after the other, and begins anew with somebody else when one comes to nothing: this part."""
-TRIES_AGAIN_S: Final = 2.0
-ASKED_FOR: Final = frozenset({Fault.WALK_AWAY, Fault.TORN_WRITE, Fault.TORN_TWICE, Fault.SETTLEMENT_POWER_CUT})
+RETRY_S: Final = 2.0
+DEFERRED_FAULTS: Final = frozenset({Fault.WALK_AWAY, Fault.TORN_WRITE, Fault.TORN_TWICE, Fault.SETTLEMENT_POWER_CUT})
 SLOW_FACTOR: Final = (10.0, 100.0)
 
 
-class Faults:
+class FaultInjector:
     """Schedules the faults of a scenario, and ends each after its time."""
 
     def __init__(self, world: World, crowd: Crowd) -> None:
         self._world = world
         self._crowd = crowd
-        self._random = world.chance("faults")
+        self._rng = world.make_rng("faults")
         bands = WristbandFaults(world, crowd)
-        self._happen: Mapping[Fault, Callable[[], bool]] = {
+        self._injectors: Mapping[Fault, Callable[[], bool]] = {
             Fault.LINK_RESET: self._link_reset,
             Fault.ONE_WAY: self._one_way,
             Fault.DOUBLE_LINK: self._double_link,
@@ -55,10 +55,10 @@ class Faults:
             Fault.READER_LOST: self._reader_lost,
             Fault.READER_SWAPPED: self._reader_swapped,
             Fault.SETTLEMENT_POWER_CUT: self._settlement_power_cut,
-            Fault.CARD_CLONED: bands.clone_somebody,
-            Fault.CARD_ROLLED_BACK: bands.roll_somebody_back,
-            Fault.CARD_FORGED: bands.forge_a_balance,
-            Fault.FALSE_RECEIPT: self._false_receipt,
+            Fault.CARD_CLONED: bands.clone,
+            Fault.CARD_ROLLED_BACK: bands.roll_back,
+            Fault.CARD_FORGED: bands.forge_balance,
+            Fault.FALSE_RECEIPT: self._forge_acknowledgement,
             Fault.WALK_AWAY: crowd.walk_away,
             Fault.TORN_WRITE: crowd.tear_write,
             Fault.TORN_TWICE: bands.tear_twice,
@@ -68,59 +68,59 @@ class Faults:
         """Spread what the scenario asks for over the safety phase."""
         duration = self._world.scenario.duration_s
         for name, count in self._world.scenario.faults.items():
-            happen = self._happen[Fault(name)]
-            latest = LONG_LAST_AT if Fault(name) in TAKES_LONG else LAST_AT
+            happen = self._injectors[Fault(name)]
+            latest = LONG_LAST_AT if Fault(name) in LONG_FAULTS else LAST_AT
             for _ in range(count):
-                moment = duration * self._random.uniform(FIRST_AT, latest)
-                self._world.clock.at(moment, partial(self._try, Fault(name), happen))
+                moment = duration * self._rng.uniform(FIRST_AT, latest)
+                self._world.clock.at(moment, partial(self._try_inject, Fault(name), happen))
 
-    def _try(self, fault: Fault, happen: Callable[[], bool]) -> None:
-        if self._world.healing:
+    def _try_inject(self, fault: Fault, happen: Callable[[], bool]) -> None:
+        if self._world.is_healed:
             return
         if happen():
             # What is only asked for here (of guests, of the service's disk) is counted when it happens.
-            self._world.fired[fault.value] += fault not in ASKED_FOR
+            self._world.fired[fault.value] += fault not in DEFERRED_FAULTS
             self._world.trace.note(self._world.clock.now_us, "world", fault.value)
         else:
-            self._world.clock.after(TRIES_AGAIN_S, partial(self._try, fault, happen))
+            self._world.clock.after(RETRY_S, partial(self._try_inject, fault, happen))
 
-    def _lasts(self) -> float:
-        return self._random.uniform(*self._world.scenario.fault_lasts_s)
+    def _draw_duration(self) -> float:
+        return self._rng.uniform(*self._world.scenario.fault_lasts_s)
 
-    def _later(self, end: Callable[[], None]) -> None:
+    def _schedule_recovery(self, end: Callable[[], None]) -> None:
         """After the fault's time; healing ends it in any case."""
-        self._world.clock.after(self._lasts(), lambda: None if self._world.healing else end())
+        self._world.clock.after(self._draw_duration(), lambda: None if self._world.is_healed else end())
 
-    def _any(self, *, sells: bool = False) -> Device | None:
+    def _pick_device(self, *, sells: bool = False) -> SimDevice | None:
         running = [d for d in self._world.devices.values() if d.is_up and (d.sells or not sells) and d.is_honest]
-        return self._random.choice(running) if running else None
+        return self._rng.choice(running) if running else None
 
     # -- Network ---------------------------------------------------------------------------------------------------
 
-    def _connection(self) -> Connection | None:
+    def _pick_connection(self) -> SimConnection | None:
         there = [connection for connection in self._world.network.connections if not connection.broken]
-        return self._random.choice(there) if there else None
+        return self._rng.choice(there) if there else None
 
     def _link_reset(self) -> bool:
-        connection = self._connection()
+        connection = self._pick_connection()
         if connection is None:
             return False
         self._world.network.reset(connection)
         return True
 
     def _one_way(self) -> bool:
-        connection = self._connection()
+        connection = self._pick_connection()
         if connection is None:
             return False
-        self._world.network.silence(self._random.choice(connection.ends))
+        self._world.network.silence(self._rng.choice(connection.ends))
         return True
 
     def _double_link(self) -> bool:
-        connection = self._connection()
+        connection = self._pick_connection()
         if connection is None:
             return False
         one, other = (self._world.devices[end.owner] for end in connection.ends)
-        if one.process is None or other.process is None or not self._world.network.reaches(one, other):
+        if one.process is None or other.process is None or not self._world.network.can_reach(one, other):
             return False
         near, far = self._world.network.open(
             (one, one.process, one.certificate), (other, other.process, other.certificate)
@@ -130,33 +130,35 @@ class Faults:
         return True
 
     def _pair_cut(self) -> bool:
-        connection = self._connection()
+        connection = self._pick_connection()
         if connection is None:
             return False
         pair = frozenset(end.owner for end in connection.ends)
-        if len(pair) < 2 or pair in self._world.network.cut_pairs:
+        if len(pair) < 2 or pair in self._world.network.blocked_pairs:
             return False
-        self._world.network.cut_pairs.add(pair)
+        self._world.network.blocked_pairs.add(pair)
         self._world.network_changed()
-        self._later(lambda: self._end_of(self._world.network.cut_pairs, pair))
+        self._schedule_recovery(lambda: self._unblock_pair(self._world.network.blocked_pairs, pair))
         return True
 
-    def _end_of(self, cuts: set[frozenset[str]], pair: frozenset[str]) -> None:
+    def _unblock_pair(self, cuts: set[frozenset[str]], pair: frozenset[str]) -> None:
         cuts.discard(pair)
         self._world.network_changed()
 
     def _zone_down(self) -> bool:
         zones = [z.name for z in self._world.scenario.zones if z.name not in self._world.network.zones_down]
-        return self._down(self._world.network.zones_down, zones)
+        return self._take_zone_down(self._world.network.zones_down, zones)
 
     def _backbone_down(self) -> bool:
-        cut = self._world.network.cut_off
-        return self._down(cut, [z.name for z in self._world.scenario.zones if z.connected and z.name not in cut])
+        cut = self._world.network.isolated_zones
+        return self._take_zone_down(
+            cut, [z.name for z in self._world.scenario.zones if z.connected and z.name not in cut]
+        )
 
-    def _down(self, down: set[str], zones: list[str]) -> bool:
+    def _take_zone_down(self, down: set[str], zones: list[str]) -> bool:
         if not zones:
             return False
-        zone = self._random.choice(zones)
+        zone = self._rng.choice(zones)
         down.add(zone)
         self._world.network_changed()
 
@@ -164,7 +166,7 @@ class Faults:
             down.discard(zone)
             self._world.network_changed()
 
-        self._later(up)
+        self._schedule_recovery(up)
         return True
 
     def _uplink_down(self) -> bool:
@@ -175,27 +177,27 @@ class Faults:
         def up() -> None:
             self._world.uplink_down = False
 
-        self._later(up)
+        self._schedule_recovery(up)
         return True
 
     # -- Devices ---------------------------------------------------------------------------------------------------
 
     def _power_cut(self) -> bool:
-        device = self._any()
+        device = self._pick_device()
         if device is None:
             return False
-        device.power_cut(self._lasts())
+        device.power_cut(self._draw_duration())
         return True
 
     def _crash(self) -> bool:
-        device = self._any()
+        device = self._pick_device()
         if device is None:
             return False
         device.crash()
         return True
 
     def _disk_full(self) -> bool:
-        device = self._any(sells=True)
+        device = self._pick_device(sells=True)
         if device is None:
             return False
         device.storage.health.full = True
@@ -203,23 +205,23 @@ class Faults:
         def space() -> None:
             device.storage.health.full = False
 
-        self._later(space)
+        self._schedule_recovery(space)
         return True
 
     def _disk_slow(self) -> bool:
-        device = self._any(sells=True)
+        device = self._pick_device(sells=True)
         if device is None:
             return False
-        device.storage.health.slow = self._random.uniform(*SLOW_FACTOR)
+        device.storage.health.slowdown = self._rng.uniform(*SLOW_FACTOR)
 
         def fast() -> None:
-            device.storage.health.slow = 1.0
+            device.storage.health.slowdown = 1.0
 
-        self._later(fast)
+        self._schedule_recovery(fast)
         return True
 
     def _replica_lost(self) -> bool:
-        device = self._any()
+        device = self._pick_device()
         if device is None:
             return False
         device.crash()
@@ -227,52 +229,52 @@ class Faults:
         return True
 
     def _clock_jump(self) -> bool:
-        device = self._any()
+        device = self._pick_device()
         if device is None or device.process is None:
             return False
-        device.clock_off_ms += self._random.choice((-1, 1)) * self._random.randint(1_000, 400 * 86_400_000)
-        device.process.clock_off_ms = device.clock_off_ms
+        device.clock_offset_ms += self._rng.choice((-1, 1)) * self._rng.randint(1_000, 400 * 86_400_000)
+        device.process.clock_offset_ms = device.clock_offset_ms
         return True
 
-    def _may_be_lost(self) -> list[Device]:
+    def _expendable_readers(self) -> list[SimDevice]:
         """Readers that work. Not those that something else is to happen to all night: it never would."""
-        marked = {enrolled.certificate.name for _, enrolled in self._world.crooked}
+        marked = {enrolled.certificate.name for _, enrolled in self._world.adversaries}
         return [d for d in self._world.devices.values() if d.is_up and d.sells and d.certificate.name not in marked]
 
     def _reader_lost(self) -> bool:
         """A reader breaks for good. What only it holds is lost with it, and is named."""
-        readers = self._may_be_lost()
+        readers = self._expendable_readers()
         if len(readers) < 2:
             return False
-        self._random.choice(readers).power_cut(None)
+        self._rng.choice(readers).power_cut(None)
         return True
 
     def _reader_swapped(self) -> bool:
         """A reader dies in mid-shift, and a spare one, enrolled before doors, takes its counter."""
-        readers = self._may_be_lost()
+        readers = self._expendable_readers()
         if len(readers) < 2:
             return False
-        dead = self._random.choice(readers)
+        dead = self._rng.choice(readers)
         roles = tuple(sorted(dead.certificate.roles, key=lambda role: role.value))
-        spare = self._world.spare(dead.zone, *roles)
+        spare = self._world.take_spare(dead.zone, *roles)
         if spare is None:
             return False
         dead.power_cut(None)
         spare.boot()
-        self._crowd.counter_moved(dead, spare)
+        self._crowd.replace_checkout(dead, spare)
         return True
 
-    def _false_receipt(self) -> bool:
+    def _forge_acknowledgement(self) -> bool:
         """Somebody on the uplink answers in the service's place: with its signature, or with a stolen reader's key."""
-        bar = self._any(sells=True)
+        bar = self._pick_device(sells=True)
         if bar is None or not self._world.gateways:
             return False
-        impostor = bar.enrolled if self._random.random() < 0.5 else None
-        self._world.settlement.forges.append(partial(forged_receipt, impostor=impostor))
+        impostor = bar.enrolled if self._rng.random() < 0.5 else None
+        self._world.settlement.forgeries.append(partial(forge_acknowledgement, impostor=impostor))
         return True
 
     def _settlement_power_cut(self) -> bool:
         if self._world.settlement.ledger is None or not self._world.gateways:
             return False
-        self._world.settlement.cut_power(self._random.uniform(1.0, 10.0))
+        self._world.settlement.cut_power(self._rng.uniform(1.0, 10.0))
         return True

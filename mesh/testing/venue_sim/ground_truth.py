@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Operation
-from mesh.testing.venue_sim.cash_drawer import Till
-from mesh.testing.venue_sim.wristband import Wristband
+from mesh.testing.venue_sim.cash_drawer import SimCashDrawer
+from mesh.testing.venue_sim.wristband import SimWristband
 from reader.orders.intent import Intent
 
 
 @dataclass(frozen=True, slots=True)
-class Paid:
+class ObservedPayment:
     """A green light, or the notice after a restart that stands for one."""
 
     device: str
@@ -25,10 +25,10 @@ class Paid:
 
 
 @dataclass(slots=True)
-class Truth:
+class GroundTruth:
     """What people saw and what really happened, kept apart from every log: the oracle."""
 
-    paid: dict[bytes, Paid] = field(default_factory=dict)
+    paid: dict[bytes, ObservedPayment] = field(default_factory=dict)
     """By tap id."""
     consumed: dict[bytes, bytes] = field(default_factory=dict)
     """Which order was first to be paid with a state of a wristband, by 12 bytes of a hash over card and record."""
@@ -37,40 +37,40 @@ class Truth:
     shown_twice: list[bytes] = field(default_factory=list)
     declined: Tally[str] = field(default_factory=Tally)
     notices: Tally[str] = field(default_factory=Tally)
-    copied_cards: set[bytes] = field(default_factory=set)
+    cloned_wristbands: set[bytes] = field(default_factory=set)
     """Cards of which there was a copy or a rollback: these may be in conflict."""
-    surfaced: dict[str, dict[bytes, float]] = field(default_factory=dict)
+    proven_conflicts: dict[str, dict[bytes, float]] = field(default_factory=dict)
     """By device, when each card's conflict was first proven there."""
     blamed: list[tuple[str, str, str]] = field(default_factory=list)
     """Who closed a link to whom, and why: (device, peer, reason)."""
-    visible_too_early: list[tuple[str, str]] = field(default_factory=list)
+    sent_before_durable: list[tuple[str, str]] = field(default_factory=list)
     sent: Tally[str] = field(default_factory=Tally)
     """Entries put on wires, by receiving device."""
     refused_for_network: int = 0
-    rolled_away: set[bytes] = field(default_factory=set)
+    lost_to_restore: set[bytes] = field(default_factory=set)
     """Tap ids of orders whose entry was lost with a device's newer own store when an older backup was put back, before
     two other devices had it for good. Nobody can bring those back, and no check asks for them."""
-    let_pass: list[tuple[str, str, str]] = field(default_factory=list)
+    tolerated_violations: list[tuple[str, str, str]] = field(default_factory=list)
     """Who kept a link over which a rule had been broken: (device, liar, what the liar did)."""
     revoked: dict[int, dict[bytes, Position]] = field(default_factory=dict)
     """The authority's words, once they are durable at the office: by serial number, the cut."""
     zone_names: dict[str, str] = field(default_factory=dict)
     """The new name of each renamed zone, by its name in the scenario."""
     edited_limits: defaultdict[str, set[int]] = field(default_factory=lambda: defaultdict(set))
-    """Every value that an office set, by field of `StatedLimits`."""
+    """Every value that an office set, by field of `ConfiguredLimits`."""
     stalled: list[str] = field(default_factory=list)
     """What the liveness check was still waiting for when its time ran out."""
-    bands: list[Wristband] = field(default_factory=list)
+    bands: list[SimWristband] = field(default_factory=list)
     """Everybody's wristbands, as they left the box."""
     forged_slots: set[bytes] = field(default_factory=set)
     """What guests wrote onto wristbands by themselves."""
-    past_limits: list[tuple[str, str]] = field(default_factory=list)
+    limit_violations: list[tuple[str, str]] = field(default_factory=list)
     """Devices that let a wristband go on offline where they may not have, and what was wrong."""
     sold_to_forged: list[str] = field(default_factory=list)
     """Devices that showed green for a wristband whose record no reader ever sealed."""
-    tills: defaultdict[str, Till] = field(default_factory=lambda: defaultdict(Till))
+    drawers: defaultdict[str, SimCashDrawer] = field(default_factory=lambda: defaultdict(SimCashDrawer))
     """By device: what its staff had in their hands."""
-    parts: dict[bytes, Intent] = field(default_factory=dict)
+    partial_payments: dict[bytes, Intent] = field(default_factory=dict)
     """By tap id: what was begun to be written to wristbands that pay a part of an order, or get one back."""
-    given_back: set[bytes] = field(default_factory=set)
+    refunded_in_ledger: set[bytes] = field(default_factory=set)
     """Taps that paid a part of an order which was cancelled: a screen said that the ledger gives it back."""

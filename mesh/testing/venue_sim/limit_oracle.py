@@ -14,40 +14,42 @@ from typing import Protocol
 
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.testing.scenario import Limits
+from mesh.testing.scenario import LimitsConfig
 from reader.orders.intent import Intent
 
-USUAL_CEILING_CAPS = 3
-USUAL_TAPS = 30
-LOWERS = {Operation.SALE, Operation.PAYOUT}
+DEFAULT_CEILING_IN_CAPS = 3
+DEFAULT_OFFLINE_TAPS = 30
+DEBITS = {Operation.SALE, Operation.PAYOUT}
 
 
-class Settled(Protocol):
+class SettlementHistory(Protocol):
     """What the service of a world has heard of, and what it has allowed, by hashes of card records."""
 
     allowed: set[bytes]
 
-    def has_heard_of(self, record: bytes) -> bool: ...
+    def has_settled(self, record: bytes) -> bool: ...
 
 
-def past_limits(intent: Intent, limits: Limits, service: Settled) -> str:
+def find_limit_violation(intent: Intent, limits: LimitsConfig, service: SettlementHistory) -> str:
     """What is wrong with a tap that went green; empty where nothing is."""
     if not intent.witness:
         return ""
     read, written = decode_record(intent.witness[:RECORD_BYTES]), decode_record(intent.written[:RECORD_BYTES])
     shown = record_hash(intent.witness)
-    spent = intent.amount_minor if intent.operation in LOWERS else 0
+    spent = intent.amount_minor if intent.operation in DEBITS else 0
     goes_on = read.allowance_seq, read.offline_spent + spent
     if (written.allowance_seq, written.offline_spent) != goes_on:
         if (written.allowance_seq, written.offline_spent) != (read.seq, spent):
             return "lost count of what a wristband has used up"
-        if shown not in service.allowed and not service.has_heard_of(shown):
+        if shown not in service.allowed and not service.has_settled(shown):
             return "began an allowance anew with a record that the settlement service never heard of"
-    if intent.operation not in LOWERS or shown in service.allowed:
+    if intent.operation not in DEBITS or shown in service.allowed:
         return ""
     ceiling = limits.offline_ceiling_cents
-    if written.offline_spent > (USUAL_CEILING_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling):
+    if written.offline_spent > (DEFAULT_CEILING_IN_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling):
         return f"sold on where {written.offline_spent} was spent offline"
-    if written.seq - written.allowance_seq > (USUAL_TAPS if limits.offline_taps is None else limits.offline_taps):
+    if written.seq - written.allowance_seq > (
+        DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps
+    ):
         return f"sold on after {written.seq - written.allowance_seq} taps offline"
     return ""

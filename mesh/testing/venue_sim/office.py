@@ -10,17 +10,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final, cast
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
 from mesh.shell.devices.key_distribution import distribute_keys, rotate
-from mesh.shell.office.revoke import held_cut
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.process import Process
+from mesh.shell.office.revoke import stored_cutoff
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import VenueDevice
+from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.coroutines import wait_for
 from mesh.testing.virtual.store import MemoryStore
-from mesh.views.config.automerge_document import BadEdit, Edit, make_change
+from mesh.views.config.automerge_document import BadEdit, ConfigEdit, make_change
 
 if TYPE_CHECKING:
     from mesh.shell.devices.device import Device as RealDevice
@@ -31,21 +31,21 @@ REPLICAS_BEFORE_RESTORE: Final = 2
 """One replica may still be lost to a fault."""
 
 
-class Interrupted(Exception):
+class CommandInterrupted(Exception):
     """The office's process ended during a command."""
 
 
-class Manager:
+class ManagerAdapter:
     """Gives a simulated process the part of :class:`mesh.shell.devices.device.Device` that office commands use."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: SimProcess) -> None:
         self._process = process
         self.certificate = process.enrolled.certificate
         self.node, self.views, self.trust = process.node, process.views, process.views.trust
 
-    async def append(self, lane: Lane, kind: Kind, body: bytes) -> Run:
+    async def append(self, lane: Lane, kind: Kind, body: bytes) -> EntryBatch:
         """Append an entry and wait until it is durable."""
-        committed: list[Run] = []
+        committed: list[EntryBatch] = []
         self._process.append(lane, kind, body, done=committed.append)
         await self._wait_for(lambda: committed)
         return committed[0]
@@ -60,62 +60,62 @@ class Manager:
 
     async def distribute_keys(self) -> None:
         process = self._process
-        await distribute_keys(self, process.enrolled.link_key.private_bytes_raw(), process.chance.randbytes)
+        await distribute_keys(self, process.enrolled.link_key.private_bytes_raw(), process.rng.randbytes)
 
     async def publish(self) -> None:
         """Synchronise with a peer, then distribute missing keys, as `tapmesh venue publish` does."""
         world = self._process.world
         deadline = world.clock.now + PUBLISH_TIMEOUT_S
-        await self._wait_for(lambda: self._process.in_step or world.clock.now >= deadline)
-        if self._process.in_step:
+        await self._wait_for(lambda: self._process.synced_at or world.clock.now >= deadline)
+        if self._process.synced_at:
             await self.distribute_keys()
 
     async def _wait_for(self, condition: Callable[[], object]) -> None:
         await wait_for(self._process.world.clock, lambda: condition() or not self._process.alive, COMMIT_POLL_S)
         if not self._process.alive:
-            raise Interrupted
+            raise CommandInterrupted
 
 
-class Office:
+class SimOffice:
     """Runs one command at a time on a manager's device and publishes the result."""
 
-    def __init__(self, world: World, device: Device) -> None:
+    def __init__(self, world: World, device: SimDevice) -> None:
         self._world, self._device = world, device
         self._backup = device.storage.own.copy(), device.storage.replica.copy()
         self._locked = False
 
     async def rotate_bundle_key(self) -> None:
-        await self._run(lambda manager: rotate(manager, self._device.chance.randbytes))
+        await self._run(lambda manager: rotate(manager, self._device.rng.randbytes))
 
-    async def revoke(self, device: VenueDevice) -> None:
+    async def revoke(self, device: EnrolledDevice) -> None:
         """Revoke a device with a cutoff at what this office stores of it, and rotate the bundle key."""
         serial = device.certificate.serial
 
-        async def command(manager: Manager) -> None:
+        async def command(manager: ManagerAdapter) -> None:
             if serial not in manager.trust.revocations:
-                cut, _ = await held_cut(cast("RealDevice", manager), serial)
+                cut, _ = await stored_cutoff(cast("RealDevice", manager), serial)
                 self._world.truth.revoked[serial] = cut
-                await manager.append(Lane.CONTROL, Kind.REVOCATION, self._world.venue.revoke(device, cut))
+                await manager.append(Lane.CONTROL, Kind.REVOCATION, self._world.authority.revoke(device, cut))
             elif manager.views.bundle_keys.current() is not None:
                 return
-            await rotate(manager, self._device.chance.randbytes)
+            await rotate(manager, self._device.rng.randbytes)
 
         await self._run(command)
 
-    async def enrol(self, device: VenueDevice) -> MemoryStore:
+    async def enrol(self, device: EnrolledDevice) -> MemoryStore:
         """Publish a new device's certificate and keys; return its starter."""
 
-        async def command(manager: Manager) -> None:
+        async def command(manager: ManagerAdapter) -> None:
             await manager.append(Lane.CONTROL, Kind.DEVICE, device.certificate.der)
             await manager.distribute_keys()
 
         await self._run(command)
         return self._device.storage.own.copy()
 
-    async def edit(self, edit: Edit) -> None:
+    async def edit(self, edit: ConfigEdit) -> None:
         """Change the venue document."""
 
-        async def command(manager: Manager) -> None:
+        async def command(manager: ManagerAdapter) -> None:
             log_id = await manager.open_lane(Lane.CONTROL)
             with suppress(BadEdit):  # An interrupted attempt has already made the change.
                 change = make_change(manager.views.venue.changes(), log_id, edit)
@@ -132,14 +132,14 @@ class Office:
             device.storage.own, device.storage.replica = (store.copy() for store in self._backup)
 
     def _is_published(self) -> bool:
-        others = [device for device in self._world.honest if device is not self._device and not device.gone]
+        others = [device for device in self._world.honest if device is not self._device and not device.is_lost]
         wanted = min(REPLICAS_BEFORE_RESTORE, len(others))
         return all(
             sum(ids <= other.storage.replica.ids_of(log_id) for other in others) >= wanted
             for log_id, ids in self._device.storage.own.entry_ids().items()
         )
 
-    async def _run(self, command: Callable[[Manager], Awaitable[object]]) -> None:
+    async def _run(self, command: Callable[[ManagerAdapter], Awaitable[object]]) -> None:
         """Run a command in a new process, and therefore in a new log; repeat it if a fault interrupts it."""
         device = self._device
         async with self._lock():
@@ -147,8 +147,8 @@ class Office:
                 await wait_for(self._world.clock, lambda: device.is_up)
                 device.restart()
                 assert device.process is not None
-                with suppress(Interrupted):
-                    manager = Manager(device.process)
+                with suppress(CommandInterrupted):
+                    manager = ManagerAdapter(device.process)
                     await command(manager)
                     await manager.publish()
                     return

@@ -12,16 +12,16 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.core.offline_limits import StatedLimits
-from mesh.testing.scenario import Action
-from mesh.testing.venue_sim.bootstrap import fields_of
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.office import Office
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.testing.scenario import OperatorAction
+from mesh.testing.venue_sim.bootstrap import make_venue_config
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.office import SimOffice
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
-from mesh.testing.virtual.authority import VenueDevice
-from mesh.testing.virtual.coroutines import drive, sleep, wait_for
-from mesh.views.config.automerge_document import Edit
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.coroutines import run_coroutine, sleep, wait_for
+from mesh.views.config.automerge_document import ConfigEdit
 
 SECOND_OFFICE: Final = "second office"
 STARTS_AT: Final = (0.1, 0.8)
@@ -31,50 +31,50 @@ SERVICE_DOWN_S: Final = (0.0, 3.0)
 NEXT_DEVICE_S: Final = (0.0, 3.0)
 
 
-class Operator:
+class SimOperator:
     """Performs the `[actions]` of a scenario."""
 
     def __init__(self, world: World, crowd: Crowd) -> None:
         self.pending = 0
         """The number of scheduled actions that have not finished."""
         self._world, self._crowd, self._clock = world, crowd, world.clock
-        self._random = world.chance("operator")
-        self._office = Office(world, world.office)
+        self._rng = world.make_rng("operator")
+        self._office = SimOffice(world, world.office)
         self._offices = [self._office]
         self._enrolled = 0
         self._to_rename = [zone.name for zone in world.scenario.zones]
-        self._actions: Mapping[Action, Callable[[], Awaitable[bool]]] = {
-            Action.REVOKE_DEVICE: self._revoke_device,
-            Action.ROTATE_BUNDLE_KEY: self._rotate_bundle_key,
-            Action.RESTORE_LEDGER: partial(self._restore_ledger, 0),
-            Action.RESTORE_LEDGER_TWICE: partial(self._restore_ledger, 0, 0),
-            Action.RESTORE_OLDER_LEDGER: partial(self._restore_ledger, 1, 0),
-            Action.RESTORE_DISK_COPY: self._restore_disk_copy,
-            Action.UNDO_RESTORE: self._undo_restore,
-            Action.REPLACE_LEDGER: self._replace_ledger,
-            Action.REPLACE_SERVICE: self._replace_service,
-            Action.RESTORE_OFFICE: self._restore_office,
-            Action.REPLACE_DEVICE: self._replace_device,
-            Action.RENAME_ZONE: self._rename_zone,
-            Action.EDIT_LIMITS: self._edit_limits,
+        self._actions: Mapping[OperatorAction, Callable[[], Awaitable[bool]]] = {
+            OperatorAction.REVOKE_DEVICE: self._revoke_device,
+            OperatorAction.ROTATE_BUNDLE_KEY: self._rotate_bundle_key,
+            OperatorAction.RESTORE_LEDGER: partial(self._restore_ledger, 0),
+            OperatorAction.RESTORE_LEDGER_TWICE: partial(self._restore_ledger, 0, 0),
+            OperatorAction.RESTORE_OLDER_LEDGER: partial(self._restore_ledger, 1, 0),
+            OperatorAction.RESTORE_DISK_COPY: self._restore_disk_copy,
+            OperatorAction.UNDO_RESTORE: self._undo_restore,
+            OperatorAction.REPLACE_LEDGER: self._replace_ledger,
+            OperatorAction.REPLACE_SERVICE: self._replace_service,
+            OperatorAction.RESTORE_OFFICE: self._restore_office,
+            OperatorAction.REPLACE_DEVICE: self._replace_device,
+            OperatorAction.RENAME_ZONE: self._rename_zone,
+            OperatorAction.EDIT_LIMITS: self._edit_limits,
         }
 
     def schedule(self) -> None:
         """Spread the scenario's actions over the safety phase."""
         world, scenario = self._world, self._world.scenario
-        if scenario.actions.get(Action.EDIT_LIMITS.value):
+        if scenario.actions.get(OperatorAction.EDIT_LIMITS.value):
             laptop = world.add_device(world.office.enrolled, scenario.zones[-1].name, SECOND_OFFICE)
-            world.starter.give_to(laptop)
+            world.bootstrap.install_on(laptop)
             laptop.boot()
-            self._offices.append(Office(world, laptop))
+            self._offices.append(SimOffice(world, laptop))
         for name, count in scenario.actions.items():
             for _ in range(count):
                 self.pending += 1
-                drive(self._perform(Action(name)), lambda: True, lambda _: None)
+                run_coroutine(self._perform(OperatorAction(name)), lambda: True, lambda _: None)
 
-    async def _perform(self, action: Action) -> None:
+    async def _perform(self, action: OperatorAction) -> None:
         world = self._world
-        await sleep(self._clock, world.scenario.duration_s * self._random.uniform(*STARTS_AT))
+        await sleep(self._clock, world.scenario.duration_s * self._rng.uniform(*STARTS_AT))
         world.trace.note(self._clock.now_us, "operator", f"begins {action.value}")
         if await self._actions[action]():
             world.fired[action.value] += 1
@@ -82,7 +82,7 @@ class Operator:
         self.pending -= 1
 
     async def _pause(self) -> None:
-        await sleep(self._clock, self._world.scenario.duration_s * self._random.uniform(*PAUSE))
+        await sleep(self._clock, self._world.scenario.duration_s * self._rng.uniform(*PAUSE))
 
     # -- Devices and keys ------------------------------------------------------------------------------------------
 
@@ -93,13 +93,13 @@ class Operator:
         candidates = [device for device in sellers if tills != [device]]
         if not candidates:
             return False
-        stolen = self._random.choice(candidates)
+        stolen = self._rng.choice(candidates)
         stolen.is_honest = False
-        await self._random.choice(self._offices).revoke(stolen.enrolled)
+        await self._rng.choice(self._offices).revoke(stolen.enrolled)
         return True
 
     async def _rotate_bundle_key(self) -> bool:
-        await self._random.choice(self._offices).rotate_bundle_key()
+        await self._rng.choice(self._offices).rotate_bundle_key()
         return True
 
     async def _replace_device(self) -> bool:
@@ -108,27 +108,29 @@ class Operator:
         candidates = [one for one in self._removable() if one.sells or Role.GATEWAY in one.certificate.roles]
         if not candidates:
             return False
-        broken = self._random.choice(candidates)
+        broken = self._rng.choice(candidates)
         broken.power_cut(None)
-        broken.gone = True  # Also if it was already off.
+        broken.is_lost = True  # Also if it was already off.
         enrolled = self._issue("replacement", *broken.certificate.roles)
         starter = await self._office.enrol(enrolled)
         device = world.add_device(enrolled, broken.zone)
-        device.storage.starter, device.storage.replica = starter, starter.copy()
+        device.storage.bootstrap, device.storage.replica = starter, starter.copy()
         device.boot()
-        self._crowd.counter_moved(broken, device)
+        self._crowd.replace_checkout(broken, device)
         return True
 
-    def _removable(self) -> list[Device]:
-        reserved = {enrolled.certificate.name for _, enrolled in self._world.crooked}
-        return [device for device in self._world.honest if not device.gone and device.certificate.name not in reserved]
+    def _removable(self) -> list[SimDevice]:
+        reserved = {enrolled.certificate.name for _, enrolled in self._world.adversaries}
+        return [
+            device for device in self._world.honest if not device.is_lost and device.certificate.name not in reserved
+        ]
 
-    def _sellers(self) -> list[Device]:
+    def _sellers(self) -> list[SimDevice]:
         return [device for device in self._removable() if device.sells]
 
-    def _issue(self, kind: str, *roles: Role) -> VenueDevice:
+    def _issue(self, kind: str, *roles: Role) -> EnrolledDevice:
         self._enrolled += 1
-        return self._world.venue.device(f"{kind} {self._enrolled}", *roles)
+        return self._world.authority.device(f"{kind} {self._enrolled}", *roles)
 
     # -- The ledger ------------------------------------------------------------------------------------------------
 
@@ -167,7 +169,7 @@ class Operator:
 
     async def _replace_service(self) -> bool:
         """Move to a newly enrolled service, with a backup or an empty ledger, and revoke the old service."""
-        backup = await self._back_up_ledger() if self._random.random() < 0.5 else None
+        backup = await self._back_up_ledger() if self._rng.random() < 0.5 else None
         service = self._issue("settlement", Role.SETTLEMENT)
         await self._office.enrol(service)
         await self._pause()
@@ -184,14 +186,14 @@ class Operator:
         await wait_for(self._clock, lambda: self._world.settlement.ledger is not None)
         return self._world.settlement.copy_file()
 
-    async def _restart_service(self, backup: Path | None, identity: VenueDevice | None = None) -> VenueDevice:
+    async def _restart_service(self, backup: Path | None, identity: EnrolledDevice | None = None) -> EnrolledDevice:
         """Restart the service on a backup or an empty ledger; return the identity that it had before."""
         settlement = self._world.settlement
         await wait_for(self._clock, lambda: settlement.ledger is not None)
         previous = settlement.enrolled
         settlement.replace_ledger(backup)
         settlement.enrolled = identity or previous
-        await sleep(self._clock, self._random.uniform(*SERVICE_DOWN_S))
+        await sleep(self._clock, self._rng.uniform(*SERVICE_DOWN_S))
         settlement.start()
         source = "an empty ledger" if backup is None else backup.name
         self._world.trace.note(self._clock.now_us, settlement.enrolled.certificate.name, f"starts on {source}")
@@ -202,7 +204,7 @@ class Operator:
     async def _restore_office(self) -> bool:
         """Restore the office; half of the time it rotates the key before it has learned what the backup lacks."""
         await self._office.restore()
-        if self._random.random() < 0.5:
+        if self._rng.random() < 0.5:
             await self._office.rotate_bundle_key()
         return True
 
@@ -210,15 +212,15 @@ class Operator:
         """Rename a zone in the venue document, then reconfigure and restart its devices one by one."""
         if not self._to_rename:
             return False
-        zone = self._to_rename.pop(self._random.randrange(len(self._to_rename)))
+        zone = self._to_rename.pop(self._rng.randrange(len(self._to_rename)))
         name = f"{zone} (renamed)"
-        await self._office.edit(Edit(zones_added=(name,), zones_removed=(zone,)))
+        await self._office.edit(ConfigEdit(zones_added=(name,), zones_removed=(zone,)))
         self._world.truth.zone_names[zone] = name
         for device in list(self._world.devices.values()):
             device.zone_names[zone] = name
             if device.zone == zone:
                 device.restart()
-                await sleep(self._clock, self._random.uniform(*NEXT_DEVICE_S))
+                await sleep(self._clock, self._rng.uniform(*NEXT_DEVICE_S))
         return True
 
     async def _edit_limits(self) -> bool:
@@ -226,13 +228,13 @@ class Operator:
 
         No value exceeds the scenario's, which the limits-kept check uses as its upper bound.
         """
-        fields = fields_of(self._world.office.enrolled, self._world.scenario)
+        fields = make_venue_config(self._world.office.enrolled, self._world.scenario)
         limits = fields.limits.with_cap(fields.per_tap_cap_minor)
         others = ({"offline_taps_max": limits.taps_max}, {"velocity_taps_max": limits.velocity_taps_max})
         for office, other in zip(self._offices, others, strict=True):
             bounds = {"offline_ceiling_minor": limits.ceiling_minor, **other}
-            values = {field: self._random.randint(most - most // 4, most) for field, most in bounds.items()}
-            await office.edit(Edit(limits=StatedLimits(**values)))
+            values = {field: self._rng.randint(most - most // 4, most) for field, most in bounds.items()}
+            await office.edit(ConfigEdit(limits=ConfiguredLimits(**values)))
             for field, value in values.items():
                 self._world.truth.edited_limits[field].add(value)
         return True

@@ -13,27 +13,27 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
-from mesh.limits import CHECK_PATIENCE_S
-from mesh.testing.scenario import Fault, People
+from mesh.limits import CHECK_TIMEOUT_S
+from mesh.testing.scenario import Fault, PeopleConfig
 from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.split_payments import Deals
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.split_payments import SplitPaymentDriver
 from mesh.testing.venue_sim.world import World
-from mesh.testing.venue_sim.wristband import Wristband
-from mesh.testing.venue_sim.wristband_services import Errands
+from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.venue_sim.wristband_services import WristbandServices
 from reader.card import card_id
-from reader.tap.events import Amber, Cancel, Green, Notice, NotServed, Red, Screen, Served
+from reader.tap.events import Amber, Cancel, Green, NotServed, Red, Screen, Served, TapNotice
 from reader.tap.phases import Unfinished, Writing
 
 PATIENCE_S: Final = 8.0
 """After this long without an answer somebody gives up and goes."""
-FETCH_S: Final = (0.3, 3.0)
+PRESENT_DELAY_S: Final = (0.3, 3.0)
 """From the order to the wristband being there."""
-AGAIN_S: Final = (0.4, 4.0)
+RETRY_DELAY_S: Final = (0.4, 4.0)
 LAST_ROUND_PAUSE_S: Final = 0.5
 TAP_S: Final = 0.18
 """About as long as a tap takes."""
-LOOKS_EVERY_S: Final = 0.003
+WRITE_POLL_S: Final = 0.003
 
 
 @dataclass(slots=True, eq=False)
@@ -41,7 +41,7 @@ class Attendee:
     """Somebody with a wristband. A thief has a copy of somebody else's."""
 
     name: str
-    band: Wristband
+    band: SimWristband
     zone: str
     balance_minor: int = 0
     """As last seen on a screen."""
@@ -49,25 +49,25 @@ class Attendee:
     is_thief: bool = False
     is_probe: bool = False
     """Buys for the liveness check; staff never voids these sales."""
-    torn_at: list[Device] = field(default_factory=list)
+    unfinished_at: list[SimDevice] = field(default_factory=list)
     """Counters that asked to hold the wristband again, and did not see it again yet."""
-    to_tear_at: list[tuple[int, int]] = field(default_factory=list)
+    planned_tears: list[tuple[int, int]] = field(default_factory=list)
     """Between which bytes of a write the wristband is still to be taken away, each time at another bar."""
 
 
 @dataclass(slots=True, eq=False)
-class Visit:
+class CheckoutVisit:
     """One order at one counter."""
 
     attendee: Attendee
-    device: Device
+    device: SimDevice
     operation: Operation
     amount_minor: int
-    about: bytes = b""
+    lost_record: bytes = b""
     """Of a reissue: the record of the lost wristband."""
     tap_id: bytes = b""
     is_over: bool = False
-    holds: int = 0
+    attempts: int = 0
     waits_for_check: bool = False
     """The screen says when the settlement service has answered, and when it has not."""
 
@@ -75,17 +75,17 @@ class Visit:
 class Crowd:
     """Everybody at the venue; implements what the world tells people."""
 
-    def __init__(self, world: World, plan: People) -> None:
+    def __init__(self, world: World, plan: PeopleConfig) -> None:
         self._world = world
-        self._plan = plan
-        self.random = world.chance("people")
+        self._config = plan
+        self.rng = world.make_rng("people")
         zones = [zone.name for zone in world.scenario.zones for _ in range(zone.readers)]
         self.attendees = [
-            Attendee(f"guest {at}", Wristband(f"band {at}", at.to_bytes(7, "big")), zones[at % len(zones)])
+            Attendee(f"guest {at}", SimWristband(f"band {at}", at.to_bytes(7, "big")), zones[at % len(zones)])
             for at in range(1, plan.count + 1)
         ]
         world.truth.bands = [one.band for one in self.attendees]
-        self.visits: dict[str, Visit] = {}
+        self.visits: dict[str, CheckoutVisit] = {}
         """By device: who is at the counter."""
         self.orders = 0
         self.turned_away = 0
@@ -94,38 +94,38 @@ class Crowd:
         """How many of the next guests take their wristband away in mid-tap, or in mid-write."""
         self.closing = False
         self.last_round_over = False
-        self._busiest = max(plan.by_hour, default=1.0)
+        self._peak_factor = max(plan.by_hour, default=1.0)
         self._turns: list[Attendee] = []
-        self._errands = Errands(self, plan, self.random, self._was_lost)
-        self.deals = Deals(self, world, plan)
-        self._sellers: dict[str, list[Device]] = {}
-        self._tills: dict[str, list[Device]] = {}
+        self._services = WristbandServices(self, plan, self.rng, self._on_wristband_lost)
+        self.split_payments = SplitPaymentDriver(self, world, plan)
+        self._sellers: dict[str, list[SimDevice]] = {}
+        self._tills: dict[str, list[SimDevice]] = {}
         for device in world.devices.values():
             if device.sells:
                 is_till = Role.TILL in device.certificate.roles
                 (self._tills if is_till else self._sellers).setdefault(device.zone, []).append(device)
 
-    def opens(self, bar: Device) -> None:
+    def add_bar(self, bar: SimDevice) -> None:
         """One more bar sells to whoever is in its zone."""
         self._sellers.setdefault(bar.zone, []).append(bar)
 
-    def with_money(self) -> list[Attendee]:
+    def idle_with_balance(self) -> list[Attendee]:
         """Who has some on the own wristband and nothing else to do."""
         return [one for one in self.attendees if one.balance_minor and not one.is_busy and not one.is_thief]
 
-    def bars(self) -> list[Device]:
+    def bars(self) -> list[SimDevice]:
         """Of all zones, in an order that does not depend on memory."""
         return [bar for zone in sorted(self._sellers) for bar in self._sellers[zone]]
 
-    def sends_somebody(self, bar: Device) -> None:
+    def send_guest_to(self, bar: SimDevice) -> None:
         """Somebody who has money and nothing else to do goes to this bar."""
-        able = self.with_money()
+        able = self.idle_with_balance()
         if able and not self.closing:
-            guest = self.random.choice(able)
-            price = min(guest.balance_minor, self.random.randint(*self._plan.price_cents))
+            guest = self.rng.choice(able)
+            price = min(guest.balance_minor, self.rng.randint(*self._config.price_cents))
             self.visit(guest, [bar], Operation.SALE, price)
 
-    def counter_moved(self, dead: Device, spare: Device) -> None:
+    def replace_checkout(self, dead: SimDevice, spare: SimDevice) -> None:
         """A spare device stands where another one died."""
         for counters in (self._sellers, self._tills):
             at = counters.get(dead.zone, [])
@@ -134,52 +134,52 @@ class Crowd:
 
     # -- Orders ----------------------------------------------------------------------------------------------------
 
-    def open_doors(self) -> None:
+    def start_orders(self) -> None:
         """From now on orders come, as many a second as the scenario says."""
-        if self._plan.taps_per_s > 0 and self.attendees:
-            self._next_order()
+        if self._config.taps_per_s > 0 and self.attendees:
+            self._schedule_order()
 
-    def close_doors(self) -> None:
+    def stop_orders(self) -> None:
         """Nobody orders any more."""
         self.closing = True
 
-    def _next_order(self) -> None:
+    def _schedule_order(self) -> None:
         """The next guest, at the rate of the busiest hour; in others many are only imagined."""
         if not self.closing:
-            self._world.clock.after(self.random.expovariate(self._plan.taps_per_s * self._busiest), self._order)
+            self._world.clock.after(self.rng.expovariate(self._config.taps_per_s * self._peak_factor), self._on_arrival)
 
-    def _order(self) -> None:
-        most = self._plan.orders_max
+    def _on_arrival(self) -> None:
+        most = self._config.orders_max
         if most and len(self._world.truth.paid) >= most:
-            self.close_doors()
+            self.stop_orders()
         hour = int(self._world.clock.now // 3600) % 24
-        wanted = self._plan.by_hour[hour] / self._busiest if self._plan.by_hour else 1.0
+        wanted = self._config.by_hour[hour] / self._peak_factor if self._config.by_hour else 1.0
         if wanted == 0.0 and not self.closing:
             # Nobody comes before the next full hour.
-            self._world.clock.at((self._world.clock.now // 3600 + 1) * 3600, self._next_order)
+            self._world.clock.at((self._world.clock.now // 3600 + 1) * 3600, self._schedule_order)
             return
-        self._next_order()
-        if wanted < 1.0 and self.random.random() >= wanted:
+        self._schedule_order()
+        if wanted < 1.0 and self.rng.random() >= wanted:
             return
-        attendee = self._whose_turn()
+        attendee = self._next_attendee()
         if attendee.is_busy or attendee.is_thief or self.closing:
             return
-        if not self.deals.instead_of_a_tap(attendee, self._sellers.get(attendee.zone, ())):
-            self.goes_to_buy(attendee)
+        if not self.split_payments.maybe_start(attendee, self._sellers.get(attendee.zone, ())):
+            self.place_order(attendee)
 
-    def _whose_turn(self) -> Attendee:
+    def _next_attendee(self) -> Attendee:
         """Everybody comes equally often, in a new order each time round."""
         if not self._turns:
             self._turns = list(self.attendees)
-            self.random.shuffle(self._turns)
+            self.rng.shuffle(self._turns)
         return self._turns.pop()
 
-    def goes_to_buy(self, attendee: Attendee) -> None:
+    def place_order(self, attendee: Attendee) -> None:
         """One order of somebody: at a bar of the zone, or at a till if there is too little on the wristband."""
-        plan, chance = self._plan, self.random
+        plan, chance = self._config, self.rng
         if chance.random() < plan.moves:
             attendee.zone = chance.choice(sorted(self._sellers))
-        if self._errands.instead_of_buying(attendee, self._tills_for(attendee)):
+        if self._services.maybe_visit_till(attendee, self._tills_for(attendee)):
             return
         price = chance.randint(*plan.price_cents)
         if attendee.balance_minor >= price or attendee.is_thief:
@@ -188,19 +188,23 @@ class Crowd:
             amount = chance.randint(*plan.top_up_cents) // 100 * 100
             self.visit(attendee, self._tills_for(attendee), Operation.TOP_UP, amount)
 
-    def _tills_for(self, attendee: Attendee) -> Sequence[Device]:
+    def _tills_for(self, attendee: Attendee) -> Sequence[SimDevice]:
         """Those of the zone, or where it has none, all."""
         anywhere = [till for zone in sorted(self._tills) for till in self._tills[zone]]
         return self._tills.get(attendee.zone) or anywhere
 
-    def is_free(self, device: Device) -> bool:
+    def is_free(self, device: SimDevice) -> bool:
         """Whether nobody else is at this counter, and it works."""
-        return device.counter is not None and device.name not in self.visits and device.name not in self.deals.open
+        return (
+            device.checkout is not None
+            and device.name not in self.visits
+            and device.name not in self.split_payments.open
+        )
 
     def visit(
         self,
         attendee: Attendee,
-        counters: Sequence[Device],
+        counters: Sequence[SimDevice],
         operation: Operation,
         amount_minor: int,
         about: bytes = b"",
@@ -211,60 +215,60 @@ class Crowd:
         if not free:
             self.turned_away += 1
             return
-        device = self.random.choice(free)
-        visit = Visit(attendee, device, operation, amount_minor, about)
+        device = self.rng.choice(free)
+        visit = CheckoutVisit(attendee, device, operation, amount_minor, about)
         attendee.is_busy = True
         self.visits[device.name] = visit
-        self._ring(visit)
+        self._ring_up(visit)
 
-    def _ring(self, visit: Visit) -> None:
-        counter = visit.device.counter
+    def _ring_up(self, visit: CheckoutVisit) -> None:
+        counter = visit.device.checkout
         assert counter is not None
         if visit.operation is Operation.VOID:
             visit.tap_id = counter.void_last()
         else:
-            visit.tap_id = counter.ring(visit.operation, visit.amount_minor, visit.about)
-        if self.random.random() < self._plan.cancels:
-            self._world.clock.after(self.random.uniform(*FETCH_S), lambda: self._cancel(visit))
+            visit.tap_id = counter.ring_up(visit.operation, visit.amount_minor, visit.lost_record)
+        if self.rng.random() < self._config.cancels:
+            self._world.clock.after(self.rng.uniform(*PRESENT_DELAY_S), lambda: self._cancel(visit))
             return
-        self._hold_later(visit, FETCH_S)
-        self._world.clock.after(PATIENCE_S, lambda: self._give_up(visit))
+        self._present_later(visit, PRESENT_DELAY_S)
+        self._world.clock.after(PATIENCE_S, lambda: self._on_timeout(visit))
 
-    def _cancel(self, visit: Visit) -> None:
-        if visit.device.counter is not None:
-            visit.device.counter.answer(Cancel())
-        self._over(visit)
+    def _cancel(self, visit: CheckoutVisit) -> None:
+        if visit.device.checkout is not None:
+            visit.device.checkout.enter(Cancel())
+        self._end_visit(visit)
 
-    def _hold_later(self, visit: Visit, pause_s: tuple[float, float]) -> None:
-        self._world.clock.after(self.random.uniform(*pause_s), lambda: self._hold(visit))
+    def _present_later(self, visit: CheckoutVisit, pause_s: tuple[float, float]) -> None:
+        self._world.clock.after(self.rng.uniform(*pause_s), lambda: self._present(visit))
 
-    def _hold(self, visit: Visit) -> None:
-        counter = visit.device.counter
+    def _present(self, visit: CheckoutVisit) -> None:
+        counter = visit.device.checkout
         if visit.is_over or counter is None:
             return
-        visit.holds += 1
-        counter.hold(visit.attendee.band)
-        if self._world.healing:
+        visit.attempts += 1
+        counter.present(visit.attendee.band)
+        if self._world.is_healed:
             return
-        if visit.attendee.to_tear_at:
-            self._take_away_in_mid_write(visit, TAP_S)
+        if visit.attendee.planned_tears:
+            self._remove_during_write(visit, TAP_S)
         elif self._tears_due:
             self._tears_due -= 1
-            self._take_away_in_mid_write(visit, TAP_S)
-        elif self._walks_due or self.random.random() < self._plan.walks_away:
+            self._remove_during_write(visit, TAP_S)
+        elif self._walks_due or self.rng.random() < self._config.walks_away:
             due = min(1, self._walks_due)
             self._walks_due -= due
-            self._world.clock.after(self.random.uniform(0.005, TAP_S), lambda: self._walk_off(visit, due))
+            self._world.clock.after(self.rng.uniform(0.005, TAP_S), lambda: self._walk_off(visit, due))
 
-    def _take_away_in_mid_write(self, visit: Visit, left_s: float) -> None:
+    def _remove_during_write(self, visit: CheckoutVisit, left_s: float) -> None:
         """Look every few milliseconds whether the write has begun."""
-        counter = visit.device.counter
+        counter = visit.device.checkout
         if visit.is_over or counter is None or left_s <= 0.0:
-            self._tears_due += not self.closing and not visit.attendee.to_tear_at
+            self._tears_due += not self.closing and not visit.attendee.planned_tears
         elif isinstance(counter.machine.phase, Writing):
-            self._take_away(visit)
+            self._remove_early(visit)
         else:
-            self._world.clock.after(LOOKS_EVERY_S, lambda: self._take_away_in_mid_write(visit, left_s - LOOKS_EVERY_S))
+            self._world.clock.after(WRITE_POLL_S, lambda: self._remove_during_write(visit, left_s - WRITE_POLL_S))
 
     def walk_away(self) -> bool:
         """The next guest takes the wristband away in mid-tap; what comes of it is counted when it happens."""
@@ -276,186 +280,186 @@ class Crowd:
         self._tears_due += 1
         return True
 
-    def _was_torn(self, guest: Attendee) -> None:
+    def _count_planned_tear(self, guest: Attendee) -> None:
         """At the bar where that was to be so; after the second one it has happened."""
-        guest.to_tear_at.pop(0)
-        self._world.fired[Fault.TORN_TWICE.value] += not guest.to_tear_at
+        guest.planned_tears.pop(0)
+        self._world.fired[Fault.TORN_TWICE.value] += not guest.planned_tears
 
-    def _walk_off(self, visit: Visit, due: int) -> None:
+    def _walk_off(self, visit: CheckoutVisit, due: int) -> None:
         """Somebody leaves in mid-tap; where the reader was faster, a walk that is due falls to the next guest."""
-        if not self._take_away(visit):
+        if not self._remove_early(visit):
             self._walks_due += due
 
-    def _take_away(self, visit: Visit) -> bool:
+    def _remove_early(self, visit: CheckoutVisit) -> bool:
         """The wristband is gone before the reader was through with it, if the reader has not been faster."""
-        counter = visit.device.counter
+        counter = visit.device.checkout
         if visit.is_over or counter is None or counter.on_antenna is not visit.attendee.band:
             return False
         self._world.fired[Fault.WALK_AWAY.value] += 1
         tears = visit.attendee.band.tears
-        counter.take_away()
+        counter.remove_wristband()
         torn = visit.attendee.band.tears - tears
         self._world.fired[Fault.TORN_WRITE.value] += torn
-        if torn and visit.attendee.to_tear_at:
-            self._was_torn(visit.attendee)
-            self._world.clock.after(0.0, lambda: self._leaves_unfinished(visit))
+        if torn and visit.attendee.planned_tears:
+            self._count_planned_tear(visit.attendee)
+            self._world.clock.after(0.0, lambda: self._abandon(visit))
         return True
 
-    def _give_up(self, visit: Visit) -> None:
+    def _on_timeout(self, visit: CheckoutVisit) -> None:
         """No answer for too long (the reader died, or nothing happens): the guest goes."""
         if visit.waits_for_check and not visit.is_over:
             visit.waits_for_check = False
-            self._world.clock.after(CHECK_PATIENCE_S, lambda: self._give_up(visit))
+            self._world.clock.after(CHECK_TIMEOUT_S, lambda: self._on_timeout(visit))
         elif not visit.is_over:
-            counter = visit.device.counter
+            counter = visit.device.checkout
             if counter is not None and counter.on_antenna is visit.attendee.band:
-                counter.take_away()
-            self._leaves_unfinished(visit)
+                counter.remove_wristband()
+            self._abandon(visit)
 
-    def _over(self, visit: Visit) -> None:
+    def _end_visit(self, visit: CheckoutVisit) -> None:
         if visit.is_over:
             return
         visit.is_over = True
         visit.attendee.is_busy = False
         self.visits.pop(visit.device.name, None)
-        counter = visit.device.counter
+        counter = visit.device.checkout
         if counter is not None and counter.on_antenna is visit.attendee.band:
-            counter.take_away()
+            counter.remove_wristband()
 
     # -- Screens ---------------------------------------------------------------------------------------------------
 
     @property
     def is_busy(self) -> bool:
         """Whether staff is still busy with an order that is paid in parts."""
-        return bool(self.deals.open)
+        return bool(self.split_payments.open)
 
-    def booted(self, device: Device) -> None:
+    def booted(self, device: SimDevice) -> None:
         """The reader is back; whoever still stands there holds the wristband again (the screen asks for it)."""
 
-    def saw(self, device: Device, screen: Screen) -> None:
-        self.deals.saw(device, screen)
+    def on_screen(self, device: SimDevice, screen: Screen) -> None:
+        self.split_payments.on_screen(device, screen)
         visit = self.visits.get(device.name)
         match screen:
             case Green(intent=intent, balance_minor=balance):
                 if visit is not None and visit.tap_id == intent.tap_id:
                     visit.attendee.balance_minor = balance
-                    self._paid(visit)
+                    self._on_approved(visit)
             case Red():
                 if visit is not None:
-                    self._declined(visit, screen)
+                    self._on_declined(visit, screen)
             case Amber(notice=notice, tap_id=tap_id):
-                self._world.clock.after(0.0, lambda: self._notice(device, notice, tap_id))
+                self._world.clock.after(0.0, lambda: self._on_notice(device, notice, tap_id))
             case _:
                 pass
 
-    def _paid(self, visit: Visit) -> None:
+    def _on_approved(self, visit: CheckoutVisit) -> None:
         attendee = visit.attendee
-        if visit.device in attendee.torn_at:
-            attendee.torn_at.remove(visit.device)
-        self._world.clock.after(0.0, lambda: self._over(visit))
-        if not attendee.is_probe and self._errands.after_a_sale(visit):
-            self._world.clock.after(0.0, lambda: self._take_back(visit))
+        if visit.device in attendee.unfinished_at:
+            attendee.unfinished_at.remove(visit.device)
+        self._world.clock.after(0.0, lambda: self._end_visit(visit))
+        if not attendee.is_probe and self._services.should_void(visit):
+            self._world.clock.after(0.0, lambda: self._void(visit))
         if attendee.is_thief:
-            self._world.clock.after(self.random.uniform(*self._plan.clone_pace_s), lambda: self._steal(attendee))
+            self._world.clock.after(self.rng.uniform(*self._config.clone_pace_s), lambda: self._steal(attendee))
 
-    def _take_back(self, visit: Visit) -> None:
+    def _void(self, visit: CheckoutVisit) -> None:
         """Wrong drink: staff takes the sale back, and the guest holds the wristband there once more."""
         if not visit.attendee.is_busy:
             self.visit(visit.attendee, [visit.device], Operation.VOID, visit.amount_minor)
 
-    def _declined(self, visit: Visit, red: Red) -> None:
+    def _on_declined(self, visit: CheckoutVisit, red: Red) -> None:
         attendee = visit.attendee
         if not attendee.is_thief:
             attendee.balance_minor = 0 if red.refusal.reason.value == "not_enough_balance" else attendee.balance_minor
-        self._world.clock.after(0.0, lambda: self._over(visit))
+        self._world.clock.after(0.0, lambda: self._end_visit(visit))
 
-    def _notice(self, device: Device, notice: Notice, tap_id: bytes) -> None:
+    def _on_notice(self, device: SimDevice, notice: TapNotice, tap_id: bytes) -> None:
         visit = self.visits.get(device.name)
-        counter = device.counter
-        if counter is None or device.name in self.deals.open:
+        counter = device.checkout
+        if counter is None or device.name in self.split_payments.open:
             return
         match notice:
-            case Notice.STILL_TO_PAY | Notice.ASK_TERMINAL | Notice.SOLD_BEFORE_RESTART:
-                self.deals.needs_somebody(device)
-            case Notice.PAID_BEFORE_RESTART:
-                counter.answer(Served())
+            case TapNotice.STILL_TO_PAY | TapNotice.ASK_TERMINAL | TapNotice.SOLD_BEFORE_RESTART:
+                self.split_payments.resume_abandoned(device)
+            case TapNotice.PAID_BEFORE_RESTART:
+                counter.enter(Served())
                 if visit is not None and visit.tap_id == tap_id:
-                    self._over(visit)
-            case Notice.ASK_SERVED:
+                    self._end_visit(visit)
+            case TapNotice.ASK_SERVED:
                 # Truthfully: goods are handed out when the screen was green, which it never was for this order; now and
                 # then staff has done it all the same.
-                counter.answer(Served() if self.random.random() < 0.2 else NotServed())
-            case Notice.HOLD_AGAIN | Notice.UNFINISHED_AT_START:
-                self._hold_again(device, visit, tap_id)
-            case Notice.CHECK_ANSWERED if visit is not None and visit.tap_id == tap_id:
-                self._hold_later(visit, AGAIN_S)
-            case Notice.CHECK_UNANSWERED if visit is not None and visit.tap_id == tap_id:
-                counter.answer(Cancel())
-                self._over(visit)
-            case Notice.CHECK_NEEDED if visit is not None:
+                counter.enter(Served() if self.rng.random() < 0.2 else NotServed())
+            case TapNotice.HOLD_AGAIN | TapNotice.UNFINISHED_AT_START:
+                self._on_retry_prompt(device, visit, tap_id)
+            case TapNotice.CHECK_ANSWERED if visit is not None and visit.tap_id == tap_id:
+                self._present_later(visit, RETRY_DELAY_S)
+            case TapNotice.CHECK_UNANSWERED if visit is not None and visit.tap_id == tap_id:
+                counter.enter(Cancel())
+                self._end_visit(visit)
+            case TapNotice.CHECK_NEEDED if visit is not None:
                 visit.waits_for_check = True
-            case Notice.NOTHING_TO_VOID if visit is not None:
-                self._over(visit)
-            case Notice.ANOTHER_WRISTBAND | Notice.CANNOT_FOLLOW | Notice.NOT_THE_ONE_THAT_PAID:
-                counter.answer(Cancel())
+            case TapNotice.NOTHING_TO_VOID if visit is not None:
+                self._end_visit(visit)
+            case TapNotice.ANOTHER_WRISTBAND | TapNotice.CANNOT_FOLLOW | TapNotice.NOT_THE_ONE_THAT_PAID:
+                counter.enter(Cancel())
                 if visit is not None:
-                    self._over(visit)
+                    self._end_visit(visit)
             case _:
                 pass
 
-    def _hold_again(self, device: Device, visit: Visit | None, tap_id: bytes) -> None:
+    def _on_retry_prompt(self, device: SimDevice, visit: CheckoutVisit | None, tap_id: bytes) -> None:
         if visit is not None and visit.tap_id == tap_id:
-            if visit.holds < 4 and self.random.random() < self._plan.holds_again:
-                self._hold_later(visit, AGAIN_S)
+            if visit.attempts < 4 and self.rng.random() < self._config.holds_again:
+                self._present_later(visit, RETRY_DELAY_S)
             else:
-                self._leaves_unfinished(visit)
-        elif visit is None and self.random.random() < 0.5 and device.counter is not None:
+                self._abandon(visit)
+        elif visit is None and self.rng.random() < 0.5 and device.checkout is not None:
             # Nobody is there any more: staff gives the order up, or leaves it and rings up the next one.
-            device.counter.answer(Cancel())
+            device.checkout.enter(Cancel())
 
-    def _leaves_unfinished(self, visit: Visit) -> None:
+    def _abandon(self, visit: CheckoutVisit) -> None:
         """The guest goes, perhaps to the next counter at once; staff gives the order up, or forgets about it."""
         attendee = visit.attendee
-        attendee.torn_at.append(visit.device)
-        counter = visit.device.counter
-        self._over(visit)
-        if counter is not None and isinstance(counter.machine.phase, Unfinished) and self.random.random() < 0.5:
-            counter.answer(Cancel())
-        if not self.closing and not attendee.to_tear_at and self.random.random() < 0.6:
-            self._world.clock.after(self.random.uniform(*AGAIN_S), lambda: self._elsewhere(attendee))
+        attendee.unfinished_at.append(visit.device)
+        counter = visit.device.checkout
+        self._end_visit(visit)
+        if counter is not None and isinstance(counter.machine.phase, Unfinished) and self.rng.random() < 0.5:
+            counter.enter(Cancel())
+        if not self.closing and not attendee.planned_tears and self.rng.random() < 0.6:
+            self._world.clock.after(self.rng.uniform(*RETRY_DELAY_S), lambda: self._order_again(attendee))
 
-    def _elsewhere(self, attendee: Attendee) -> None:
+    def _order_again(self, attendee: Attendee) -> None:
         if not attendee.is_busy and not self.closing:
-            self.goes_to_buy(attendee)
+            self.place_order(attendee)
 
     # -- Thieves ---------------------------------------------------------------------------------------------------
 
-    def _was_lost(self, band: Wristband) -> None:
+    def _on_wristband_lost(self, band: SimWristband) -> None:
         """Whoever has it may go on, and what its owner spent unseen may come to light: a conflict either way."""
-        self._world.truth.copied_cards.add(card_of(band))
+        self._world.truth.cloned_wristbands.add(wristband_id_of(band))
 
-    def comes_with(self, name: str, band: Wristband, balance_minor: int) -> None:
+    def add_thief(self, name: str, band: SimWristband, balance_minor: int) -> None:
         """Somebody buys with a wristband that is another's: a copy, or one that was found."""
-        thief = Attendee(name, band, self.random.choice(sorted(self._sellers)), balance_minor, is_thief=True)
+        thief = Attendee(name, band, self.rng.choice(sorted(self._sellers)), balance_minor, is_thief=True)
         self._steal(thief)
 
     def _steal(self, thief: Attendee) -> None:
         if not self.closing and not thief.is_busy:
             orders = self.turned_away
-            self.goes_to_buy(thief)
+            self.place_order(thief)
             if self.turned_away > orders:
-                self._world.clock.after(self.random.uniform(*self._plan.clone_pace_s), lambda: self._steal(thief))
+                self._world.clock.after(self.rng.uniform(*self._config.clone_pace_s), lambda: self._steal(thief))
 
     # -- The end of the night --------------------------------------------------------------------------------------
 
-    def last_round(self) -> None:
+    def start_last_round(self) -> None:
         """Whoever left an order unfinished comes back to that counter, one after the other; staff ends the rest."""
         waiting = deque(
-            (device, attendee) for attendee in self.attendees for device in attendee.torn_at if not device.gone
+            (device, attendee) for attendee in self.attendees for device in attendee.unfinished_at if not device.is_lost
         )
-        self._next_of_last_round(waiting)
+        self._continue_last_round(waiting)
 
-    def _next_of_last_round(self, waiting: deque[tuple[Device, Attendee]]) -> None:
+    def _continue_last_round(self, waiting: deque[tuple[SimDevice, Attendee]]) -> None:
         clock = self._world.clock
         if not waiting:
             self.last_round_over = True
@@ -463,15 +467,15 @@ class Crowd:
         device, attendee = waiting[0]
         if self.is_free(device) and not attendee.is_busy:
             waiting.popleft()
-            assert device.counter is not None
-            device.counter.hold(attendee.band)
-            counter = device.counter
-            clock.after(LAST_ROUND_PAUSE_S * 2, counter.take_away)
+            assert device.checkout is not None
+            device.checkout.present(attendee.band)
+            counter = device.checkout
+            clock.after(LAST_ROUND_PAUSE_S * 2, counter.remove_wristband)
         else:
             waiting.rotate(-1)
-        clock.after(LAST_ROUND_PAUSE_S, lambda: self._next_of_last_round(waiting))
+        clock.after(LAST_ROUND_PAUSE_S, lambda: self._continue_last_round(waiting))
 
 
-def card_of(band: Wristband) -> bytes:
+def wristband_id_of(band: SimWristband) -> bytes:
     """The id under which a wristband's taps are signed."""
     return card_id(CARD_ID_KEY, band.serial, b"")

@@ -20,94 +20,96 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from mesh.core.entry import entry_id, verify_signature
-from mesh.courier.chunk_index import Piece, Shelf
-from mesh.courier.exchange import Plan, plan_visit, spans, store_piece
+from mesh.courier.chunk_index import Chunk, ChunkIndex
+from mesh.courier.exchange import VisitPlan, has_seq_range, plan_visit, store_chunk
 from mesh.courier.keyring import Keyring
-from mesh.courier.parcels import TIP_BYTES, Name, UnknownKey
+from mesh.courier.parcels import TIP_BYTES, ChunkName, UnknownKey
 from mesh.errors import PeerError
-from mesh.testing.venue_sim.process import Process
+from mesh.testing.venue_sim.process import SimProcess
 
 if TYPE_CHECKING:
     from mesh.testing.venue_sim.world import World
 
-NEAR_S: Final = 1.0
+POLL_S: Final = 1.0
 """How often a phone asks whether there is news."""
-AWAY_S: Final = 0.5
+RECONNECT_S: Final = 0.5
 """How soon it asks again where nobody answered."""
 
 
 @dataclass(slots=True)
-class Carried:
+class CarriedChunk:
     """One piece on a phone, and what the place that it is from said about it."""
 
-    parcel: bytes
-    piece: Piece
-    is_open: bool
+    encrypted: bytes
+    chunk: Chunk
+    is_unsettled: bool
     """It has money that no acknowledgement covers, as far as the phone was told."""
     is_locked: bool = False
     """A device lacked its key, so the phone fetches it again."""
 
 
-class Place:
+class SimChunkServer:
     """One running process that answers phones, as `mesh.courier.server` and `mesh.courier.chunk_source` do."""
 
-    def __init__(self, process: Process, chance: Random) -> None:
+    def __init__(self, process: SimProcess, chance: Random) -> None:
         self.process = process
         seed = process.enrolled.link_key.private_bytes_raw()
         self._keyring = Keyring(process.views, process.root, process.enrolled.certificate, seed, chance.randbytes)
-        self._shelf = Shelf()
+        self._index = ChunkIndex()
 
     @property
     def state(self) -> bytes:
         """Changes whenever there may be news."""
         return self.process.node.frontier.digest()
 
-    def carry(self, held: Collection[Name]) -> Plan:
+    def plan(self, held: Collection[ChunkName]) -> VisitPlan:
         """What the phone should hand over, take and drop."""
         for log in list(self.process.node.frontier.logs.values()):
-            for chain, path in self._shelf.uncut(log):
+            for chain, path in self._index.unindexed_segments(log):
                 store = self.process.store_of(log.log_id)
                 chain.extend([entry for segment in path for entry in store.read_entries(log.log_id, segment)])
             self.process.views.receipts.verify(log.log_id)
-        missing = [name for name in sorted(held) if not self._holds(name)]
+        missing = [name for name in sorted(held) if not self._has_chunk(name)]
         return plan_visit(
-            self.process.node, self._shelf, self._keyring, held=held, missing=missing, is_safe=self.is_safe
+            self.process.node, self._index, self._keyring, held=held, missing=missing, is_safe=self.is_settled
         )
 
-    def is_safe(self, name: Name) -> bool:
+    def is_settled(self, name: ChunkName) -> bool:
         return self.process.views.receipts.covers(name.log_id, name.last_seq)
 
-    def _holds(self, name: Name) -> bool:
-        if not self._shelf.knows(name) and spans(self.process.node.frontier, name):
+    def _has_chunk(self, name: ChunkName) -> bool:
+        if not self._index.is_known(name) and has_seq_range(self.process.node.frontier, name):
             held = self.process.store_of(name.log_id).read_at(name.log_id, name.last_seq)
             if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in held):
-                self._shelf.took(name)
-        return self._shelf.knows(name)
+                self._index.mark_received(name)
+        return self._index.is_known(name)
 
-    def give(self, name: Name) -> bytes | None:
+    def download(self, name: ChunkName) -> bytes | None:
         """The parcel; None where there is no such piece any more."""
         log, store = self.process.node.frontier.logs.get(name.log_id), self.process.store_of(name.log_id)
         if log is None:
             return None
-        for path in self._shelf.paths(log, name):
+        for path in self._index.paths(log, name):
             entries = [entry for segment in path for entry in store.read_entries(name.log_id, segment)]
             if entry_id(entries[-1])[:TIP_BYTES] == name.tip:
                 with suppress(PeerError):
                     verify_signature(entries[-1], log.genesis.certificate.log_key)
-                    seal = self._keyring.sealer(name, log.genesis, entries, is_key_piece=self._shelf.is_key_piece(name))
+                    seal = self._keyring.encryptor(
+                        name, log.genesis, entries, is_key_piece=self._index.is_key_chunk(name)
+                    )
                     return None if seal is None else seal()
         return None
 
-    def take(self, name: Name, parcel: bytes) -> None:
+    def upload(self, name: ChunkName, parcel: bytes) -> None:
         """A phone hands a parcel over; a `PeerError` where it is worth nothing."""
-        if not self._holds(name):
-            brought = self._keyring.opener(name, parcel)()
-            if store_piece(name, brought, self.process.node, self.process.post, self._keyring):
-                self._shelf.took(name)
+        if not self._has_chunk(name):
+            brought = self._keyring.decryptor(name, parcel)()
+            if store_chunk(name, brought, self.process.node, self.process.post, self._keyring):
+                self._index.mark_received(name)
 
 
 @dataclass(frozen=True, slots=True)
-class Stay:
+class ZoneStay:
     """For how long a phone's page was open in one zone."""
 
     zone: str
@@ -115,168 +117,170 @@ class Stay:
     end_s: float
 
 
-class Phone:
+class SimPhone:
     """One phone in somebody's pocket."""
 
-    def __init__(self, world: World, name: str, places: dict[str, Place]) -> None:
+    def __init__(self, world: World, name: str, places: dict[str, SimChunkServer]) -> None:
         """`places` are by device, and all phones of a world share them."""
         self.name = name
-        self._world, self._clock, self._plan = world, world.clock, world.scenario.phones
-        self._steps = world.chance(f"steps of {name}")
+        self._world, self._clock, self._config = world, world.clock, world.scenario.phones
+        self._walk_rng = world.make_rng(f"steps of {name}")
         """For where it goes and what befalls it, so that this does not hang on what is carried."""
-        self._random = world.chance(name)
-        self._places = places
+        self._rng = world.make_rng(name)
+        self._servers = places
         self._zones = [zone.name for zone in world.scenario.zones]
-        self._zone = self._steps.choice(self._zones)
-        self._since: float | None = None
+        self._zone = self._walk_rng.choice(self._zones)
+        self._arrived_at: float | None = None
         """When it came to where it is and its page was opened; None while nothing is open."""
-        self._stays: list[Stay] = []
-        self._held: dict[Name, Carried] = {}
-        self._open = 0
+        self._stays: list[ZoneStay] = []
+        self._chunks: dict[ChunkName, CarriedChunk] = {}
+        self._session = 0
         """Counts how often the page was opened: what was under way before is dead."""
-        self._place: Place | None = None
+        self._server: SimChunkServer | None = None
         self._state = b""
-        self._to_give: deque[Name] = deque()
-        self._to_take: deque[Piece] = deque()
+        self._uploads: deque[ChunkName] = deque()
+        self._downloads: deque[Chunk] = deque()
 
     # -- Walking -----------------------------------------------------------------------------------------------------
 
     @property
-    def stays(self) -> list[Stay]:
+    def stays(self) -> list[ZoneStay]:
         """Where it was so far, in order."""
-        now = [] if self._since is None else [Stay(self._zone, self._since, self._clock.now)]
+        now = [] if self._arrived_at is None else [ZoneStay(self._zone, self._arrived_at, self._clock.now)]
         return self._stays + now
 
     def arrive(self) -> None:
         """In a zone: the page is opened, and kept open until the walk goes on, or the system wants its memory."""
         self._note(f"in {self._zone}")
-        stays_s = self._steps.uniform(0.5, 1.5) * self._plan.dwell_s
-        if self._steps.random() < self._plan.killed and not self._world.healing:
-            self._clock.after(self._steps.uniform(0.0, stays_s), self._killed)
+        stays_s = self._walk_rng.uniform(0.5, 1.5) * self._config.dwell_s
+        if self._walk_rng.random() < self._config.killed and not self._world.is_healed:
+            self._clock.after(self._walk_rng.uniform(0.0, stays_s), self._kill_browser)
         self._clock.after(stays_s, self._leave)
-        self._place, self._state, self._since = None, b"", self._clock.now
-        self._meet(self._open)
+        self._server, self._state, self._arrived_at = None, b"", self._clock.now
+        self._poll(self._session)
 
-    def _killed(self) -> None:
+    def _kill_browser(self) -> None:
         """The browser is gone, and comes back at the next stop. What it stored is still there, or is not."""
-        self._broken_off("phone_killed")
-        if self._steps.random() < self._plan.emptied:
-            self._held.clear()
+        self._end_session("phone_killed")
+        if self._walk_rng.random() < self._config.emptied:
+            self._chunks.clear()
             self._world.fired["phone_emptied"] += 1
 
     def _leave(self) -> None:
-        self._broken_off("phone_left" if self._to_give or self._to_take else "")
+        self._end_session("phone_left" if self._uploads or self._downloads else "")
         self._note("walks")
-        self._zone = self._steps.choice([zone for zone in self._zones if zone != self._zone])
-        self._clock.after(self._steps.uniform(0.5, 1.5) * self._plan.walk_s, self.arrive)
+        self._zone = self._walk_rng.choice([zone for zone in self._zones if zone != self._zone])
+        self._clock.after(self._walk_rng.uniform(0.5, 1.5) * self._config.walk_s, self.arrive)
 
-    def _broken_off(self, why: str) -> None:
-        self._stays, self._since = self.stays, None
-        self._open += 1
-        self._to_give.clear()
-        self._to_take.clear()
+    def _end_session(self, why: str) -> None:
+        self._stays, self._arrived_at = self.stays, None
+        self._session += 1
+        self._uploads.clear()
+        self._downloads.clear()
         if why:
             self._world.fired[why] += 1
             self._note(why)
 
     # -- Asking ------------------------------------------------------------------------------------------------------
 
-    def _meet(self, opened: int) -> None:
+    def _poll(self, opened: int) -> None:
         """Ask whoever answers here, now and then, and follow the answer when there may be news."""
-        if opened != self._open:
+        if opened != self._session:
             return
-        if self._place is None or not self._reaches(self._place):
-            self._place, self._state = self._somebody(), b""
-        if self._place is None:
-            self._clock.after(AWAY_S, partial(self._meet, opened))
-        elif self._place.state == self._state:
-            self._clock.after(NEAR_S, partial(self._meet, opened))
+        if self._server is None or not self._can_reach(self._server):
+            self._server, self._state = self._pick_server(), b""
+        if self._server is None:
+            self._clock.after(RECONNECT_S, partial(self._poll, opened))
+        elif self._server.state == self._state:
+            self._clock.after(POLL_S, partial(self._poll, opened))
         else:
-            self._clock.after(self._trip_s(), partial(self._follow, opened, self._place))
+            self._clock.after(self._round_trip_s(), partial(self._start_transfers, opened, self._server))
 
-    def _reaches(self, place: Place) -> bool:
+    def _can_reach(self, place: SimChunkServer) -> bool:
         is_here = place.process.alive and self._world.devices[place.process.name].zone == self._zone
         return is_here and self._zone not in self._world.network.zones_down
 
-    def _somebody(self) -> Place | None:
+    def _pick_server(self) -> SimChunkServer | None:
         """A device of the zone that runs: an access point leads to one of them."""
         running = [device for device in self._world.honest if device.zone == self._zone and device.is_up]
         if not running or self._zone in self._world.network.zones_down:
             return None
-        process = self._random.choice(running).process
+        process = self._rng.choice(running).process
         assert process is not None
-        place = self._places.get(process.name)
+        place = self._servers.get(process.name)
         if place is None or place.process is not process:
-            place = self._places[process.name] = Place(process, self._random)
+            place = self._servers[process.name] = SimChunkServer(process, self._rng)
         return place
 
-    def _follow(self, opened: int, place: Place) -> None:
-        if opened != self._open or not self._reaches(place):
-            self._meet(opened)
+    def _start_transfers(self, opened: int, place: SimChunkServer) -> None:
+        if opened != self._session or not self._can_reach(place):
+            self._poll(opened)
             return
         self._state = place.state
-        answer = place.carry(self._held.keys())
-        for name, carried in self._held.items():
-            if carried.piece.money.has_money and (place.is_safe(name) or not answer.want):
-                carried.is_open = not place.is_safe(name)
-        self._to_give.extend(sorted(answer.want, key=self._urgency))
-        self._to_take.extend(answer.take)
-        self._to_take.extend(one.piece for name, one in self._held.items() if one.is_locked and name not in answer.want)
-        self._next(opened, place, answer)
+        answer = place.plan(self._chunks.keys())
+        for name, carried in self._chunks.items():
+            if carried.chunk.money.has_money and (place.is_settled(name) or not answer.want):
+                carried.is_unsettled = not place.is_settled(name)
+        self._uploads.extend(sorted(answer.want, key=self._urgency))
+        self._downloads.extend(answer.take)
+        self._downloads.extend(
+            one.chunk for name, one in self._chunks.items() if one.is_locked and name not in answer.want
+        )
+        self._next_transfer(opened, place, answer)
 
-    def _urgency(self, name: Name) -> tuple[bool, bool, int]:
-        carried = self._held[name]
-        return not carried.piece.is_urgent, not carried.is_open, -carried.piece.money.amount_minor
+    def _urgency(self, name: ChunkName) -> tuple[bool, bool, int]:
+        carried = self._chunks[name]
+        return not carried.chunk.is_urgent, not carried.is_unsettled, -carried.chunk.money.amount_minor
 
     # -- Pieces, one after the other ---------------------------------------------------------------------------------
 
-    def _next(self, opened: int, place: Place, answer: Plan) -> None:
+    def _next_transfer(self, opened: int, place: SimChunkServer, answer: VisitPlan) -> None:
         """First all that is handed over, then what is taken, each as urgent as it is."""
-        if self._to_give:
-            size_bytes = self._held[self._to_give[0]].piece.size_bytes
-        elif self._to_take:
-            size_bytes = self._to_take[0].size_bytes
+        if self._uploads:
+            size_bytes = self._chunks[self._uploads[0]].chunk.size_bytes
+        elif self._downloads:
+            size_bytes = self._downloads[0].size_bytes
         else:
             for name in answer.drop:
-                self._held.pop(name, None)
-            self._clock.after(NEAR_S, partial(self._meet, opened))
+                self._chunks.pop(name, None)
+            self._clock.after(POLL_S, partial(self._poll, opened))
             return
-        takes_s = self._trip_s() + size_bytes * 8 / (self._plan.rate_kbit_s * 1000)
-        self._clock.after(takes_s, partial(self._through, opened, place, answer))
+        takes_s = self._round_trip_s() + size_bytes * 8 / (self._config.rate_kbit_s * 1000)
+        self._clock.after(takes_s, partial(self._finish_transfer, opened, place, answer))
 
-    def _through(self, opened: int, place: Place, answer: Plan) -> None:
+    def _finish_transfer(self, opened: int, place: SimChunkServer, answer: VisitPlan) -> None:
         """The last byte of a piece is there, if the phone and the place still are."""
-        if opened != self._open:
+        if opened != self._session:
             return
-        if not self._reaches(place):
-            self._to_give.clear()
-            self._to_take.clear()
-            self._meet(opened)
+        if not self._can_reach(place):
+            self._uploads.clear()
+            self._downloads.clear()
+            self._poll(opened)
             return
-        if self._to_give:
-            name = self._to_give.popleft()
+        if self._uploads:
+            name = self._uploads.popleft()
             try:
-                place.take(name, self._held[name].parcel)
-                self._held[name].is_locked = False
+                place.upload(name, self._chunks[name].encrypted)
+                self._chunks[name].is_locked = False
             except UnknownKey:
-                self._held[name].is_locked = True
+                self._chunks[name].is_locked = True
             except PeerError:
-                del self._held[name]  # It is taken again wherever somebody has it.
+                del self._chunks[name]  # It is taken again wherever somebody has it.
         else:
-            self._take(place, self._to_take.popleft())
-        self._next(opened, place, answer)
+            self._download(place, self._downloads.popleft())
+        self._next_transfer(opened, place, answer)
 
-    def _take(self, place: Place, piece: Piece) -> None:
-        name, parcel = piece.name, place.give(piece.name)
+    def _download(self, place: SimChunkServer, piece: Chunk) -> None:
+        name, parcel = piece.name, place.download(piece.name)
         if parcel is not None:
             # An own entry must be on the device's disk first, as on a link. It is no copy for a device: count none.
-            self._world.sends_run(place.process.name, self.name, name.log_id, name.last_seq, 0)
-            is_open = piece.money.has_money and not place.is_safe(name)
-            self._held[name] = Carried(parcel, piece, is_open)
+            self._world.on_batch_sent(place.process.name, self.name, name.log_id, name.last_seq, 0)
+            is_open = piece.money.has_money and not place.is_settled(name)
+            self._chunks[name] = CarriedChunk(parcel, piece, is_open)
 
-    def _trip_s(self) -> float:
+    def _round_trip_s(self) -> float:
         """There and back within the zone."""
-        return 2 * self._random.uniform(*self._world.scenario.network.latency_ms) / 1000
+        return 2 * self._rng.uniform(*self._world.scenario.network.latency_ms) / 1000
 
     def _note(self, what: str) -> None:
         self._world.trace.note(self._clock.now_us, self.name, what)

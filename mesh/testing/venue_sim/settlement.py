@@ -17,86 +17,78 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from gateway import settlement_api
 from gateway.forward import LocalHead
 from gateway.forwarding.epochs import EpochTracker
-from gateway.forwarding.sender import Forwarded, Refused, Sender, SenderNotice, SentAgain
-from gateway.forwarding.sender import Unreachable as UnreachableNotice
+from gateway.forwarding.sender import Forwarded, LogRefused, ResendFinished, Sender, SenderNotice
+from gateway.forwarding.sender import ServiceUnreachable as UnreachableNotice
 from gateway.settlement.backups import back_up
-from gateway.settlement.epochs import DuplicateService, EpochKeeper
+from gateway.settlement.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.results import HeadState
-from gateway.settlement.service import bad_signatures, receipt_for, sign_answer
+from gateway.settlement.service import build_acknowledgement, find_bad_signatures, sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import (
-    HeadsAnswer,
-    OfferedRun,
-    OutcomeCode,
-    ReceiptsAnswer,
-    RunsAnswer,
-    SuccessionRefused,
-    SuccessionRequest,
-)
-from mesh.core.acknowledgement import decode_receipt, sign_receipt
-from mesh.core.chain import split_run
+from mesh.core.acknowledgement import decode_acknowledgement, sign_acknowledgement
+from mesh.core.chain import split_batch
 from mesh.core.entry import SIGNATURE_BYTES, decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.core.online_check import Verdict
+from mesh.core.online_check import CheckVerdict
 from mesh.core.succession import sign_succession
-from mesh.device.chunks import take_piece
+from mesh.device.chunks import read_chunk
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import record_hash
 from mesh.errors import PeerError, StorageError
-from mesh.limits import RECEIPTS_PER_ANSWER_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.limits import ACKS_PER_RESPONSE_MAX, VERIFY_ENTRIES_PER_STEP_MAX
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
-from mesh.testing.venue_sim.process import Process
-from mesh.testing.virtual.authority import VenueDevice
-from mesh.testing.virtual.clock import Clock
-from mesh.testing.virtual.coroutines import Until, drive
+from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.virtual.authority import EnrolledDevice
+from mesh.testing.virtual.clock import VirtualClock
+from mesh.testing.virtual.coroutines import Suspend, run_coroutine
 
-TRIP_S: Final = (0.02, 0.15)
+UPLINK_LATENCY_S: Final = (0.02, 0.15)
 """One way between a gateway and the service, over the venue's uplink."""
-GIVES_UP_S: Final = 3.0
+TIMEOUT_S: Final = 3.0
 """After this long without an answer a gateway calls the service unreachable."""
 VERIFY_PAUSE_S: Final = 0.2
 
 
-Forge = Callable[[bytes], bytes]
+Forgery = Callable[[bytes], bytes]
 """From a true receipt to one that says more."""
-SAYS_MORE: Final = 1000
+FORGED_EXCESS: Final = 1000
 
 
-class Unreachable(PeerError):
+class UplinkError(PeerError):
     """The service did not answer."""
 
 
-class Settlement:
+class SimSettlementService:
     """The service: its ledger and its disk, up or down."""
 
     def __init__(
-        self, clock: Clock, chance: random.Random, enrolled: VenueDevice, directory: Path, *, power_cuts: bool
+        self, clock: VirtualClock, chance: random.Random, enrolled: EnrolledDevice, directory: Path, *, power_cuts: bool
     ) -> None:
         """With `power_cuts` the ledger lies on a simulated disk, which is slower."""
         self.clock = clock
         self.enrolled = enrolled
         self.ledger: SqliteLedger | None = None
         self.power_cuts = 0
-        self.power_went: Callable[[], None] = lambda: None
+        self.on_power_cut: Callable[[], None] = lambda: None
         """Told when it did: asked for is not happened."""
         self.starts = 0
         self._backups = 0
-        self._random = chance
+        self._rng = chance
         self._path = directory / "settlement.db"
-        self._open = ExitStack()
-        self._vfs: DiskVfs | None = self._open.enter_context(simulated_disk()) if power_cuts else None
+        self._resources = ExitStack()
+        self._vfs: DiskVfs | None = self._resources.enter_context(simulated_disk()) if power_cuts else None
         self._disk = Disk(seed=chance.getrandbits(32))
         self._verifying = False
         self._off_s = 0.0
-        self._heard_of: set[bytes] = set()
+        self._settled_records: set[bytes] = set()
         """Hashes of the card records whose tap the ledger has taken."""
         self.allowed: set[bytes] = set()
         """Hashes of the card records about which the service has answered ALLOWED."""
         self.signed: set[bytes] = set()
         """SHA-256 of each receipt that the service has signed."""
-        self.forges: deque[Forge] = deque()
+        self.forgeries: deque[Forgery] = deque()
         """What somebody on the uplink makes of the receipts in the next answers."""
         if self._vfs is not None:
             self._vfs.insert(self._disk)
@@ -107,16 +99,16 @@ class Settlement:
         if self.ledger is None:
             vfs = None if self._vfs is None else self._vfs.name
             root = self.enrolled.venue.root
-            self.ledger = SqliteLedger(self._path, root, vfs=vfs, random_bytes=self._random.randbytes)
+            self.ledger = SqliteLedger(self._path, root, vfs=vfs, random_bytes=self._rng.randbytes)
             self.starts += 1
-            self._epochs = EpochKeeper(self.ledger, self.enrolled.certificate)
+            self._epochs = SuccessionHandler(self.ledger, self.enrolled.certificate)
             self._verify_soon()
 
     def close(self) -> None:
         """The end of the world."""
         if self.ledger is not None:
             self.ledger.close()
-        self._open.close()
+        self._resources.close()
 
     def back_up(self) -> Path:
         """Write a backup of the running ledger, as `tapmesh settlement backup` does."""
@@ -149,96 +141,100 @@ class Settlement:
         """The power goes inside one of the next transactions, and comes back later."""
         if self._vfs is None or self.ledger is None or self._disk.is_off:
             return
-        self._disk.cut_power_in(self._random.randint(1, 12))
+        self._disk.cut_power_in(self._rng.randint(1, 12))
         self._off_s = off_s
 
-    def _dies(self) -> None:
+    def _lose_power(self) -> None:
         assert self._vfs is not None and self.ledger is not None
         self.ledger.close()
         self.ledger = None
         self.power_cuts += 1
-        self.power_went()
-        fate = self._random.choice(list(Fate))
+        self.on_power_cut()
+        fate = self._rng.choice(list(Fate))
         image = self._disk.after_power_cut(fate)
-        self._disk = Disk(image, seed=self._random.getrandbits(32))
+        self._disk = Disk(image, seed=self._rng.getrandbits(32))
         self._vfs.insert(self._disk)
         self.clock.after(self._off_s, self.start)
 
     # -- Answers ---------------------------------------------------------------------------------------------------
 
-    def heads(self) -> HeadsAnswer:
+    def heads(self) -> settlement_api.HeadsResponse:
         ledger = self._ledger()
-        return HeadsAnswer(ledger.epoch, tuple(ledger.heads()))
+        return settlement_api.HeadsResponse(ledger.epoch, tuple(ledger.heads()))
 
-    def post_runs(self, runs: list[OfferedRun]) -> RunsAnswer:
+    def post_runs(self, runs: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         ledger = self._ledger()
         try:
             outcomes = ledger.accept(runs)
         except StorageError as error:
-            self._dies()
-            raise Unreachable("the service's power went") from error
+            self._lose_power()
+            raise UplinkError("the service's power went") from error
         for run, outcome in zip(runs, outcomes, strict=True):
-            if outcome.code is OutcomeCode.ACCEPTED and outcome.stored:
-                self._remember(split_run(run.count, run.blob))
+            if outcome.code is settlement_api.BatchStatus.ACCEPTED and outcome.stored:
+                self._record_settled(split_batch(run.count, run.blob))
         self._verify_soon()
-        accepted = [run.log_id for run, o in zip(runs, outcomes, strict=True) if o.code is OutcomeCode.ACCEPTED]
-        states = ledger.head_states(accepted[:RECEIPTS_PER_ANSWER_MAX])[:RECEIPTS_PER_ANSWER_MAX]
-        return RunsAnswer(ledger.epoch, tuple(outcomes), self._sign(states))
+        accepted = [
+            run.log_id for run, o in zip(runs, outcomes, strict=True) if o.code is settlement_api.BatchStatus.ACCEPTED
+        ]
+        states = ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX])[:ACKS_PER_RESPONSE_MAX]
+        return settlement_api.UploadResponse(ledger.epoch, tuple(outcomes), self._sign(states))
 
-    def _remember(self, entries: Iterable[bytes]) -> None:
+    def _record_settled(self, entries: Iterable[bytes]) -> None:
         """For the oracle: which records the service has heard of, read off the entries themselves."""
         for data in entries:
             entry = decode_entry(data)
             if entry.kind == Kind.TAP:
                 with suppress(PeerError):
-                    self._heard_of.add(record_hash(decode_tap(entry.body).written))
+                    self._settled_records.add(record_hash(decode_tap(entry.body).written))
 
-    def has_heard_of(self, record: bytes) -> bool:
+    def has_settled(self, record: bytes) -> bool:
         """Whether the ledger has taken the tap that wrote the record with this hash."""
-        if record not in self._heard_of and self.ledger is not None:
+        if record not in self._settled_records and self.ledger is not None:
             # What was on the disk before a power cut though nobody had been told so.
-            self._remember_all(self.ledger)
-        return record in self._heard_of or self.ledger is None
+            self._rescan_ledger(self.ledger)
+        return record in self._settled_records or self.ledger is None
 
-    def _remember_all(self, ledger: SqliteLedger) -> None:
+    def _rescan_ledger(self, ledger: SqliteLedger) -> None:
         for chain in ledger.chains():
-            self._remember(chain.entries)
+            self._record_settled(chain.entries)
 
-    def receipts(self, since: int) -> ReceiptsAnswer:
+    def receipts(self, since: int) -> settlement_api.StatementPage:
         ledger = self._ledger()
-        changes = ledger.changes(since, RECEIPTS_PER_ANSWER_MAX)
-        return ReceiptsAnswer(ledger.epoch, changes.next_since, changes.more, self._sign(changes.heads))
+        changes = ledger.changes(since, ACKS_PER_RESPONSE_MAX)
+        return settlement_api.StatementPage(ledger.epoch, changes.next_since, changes.more, self._sign(changes.heads))
 
-    def checks(self, since: int) -> ReceiptsAnswer:
+    def checks(self, since: int) -> settlement_api.StatementPage:
         ledger = self._ledger()
-        page = ledger.answered(since, RECEIPTS_PER_ANSWER_MAX)
+        page = ledger.answered(since, ACKS_PER_RESPONSE_MAX)
         der = self.enrolled.certificate.der
         for one in page.questions:
-            if one.judgement is not None and one.judgement.verdict is Verdict.ALLOWED:
+            if one.judgement is not None and one.judgement.verdict is CheckVerdict.ALLOWED:
                 self.allowed.add(one.record_hash)
-        answers = tuple(sign_answer(self.enrolled.sign, one, der) for one in page.questions)
-        return ReceiptsAnswer(ledger.epoch, page.next_since, page.more, answers)
+        answers = tuple(sign_decision(self.enrolled.sign, one, der) for one in page.questions)
+        return settlement_api.StatementPage(ledger.epoch, page.next_since, page.more, answers)
 
-    def succession(self, request: SuccessionRequest) -> bytes:
+    def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
         self._ledger()
         try:
             epoch, superseded = self._epochs.decide(request)
         except DuplicateService as error:
-            raise SuccessionRefused(str(error)) from error
+            raise settlement_api.SuccessionRefused(str(error)) from error
         except StorageError as error:
-            self._dies()
-            raise Unreachable("the service lost power") from error
+            self._lose_power()
+            raise UplinkError("the service lost power") from error
         return sign_succession(self.enrolled.sign, epoch, superseded, self.enrolled.certificate.der)
 
     def _ledger(self) -> SqliteLedger:
         if self.ledger is None:
-            raise Unreachable("the service is down")
+            raise UplinkError("the service is down")
         return self.ledger
 
     def _sign(self, states: tuple[HeadState, ...] | list[HeadState]) -> tuple[bytes, ...]:
         assert self.ledger is not None
         epoch, der = self.ledger.epoch, self.enrolled.certificate.der
-        receipts = tuple(sign_receipt(self.enrolled.sign, receipt_for(state, epoch, der)) for state in states)
+        receipts = tuple(
+            sign_acknowledgement(self.enrolled.sign, build_acknowledgement(state, epoch, der)) for state in states
+        )
         self.signed.update(hashlib.sha256(receipt).digest() for receipt in receipts)
         return receipts
 
@@ -253,28 +249,28 @@ class Settlement:
             return
         try:
             while (work := self.ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX)) is not None:
-                self.ledger.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+                self.ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
         except StorageError:
-            self._dies()
+            self._lose_power()
 
 
-def forged_receipt(true: bytes, impostor: VenueDevice | None) -> bytes:
+def forge_acknowledgement(true: bytes, impostor: EnrolledDevice | None) -> bytes:
     """A receipt for entries that the service never saw: under the true one's signature, or signed by an impostor."""
-    receipt = decode_receipt(true)
+    receipt = decode_acknowledgement(true)
     more = replace(
         receipt,
-        head_seq=receipt.head_seq + SAYS_MORE,
-        count=receipt.count + SAYS_MORE,
-        sum_minor=receipt.sum_minor + SAYS_MORE,
-        verified_up_to=receipt.verified_up_to + SAYS_MORE,
+        head_seq=receipt.head_seq + FORGED_EXCESS,
+        count=receipt.count + FORGED_EXCESS,
+        sum_minor=receipt.sum_minor + FORGED_EXCESS,
+        verified_up_to=receipt.verified_up_to + FORGED_EXCESS,
     )
     if impostor is not None:
-        return sign_receipt(impostor.sign, replace(more, certificate=impostor.certificate.der))
-    return sign_receipt(lambda domain, message: true[-SIGNATURE_BYTES:], more)
+        return sign_acknowledgement(impostor.sign, replace(more, certificate=impostor.certificate.der))
+    return sign_acknowledgement(lambda domain, message: true[-SIGNATURE_BYTES:], more)
 
 
 @dataclass(slots=True)
-class GatewayCounts:
+class SimGatewayStats:
     """What a gateway did."""
 
     stored: int = 0
@@ -284,35 +280,35 @@ class GatewayCounts:
     changed_by_resending: int = 0
 
 
-class Gateway:
-    """The sender of one gateway's process; it ends with it. Implements `LocalLogs` and `Upstream`."""
+class SimGateway:
+    """The sender of one gateway's process; it ends with it. Implements `LocalLogs` and `LedgerUpstream`."""
 
     def __init__(
         self,
-        process: Process,
-        settlement: Settlement,
+        process: SimProcess,
+        settlement: SimSettlementService,
         chance: random.Random,
         reaches: Callable[[], bool],
         poll_s: float,
     ) -> None:
-        self.counts = GatewayCounts()
+        self.stats = SimGatewayStats()
         self._process = process
         self._clock = process.world.clock
         self._settlement = settlement
-        self._random = chance
-        self._reaches = reaches
+        self._rng = chance
+        self._has_uplink = reaches
         self._poll_s = poll_s
         self._connected_to: int | None = None
         """Which start of the service the open connection belongs to."""
         self.withholds: Callable[[bytes], bool] | None = None
         """Which logs a dishonest gateway does not forward; None in an honest one."""
-        line, publish = Line(self, settlement), partial(self._append, Kind.SUCCESSION)
+        line, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
         epochs = EpochTracker(process.views, process.root, line.succession, publish, lambda: self._clock.now)
-        self.sender = Sender(self, line, process.root, chance, self._told, lambda: self._clock.now, epochs=epochs)
+        self.sender = Sender(self, line, process.root, chance, self._on_notice, lambda: self._clock.now, epochs=epochs)
         self._round()
 
     def _round(self) -> None:
-        drive(self.sender.round(), lambda: self._process.alive, self._wait)
+        run_coroutine(self.sender.run_round(), lambda: self._process.alive, self._wait)
 
     def _wait(self, pause_s: float) -> None:
         self._clock.after(max(pause_s, self._poll_s), self._round_if_alive)
@@ -321,17 +317,17 @@ class Gateway:
         if self._process.alive:
             self._round()
 
-    def _told(self, notice: SenderNotice) -> None:
+    def _on_notice(self, notice: SenderNotice) -> None:
         match notice:
             case Forwarded(_, stored, _):
-                self.counts.stored += stored
+                self.stats.stored += stored
             case UnreachableNotice():
                 self._connected_to = None
-            case Refused():
-                self.counts.refused += 1
-            case SentAgain(resent, changed):
-                self.counts.resent += resent
-                self.counts.changed_by_resending += changed
+            case LogRefused():
+                self.stats.refused += 1
+            case ResendFinished(resent, changed):
+                self.stats.resent += resent
+                self.stats.changed_by_resending += changed
             case _:
                 pass
 
@@ -339,18 +335,18 @@ class Gateway:
         """Entries held here that are not known to be upstream."""
         return self.sender.remaining()
 
-    async def trip(self) -> None:
-        """One way over the uplink; raises :class:`Unreachable` where it is down."""
+    async def cross_uplink(self) -> None:
+        """One way over the uplink; raises :class:`UplinkError` where it is down."""
         connected_to, self._connected_to = self._connected_to, None  # Any failure closes the connection.
-        if not self._reaches():
-            await Until(lambda resume: self._clock.after(GIVES_UP_S, resume))
-            raise Unreachable("the settlement service cannot be reached")
+        if not self._has_uplink():
+            await Suspend(lambda resume: self._clock.after(TIMEOUT_S, resume))
+            raise UplinkError("the settlement service cannot be reached")
         if self._settlement.enrolled.certificate.serial in self._process.views.trust.revocations:
-            raise Unreachable("the settlement service is revoked")
-        takes_s = self._random.uniform(*TRIP_S)
-        await Until(lambda resume: self._clock.after(takes_s, resume))
+            raise UplinkError("the settlement service is revoked")
+        takes_s = self._rng.uniform(*UPLINK_LATENCY_S)
+        await Suspend(lambda resume: self._clock.after(takes_s, resume))
         if self._settlement.ledger is None or connected_to not in {None, self._settlement.starts}:
-            raise Unreachable("the settlement service is down or has restarted")
+            raise UplinkError("the settlement service is down or has restarted")
         self._connected_to = self._settlement.starts
 
     # -- LocalLogs -------------------------------------------------------------------------------------------------
@@ -367,66 +363,66 @@ class Gateway:
         log = self._process.node.frontier.logs.get(log_id)
         return None if log is None else log.genesis.lane
 
-    async def read(self, target: LocalHead, first_seq: int, last_seq: int | None = None) -> OfferedRun:
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int | None = None) -> settlement_api.OfferedBatch:
         log = self._process.node.frontier.logs[target.log_id]
         path = log.path(log.branches[target.branch], first_seq, target.head.seq if last_seq is None else last_seq)
         store = self._process.store_of(target.log_id)
         log_key = log.genesis.certificate.log_key
-        piece = take_piece(store, target.log_id, path, log_key) or store.read_run(target.log_id, path[0])
+        piece = read_chunk(store, target.log_id, path, log_key) or store.read_batch(target.log_id, path[0])
         assert piece is not None, "what the frontier names is in the store"
-        return OfferedRun(target.log_id, piece.count, piece.blob)
+        return settlement_api.OfferedBatch(target.log_id, piece.count, piece.blob)
 
     async def publish(self, receipt: bytes) -> None:
         await self._append(Kind.RECEIPT, receipt)
 
-    def holds_answer(self, answer: bytes) -> bool:
+    def has_check_response(self, answer: bytes) -> bool:
         return self._process.views.checks.holds(answer)
 
-    async def publish_answer(self, answer: bytes) -> None:
+    async def publish_check_response(self, answer: bytes) -> None:
         await self._append(Kind.CHECK_ANSWER, answer)
 
     async def _append(self, kind: Kind, body: bytes) -> None:
-        await Until(lambda resume: self._process.append(Lane.CONTROL, kind, body, done=lambda run: resume()))
+        await Suspend(lambda resume: self._process.append(Lane.CONTROL, kind, body, done=lambda run: resume()))
 
 
-class Line:
-    """The way to the service and back; implements `Upstream`."""
+class SimUplink:
+    """The way to the service and back; implements `LedgerUpstream`."""
 
-    def __init__(self, gateway: Gateway, settlement: Settlement) -> None:
+    def __init__(self, gateway: SimGateway, settlement: SimSettlementService) -> None:
         self._gateway = gateway
         self._settlement = settlement
 
-    async def heads(self) -> HeadsAnswer:
-        await self._gateway.trip()
+    async def heads(self) -> settlement_api.HeadsResponse:
+        await self._gateway.cross_uplink()
         answer = self._settlement.heads()
-        await self._gateway.trip()
+        await self._gateway.cross_uplink()
         return answer
 
-    async def post_runs(self, runs: list[OfferedRun]) -> RunsAnswer:
-        await self._gateway.trip()
+    async def post_runs(self, runs: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
+        await self._gateway.cross_uplink()
         answer = self._settlement.post_runs(runs)
         # The answer may be lost: the ledger holds the entries then, and the gateway sends them again.
-        await self._gateway.trip()
+        await self._gateway.cross_uplink()
         return answer
 
-    async def succession(self, request: SuccessionRequest) -> bytes:
-        await self._gateway.trip()
+    async def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
+        await self._gateway.cross_uplink()
         answer = self._settlement.succession(request)
-        await self._gateway.trip()
+        await self._gateway.cross_uplink()
         return answer
 
-    async def checks(self, since: int) -> ReceiptsAnswer:
-        await self._gateway.trip()
+    async def checks(self, since: int) -> settlement_api.StatementPage:
+        await self._gateway.cross_uplink()
         answer = self._settlement.checks(since)
-        await self._gateway.trip()
+        await self._gateway.cross_uplink()
         return answer
 
-    async def receipts(self, since: int) -> ReceiptsAnswer:
-        await self._gateway.trip()
+    async def receipts(self, since: int) -> settlement_api.StatementPage:
+        await self._gateway.cross_uplink()
         answer = self._settlement.receipts(since)
-        await self._gateway.trip()
-        forges, receipts = self._settlement.forges, answer.receipts
-        of_money = [data for data in receipts if self._gateway.lane(decode_receipt(data).log_id) is Lane.MONEY]
+        await self._gateway.cross_uplink()
+        forges, receipts = self._settlement.forgeries, answer.receipts
+        of_money = [data for data in receipts if self._gateway.lane(decode_acknowledgement(data).log_id) is Lane.MONEY]
         if not forges or not of_money:
             return answer
         return replace(answer, receipts=(*receipts, forges.popleft()(of_money[-1])))

@@ -16,334 +16,340 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import Line, LineKind, TenderKind, open_line
-from mesh.testing.scenario import People
+from mesh.entries.sale import LineKind, OrderLine, PaymentMethod, open_amount_line
+from mesh.testing.scenario import PeopleConfig
 from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
-from mesh.testing.venue_sim.device import Device
+from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
 from reader.card import card_id
 from reader.orders.intent import Basket
-from reader.orders.order import Rung
-from reader.tap.events import (
-    Amber,
-    Cancel,
-    CardCharged,
-    CardNotCharged,
-    Green,
-    Notice,
-    NotServed,
-    PayCard,
-    PayCash,
-    PayWristband,
-    Screen,
-    Served,
-    Settled,
-)
-from reader.tap.phases import Armed, Asking, AskingTerminal, AtTerminal, Idle, Unfinished
+from reader.orders.order import CheckoutOrder
+from reader.tap import events
+from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
 
 if TYPE_CHECKING:
-    from mesh.testing.venue_sim.checkout import Counter
+    from mesh.testing.venue_sim.checkout import SimCheckout
     from mesh.testing.venue_sim.people import Attendee, Crowd
 
-LOOKS_S: Final = (0.3, 1.2)
+POLL_S: Final = (0.3, 1.2)
 """Between two looks of staff at the screen."""
-PATIENCE_S: Final = 6.0
+CARD_TIMEOUT_S: Final = 6.0
 """How long they wait for a card terminal."""
-AWAY_S: Final = 0.6
+PRESENT_S: Final = 0.6
 """How long a wristband is held."""
-FIRST_DUE: Final = 0.5
-OFF_S: Final = (1.0, 4.0)
-HOLDS_MAX: Final = 3
-RINGS_MAX: Final = 3
-LEAVES: Final = 0.1
+INITIAL_CREDIT: Final = 0.5
+POWER_OFF_S: Final = (1.0, 4.0)
+TAP_ATTEMPTS_MAX: Final = 3
+ORDER_ATTEMPTS_MAX: Final = 3
+LEAVE_PROBABILITY: Final = 0.1
 """Share of looks at an unfinished tap in which its guest walks off with the wristband."""
-NOTES: Final = (500, 1000, 2000)
+BANKNOTES_MINOR: Final = (500, 1000, 2000)
 
 
-class Way(Enum):
+class PaymentStep(Enum):
     """What pays a part of an order."""
 
     CASH = "cash"
-    SOME_CASH = "some cash"
+    PARTIAL_CASH = "some cash"
     CARD = "a bank card"
     BAND = "a wristband"
-    SOME_OF_A_BAND = "a part of what is on a wristband"
+    PARTIAL_BAND = "a part of what is on a wristband"
     ANOTHER_BAND = "somebody else's wristband"
 
 
-WAYS: Final = (
-    (Way.CASH,),
-    (Way.CARD,),
-    (Way.SOME_OF_A_BAND, Way.CASH),
-    (Way.SOME_OF_A_BAND, Way.ANOTHER_BAND),
-    (Way.SOME_CASH, Way.BAND),
-    (Way.SOME_OF_A_BAND, Way.CARD),
-    (Way.SOME_CASH, Way.SOME_OF_A_BAND, Way.CARD),
-    (Way.CARD,),
-    (Way.SOME_OF_A_BAND, Way.SOME_OF_A_BAND, Way.ANOTHER_BAND),
+PAYMENT_SEQUENCES: Final = (
+    (PaymentStep.CASH,),
+    (PaymentStep.CARD,),
+    (PaymentStep.PARTIAL_BAND, PaymentStep.CASH),
+    (PaymentStep.PARTIAL_BAND, PaymentStep.ANOTHER_BAND),
+    (PaymentStep.PARTIAL_CASH, PaymentStep.BAND),
+    (PaymentStep.PARTIAL_BAND, PaymentStep.CARD),
+    (PaymentStep.PARTIAL_CASH, PaymentStep.PARTIAL_BAND, PaymentStep.CARD),
+    (PaymentStep.CARD,),
+    (PaymentStep.PARTIAL_BAND, PaymentStep.PARTIAL_BAND, PaymentStep.ANOTHER_BAND),
 )
-BANDS: Final = frozenset({Way.BAND, Way.SOME_OF_A_BAND, Way.ANOTHER_BAND})
+WRISTBAND_STEPS: Final = frozenset({PaymentStep.BAND, PaymentStep.PARTIAL_BAND, PaymentStep.ANOTHER_BAND})
 
 
 @dataclass(slots=True, eq=False)
-class Deal:
+class SimOrder:
     """One order at one counter, until nothing of it is open."""
 
-    device: Device
+    device: SimDevice
     guests: list[Attendee]
-    lines: tuple[Line, ...] = ()
-    ways: deque[Way] = field(default_factory=deque)
+    lines: tuple[OrderLine, ...] = ()
+    steps: deque[PaymentStep] = field(default_factory=deque)
     is_over: bool = False
     """A screen said so: what was ordered can be handed out, or was cancelled."""
-    takes_back: bool = False
+    void_afterwards: bool = False
     """Staff takes it back once it is paid."""
-    rings: int = 0
-    holds: int = 0
-    asked_at: float = 0.0
-    requests: int = 0
+    order_attempts: int = 0
+    tap_attempts: int = 0
+    card_requested_at: float = 0.0
+    earlier_card_requests: int = 0
     """How often the card terminal had been asked before this one."""
 
 
-class Deals:
+class SplitPaymentDriver:
     """Begins such orders instead of some others, and sees them through."""
 
-    def __init__(self, crowd: Crowd, world: World, plan: People) -> None:
-        self._crowd, self._world, self._plan = crowd, world, plan
-        self._random: random.Random = world.chance("deals")
-        self._due = FIRST_DUE
-        self._turns: list[Sequence[Way]] = []
-        self._crooked = {enrolled.certificate.name for _, enrolled in world.crooked}
-        self.open: dict[str, Deal] = {}
+    def __init__(self, crowd: Crowd, world: World, plan: PeopleConfig) -> None:
+        self._crowd, self._world, self._config = crowd, world, plan
+        self._rng: random.Random = world.make_rng("deals")
+        self._credit = INITIAL_CREDIT
+        self._turns: list[Sequence[PaymentStep]] = []
+        self._adversary_names = {enrolled.certificate.name for _, enrolled in world.adversaries}
+        self.open: dict[str, SimOrder] = {}
         """By device."""
 
     # -- How it begins ---------------------------------------------------------------------------------------------
 
-    def instead_of_a_tap(self, guest: Attendee, bars: Sequence[Device]) -> bool:
+    def maybe_start(self, guest: Attendee, bars: Sequence[SimDevice]) -> bool:
         """Whether this order is one of those: in turns, so that some come in every run."""
-        self._due += self._plan.other_ways
-        free = [bar for bar in bars if self._crowd.is_free(bar) and bar.certificate.name not in self._crooked]
-        if self._due < 1.0 or not free or guest.to_tear_at:
+        self._credit += self._config.other_ways
+        free = [bar for bar in bars if self._crowd.is_free(bar) and bar.certificate.name not in self._adversary_names]
+        if self._credit < 1.0 or not free or guest.planned_tears:
             return False
-        self._due -= 1.0
-        ways, guests = self._whose_turn(guest), [guest]
-        if Way.ANOTHER_BAND in ways:
-            others = [one for one in self._crowd.with_money() if one is not guest and not one.to_tear_at]
-            guests += self._random.sample(others, min(1, len(others)))
-        deal = Deal(self._random.choice(free), guests, self._lines(), deque(ways))
-        deal.takes_back = self._random.random() < self._plan.returns
+        self._credit -= 1.0
+        ways, guests = self._next_sequence(guest), [guest]
+        if PaymentStep.ANOTHER_BAND in ways:
+            others = [one for one in self._crowd.idle_with_balance() if one is not guest and not one.planned_tears]
+            guests += self._rng.sample(others, min(1, len(others)))
+        deal = SimOrder(self._rng.choice(free), guests, self._draw_lines(), deque(ways))
+        deal.void_afterwards = self._rng.random() < self._config.returns
         self._begin(deal)
-        if self._random.random() < self._plan.loses_power:
-            self._power_goes(deal.device, self._random.randint(1, 1 + 2 * len(ways)))
-        self._ring(deal)
+        if self._rng.random() < self._config.loses_power:
+            self._schedule_power_cut(deal.device, self._rng.randint(1, 1 + 2 * len(ways)))
+        self._ring_up(deal)
         return True
 
-    def _whose_turn(self, guest: Attendee) -> Sequence[Way]:
+    def _next_sequence(self, guest: Attendee) -> Sequence[PaymentStep]:
         """Each way comes equally often; whoever has nothing on the wristband takes the next that needs none."""
         if not self._turns:
-            self._turns = self._random.sample(WAYS, len(WAYS))
-        able = [ways for ways in self._turns if guest.balance_minor or not BANDS & set(ways)]
-        ways = able[-1] if able else (Way.CASH,)
+            self._turns = self._rng.sample(PAYMENT_SEQUENCES, len(PAYMENT_SEQUENCES))
+        able = [ways for ways in self._turns if guest.balance_minor or not WRISTBAND_STEPS & set(ways)]
+        ways = able[-1] if able else (PaymentStep.CASH,)
         if able:
             self._turns.remove(ways)
         return ways
 
-    def _lines(self) -> tuple[Line, ...]:
+    def _draw_lines(self) -> tuple[OrderLine, ...]:
         """A drink or two, perhaps with cups that come back; now and then these alone."""
-        price, chance = self._random.randint(*self._plan.price_cents), self._random.random()
-        cups = Line(LineKind.CUP_BACK, 0, -2, 100, 0, 0, None, -200, None)
+        price, chance = self._rng.randint(*self._config.price_cents), self._rng.random()
+        cups = OrderLine(LineKind.CUP_BACK, 0, -2, 100, 0, 0, None, -200, None)
         if chance < 0.1:
             return (cups,)
-        return (open_line(price), cups) if chance < 0.3 and price > 200 else (open_line(price),)
+        return (open_amount_line(price), cups) if chance < 0.3 and price > 200 else (open_amount_line(price),)
 
-    def _begin(self, deal: Deal) -> None:
+    def _begin(self, deal: SimOrder) -> None:
         self.open[deal.device.name] = deal
         for guest in deal.guests:
             guest.is_busy = True
-        self._later(deal)
+        self._schedule_poll(deal)
 
-    def _later(self, deal: Deal) -> None:
-        self._world.clock.after(self._random.uniform(*LOOKS_S), partial(self._look, deal))
+    def _schedule_poll(self, deal: SimOrder) -> None:
+        self._world.clock.after(self._rng.uniform(*POLL_S), partial(self._poll, deal))
 
-    def _ring(self, deal: Deal) -> None:
-        deal.rings += 1
-        if deal.device.counter is not None:
-            deal.device.counter.ring_lines(deal.lines)
+    def _ring_up(self, deal: SimOrder) -> None:
+        deal.order_attempts += 1
+        if deal.device.checkout is not None:
+            deal.device.checkout.ring_up_lines(deal.lines)
 
-    def _power_goes(self, device: Device, steps: int) -> None:
+    def _schedule_power_cut(self, device: SimDevice, steps: int) -> None:
         """During one of the next durable steps, so that it lands or not, and nobody sees the screen behind it."""
         left = steps
 
         def begins(takes_s: float) -> None:
             nonlocal left
             left -= 1
-            if left == 0 and not self._world.healing:
-                device.storage.begins = lambda takes_s: None
-                off_s = self._random.uniform(*OFF_S)
-                self._world.clock.after(self._random.uniform(0.0, takes_s), lambda: device.power_cut(off_s))
+            if left == 0 and not self._world.is_healed:
+                device.storage.on_commit_start = lambda takes_s: None
+                off_s = self._rng.uniform(*POWER_OFF_S)
+                self._world.clock.after(self._rng.uniform(0.0, takes_s), lambda: device.power_cut(off_s))
 
-        device.storage.begins = begins
+        device.storage.on_commit_start = begins
 
     # -- What staff does -------------------------------------------------------------------------------------------
 
-    def _look(self, deal: Deal) -> None:
+    def _poll(self, deal: SimOrder) -> None:
         """Staff looks at the screen, and does the next thing."""
-        counter = deal.device.counter
-        if deal.device.gone or (counter is not None and counter.is_idle and self._acts(deal, counter)):
+        counter = deal.device.checkout
+        if deal.device.is_lost or (counter is not None and counter.is_idle and self._step(deal, counter)):
             del self.open[deal.device.name]
             for guest in deal.guests:
                 guest.is_busy = False
             return
-        self._later(deal)
+        self._schedule_poll(deal)
 
-    def _acts(self, deal: Deal, counter: Counter) -> bool:
+    def _step(self, deal: SimOrder, counter: SimCheckout) -> bool:
         """One thing; True if nothing is left to be done."""
         machine = counter.machine
-        if any(one.committed for one in machine.open) or (machine.half is not None and machine.half.rung.is_settled):
-            counter.answer(Served())
+        if any(one.committed for one in machine.open_intents) or (
+            machine.partial is not None and machine.partial.order.is_settled
+        ):
+            counter.enter(events.Served())
             return False
         match machine.phase:
-            case AtTerminal():
-                if self._world.clock.now - deal.asked_at > PATIENCE_S:
-                    counter.answer(Cancel())
-            case AskingTerminal():
-                self._reads_terminal(deal, counter)
-            case Asking():
-                counter.answer(Served() if self._random.random() < 0.2 else NotServed())
+            case AwaitingTerminal():
+                if self._world.clock.now - deal.card_requested_at > CARD_TIMEOUT_S:
+                    counter.enter(events.Cancel())
+            case ConfirmingCharge():
+                self._report_card_result(deal, counter)
+            case ConfirmingServed():
+                counter.enter(events.Served() if self._rng.random() < 0.2 else events.NotServed())
             case Unfinished(intent=intent):
-                self._holds_again(deal, counter, intent.card)
+                self._retry_tap(deal, counter, intent.card)
             case Armed(basket=basket) | Idle(unpaid=Basket() as basket):
-                self._goes_on(deal, counter, basket)
+                self._continue_payment(deal, counter, basket)
             case _:
-                return self._starts_anew(deal, counter)
+                return self._on_idle(deal, counter)
         return False
 
-    def _starts_anew(self, deal: Deal, counter: Counter) -> bool:
+    def _on_idle(self, deal: SimOrder, counter: SimCheckout) -> bool:
         """No order is there: it is over, or the power went before anything of it was kept."""
         if deal.is_over:
-            if deal.takes_back and not self._world.healing:
-                deal.takes_back = deal.is_over = False
-                deal.rings = RINGS_MAX
+            if deal.void_afterwards and not self._world.is_healed:
+                deal.void_afterwards = deal.is_over = False
+                deal.order_attempts = ORDER_ATTEMPTS_MAX
                 counter.void_last()
                 return False
             return True
-        if deal.rings >= RINGS_MAX or not deal.lines or self._world.healing:
-            self._world.truth.tills[deal.device.name].on_counter_minor = 0  # The guest takes it back.
+        if deal.order_attempts >= ORDER_ATTEMPTS_MAX or not deal.lines or self._world.is_healed:
+            self._world.truth.drawers[deal.device.name].on_counter_minor = 0  # The guest takes it back.
             return True
-        self._ring(deal)
+        self._ring_up(deal)
         return False
 
-    def _goes_on(self, deal: Deal, counter: Counter, basket: Basket) -> None:
+    def _continue_payment(self, deal: SimOrder, counter: SimCheckout, basket: Basket) -> None:
         """An order waits to be paid, or to be given back."""
-        rung = basket.rung
+        rung = basket.order
         if rung is None or basket.card:
-            self._gives_back(deal, counter, basket)
-        elif rung.back:
-            self._pays(deal, counter, Way.CARD if rung.back[0].kind is TenderKind.CARD else Way.CASH, rung)
-        elif rung.paid and self._random.random() < self._plan.gives_up and not self._world.healing:
-            counter.answer(Cancel())
-        elif rung.paid and self._random.random() < self._plan.gives_up:
-            counter.ring(Operation.SALE, 100)  # The next guest is impatient: one order has to be over first.
+            self._refund_to_wristband(deal, counter, basket)
+        elif rung.refunds_due:
+            self._pay(
+                deal,
+                counter,
+                PaymentStep.CARD if rung.refunds_due[0].kind is PaymentMethod.CARD else PaymentStep.CASH,
+                rung,
+            )
+        elif rung.payments and self._rng.random() < self._config.gives_up and not self._world.is_healed:
+            counter.enter(events.Cancel())
+        elif rung.payments and self._rng.random() < self._config.gives_up:
+            counter.ring_up(Operation.SALE, 100)  # The next guest is impatient: one order has to be over first.
         else:
-            way = deal.ways.popleft() if deal.ways else Way.CASH
-            self._pays(deal, counter, way if rung.left_minor > 0 else Way.CASH, rung)
+            way = deal.steps.popleft() if deal.steps else PaymentStep.CASH
+            self._pay(deal, counter, way if rung.remaining_minor > 0 else PaymentStep.CASH, rung)
 
-    def _gives_back(self, deal: Deal, counter: Counter, basket: Basket) -> None:
+    def _refund_to_wristband(self, deal: SimOrder, counter: SimCheckout, basket: Basket) -> None:
         """Onto the wristband that paid, if it is still there."""
-        deal.holds += 1
+        deal.tap_attempts += 1
         band = next((one for one in deal.guests if card_of(one) == basket.card), None)
-        if band is None or deal.holds > HOLDS_MAX + len(deal.guests):
+        if band is None or deal.tap_attempts > TAP_ATTEMPTS_MAX + len(deal.guests):
             if isinstance(counter.machine.phase, Idle):
-                counter.answer(PayWristband())
-            counter.answer(Cancel())
+                counter.enter(events.PayWristband())
+            counter.enter(events.Cancel())
             return
         if isinstance(counter.machine.phase, Idle):
-            counter.answer(PayWristband())
-        self._hold(counter, band)
+            counter.enter(events.PayWristband())
+        self._present(counter, band)
 
-    def _pays(self, deal: Deal, counter: Counter, way: Way, rung: Rung) -> None:
-        due = rung.back[0].amount_minor if rung.back else rung.left_minor
-        till = self._world.truth.tills[deal.device.name]
-        part = max(1, due * self._random.randint(2, 7) // 10)
+    def _pay(self, deal: SimOrder, counter: SimCheckout, way: PaymentStep, rung: CheckoutOrder) -> None:
+        due = rung.refunds_due[0].amount_minor if rung.refunds_due else rung.remaining_minor
+        till = self._world.truth.drawers[deal.device.name]
+        part = max(1, due * self._rng.randint(2, 7) // 10)
         match way:
-            case Way.CARD:
-                deal.asked_at, deal.requests = self._world.clock.now, deal.device.cards.asked
-                counter.answer(PayCard())
-            case Way.CASH if due < 0:
-                counter.answer(PayCash())
-            case Way.CASH:
+            case PaymentStep.CARD:
+                deal.card_requested_at, deal.earlier_card_requests = (
+                    self._world.clock.now,
+                    deal.device.card_terminal.request_count,
+                )
+                counter.enter(events.PayCard())
+            case PaymentStep.CASH if due < 0:
+                counter.enter(events.PayCash())
+            case PaymentStep.CASH:
                 till.on_counter_minor = due
-                note = next((note for note in NOTES if note >= due), None)
-                counter.answer(PayCash(note if self._random.random() < 0.5 else None))
-            case Way.SOME_CASH:
+                note = next((note for note in BANKNOTES_MINOR if note >= due), None)
+                counter.enter(events.PayCash(note if self._rng.random() < 0.5 else None))
+            case PaymentStep.PARTIAL_CASH:
                 till.on_counter_minor = part
-                counter.answer(PayCash(part))
+                counter.enter(events.PayCash(part))
             case _:
-                another = way is Way.ANOTHER_BAND and len(deal.guests) > 1
+                another = way is PaymentStep.ANOTHER_BAND and len(deal.guests) > 1
                 guest = deal.guests[another] if deal.guests else None
                 if guest is not None:
-                    counter.answer(PayWristband(part if way is Way.SOME_OF_A_BAND else None))
-                    self._hold(counter, guest)
+                    counter.enter(events.PayWristband(part if way is PaymentStep.PARTIAL_BAND else None))
+                    self._present(counter, guest)
 
-    def _hold(self, counter: Counter, guest: Attendee) -> None:
+    def _present(self, counter: SimCheckout, guest: Attendee) -> None:
         """For a moment; now and then too short."""
-        counter.hold(guest.band)
-        too_early = self._random.random() < self._plan.walks_away and not self._world.healing
-        held_s = self._random.uniform(0.01, 0.15) if too_early else AWAY_S
+        counter.present(guest.band)
+        too_early = self._rng.random() < self._config.walks_away and not self._world.is_healed
+        held_s = self._rng.uniform(0.01, 0.15) if too_early else PRESENT_S
 
         def away() -> None:
             if counter.on_antenna is guest.band:
-                counter.take_away()
+                counter.remove_wristband()
 
         self._world.clock.after(held_s, away)
 
-    def _holds_again(self, deal: Deal, counter: Counter, card: bytes) -> None:
+    def _retry_tap(self, deal: SimOrder, counter: SimCheckout, card: bytes) -> None:
         """The screen asks for the same wristband. Its guest may have gone, and comes back at the end of the night."""
-        deal.holds += 1
+        deal.tap_attempts += 1
         guest = next((one for one in deal.guests if card_of(one) == card), None)
-        if guest is not None and self._random.random() < LEAVES and not self._world.healing:
+        if guest is not None and self._rng.random() < LEAVE_PROBABILITY and not self._world.is_healed:
             deal.guests.remove(guest)
             guest.is_busy = False
-            guest.torn_at.append(deal.device)
+            guest.unfinished_at.append(deal.device)
             guest = None
-        if guest is None or deal.holds > HOLDS_MAX + len(deal.guests):
-            counter.answer(Cancel())
+        if guest is None or deal.tap_attempts > TAP_ATTEMPTS_MAX + len(deal.guests):
+            counter.enter(events.Cancel())
         else:
-            self._hold(counter, guest)
+            self._present(counter, guest)
 
-    def _reads_terminal(self, deal: Deal, counter: Counter) -> None:
+    def _report_card_result(self, deal: SimOrder, counter: SimCheckout) -> None:
         """Staff says what the card terminal shows, as it is now."""
-        cards = deal.device.cards
-        request = cards.newest if cards.asked > deal.requests else None
+        cards = deal.device.card_terminal
+        request = cards.last_request if cards.request_count > deal.earlier_card_requests else None
         if request is None:
-            counter.answer(CardNotCharged())
-        elif request.is_over:
-            cards.owns_up(request)
-            counter.answer(CardCharged() if request.has_charged else CardNotCharged())
-        elif self._random.random() < 0.2:
+            counter.enter(events.CardNotCharged())
+        elif request.is_finished:
+            cards.mark_reported(request)
+            counter.enter(events.CardCharged() if request.has_charged else events.CardNotCharged())
+        elif self._rng.random() < 0.2:
             request.was_denied = True
-            counter.answer(CardNotCharged())
+            counter.enter(events.CardNotCharged())
 
     # -- What people see -------------------------------------------------------------------------------------------
 
-    def saw(self, device: Device, screen: Screen) -> None:
+    def on_screen(self, device: SimDevice, screen: events.Screen) -> None:
         """Whether an order is over."""
         deal = self.open.get(device.name)
         match screen:
-            case Amber(notice=Notice.CHARGED_AFTER_ALL):
-                device.cards.undo()
-            case Amber(notice=Notice.CANCELLED | Notice.PART_CREDITED) if deal is not None:
-                deal.is_over, deal.takes_back = True, False
-            case Settled() | Green() | Amber(notice=Notice.PAID_BEFORE_RESTART) if deal is not None:
+            case events.Amber(notice=events.TapNotice.CHARGED_AFTER_ALL):
+                device.card_terminal.refund_late_charge()
+            case events.Amber(notice=events.TapNotice.CANCELLED | events.TapNotice.PART_CREDITED) if deal is not None:
+                deal.is_over, deal.void_afterwards = True, False
+            case events.OrderSettled() | events.Green() | events.Amber(notice=events.TapNotice.PAID_BEFORE_RESTART) if (
+                deal is not None
+            ):
                 deal.is_over = True
-            case Amber(rung=Rung() as rung) if deal is not None:
+            case events.Amber(order=CheckoutOrder() as rung) if deal is not None:
                 deal.is_over = deal.is_over or rung.is_settled
             case _:
                 pass
 
-    def needs_somebody(self, device: Device) -> None:
+    def resume_abandoned(self, device: SimDevice) -> None:
         """A screen asks about an order that nobody thinks of any more."""
-        if device.name not in self.open and device.certificate.name not in self._crooked:
-            self._begin(Deal(device, [], is_over=True, rings=RINGS_MAX, requests=device.cards.asked))
+        if device.name not in self.open and device.certificate.name not in self._adversary_names:
+            self._begin(
+                SimOrder(
+                    device,
+                    [],
+                    is_over=True,
+                    order_attempts=ORDER_ATTEMPTS_MAX,
+                    earlier_card_requests=device.card_terminal.request_count,
+                )
+            )
 
 
 def card_of(guest: Attendee) -> bytes:

@@ -23,37 +23,37 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Protocol, Self
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Operation, Role
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.replication import overlay_events
 from mesh.replication.frontier import Frontier
-from mesh.testing.scenario import Adversary, Fault, Quality, Scenario, Zone, drawn
-from mesh.testing.venue_sim.bootstrap import Starter
+from mesh.testing.scenario import Adversary, Fault, LinkQuality, Scenario, ZoneConfig, sample_scenario
+from mesh.testing.venue_sim.bootstrap import BootstrapLog
 from mesh.testing.venue_sim.checkout import stored_intents
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.ground_truth import Paid, Truth
-from mesh.testing.venue_sim.limit_oracle import past_limits
-from mesh.testing.venue_sim.peer_manager import accepted
-from mesh.testing.venue_sim.phones import Phone, Place
-from mesh.testing.venue_sim.process import Process
-from mesh.testing.venue_sim.settlement import Gateway, Settlement
-from mesh.testing.virtual.authority import Venue, VenueDevice
-from mesh.testing.virtual.clock import Clock
-from mesh.testing.virtual.memo import shared_runs
-from mesh.testing.virtual.network import ON_THE_WAY, Network
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.ground_truth import GroundTruth, ObservedPayment
+from mesh.testing.venue_sim.limit_oracle import find_limit_violation
+from mesh.testing.venue_sim.peer_manager import may_link
+from mesh.testing.venue_sim.phones import SimChunkServer, SimPhone
+from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.venue_sim.settlement import SimGateway, SimSettlementService
+from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
+from mesh.testing.virtual.clock import VirtualClock
+from mesh.testing.virtual.memo import shared_decoding
+from mesh.testing.virtual.network import IN_TRANSIT, SimNetwork
 from mesh.testing.virtual.signatures import cheap_signatures, shared_verification
-from mesh.testing.virtual.store import Pieces
+from mesh.testing.virtual.store import BatchPool
 from mesh.testing.virtual.trace import Trace
-from mesh.views.wristbands.view import Conflict, Sharing
+from mesh.views.wristbands.view import Conflict, InternPool
 from reader.orders.intent import Intent
-from reader.tap.events import Amber, Green, Notice, Red, Screen, Settled
+from reader.tap.events import Amber, Green, OrderSettled, Red, Screen, TapNotice
 
-SLOW_LINK: Final = Quality(latency_ms=(20.0, 120.0), loss=0.02, rate_kbit_s=200.0)
+SLOW_LINK: Final = LinkQuality(latency_ms=(20.0, 120.0), loss=0.02, rate_kbit_s=200.0)
 OFFICE: Final = "office"
 POWER_ON_S: Final = 2.0
-FORGET_S: Final = 1800.0
+INTERN_CLEAR_S: Final = 1800.0
 
 
 class World:
@@ -67,66 +67,70 @@ class World:
         tell: Callable[[str], None] | None = None,
         directory: Path | None = None,
     ) -> None:
-        scenario = self.scenario = drawn(scenario, seed)
+        scenario = self.scenario = sample_scenario(scenario, seed)
         self.seed = seed
-        self.random = random.Random(f"{scenario.name}/{seed}")
-        self.clock = Clock()
+        self.rng = random.Random(f"{scenario.name}/{seed}")
+        self.clock = VirtualClock()
         self.trace = Trace(tell)
-        self.pieces = Pieces()
-        self.sharing = Sharing()
-        self.truth = Truth()
+        self.batch_pool = BatchPool()
+        self.sharing = InternPool()
+        self.truth = GroundTruth()
         self.fired: Tally[str] = Tally()
         """How often each kind of fault, and each adversary, has really done something."""
-        self.network = Network(self.clock, self.chance("network"), scenario.network, scenario.backbone)
+        self.network = SimNetwork(self.clock, self.make_rng("network"), scenario.network, scenario.backbone)
         self.uplink_down = False
-        self.healing = False
-        self.watches: list[Callable[[str, Run, bool], None]] = []
+        self.is_healed = False
+        self.observers: list[Callable[[str, EntryBatch, bool], None]] = []
         """Told of every run that a device took in: its name, the run, and whether it is the device's own."""
         """The safety phase is over: nothing goes wrong any more."""
-        self.people: PeopleLike | None = None
-        self.phones: list[Phone] = []
-        self.together_at: float | None = None
+        self.people: ScreenObserver | None = None
+        self.phones: list[SimPhone] = []
+        self.converged_at: float | None = None
         """When, after healing, everybody held the same."""
         self.healed_at = 0.0
         self._resources = ExitStack()
-        real = self.chance("signatures").random() < scenario.real_signatures
+        real = self.make_rng("signatures").random() < scenario.real_signatures
         self._resources.enter_context(shared_verification() if real else cheap_signatures())
-        self._resources.enter_context(shared_runs())
+        self._resources.enter_context(shared_decoding())
         if directory is None:
             directory = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-")))
-        self.venue = Venue(f"{scenario.name} {seed}")
-        self.devices: dict[str, Device] = {}
-        self._zones: dict[str, list[Device]] | None = None
-        self.gateways: dict[str, Gateway] = {}
-        self.every_gateway: list[Gateway] = []
-        self._on_boot: dict[str, Callable[[Device, Process], None]] = {}
+        self.authority = VenueAuthority(f"{scenario.name} {seed}")
+        self.devices: dict[str, SimDevice] = {}
+        self._zones: dict[str, list[SimDevice]] | None = None
+        self.gateways: dict[str, SimGateway] = {}
+        self.all_gateways: list[SimGateway] = []
+        self._boot_hooks: dict[str, Callable[[SimDevice, SimProcess], None]] = {}
         self.office = self._add(OFFICE, scenario.zones[0].name, Role.MANAGER)
-        self._add_everybody()
-        settled = self.venue.device("settlement", Role.SETTLEMENT)
+        self._add_scenario_devices()
+        settled = self.authority.device("settlement", Role.SETTLEMENT)
         swaps = scenario.faults.get(Fault.READER_SWAPPED.value, 0)
-        self._drawer = [self.venue.device(f"spare bar {at + 1}", Role.READER) for at in range(swaps)]
-        self._drawer += [self.venue.device(f"spare till {at + 1}", Role.READER, Role.TILL) for at in range(swaps)]
-        self.settlement = Settlement(
+        self._spares = [self.authority.device(f"spare bar {at + 1}", Role.READER) for at in range(swaps)]
+        self._spares += [self.authority.device(f"spare till {at + 1}", Role.READER, Role.TILL) for at in range(swaps)]
+        self.settlement = SimSettlementService(
             self.clock,
-            self.chance("settlement"),
+            self.make_rng("settlement"),
             settled,
             directory,
             power_cuts=Fault.SETTLEMENT_POWER_CUT.value in scenario.faults,
         )
-        self.settlement.power_went = lambda: self.fired.update([Fault.SETTLEMENT_POWER_CUT.value])
+        self.settlement.on_power_cut = lambda: self.fired.update([Fault.SETTLEMENT_POWER_CUT.value])
         self._resources.callback(self.settlement.close)
-        self.clock.after(FORGET_S, self._forget)
-        self.crooked = [(Adversary(kind), self._enrol_for(kind, at)) for kind, at in _each(scenario.adversaries)]
+        self.clock.after(INTERN_CLEAR_S, self._clear_interned)
+        self.adversaries = [
+            (Adversary(kind), self._enrol_adversary(kind, at)) for kind, at in _expand_counts(scenario.adversaries)
+        ]
         """Who is enrolled before doors like everybody else, and then behaves badly (mesh.testing.adversaries)."""
-        enrolled = [d.enrolled for d in self.devices.values()] + self._drawer + [device for _, device in self.crooked]
-        self.starter = Starter(self.office.enrolled, scenario, enrolled, settled)
+        enrolled = (
+            [d.enrolled for d in self.devices.values()] + self._spares + [device for _, device in self.adversaries]
+        )
+        self.bootstrap = BootstrapLog(self.office.enrolled, scenario, enrolled, settled)
         for device in self.devices.values():
-            self.starter.give_to(device)
+            self.bootstrap.install_on(device)
 
-    def _forget(self) -> None:
+    def _clear_interned(self) -> None:
         """What views share stays shared; what nobody has any more is let go."""
         self.sharing.known.clear()
-        self.clock.after(FORGET_S, self._forget)
+        self.clock.after(INTERN_CLEAR_S, self._clear_interned)
 
     def __enter__(self) -> Self:
         return self
@@ -136,13 +140,13 @@ class World:
     ) -> None:
         self._resources.close()
 
-    def chance(self, what: str) -> random.Random:
+    def make_rng(self, what: str) -> random.Random:
         """A source of chance of its own for each part, so that one more draw in one does not change all others."""
         return random.Random(f"{self.scenario.name}/{self.seed}/{what}")
 
     # -- Devices ---------------------------------------------------------------------------------------------------
 
-    def _add_everybody(self) -> None:
+    def _add_scenario_devices(self) -> None:
         for zone in self.scenario.zones:
             for at in range(zone.tills):
                 self._add(f"till {zone.name} {at + 1}", zone.name, Role.TILL, Role.READER)
@@ -151,92 +155,94 @@ class World:
             for at in range(zone.gateways):
                 self._add(f"gateway {zone.name} {at + 1}", zone.name, Role.GATEWAY)
             if not zone.connected:
-                self.network.cut_off.add(zone.name)
+                self.network.isolated_zones.add(zone.name)
         for at, courier in enumerate(self.scenario.couriers):
             self._add(f"courier {at + 1}", courier.route[0], Role.COURIER)
-        slow = self.chance("slow links").sample(sorted(self.devices), min(self.scenario.slow_links, len(self.devices)))
+        slow = self.make_rng("slow links").sample(
+            sorted(self.devices), min(self.scenario.slow_links, len(self.devices))
+        )
         for name in slow:
             self.devices[name].network_quality = SLOW_LINK
 
-    def _add(self, name: str, zone: str, *roles: Role) -> Device:
-        return self.add_device(self.venue.device(name, *roles), zone)
+    def _add(self, name: str, zone: str, *roles: Role) -> SimDevice:
+        return self.add_device(self.authority.device(name, *roles), zone)
 
-    def add_device(self, enrolled: VenueDevice, zone: str, name: str | None = None) -> Device:
+    def add_device(self, enrolled: EnrolledDevice, zone: str, name: str | None = None) -> SimDevice:
         """A device of the venue, switched off; `name` for a second box with the keys of another."""
         name = enrolled.certificate.name if name is None else name
-        device = Device(
+        device = SimDevice(
             self,
             enrolled,
             zone,
-            self.chance(f"device {name}"),
+            self.make_rng(f"device {name}"),
             fsync_ms=self.scenario.disk.fsync_ms,
             links_wanted=self.scenario.links_wanted,
             name=name,
         )
         self.devices[name] = device
         device.zone_names = dict(self.truth.zone_names)
-        device.cards.trouble = self.scenario.people.card_trouble
-        self.somebody_moved()
+        device.card_terminal.failure_rate = self.scenario.people.card_trouble
+        self.invalidate_zone_index()
         return device
 
-    def _enrol_for(self, kind: str, at: int) -> VenueDevice:
+    def _enrol_adversary(self, kind: str, at: int) -> EnrolledDevice:
         role = Role.GATEWAY if kind == Adversary.WITHHOLDING_GATEWAY.value else Role.READER
-        return self.venue.device(f"{kind.replace('_', ' ')} {at + 1}", role)
+        return self.authority.device(f"{kind.replace('_', ' ')} {at + 1}", role)
 
-    def spare(self, zone: str, *roles: Role) -> Device | None:
+    def take_spare(self, zone: str, *roles: Role) -> SimDevice | None:
         """A device that was enrolled before doors and lies in a drawer; None when the drawer is empty."""
-        found = next((one for one in self._drawer if one.certificate.roles == frozenset(roles)), None)
+        found = next((one for one in self._spares if one.certificate.roles == frozenset(roles)), None)
         if found is None:
             return None
-        self._drawer.remove(found)
+        self._spares.remove(found)
         device = self.add_device(found, zone)
-        self.starter.give_to(device)
+        self.bootstrap.install_on(device)
         return device
 
-    def on_boot(self, name: str, then: Callable[[Device, Process], None]) -> None:
+    def set_boot_hook(self, name: str, then: Callable[[SimDevice, SimProcess], None]) -> None:
         """What else begins with each start of a device: an adversary's doings."""
-        self._on_boot[name] = then
+        self._boot_hooks[name] = then
 
-    def make_process(self, device: Device) -> Process:
-        process = device.program(self, device.enrolled, device.storage, device.zone_name, device.chance)
+    def make_process(self, device: SimDevice) -> SimProcess:
+        process = device.program(self, device.enrolled, device.storage, device.zone_name, device.rng)
         process.name = device.name
-        process.clock_off_ms = device.clock_off_ms
+        process.clock_offset_ms = device.clock_offset_ms
         if Role.COURIER in device.certificate.roles:
             process.node.zone_bound = True
         return process
 
-    def booted(self, device: Device) -> None:
+    def on_booted(self, device: SimDevice) -> None:
         process = device.process
         assert process is not None
         if Role.GATEWAY in device.certificate.roles:
-            gateway = Gateway(
+            gateway = SimGateway(
                 process,
                 self.settlement,
-                device.chance,
+                device.rng,
                 lambda: not self.uplink_down and device.zone not in self.network.zones_down,
                 self.scenario.gateway_poll_s,
             )
             self.gateways[device.name] = gateway
-            self.every_gateway.append(gateway)
-        then = self._on_boot.get(device.name)
+            self.all_gateways.append(gateway)
+        then = self._boot_hooks.get(device.name)
         if then is not None:
             then(device, process)
         if self.people is not None:
             self.people.booted(device)
         self.network_changed(device.zone)
 
-    def peers(self, device: Device, *, across: bool) -> list[Device]:
-        near = self._in_zones().get(device.zone, ())
+    def peers(self, device: SimDevice, *, across: bool) -> list[SimDevice]:
+        near = self._devices_by_zone().get(device.zone, ())
         return [
             other
             for other in (self.devices.values() if across else near)
             if other.certificate.serial != device.certificate.serial  # neither itself nor a copy of itself
             and other.is_up
-            and self.network.reaches(device, other)
-            and accepted(device, other)
+            and self.network.can_reach(device, other)
+            and may_link(device, other)
         ]
 
-    def _in_zones(self) -> dict[str, list[Device]]:
+    def _devices_by_zone(self) -> dict[str, list[SimDevice]]:
         """Who is where; looked up anew after somebody has moved or come."""
         if self._zones is None:
             self._zones = {}
@@ -244,7 +250,7 @@ class World:
                 self._zones.setdefault(device.zone, []).append(device)
         return self._zones
 
-    def somebody_moved(self) -> None:
+    def invalidate_zone_index(self) -> None:
         self._zones = None
 
     def network_changed(self, zone: str | None = None) -> None:
@@ -252,67 +258,67 @@ class World:
 
         Where only one zone changed, only its devices do, and those that link zones.
         """
-        self.network.enforce(self.devices.__getitem__)
-        near = self.devices.values() if zone is None else self._in_zones().get(zone, ())
+        self.network.reset_unreachable(self.devices.__getitem__)
+        near = self.devices.values() if zone is None else self._devices_by_zone().get(zone, ())
         for device in near:
-            device.look_soon()
+            device.schedule_discovery()
         if zone is not None:
             for name in self.gateways:
-                self.devices[name].look_soon()
+                self.devices[name].schedule_discovery()
 
     @property
-    def honest(self) -> list[Device]:
+    def honest(self) -> list[SimDevice]:
         return [device for device in self.devices.values() if device.is_honest]
 
     # -- What is told ----------------------------------------------------------------------------------------------
 
-    def screen(self, device: Device, screen: Screen) -> None:
-        device.cards.by_hand(-self.truth.tills[device.name].sees(screen))
-        self._parts_shown(device, screen)
+    def on_screen(self, device: SimDevice, screen: Screen) -> None:
+        device.card_terminal.charge_manually(-self.truth.drawers[device.name].on_screen(screen))
+        self._record_partial_payments(device, screen)
         match screen:
             case Green(intent=intent):
                 if intent.witness in self.truth.forged_slots:
                     self.truth.sold_to_forged.append(device.name)
-                self._paid(device, intent)
+                self._record_payment(device, intent)
             case Red(refusal=refusal):
                 self.truth.declined[refusal.reason.value] += 1
             case Amber(notice=notice):
                 self.truth.notices[notice.value] += 1
-                if notice is Notice.PAID_BEFORE_RESTART:
-                    self._paid_before(device, screen)
+                if notice is TapNotice.PAID_BEFORE_RESTART:
+                    self._record_recovered_payment(device, screen)
             case _:
                 pass
         self.trace.note(self.clock.now_us, device.name, f"shows {type(screen).__name__}")
         if self.people is not None:
-            self.people.saw(device, screen)
+            self.people.on_screen(device, screen)
 
-    def part_begun(self, intent: Intent) -> None:
-        self.truth.parts[intent.tap_id] = intent
+    def on_partial_payment(self, intent: Intent) -> None:
+        self.truth.partial_payments[intent.tap_id] = intent
 
-    def _parts_shown(self, device: Device, screen: Screen) -> None:
+    def _record_partial_payments(self, device: SimDevice, screen: Screen) -> None:
         """What a screen says of the wristbands that paid a part of an order, or got one back."""
-        rung = screen.rung if isinstance(screen, Amber | Settled) else None
-        for part in () if rung is None else rung.paid:
-            if part.reference in self.truth.parts and part.reference not in self.truth.paid:
-                self._paid(device, self.truth.parts[part.reference])
+        rung = screen.order if isinstance(screen, Amber | OrderSettled) else None
+        for part in () if rung is None else rung.payments:
+            if part.reference in self.truth.partial_payments and part.reference not in self.truth.paid:
+                self._record_payment(device, self.truth.partial_payments[part.reference])
             elif part.amount_minor < 0 and part.reference in self.truth.paid:
                 paid = self.truth.paid[part.reference]
-                self.truth.given_back |= {part.reference} if paid.operation is Operation.SALE else set()
-        if rung is not None and isinstance(screen, Amber) and screen.notice is Notice.PART_CREDITED:
-            self.truth.given_back |= {part.reference for part in rung.paid if part.card}
+                self.truth.refunded_in_ledger |= {part.reference} if paid.operation is Operation.SALE else set()
+        if rung is not None and isinstance(screen, Amber) and screen.notice is TapNotice.PART_CREDITED:
+            self.truth.refunded_in_ledger |= {part.reference for part in rung.payments if part.card}
 
-    def _paid(self, device: Device, intent: Intent) -> None:
+    def _record_payment(self, device: SimDevice, intent: Intent) -> None:
         tap_id = intent.tap_id
         if tap_id in self.truth.paid:
             # "PAID: serve" again, after a restart or for a wristband that came back: the same order, no second debit.
             self.truth.shown_twice.append(tap_id)
             return
-        paid = Paid(device.name, intent.card, intent.operation, intent.amount_minor, self.clock.now)
+        paid = ObservedPayment(device.name, intent.card, intent.operation, intent.amount_minor, self.clock.now)
         self.truth.paid[tap_id] = paid
         if device.is_honest:
-            wrong = past_limits(intent, self.scenario.limits, self.settlement)
+            wrong = find_limit_violation(intent, self.scenario.limits, self.settlement)
             if wrong:
-                self.truth.past_limits.append((device.name, wrong))
+                self.truth.limit_violations.append((device.name, wrong))
             consumed = [(intent.card, intent.witness[:RECORD_BYTES])]
             if intent.operation is Operation.REISSUE:
                 # The lost wristband's account is moved, as if the wristband had been there.
@@ -322,101 +328,103 @@ class World:
                 if first != tap_id:
                     self.truth.double_spent[tap_id, first] = card
 
-    def _paid_before(self, device: Device, notice: Amber) -> None:
+    def _record_recovered_payment(self, device: SimDevice, notice: Amber) -> None:
         (paid,) = (one for one in stored_intents(device.storage.own) if one.intent.tap_id == notice.tap_id)
         assert paid.committed, "what is paid is on the disk"
-        self._paid(device, paid.intent)
+        self._record_payment(device, paid.intent)
 
-    def surfaced(self, device: str, conflict: Conflict) -> None:
-        self.truth.surfaced.setdefault(device, {}).setdefault(conflict.card, self.clock.now)
+    def on_conflict_proven(self, device: str, conflict: Conflict) -> None:
+        self.truth.proven_conflicts.setdefault(device, {}).setdefault(conflict.card, self.clock.now)
         self.trace.note(self.clock.now_us, device, "conflict", conflict.card)
 
-    def broke_a_rule(self, device: str, peer: str, reason: str) -> None:
+    def on_peer_blamed(self, device: str, peer: str, reason: str) -> None:
         self.truth.blamed.append((device, peer, reason))
         self.trace.note(self.clock.now_us, device, f"blames {peer}: {reason}")
 
-    def tell_company(self, device: str, event: overlay_events.Event) -> None:
-        company = self.devices[device].company
+    def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None:
+        company = self.devices[device].peer_manager
         if company is not None:
             company.handle(event)
 
-    def sends_run(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None:
+    def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None:
         self.truth.sent[to] += count
         sender = self.devices[device]
         if sender.is_honest and sender.process is not None and log_id in sender.process.own_logs:
             durable = sender.storage.own.height(log_id)
             if durable is None or last_seq > durable:
-                self.truth.visible_too_early.append((device, to))
+                self.truth.sent_before_durable.append((device, to))
 
-    def took_in(self, device: str, run: Run, *, is_own: bool) -> None:
-        for watch in self.watches:
+    def on_batch_stored(self, device: str, run: EntryBatch, *, is_own: bool) -> None:
+        for watch in self.observers:
             watch(device, run, is_own)
 
     # -- Phases ----------------------------------------------------------------------------------------------------
 
     def switch_on(self) -> None:
         """Everybody is switched on within the first seconds, and whoever carries something begins to walk."""
-        chance = self.chance("switching on")
+        chance = self.make_rng("switching on")
         for device in list(self.devices.values()):
             self.clock.after(chance.uniform(0.0, POWER_ON_S), device.boot)
         for zone in self.scenario.zones:
             if zone.down_s[0] > 0:
-                rhythm = self.chance(f"rhythm of {zone.name}")
+                rhythm = self.make_rng(f"rhythm of {zone.name}")
                 # Zones begin somewhere in their rhythm, not all at once.
-                self.clock.after(rhythm.uniform(0.0, zone.up_s[1] + zone.down_s[1]), partial(self._down, zone, rhythm))
+                self.clock.after(
+                    rhythm.uniform(0.0, zone.up_s[1] + zone.down_s[1]), partial(self._take_zone_down, zone, rhythm)
+                )
         for at, courier in enumerate(self.scenario.couriers):
             self._walk(self.devices[f"courier {at + 1}"], courier.route, 0, courier.dwell_s, courier.walk_s)
-        places: dict[str, Place] = {}
-        self.phones = [Phone(self, f"phone {at + 1}", places) for at in range(self.scenario.phones.count)]
+        places: dict[str, SimChunkServer] = {}
+        self.phones = [SimPhone(self, f"phone {at + 1}", places) for at in range(self.scenario.phones.count)]
         for phone in self.phones:
             self.clock.after(POWER_ON_S, phone.arrive)
 
-    def _down(self, zone: Zone, rhythm: random.Random) -> None:
-        if not self.healing:
+    def _take_zone_down(self, zone: ZoneConfig, rhythm: random.Random) -> None:
+        if not self.is_healed:
             self.fired[Fault.ZONE_DOWN.value] += 1
             self.network.zones_down.add(zone.name)
             self.network_changed(zone.name)
-            self.clock.after(rhythm.uniform(*zone.down_s), partial(self._up, zone, rhythm))
+            self.clock.after(rhythm.uniform(*zone.down_s), partial(self._bring_zone_up, zone, rhythm))
 
-    def _up(self, zone: Zone, rhythm: random.Random) -> None:
-        if not self.healing:
+    def _bring_zone_up(self, zone: ZoneConfig, rhythm: random.Random) -> None:
+        if not self.is_healed:
             self.network.zones_down.discard(zone.name)
             self.network_changed(zone.name)
-            self.clock.after(rhythm.uniform(*zone.up_s), partial(self._down, zone, rhythm))
+            self.clock.after(rhythm.uniform(*zone.up_s), partial(self._take_zone_down, zone, rhythm))
 
-    def _walk(self, device: Device, route: tuple[str, ...], at: int, dwell_s: float, walk_s: float) -> None:
+    def _walk(self, device: SimDevice, route: tuple[str, ...], at: int, dwell_s: float, walk_s: float) -> None:
         def arrive() -> None:
-            device.walk_to(route[at % len(route)])
-            self.clock.after(device.chance.uniform(0.5, 1.5) * dwell_s, leave)
+            device.move_to(route[at % len(route)])
+            self.clock.after(device.rng.uniform(0.5, 1.5) * dwell_s, leave)
 
         def leave() -> None:
             # Between two zones nobody is reached.
-            device.walk_to(f"{ON_THE_WAY} from {route[at % len(route)]}")
+            device.move_to(f"{IN_TRANSIT} from {route[at % len(route)]}")
             self._walk(device, route, at + 1, dwell_s, walk_s)
 
-        self.clock.after(device.chance.uniform(0.5, 1.5) * walk_s if at else POWER_ON_S, arrive)
+        self.clock.after(device.rng.uniform(0.5, 1.5) * walk_s if at else POWER_ON_S, arrive)
 
     def heal(self) -> None:
         """Everything that went wrong is put right; who is lost for good stays lost."""
-        self.healing = True
+        self.is_healed = True
         self.healed_at = self.clock.now
         self.trace.note(self.clock.now_us, "world", "heal")
         self.network.zones_down.clear()
-        self.network.cut_pairs.clear()
-        self.network.cut_off = {zone.name for zone in self.scenario.zones if not zone.connected}
+        self.network.blocked_pairs.clear()
+        self.network.isolated_zones = {zone.name for zone in self.scenario.zones if not zone.connected}
         self.uplink_down = False
         for device in self.devices.values():
             device.storage.health.full = False
-            device.storage.health.slow = 1.0
-            device.cards.trouble = 0.0
+            device.storage.health.slowdown = 1.0
+            device.card_terminal.failure_rate = 0.0
         for connection in list(self.network.connections):
             if any(end.silent for end in connection.ends):
                 self.network.reset(connection)
         self.network_changed()
 
-    def is_together(self) -> bool:
+    def has_converged(self) -> bool:
         """Whether every honest device is up, idle, and holds what all others hold, and settlement has it all."""
-        honest = [device for device in self.honest if not device.gone]
+        honest = [device for device in self.honest if not device.is_lost]
         if any(device.process is None or device.process.is_busy for device in honest):
             return False
         if self.people is not None and self.people.is_busy:
@@ -425,7 +433,7 @@ class World:
             return False
         return all(gateway.remaining() == 0 for gateway in self.running_gateways())
 
-    def running_gateways(self) -> list[Gateway]:
+    def running_gateways(self) -> list[SimGateway]:
         """The senders of honest gateways that run now."""
         return [
             gateway
@@ -433,9 +441,9 @@ class World:
             if self.devices[name].is_up and self.devices[name].is_honest and gateway.withholds is None
         ]
 
-    def still_open(self) -> str:
+    def describe_divergence(self) -> str:
         """What keeps the venue from being together, in words."""
-        honest = [device for device in self.honest if not device.gone]
+        honest = [device for device in self.honest if not device.is_lost]
         down = [device.name for device in honest if device.process is None]
         busy = [device.name for device in honest if device.process is not None and device.process.is_busy]
         waiting = sum(gateway.remaining() for gateway in self.running_gateways())
@@ -445,11 +453,11 @@ class World:
             f"{waiting} entries not settled{', an order half paid' if half_paid else ''}"
         )
 
-    def digests(self, devices: Iterable[Device]) -> set[bytes]:
+    def digests(self, devices: Iterable[SimDevice]) -> set[bytes]:
         frontiers = [device.process.node.frontier for device in devices if device.process is not None]
-        return {held_in(frontier, self.overflowing()) for frontier in frontiers}
+        return {digest_without(frontier, self.overflowing_logs()) for frontier in frontiers}
 
-    def overflowing(self) -> frozenset[bytes]:
+    def overflowing_logs(self) -> frozenset[bytes]:
         """Logs of which a liar signed more branches than an honest device keeps.
 
         What overflows stays where it was received, and is named there (docs/adr/0040): of these logs, and
@@ -465,24 +473,24 @@ class World:
         )
 
 
-def held_in(frontier: Frontier, without: frozenset[bytes]) -> bytes:
+def digest_without(frontier: Frontier, without: frozenset[bytes]) -> bytes:
     """What the digest of a frontier would be if it held nothing of some logs; equal for equal sets of the rest."""
     if not without:
         return frontier.digest()
     logs = (frontier.logs[log_id].summary() for log_id in sorted(frontier.logs.keys() - without))
-    return hashlib.sha256(repr([(log.log_id, log.heads, log.islands) for log in logs]).encode()).digest()
+    return hashlib.sha256(repr([(log.log_id, log.heads, log.detached) for log in logs]).encode()).digest()
 
 
-def _each(counts: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+def _expand_counts(counts: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     return ((kind, at) for kind, count in sorted(counts.items()) for at in range(count))
 
 
-class PeopleLike(Protocol):
+class ScreenObserver(Protocol):
     """What the world tells the people in it; :class:`mesh.testing.venue_sim.people.Crowd` has it."""
 
     @property
     def is_busy(self) -> bool: ...
 
-    def booted(self, device: Device) -> None: ...
+    def booted(self, device: SimDevice) -> None: ...
 
-    def saw(self, device: Device, screen: Screen) -> None: ...
+    def on_screen(self, device: SimDevice, screen: Screen) -> None: ...

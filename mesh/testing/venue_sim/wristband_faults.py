@@ -6,12 +6,12 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import RECORD_BYTES, SEAL_BYTES, SEALED_BYTES, record_hash
-from mesh.testing.venue_sim.people import Attendee, Crowd, card_of
+from mesh.entries.wristband_record import RECORD_BYTES, RECORD_SIGNATURE_BYTES, SIGNED_RECORD_BYTES, record_hash
+from mesh.testing.venue_sim.people import Attendee, Crowd, wristband_id_of
 from mesh.testing.venue_sim.world import World
-from reader.card import Shown, read_card
+from reader.card import ValidWristband, read_card
 
-TORN_AT: Final = ((RECORD_BYTES, SEALED_BYTES - 1), (31, 33))
+TEAR_RANGES: Final = ((RECORD_BYTES, SIGNED_RECORD_BYTES - 1), (31, 33))
 """Behind the whole record, which so names the bar that wrote it; and within the four bytes that do (card_record)."""
 NEXT_BAR_S: Final = 2.0
 BARS_TRIED_MAX: Final = 5
@@ -22,82 +22,86 @@ class WristbandFaults:
     """Each returns whether it could be done: it needs somebody who has money and nothing else to do."""
 
     def __init__(self, world: World, crowd: Crowd) -> None:
-        self._world, self._crowd, self._random = world, crowd, crowd.random
+        self._world, self._crowd, self._rng = world, crowd, crowd.rng
 
-    def clone_somebody(self) -> bool:
+    def clone(self) -> bool:
         """A copy of a wristband that has money on it goes into a thief's pocket; False if there is none yet."""
-        rich = self._crowd.with_money()
+        rich = self._crowd.idle_with_balance()
         if not rich:
             return False
-        victim = self._random.choice(rich)
-        self._world.truth.copied_cards.add(card_of(victim.band))
-        self._crowd.comes_with(f"thief of {victim.name}", victim.band.copy(), victim.balance_minor)
+        victim = self._rng.choice(rich)
+        self._world.truth.cloned_wristbands.add(wristband_id_of(victim.band))
+        self._crowd.add_thief(f"thief of {victim.name}", victim.band.clone(), victim.balance_minor)
         return True
 
-    def roll_somebody_back(self) -> bool:
+    def roll_back(self) -> bool:
         """Somebody puts an older content back onto the own wristband; False if nobody can yet."""
         able = [one for one in self._crowd.attendees if not one.is_busy and not one.is_thief]
-        able = [one for one in able if len(one.band.images) > 2]
+        able = [one for one in able if len(one.band.history) > 2]
         if not able:
             return False
-        cheat = self._random.choice(able)
-        if not cheat.band.roll_back(self._random.randint(1, 2)):
+        cheat = self._rng.choice(able)
+        if not cheat.band.roll_back(self._rng.randint(1, 2)):
             return False
-        self._world.truth.copied_cards.add(card_of(cheat.band))
+        self._world.truth.cloned_wristbands.add(wristband_id_of(cheat.band))
         cheat.balance_minor = 1_000_000
-        self._crowd.goes_to_buy(cheat)
+        self._crowd.place_order(cheat)
         return True
 
-    def forge_a_balance(self) -> bool:
+    def forge_balance(self) -> bool:
         """Somebody writes a larger balance onto the own wristband, with a phone and without anybody's key."""
-        able = self._crowd.with_money()
+        able = self._crowd.idle_with_balance()
         bars = [bar for bar in self._crowd.bars() if bar.process is not None]
         if not able or not bars:
             return False
-        first = self._random.choice(able)
+        first = self._rng.choice(able)
         # Whoever listens to a bar and a wristband knows which record it goes by; a torn one may look like a newer one.
         known = [bar.process.views.devices.sealing_keys for bar in bars if bar.process is not None]
         read = ((one, read_card(one.band.content, keys)) for one in (first, *able) for keys in known)
-        found = next(((one, card) for one, card in read if isinstance(card, Shown)), None)
+        found = next(((one, card) for one, card in read if isinstance(card, ValidWristband)), None)
         if found is None:
             return False
         cheat, card = found
         record, parent = card.record, record_hash(card.record.encode())[:8]
         more = replace(record, seq=record.seq + 1, balance=record.balance + FORGED_MINOR, parent=parent)
-        forged = more.encode() + self._random.randbytes(SEAL_BYTES)
+        forged = more.encode() + self._rng.randbytes(RECORD_SIGNATURE_BYTES)
         cheat.band.begin_write()
         cheat.band.write(card.idle, forged)
         self._world.truth.forged_slots.add(forged)
-        self._crowd.goes_to_buy(cheat)
+        self._crowd.place_order(cheat)
         return True
 
     def tear_twice(self) -> bool:
         """Somebody's wristband is torn by one bar, and over the same record by another, in the middle of its name."""
-        copied = self._world.truth.copied_cards
-        able = [one for one in self._crowd.with_money() if card_of(one.band) not in copied and not one.to_tear_at]
+        copied = self._world.truth.cloned_wristbands
+        able = [
+            one
+            for one in self._crowd.idle_with_balance()
+            if wristband_id_of(one.band) not in copied and not one.planned_tears
+        ]
         if not able:
             return False
-        guest = self._random.choice(able)
-        guest.to_tear_at = list(TORN_AT)
-        self._next_to_tear(guest, BARS_TRIED_MAX)
+        guest = self._rng.choice(able)
+        guest.planned_tears = list(TEAR_RANGES)
+        self._tear_at_next_bar(guest, BARS_TRIED_MAX)
         return True
 
-    def _tear_anybody_twice(self) -> None:
+    def _retry_tear_twice(self) -> None:
         if not self._crowd.closing and not self.tear_twice():
-            self._world.clock.after(NEXT_BAR_S, self._tear_anybody_twice)
+            self._world.clock.after(NEXT_BAR_S, self._retry_tear_twice)
 
-    def _next_to_tear(self, guest: Attendee, tries: int) -> None:
-        if not guest.to_tear_at or self._crowd.closing or not tries:
-            torn = not guest.to_tear_at
-            guest.to_tear_at.clear()
-            guest.band.stops_at.clear()
+    def _tear_at_next_bar(self, guest: Attendee, tries: int) -> None:
+        if not guest.planned_tears or self._crowd.closing or not tries:
+            torn = not guest.planned_tears
+            guest.planned_tears.clear()
+            guest.band.tear_offsets.clear()
             if not torn and not self._crowd.closing:
                 # A bar that has broken, or a card that is held: somebody else, elsewhere.
-                self._world.clock.after(NEXT_BAR_S, self._tear_anybody_twice)
+                self._world.clock.after(NEXT_BAR_S, self._retry_tear_twice)
             return
-        bars = [bar for bar in self._crowd.bars() if bar not in guest.torn_at]
+        bars = [bar for bar in self._crowd.bars() if bar not in guest.unfinished_at]
         free = [bar for bar in bars if self._crowd.is_free(bar)]
         if not guest.is_busy and free:
-            guest.band.stops_at = [self._random.randint(*guest.to_tear_at[0])]
+            guest.band.tear_offsets = [self._rng.randint(*guest.planned_tears[0])]
             self._crowd.visit(guest, free, Operation.SALE, 1)
-        self._world.clock.after(NEXT_BAR_S, lambda: self._next_to_tear(guest, tries - 1))
+        self._world.clock.after(NEXT_BAR_S, lambda: self._tear_at_next_bar(guest, tries - 1))

@@ -11,77 +11,85 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from mesh.core.kinds import Operation
-from mesh.testing.scenario import PEOPLE_MAX, People
+from mesh.testing.scenario import PEOPLE_MAX, PeopleConfig
 from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
-from mesh.testing.venue_sim.device import Device
-from mesh.testing.venue_sim.process import Process
-from mesh.testing.venue_sim.wristband import Wristband
-from mesh.views.wristbands.statement import Statement, account_statement, missing_writes, records_read, witness_of
+from mesh.testing.venue_sim.device import SimDevice
+from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.views.wristbands.statement import (
+    AccountStatement,
+    account_statement,
+    identify_signer,
+    missing_writes,
+    records_read,
+)
 from reader.card import BLANK_SLOT, card_id
 
 if TYPE_CHECKING:
-    from mesh.testing.venue_sim.people import Attendee, Crowd, Visit
+    from mesh.testing.venue_sim.people import Attendee, CheckoutVisit, Crowd
 
-FINDS_IT: Final = 0.5
+FOUND_PROBABILITY: Final = 0.5
 """Share of lost wristbands that somebody picks up and tries."""
 
 
-class Errands:
+class WristbandServices:
     """Decides who does what; the crowd carries it out. Where a scenario has none of it, no chance is taken."""
 
-    def __init__(self, crowd: Crowd, plan: People, chance: random.Random, lost: Callable[[Wristband], None]) -> None:
-        self._crowd, self._plan, self._random, self._lost = crowd, plan, chance, lost
+    def __init__(
+        self, crowd: Crowd, plan: PeopleConfig, chance: random.Random, lost: Callable[[SimWristband], None]
+    ) -> None:
+        self._crowd, self._config, self._rng, self._on_lost = crowd, plan, chance, lost
         self._replaced = 0
 
-    def after_a_sale(self, visit: Visit) -> bool:
+    def should_void(self, visit: CheckoutVisit) -> bool:
         """Whether staff takes back what was just paid; the guest still stands there."""
         return (
-            self._plan.takes_back > 0
+            self._config.takes_back > 0
             and visit.operation is Operation.SALE
             and not visit.attendee.is_thief
-            and self._random.random() < self._plan.takes_back
+            and self._rng.random() < self._config.takes_back
         )
 
-    def instead_of_buying(self, attendee: Attendee, tills: Sequence[Device]) -> bool:
+    def maybe_visit_till(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:
         """Whether somebody goes to a till about money that is there, or was."""
-        if not self._plan.at_the_till or attendee.is_thief or self._random.random() >= self._plan.at_the_till:
+        if not self._config.at_the_till or attendee.is_thief or self._rng.random() >= self._config.at_the_till:
             return False
         if attendee.band.content == (BLANK_SLOT, BLANK_SLOT):
             self._crowd.visit(attendee, tills, Operation.ISSUE, 0)
             return True
-        match self._random.choice((Operation.REFUND, Operation.PAYOUT, Operation.REISSUE)):
+        match self._rng.choice((Operation.REFUND, Operation.PAYOUT, Operation.REISSUE)):
             case Operation.REFUND:
-                self._crowd.visit(attendee, tills, Operation.REFUND, self._random.randint(*self._plan.price_cents))
+                self._crowd.visit(attendee, tills, Operation.REFUND, self._rng.randint(*self._config.price_cents))
             case Operation.PAYOUT:
                 self._crowd.visit(attendee, tills, Operation.PAYOUT, 0)
             case _:
-                return self._loses_it(attendee, tills)
+                return self._lose_and_reissue(attendee, tills)
         return True
 
-    def _loses_it(self, attendee: Attendee, tills: Sequence[Device]) -> bool:
+    def _lose_and_reissue(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:
         free = [till for till in tills if self._crowd.is_free(till)]
-        if not free or attendee.torn_at or attendee.to_tear_at:
+        if not free or attendee.unfinished_at or attendee.planned_tears:
             return False
-        till = self._random.choice(free)
+        till = self._rng.choice(free)
         assert till.process is not None
-        found = _statement(till.process, card_id(CARD_ID_KEY, attendee.band.serial, b""))
+        found = _load_statement(till.process, card_id(CARD_ID_KEY, attendee.band.serial, b""))
         if found.unclear or found.balance_minor <= 0:
             return False
-        self._lost(attendee.band)
-        if self._random.random() < FINDS_IT:
-            self._crowd.comes_with(f"finder of {attendee.name}", attendee.band, attendee.balance_minor)
+        self._on_lost(attendee.band)
+        if self._rng.random() < FOUND_PROBABILITY:
+            self._crowd.add_thief(f"finder of {attendee.name}", attendee.band, attendee.balance_minor)
         self._replaced += 1
         serial = (PEOPLE_MAX + self._replaced).to_bytes(7, "big")
-        attendee.band, attendee.balance_minor = Wristband(f"band {self._replaced} of the till", serial), 0
+        attendee.band, attendee.balance_minor = SimWristband(f"band {self._replaced} of the till", serial), 0
         self._crowd.visit(attendee, [till], Operation.REISSUE, found.balance_minor, found.newest)
         return True
 
 
-def _statement(process: Process, card: bytes) -> Statement:
+def _load_statement(process: SimProcess, card: bytes) -> AccountStatement:
     """As `reader.register.reissue` has it, from a store that does not make anybody wait."""
     read = [
         record
         for tap in missing_writes(process.cards, card)
         for record in records_read(process.store_of(tap.log_id).read_at(tap.log_id, tap.seq), tap)
     ]
-    return account_statement(process.cards, card, [witness_of(sealed, process.views.devices) for sealed in read])
+    return account_statement(process.cards, card, [identify_signer(sealed, process.views.devices) for sealed in read])

@@ -24,29 +24,29 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
 from mesh.core.entry import Position
 from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Role
-from mesh.core.revocation import sign_statement
-from mesh.core.signing import Domain, EntryMemory, encode_statement
+from mesh.core.revocation import sign_revocation
+from mesh.core.signing import Domain, EquivocationGuard, encode_statement
 
 
-def seed_of(*parts: object) -> bytes:
+def derive_seed(*parts: object) -> bytes:
     """32 bytes that stand for these names: keys, nonces and ids of a world that is the same in every run."""
     return hashlib.sha256("\x1f".join(map(str, parts)).encode()).digest()
 
 
-class Venue:
+class VenueAuthority:
     """An authority and what it issued. Two venues of different names are strangers to each other."""
 
     def __init__(self, name: str = "Test venue") -> None:
         self.name = name
-        self._key = Ed25519PrivateKey.from_private_bytes(seed_of(name, "authority"))
+        self._key = Ed25519PrivateKey.from_private_bytes(derive_seed(name, "authority"))
         self.root: VenueRoot = parse_venue_root(issue_root(self._key, venue=name, serial=1))
         self._serial = 1
 
-    def device(self, name: str, *roles: Role) -> VenueDevice:
+    def device(self, name: str, *roles: Role) -> EnrolledDevice:
         """Enrol a device; each call makes another one, with other keys."""
         self._serial += 1
-        link_key = Ed25519PrivateKey.from_private_bytes(seed_of(self.name, name, self._serial, "link"))
-        log_key = SigningKey(seed_of(self.name, name, self._serial, "log"))
+        link_key = Ed25519PrivateKey.from_private_bytes(derive_seed(self.name, name, self._serial, "link"))
+        log_key = SigningKey(derive_seed(self.name, name, self._serial, "log"))
         certificate = issue_device(
             self._key,
             self.root,
@@ -56,27 +56,27 @@ class Venue:
             roles=frozenset(roles),
             serial=self._serial,
         )
-        return VenueDevice(self, certificate, link_key, log_key)
+        return EnrolledDevice(self, certificate, link_key, log_key)
 
-    def revoke(self, device: VenueDevice, cut: Mapping[bytes, Position], *, number: int = 1) -> bytes:
+    def revoke(self, device: EnrolledDevice, cut: Mapping[bytes, Position], *, number: int = 1) -> bytes:
         """The authority's statement about a device: what of these logs counts, each up to a place; of others nothing.
 
         It is the body of a REVOCATION entry, which anybody may carry.
         """
-        return sign_statement(self._key.sign, serial=device.certificate.serial, number=number, cut=dict(cut))
+        return sign_revocation(self._key.sign, serial=device.certificate.serial, number=number, cut=dict(cut))
 
 
-def strangers_root(name: str) -> tuple[Ed25519PrivateKey, VenueRoot]:
+def make_impostor_authority(name: str) -> tuple[Ed25519PrivateKey, VenueRoot]:
     """Another authority that calls its venue by the same name, with its key."""
-    key = Ed25519PrivateKey.from_private_bytes(seed_of(name, "another authority"))
+    key = Ed25519PrivateKey.from_private_bytes(derive_seed(name, "another authority"))
     return key, parse_venue_root(issue_root(key, venue=name, serial=1))
 
 
 @dataclass(frozen=True)
-class VenueDevice:
+class EnrolledDevice:
     """An enrolled device with both its private keys."""
 
-    venue: Venue
+    venue: VenueAuthority
     certificate: DeviceCertificate
     link_key: Ed25519PrivateKey
     log_key: SigningKey
@@ -87,9 +87,9 @@ class VenueDevice:
         return self.certificate.log_key
 
     def sign(self, domain: Domain, message: bytes) -> bytes:
-        return self.sign_anything(encode_statement(domain, message))
+        return self.sign_raw(encode_statement(domain, message))
 
-    def sign_anything(self, message: bytes) -> bytes:
+    def sign_raw(self, message: bytes) -> bytes:
         """The bare key, which remembers nothing: tests sign forks with it."""
         return self.log_key.sign(message).signature
 
@@ -111,12 +111,12 @@ class VenueDevice:
         return directory
 
 
-class RememberingSigner:
+class InMemorySigner:
     """Signs a device's entries by the product's rules. Unlike the product's signer it may be forked with a world."""
 
-    def __init__(self, device: VenueDevice) -> None:
-        self._key = device.sign_anything
-        self._memory = EntryMemory()
+    def __init__(self, device: EnrolledDevice) -> None:
+        self._key = device.sign_raw
+        self._memory = EquivocationGuard()
 
     def sign_entry(self, *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
         return self._memory.sign_next(

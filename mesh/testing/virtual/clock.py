@@ -18,41 +18,41 @@ from typing import Final, TypeAlias
 
 US_PER_S: Final = 1_000_000
 
-Action: TypeAlias = Callable[[], None]
+Callback: TypeAlias = Callable[[], None]
 
 
-class Clock:
+class VirtualClock:
     """A discrete-event loop on a heap."""
 
     def __init__(self) -> None:
         self.now_us = 0
-        self.happened = 0
+        self.events_run = 0
         """How many actions there were."""
-        self._asked = 0
-        self._due: list[tuple[int, int, Action]] = []
+        self._sequence = 0
+        self._queue: list[tuple[int, int, Callback]] = []
 
     @property
     def now(self) -> float:
         """Seconds since the beginning."""
         return self.now_us / US_PER_S
 
-    def at_us(self, moment_us: int, action: Action) -> None:
+    def at_us(self, moment_us: int, action: Callback) -> None:
         """Let something happen at a moment; what should have happened already happens now."""
-        self._asked += 1
-        heapq.heappush(self._due, (max(moment_us, self.now_us), self._asked, action))
+        self._sequence += 1
+        heapq.heappush(self._queue, (max(moment_us, self.now_us), self._sequence, action))
 
-    def at(self, moment_s: float, action: Action) -> None:
+    def at(self, moment_s: float, action: Callback) -> None:
         self.at_us(round(moment_s * US_PER_S), action)
 
-    def after(self, pause_s: float, action: Action) -> None:
+    def after(self, pause_s: float, action: Callback) -> None:
         self.at_us(self.now_us + round(pause_s * US_PER_S), action)
 
     def run_until(self, moment_s: float) -> None:
         """Let everything happen that is due up to a moment, which is the time then."""
         end_us = round(moment_s * US_PER_S)
-        due = self._due
+        due = self._queue
         while due and due[0][0] <= end_us:
             self.now_us, _, action = heapq.heappop(due)
-            self.happened += 1
+            self.events_run += 1
             action()
         self.now_us = max(self.now_us, end_us)

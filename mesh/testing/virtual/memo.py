@@ -14,60 +14,60 @@ from contextlib import contextmanager
 from functools import lru_cache
 from typing import Final
 
-from mesh.core.acknowledgement import decode_receipt
-from mesh.core.chain import Run, check_run, split_run
+from mesh.core.acknowledgement import decode_acknowledgement
+from mesh.core.chain import EntryBatch, split_batch, validate_batch
 from mesh.replication import node, session
 from mesh.replication.messages import Message, decode_message
 from mesh.views.settlement import acknowledgements
 
-REMEMBERED: Final = 4096
+CACHE_SIZE: Final = 4096
 """Runs whose checked form is remembered, the newest; and so many receipts."""
 
 SHORT_FRAME_BYTES: Final = 1024
 
 
-class _Runs:
+class _BatchCache:
     def __init__(self) -> None:
         self._split: OrderedDict[tuple[int, bytes], list[bytes]] = OrderedDict()
-        self._checked: OrderedDict[tuple[bytes, bytes], Run] = OrderedDict()
-        self.saved = 0
+        self._checked: OrderedDict[tuple[bytes, bytes], EntryBatch] = OrderedDict()
+        self.hits = 0
 
     def split(self, count: int, blob: bytes) -> list[bytes]:
         found = self._split.get((count, blob))
         if found is None:
-            found = self._split[count, blob] = split_run(count, blob)
-            if len(self._split) > REMEMBERED:
+            found = self._split[count, blob] = split_batch(count, blob)
+            if len(self._split) > CACHE_SIZE:
                 self._split.popitem(last=False)
         return found
 
-    def check(self, log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> Run:
+    def check(self, log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> EntryBatch:
         if received is None:
-            return check_run(log_id, entries)
+            return validate_batch(log_id, entries)
         found = self._checked.get((log_id, received))
         if found is None:
-            found = self._checked[log_id, received] = check_run(log_id, entries, received)
-            if len(self._checked) > REMEMBERED:
+            found = self._checked[log_id, received] = validate_batch(log_id, entries, received)
+            if len(self._checked) > CACHE_SIZE:
                 self._checked.popitem(last=False)
         else:
-            self.saved += 1
+            self.hits += 1
         return found
 
 
-def _shared_messages() -> Callable[[bytes], Message]:
+def _make_cached_decoder() -> Callable[[bytes], Message]:
     """A node says most things to all its neighbours alike; what is long is said to one."""
-    remembered = lru_cache(REMEMBERED)(decode_message)
+    remembered = lru_cache(CACHE_SIZE)(decode_message)
     return lambda frame: remembered(frame) if len(frame) <= SHORT_FRAME_BYTES else decode_message(frame)
 
 
 @contextmanager
-def shared_runs() -> Iterator[_Runs]:
+def shared_decoding() -> Iterator[_BatchCache]:
     """Until the block ends, a run that one node has checked is not checked again for another."""
-    runs = _Runs()
+    runs = _BatchCache()
     shared = [
-        (node, "split_run", runs.split),
-        (node, "check_run", runs.check),
-        (session, "decode_message", _shared_messages()),
-        (acknowledgements, "decode_receipt", lru_cache(REMEMBERED)(decode_receipt)),
+        (node, "split_batch", runs.split),
+        (node, "validate_batch", runs.check),
+        (session, "decode_message", _make_cached_decoder()),
+        (acknowledgements, "decode_acknowledgement", lru_cache(CACHE_SIZE)(decode_acknowledgement)),
     ]
     before = [(module, name, getattr(module, name)) for module, name, _ in shared]
     for module, name, function in shared:

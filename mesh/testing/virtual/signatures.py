@@ -24,50 +24,50 @@ import nacl.exceptions
 
 SIGNATURE_BYTES: Final = 64
 PUBLIC_KEY_BYTES: Final = 32
-REMEMBERED: Final = 1 << 16
+CACHE_SIZE: Final = 1 << 16
 """Signatures whose verification is remembered."""
 
-_really_sign = nacl.bindings.crypto_sign
-_really_open = nacl.bindings.crypto_sign_open
+_ed25519_sign = nacl.bindings.crypto_sign
+_ed25519_open = nacl.bindings.crypto_sign_open
 
 
 def _tag(message: bytes, public_key: bytes) -> bytes:
     return hashlib.blake2b(message, key=public_key, digest_size=SIGNATURE_BYTES).digest()
 
 
-def _cheaply_sign(message: bytes, secret_key: bytes) -> bytes:
+def _hash_sign(message: bytes, secret_key: bytes) -> bytes:
     """As `crypto_sign`: signature and message. A libsodium secret key ends with its public key."""
     return _tag(message, secret_key[PUBLIC_KEY_BYTES:]) + message
 
 
-@lru_cache(maxsize=REMEMBERED)
-def _verified(signed: bytes, public_key: bytes) -> bytes:
-    return _really_open(signed, public_key)
+@lru_cache(maxsize=CACHE_SIZE)
+def _cached_open(signed: bytes, public_key: bytes) -> bytes:
+    return _ed25519_open(signed, public_key)
 
 
-def _cheaply_open(signed: bytes, public_key: bytes) -> bytes:
+def _hash_open(signed: bytes, public_key: bytes) -> bytes:
     message = signed[SIGNATURE_BYTES:]
     if signed[:SIGNATURE_BYTES] == _tag(message, public_key):
         return message
-    return _verified(signed, public_key)
+    return _cached_open(signed, public_key)
 
 
 @contextmanager
 def cheap_signatures() -> Iterator[None]:
     """Sign and verify with a keyed hash until the block ends. Never in anything that sells."""
-    with _primitives(_cheaply_sign, _cheaply_open):
+    with _patch_primitives(_hash_sign, _hash_open):
         yield
 
 
 @contextmanager
 def shared_verification() -> Iterator[None]:
     """Real signatures; each is verified once for the whole process."""
-    with _primitives(_really_sign, _verified):
+    with _patch_primitives(_ed25519_sign, _cached_open):
         yield
 
 
 @contextmanager
-def _primitives(sign: object, open_: object) -> Iterator[None]:
+def _patch_primitives(sign: object, open_: object) -> Iterator[None]:
     before = nacl.bindings.crypto_sign, nacl.bindings.crypto_sign_open
     nacl.bindings.crypto_sign, nacl.bindings.crypto_sign_open = sign, open_  # type: ignore[assignment]
     try:

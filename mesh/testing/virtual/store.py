@@ -1,4 +1,4 @@
-"""A device's store in memory: what `mesh.shell.storage.store.RunStore` does, and what a power cut leaves of it.
+"""A device's store in memory: what `mesh.shell.storage.store.BatchStore` does, and what a power cut leaves of it.
 
 Stored runs form chains that are never changed, only put behind one another, and two stores that hold the same runs
 share them: three hundred nodes hold three days of a festival in the memory of a few. Each transaction says how it is
@@ -12,32 +12,32 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from mesh.core.chain import PackedRun, Run, encode_run, split_run
+from mesh.core.chain import EntryBatch, PackedBatch, encode_batch, split_batch
 from mesh.core.entry import Position, entry_id
 from mesh.errors import LocalError
-from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
-from mesh.ports import Piece
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from mesh.ports import Chunk
 from mesh.replication.frontier import Branch, Segment
-from mesh.shell.storage.store import StoredLog, StoredRun
+from mesh.shell.storage.store import StoredBatch, StoredLog
 
-_NOWHERE: Final = Path("memory")
+_MEMORY_PATH: Final = Path("memory")
 
 
-class StoredPiece:
+class BatchNode:
     """One stored run and, through `before`, every run of its branch below it. Never changed once it is there."""
 
-    __slots__ = ("_following", "_ids", "before", "entries", "first_seq", "last_seq", "tip_id")
+    __slots__ = ("_ids", "_successors", "entries", "first_seq", "last_seq", "previous", "tip_id")
 
     def __init__(
-        self, before: StoredPiece | None, first_seq: int, last_seq: int, tip_id: bytes, entries: tuple[bytes, ...]
+        self, before: BatchNode | None, first_seq: int, last_seq: int, tip_id: bytes, entries: tuple[bytes, ...]
     ) -> None:
-        self.before = before
+        self.previous = before
         self.first_seq = first_seq
         self.last_seq = last_seq
         self.tip_id = tip_id
         self.entries = entries
         self._ids: tuple[bytes, ...] | None = None
-        self._following: dict[bytes, StoredPiece] = {}
+        self._successors: dict[bytes, BatchNode] = {}
 
     @property
     def ids(self) -> tuple[bytes, ...]:
@@ -46,27 +46,27 @@ class StoredPiece:
             self._ids = tuple(map(entry_id, self.entries))
         return self._ids
 
-    def follow(self, first_seq: int, last_seq: int, tip_id: bytes, entries: Sequence[bytes]) -> StoredPiece:
+    def extend(self, first_seq: int, last_seq: int, tip_id: bytes, entries: Sequence[bytes]) -> BatchNode:
         """The piece with these entries behind this one; the same one for whoever stores the same."""
-        found = self._following.get(tip_id)
+        found = self._successors.get(tip_id)
         if found is None or found.first_seq != first_seq:
-            found = StoredPiece(self, first_seq, last_seq, tip_id, tuple(entries))
-            self._following[tip_id] = found
+            found = BatchNode(self, first_seq, last_seq, tip_id, tuple(entries))
+            self._successors[tip_id] = found
         return found
 
 
-class Pieces:
+class BatchPool:
     """Where the chains of one world begin."""
 
     def __init__(self) -> None:
-        self._first: dict[tuple[int, bytes], StoredPiece] = {}
+        self._first: dict[tuple[int, bytes], BatchNode] = {}
 
-    def begin(self, run: Run) -> StoredPiece:
+    def first_node(self, run: EntryBatch) -> BatchNode:
         """The piece that begins a branch with this run."""
         key = (run.first_seq, run.tip_id)
         found = self._first.get(key)
         if found is None:
-            found = StoredPiece(None, run.first_seq, run.last_seq, run.tip_id, tuple(run.entries))
+            found = BatchNode(None, run.first_seq, run.last_seq, run.tip_id, tuple(run.entries))
             self._first[key] = found
         return found
 
@@ -78,27 +78,27 @@ class _Branch:
     prev: bytes
     parent: int | None
     attached: bool
-    tail: StoredPiece | None
+    tail: BatchNode | None
     verified_to: int
     """Every signature below this seq has been checked."""
 
-    def pieces(self, first_seq: int) -> list[StoredPiece]:
+    def nodes_from(self, first_seq: int) -> list[BatchNode]:
         """The stored runs that reach `first_seq` or lie after it, in order."""
-        found: list[StoredPiece] = []
+        found: list[BatchNode] = []
         piece = self.tail
         while piece is not None and piece.last_seq >= first_seq and piece.last_seq >= self.from_seq:
             found.append(piece)
-            piece = piece.before
+            piece = piece.previous
         return found[::-1]
 
 
 class MemoryStore:
     """One file of a device; implements `mesh.ports.Store` and what a start reads of a store."""
 
-    path = _NOWHERE
+    path = _MEMORY_PATH
 
-    def __init__(self, pieces: Pieces) -> None:
-        self._shared = pieces
+    def __init__(self, pieces: BatchPool) -> None:
+        self._pool = pieces
         self._genesis: dict[bytes, bytes] = {}
         self._logs: dict[bytes, dict[int, _Branch]] = {}
         self._intents: dict[bytes, bytes] = {}
@@ -109,7 +109,7 @@ class MemoryStore:
 
     def copy(self) -> MemoryStore:
         """Another file with the same content: a backup, or a copied card."""
-        other = MemoryStore(self._shared)
+        other = MemoryStore(self._pool)
         other._genesis = dict(self._genesis)
         other._logs = {log_id: dict(branches) for log_id, branches in self._logs.items()}
         other._intents, other._evidence = dict(self._intents), dict(self._evidence)
@@ -128,7 +128,7 @@ class MemoryStore:
             self._undo = None
         return undo
 
-    def _set(self, log_id: bytes, number: int, branch: _Branch | None) -> None:
+    def _set_branch(self, log_id: bytes, number: int, branch: _Branch | None) -> None:
         branches = self._logs[log_id]
         before = branches.get(number)
 
@@ -142,9 +142,9 @@ class MemoryStore:
             del branches[number]
         else:
             branches[number] = branch
-        self._takes_back(back)
+        self._record_undo(back)
 
-    def _takes_back(self, back: Callable[[], None]) -> None:
+    def _record_undo(self, back: Callable[[], None]) -> None:
         assert self._undo is not None, "a store is changed in a transaction only"
         self._undo.append(back)
 
@@ -158,25 +158,25 @@ class MemoryStore:
             def back() -> None:
                 del self._genesis[log_id], self._logs[log_id]
 
-            self._takes_back(back)
+            self._record_undo(back)
 
     def add_branch(
         self, log_id: bytes, number: int, from_seq: int, prev: bytes, *, parent: int | None, attached: bool
     ) -> None:
         if number not in self._logs[log_id]:
-            self._set(log_id, number, _Branch(number, from_seq, prev, parent, attached, None, from_seq))
+            self._set_branch(log_id, number, _Branch(number, from_seq, prev, parent, attached, None, from_seq))
 
-    def append_run(self, run: Run | PackedRun, branch: int, *, verified: bool) -> None:
-        assert isinstance(run, Run), "in memory a run stays as it was checked"
+    def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
+        assert isinstance(run, EntryBatch), "in memory a run stays as it was checked"
         held = self._logs[run.log_id][branch]
         if held.tail is None:
             assert (run.first_seq, run.prev) == (held.from_seq, held.prev), "a branch begins where it says"
-            tail = self._shared.begin(run)
+            tail = self._pool.first_node(run)
         else:
             assert (run.first_seq, run.prev) == (held.tail.last_seq + 1, held.tail.tip_id), "a run follows its branch"
-            tail = held.tail.follow(run.first_seq, run.last_seq, run.tip_id, run.entries)
+            tail = held.tail.extend(run.first_seq, run.last_seq, run.tip_id, run.entries)
         reaches = verified and held.verified_to == run.first_seq
-        self._set(
+        self._set_branch(
             run.log_id,
             branch,
             replace(held, tail=tail, verified_to=run.last_seq + 1 if reaches else held.verified_to),
@@ -186,21 +186,21 @@ class MemoryStore:
         moved, onto = self._logs[log_id][branch], self._logs[log_id][into]
         assert onto.tail is not None and moved.prev == onto.tail.tip_id, "an island is joined to what it follows"
         tail, all_verified = onto.tail, moved.tail is not None and moved.verified_to == moved.tail.last_seq + 1
-        for piece in moved.pieces(moved.from_seq):
-            tail = tail.follow(piece.first_seq, piece.last_seq, piece.tip_id, piece.entries)
+        for piece in moved.nodes_from(moved.from_seq):
+            tail = tail.extend(piece.first_seq, piece.last_seq, piece.tip_id, piece.entries)
         reaches = all_verified and onto.verified_to == moved.from_seq
         verified_to = tail.last_seq + 1 if reaches else onto.verified_to
-        self._set(log_id, into, replace(onto, tail=tail, verified_to=verified_to))
-        self._set(log_id, branch, None)
+        self._set_branch(log_id, into, replace(onto, tail=tail, verified_to=verified_to))
+        self._set_branch(log_id, branch, None)
 
     def attach(self, log_id: bytes, branch: int, parent: int) -> None:
-        self._set(log_id, branch, replace(self._logs[log_id][branch], attached=True, parent=parent))
+        self._set_branch(log_id, branch, replace(self._logs[log_id][branch], attached=True, parent=parent))
 
     def mark_verified(self, log_id: bytes, branch: int, below_seq: int) -> None:
         """Every signature of a branch below this seq has been checked."""
         held = self._logs[log_id].get(branch)
         if held is not None and held.verified_to < below_seq:
-            self._set(log_id, branch, replace(held, verified_to=below_seq))
+            self._set_branch(log_id, branch, replace(held, verified_to=below_seq))
 
     # -- Intents, evidence, statements -----------------------------------------------------------------------------
 
@@ -229,7 +229,7 @@ class MemoryStore:
             table.pop(key, None)
         else:
             table[key] = body
-        self._takes_back(back)
+        self._record_undo(back)
 
     def intents(self) -> list[tuple[bytes, bytes]]:
         return list(self._intents.items())
@@ -245,7 +245,9 @@ class MemoryStore:
     def logs(self) -> list[StoredLog]:
         found = []
         for log_id, genesis in self._genesis.items():
-            branches = [branch for held in self._logs[log_id].values() if (branch := _restored(held)) is not None]
+            branches = [
+                branch for held in self._logs[log_id].values() if (branch := _to_frontier_branch(held)) is not None
+            ]
             if branches:
                 found.append(StoredLog(log_id, genesis, branches))
         return found
@@ -253,11 +255,11 @@ class MemoryStore:
     def log_ids(self) -> list[bytes]:
         return list(self._genesis)
 
-    def stored_runs(self, log_id: bytes) -> Iterator[StoredRun]:
+    def stored_batches(self, log_id: bytes) -> Iterator[StoredBatch]:
         for number, branch in sorted(self._logs[log_id].items()):
-            for piece in branch.pieces(branch.from_seq):
+            for piece in branch.nodes_from(branch.from_seq):
                 verified = piece.last_seq < branch.verified_to
-                yield StoredRun(number, piece.first_seq, piece.last_seq, verified, encode_run(piece.entries))
+                yield StoredBatch(number, piece.first_seq, piece.last_seq, verified, encode_batch(piece.entries))
 
     def unverified_entries(self) -> int:
         return sum(
@@ -273,33 +275,33 @@ class MemoryStore:
             (log_id, number, piece.first_seq, piece.entries)
             for log_id, branches in self._logs.items()
             for number, branch in branches.items()
-            for piece in branch.pieces(branch.verified_to)
+            for piece in branch.nodes_from(branch.verified_to)
         ]
 
-    def read_run(self, log_id: bytes, segment: Segment) -> Piece | None:
+    def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         """As many whole stored runs from `segment.first_seq` on as fit one frame; None where nothing is left."""
         branch = self._logs.get(log_id, {}).get(segment.branch)
         entries: list[bytes] = []
         size, next_seq, cut = 0, segment.first_seq, False
-        for piece in () if branch is None else branch.pieces(segment.first_seq):
+        for piece in () if branch is None else branch.nodes_from(segment.first_seq):
             if piece.first_seq > segment.last_seq:
                 break
             last = min(piece.last_seq, segment.last_seq)
             taken = piece.entries[max(0, segment.first_seq - piece.first_seq) : last - piece.first_seq + 1]
             added = sum(map(len, taken)) + 3 * len(taken)
-            if entries and (len(entries) + len(taken) > RUN_ENTRIES_MAX or size + added > RUN_BYTES_MAX):
+            if entries and (len(entries) + len(taken) > BATCH_ENTRIES_MAX or size + added > BATCH_BYTES_MAX):
                 break
             entries += taken
             size, next_seq, cut = size + added, last + 1, last < piece.last_seq
-        return Piece(len(entries), encode_run(entries), next_seq, cut) if entries else None
+        return Chunk(len(entries), encode_batch(entries), next_seq, cut) if entries else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         entries: list[bytes] = []
         while segment.first_seq <= segment.last_seq:
-            piece = self.read_run(log_id, segment)
+            piece = self.read_batch(log_id, segment)
             if piece is None:
                 raise LocalError(f"log {log_id.hex()} lacks seq {segment.first_seq}, which it should hold")
-            entries += split_run(piece.count, piece.blob)
+            entries += split_batch(piece.count, piece.blob)
             segment = Segment(segment.branch, piece.next_seq, segment.last_seq)
         return entries
 
@@ -307,7 +309,7 @@ class MemoryStore:
         """Every entry held at one seq of a log, in whatever branches."""
         found: list[bytes] = []
         for branch in self._logs.get(log_id, {}).values():
-            pieces = branch.pieces(seq)
+            pieces = branch.nodes_from(seq)
             if pieces and pieces[0].first_seq <= seq:
                 found.append(pieces[0].entries[seq - pieces[0].first_seq])
         return found
@@ -316,8 +318,8 @@ class MemoryStore:
         for position in locator:
             for segment in segments:
                 if segment.first_seq <= position.seq <= segment.last_seq:
-                    piece = self.read_run(log_id, Segment(segment.branch, position.seq, position.seq))
-                    if piece is not None and entry_id(split_run(piece.count, piece.blob)[0]) == position.id:
+                    piece = self.read_batch(log_id, Segment(segment.branch, position.seq, position.seq))
+                    if piece is not None and entry_id(split_batch(piece.count, piece.blob)[0]) == position.id:
                         return position
         return None
 
@@ -327,7 +329,7 @@ class MemoryStore:
             for segment in segments
             for branch in (self._logs.get(log_id, {}).get(segment.branch),)
             if branch is not None
-            for piece in branch.pieces(segment.first_seq)
+            for piece in branch.nodes_from(segment.first_seq)
             if piece.first_seq <= segment.last_seq
         )
 
@@ -338,26 +340,26 @@ class MemoryStore:
 
     def ids_of(self, log_id: bytes) -> frozenset[bytes]:
         """The ids of the entries that are held of one log."""
-        return _ids(self._logs.get(log_id, {}))
+        return _entry_ids(self._logs.get(log_id, {}))
 
     def entry_ids(self) -> dict[bytes, frozenset[bytes]]:
         """What is held, by log: the ids of its entries. For comparing stores byte by byte."""
-        return {log_id: _ids(branches) for log_id, branches in self._logs.items()}
+        return {log_id: _entry_ids(branches) for log_id, branches in self._logs.items()}
 
 
-def _ids(branches: dict[int, _Branch]) -> frozenset[bytes]:
+def _entry_ids(branches: dict[int, _Branch]) -> frozenset[bytes]:
     return frozenset(
         identifier
         for branch in branches.values()
-        for piece in branch.pieces(branch.from_seq)
+        for piece in branch.nodes_from(branch.from_seq)
         for identifier in piece.ids
     )
 
 
-def _restored(held: _Branch) -> Branch | None:
+def _to_frontier_branch(held: _Branch) -> Branch | None:
     if held.tail is None:
         return None
-    pieces = held.pieces(held.from_seq)
+    pieces = held.nodes_from(held.from_seq)
     tips = [Position(piece.last_seq, piece.tip_id) for piece in pieces]
     if tips[0].seq != held.from_seq:
         tips.insert(0, Position(held.from_seq, entry_id(pieces[0].entries[0])))

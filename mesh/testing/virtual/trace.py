@@ -19,7 +19,7 @@ class Trace:
 
     def __init__(self, tell: Callable[[str], None] | None = None) -> None:
         self._digest = hashlib.blake2b(digest_size=16)
-        self._tell = tell
+        self._on_line = tell
 
     def note(self, now_us: int, who: str, what: str, data: bytes = b"") -> None:
         """Something happened to `who`; `data` are the bytes that it was about."""
@@ -27,9 +27,9 @@ class Trace:
         self._digest.update(_HEAD.pack(now_us, len(text), len(data)))
         self._digest.update(text)
         self._digest.update(data)
-        if self._tell is not None:
+        if self._on_line is not None:
             about = hashlib.sha256(data).hexdigest()[:12] if data else ""
-            self._tell(f"{now_us / 1e6:12.6f}  {who:<12} {what} {about}".rstrip())
+            self._on_line(f"{now_us / 1e6:12.6f}  {who:<12} {what} {about}".rstrip())
 
     @property
     def hash(self) -> str:

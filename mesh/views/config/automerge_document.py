@@ -21,11 +21,11 @@ from automerge.core import ROOT, Document, ObjType, ScalarType
 
 from mesh.core.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.core.device_name import plain_name
-from mesh.core.offline_limits import BOUNDS, USUAL, StatedLimits
+from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.core.zone import plain_zone
 from mesh.entries.automerge_change import parse_change
 from mesh.entries.packed_record import CARD_MAC_KEY_BYTES
-from mesh.entries.rules import FIRST
+from mesh.entries.rules import RULES_INITIAL
 from mesh.errors import LocalError, PeerError
 from mesh.limits import (
     AMOUNT_MINOR_MAX,
@@ -45,17 +45,17 @@ NO_FISCAL: Final = "none"
 _T = TypeVar("_T")
 
 
-class Fiscal(Enum):
+class FiscalCountry(Enum):
     """Countries whose fiscal API hears of each sale."""
 
     FR = "fr"
 
 
-class Unreadable(PeerError):
+class UnreadableChange(PeerError):
     """Automerge cannot apply these changes."""
 
 
-class BadDocument(PeerError):
+class BadConfig(PeerError):
     """The document lacks a field, or a manager put something there that cannot be meant."""
 
 
@@ -64,7 +64,7 @@ class BadEdit(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class DocumentFields:
+class ConfigFields:
     """The fields of a complete venue document, checked."""
 
     name: str
@@ -74,19 +74,19 @@ class DocumentFields:
     per_tap_cap_minor: int
     event: bytes
     card_id_key: bytes
-    limits: StatedLimits = USUAL
+    limits: ConfiguredLimits = DEFAULT_LIMITS
     card_mac_key: bytes | None = None
     """Not in documents that are older than it."""
-    rules: int = FIRST
+    rules: int = RULES_INITIAL
     """Of money (mesh.views.membership.rules_version)."""
     card_key_id: bytes | None = None
     """Names the key for small chips, which devices that sell have in sealed boxes. Older documents hold the key."""
-    fiscal: Fiscal | None = None
+    fiscal: FiscalCountry | None = None
     """Not in the documents of venues elsewhere. What a later version puts there counts as None."""
 
 
 @dataclass(frozen=True, slots=True)
-class Edit:
+class ConfigEdit:
     """What a manager changes; None leaves a field as it is. Zones merge one by one, other fields by last writer."""
 
     name: str | None = None
@@ -97,82 +97,82 @@ class Edit:
     per_tap_cap_minor: int | None = None
     event: bytes | None = None
     card_id_key: bytes | None = None
-    limits: StatedLimits = USUAL
+    limits: ConfiguredLimits = DEFAULT_LIMITS
     card_mac_key: bytes | None = None
     rules: int | None = None
     card_key_id: bytes | None = None
     fiscal: str | None = None
-    """A country of :class:`Fiscal`, or :data:`NO_FISCAL`."""
+    """A country of :class:`FiscalCountry`, or :data:`NO_FISCAL`."""
 
 
 def load(changes: Sequence[bytes]) -> Document:
-    """Apply a closed set of raw changes, ancestors first, or raise :class:`Unreadable`."""
+    """Apply a closed set of raw changes, ancestors first, or raise :class:`UnreadableChange`."""
     document = _guarded(lambda: Document.load(b"".join(changes)))
     applied = _guarded(lambda: [change.raw_bytes for change in document.get_changes([])])
     if len(applied) != len(changes):
-        raise Unreadable("Automerge left a change out")
+        raise UnreadableChange("Automerge left a change out")
     # Automerge rebuilds changes from its operations. If the bytes differ, it has misread a malformed change, and may
     # report wrong values or panic at the next edit.
     if set(applied) != set(changes):
-        raise Unreadable("Automerge cannot reproduce a change that it applied")
+        raise UnreadableChange("Automerge cannot reproduce a change that it applied")
     return document
 
 
-def read_fields(document: Document) -> DocumentFields:
-    """Read and check the venue's fields, or raise :class:`BadDocument`."""
-    scalars = {field: _guarded(partial(_scalar, document, field)) for field in _SCALARS}
+def read_fields(document: Document) -> ConfigFields:
+    """Read and check the venue's fields, or raise :class:`BadConfig`."""
+    scalars = {field: _guarded(partial(_read_scalar, document, field)) for field in _SCALARS}
     for field, allowed in _SCALARS.items():
         if not allowed(scalars[field]):
-            raise BadDocument(
+            raise BadConfig(
                 f"the venue document's field {field!r} is missing or cannot be meant: a manager corrects it"
             )
-    zones = _guarded(lambda: _zones(document))
+    zones = _guarded(lambda: _read_zones(document))
     if not 1 <= len(zones) <= ZONES_MAX:
-        raise BadDocument("the venue document's zones are missing or cannot be meant: a manager corrects them")
+        raise BadConfig("the venue document's zones are missing or cannot be meant: a manager corrects them")
     name, currency, exponent = scalars["name"], scalars["currency"], scalars["exponent"]
     cap, event, card_id_key = scalars["per_tap_cap_minor"], scalars["event"], scalars["card_id_key"]
     assert isinstance(name, str) and isinstance(currency, str) and isinstance(exponent, int)
     assert isinstance(cap, int) and isinstance(event, bytes) and isinstance(card_id_key, bytes)
     card_mac_key, card_key_id = _card_key(document, "card_mac_key"), _card_key(document, "card_key_id")
-    rules = _guarded(partial(_scalar, document, "rules"))
+    rules = _guarded(partial(_read_scalar, document, "rules"))
     if rules is None:
-        rules = FIRST
-    if type(rules) is not int or not FIRST <= rules <= MONEY_RULES_MAX:
-        raise BadDocument("the venue document's field 'rules' cannot be meant: a manager corrects it")
+        rules = RULES_INITIAL
+    if type(rules) is not int or not RULES_INITIAL <= rules <= MONEY_RULES_MAX:
+        raise BadConfig("the venue document's field 'rules' cannot be meant: a manager corrects it")
     limits, fiscal = _read_limits(document), _fiscal(document)
-    return DocumentFields(
+    return ConfigFields(
         name, currency, exponent, zones, cap, event, card_id_key, limits, card_mac_key, rules, card_key_id, fiscal
     )
 
 
-def _fiscal(document: Document) -> Fiscal | None:
+def _fiscal(document: Document) -> FiscalCountry | None:
     """Whatever stands there, the document can be read: devices of earlier versions read it too."""
-    found = _guarded(partial(_scalar, document, "fiscal"))
-    return next((one for one in Fiscal if one.value == found), None)
+    found = _guarded(partial(_read_scalar, document, "fiscal"))
+    return next((one for one in FiscalCountry if one.value == found), None)
 
 
 def _card_key(document: Document, field: str) -> bytes | None:
     """The key for small chips, or its name."""
-    found = _guarded(partial(_scalar, document, field))
+    found = _guarded(partial(_read_scalar, document, field))
     if found is None or _is_mac_key(found):
         return found
-    raise BadDocument(f"the venue document's field {field!r} cannot be meant: a manager corrects it")
+    raise BadConfig(f"the venue document's field {field!r} cannot be meant: a manager corrects it")
 
 
-def _read_limits(document: Document) -> StatedLimits:
+def _read_limits(document: Document) -> ConfiguredLimits:
     """Fields that documents older than they are, and managers who are content with the usual, leave out."""
     stated: dict[str, int] = {}
     for key, (least, most) in BOUNDS.items():
-        value = _guarded(partial(_scalar, document, key))
+        value = _guarded(partial(_read_scalar, document, key))
         if value is None:
             continue
         if type(value) is not int or not least <= value <= most:
-            raise BadDocument(f"the venue document's field {key!r} cannot be meant: a manager corrects it")
+            raise BadConfig(f"the venue document's field {key!r} cannot be meant: a manager corrects it")
         stated[key] = value
-    return StatedLimits(**stated)
+    return ConfiguredLimits(**stated)
 
 
-def make_change(changes: Sequence[bytes], actor: bytes, edit: Edit) -> bytes:
+def make_change(changes: Sequence[bytes], actor: bytes, edit: ConfigEdit) -> bytes:
     """Return one raw change by `actor` (16 bytes: the log id it will be an entry of) on top of `changes`.
 
     `changes` are those that count (`VenueDocumentView.changes()`); empty makes the first document, and then the edit
@@ -195,15 +195,15 @@ def make_change(changes: Sequence[bytes], actor: bytes, edit: Edit) -> bytes:
         raise BadEdit("the edit does not fit into one entry: make several smaller ones")
     try:
         read_fields(load([*changes, raw]))
-    except BadDocument as error:
+    except BadConfig as error:
         raise BadEdit(f"the edit was not made: {error}") from error
     return raw
 
 
-def first_document(actor: bytes, fields: DocumentFields) -> bytes:
+def make_initial_change(actor: bytes, fields: ConfigFields) -> bytes:
     """The change that makes a venue's document; see :func:`make_change`."""
     check_fields(fields)
-    edit = Edit(
+    edit = ConfigEdit(
         name=fields.name,
         currency=fields.currency,
         exponent=fields.exponent,
@@ -213,14 +213,14 @@ def first_document(actor: bytes, fields: DocumentFields) -> bytes:
         card_id_key=fields.card_id_key,
         limits=fields.limits,
         card_mac_key=fields.card_mac_key,
-        rules=None if fields.rules == FIRST else fields.rules,
+        rules=None if fields.rules == RULES_INITIAL else fields.rules,
         card_key_id=fields.card_key_id,
         fiscal=None if fields.fiscal is None else fields.fiscal.value,
     )
     return make_change((), actor, edit)
 
 
-def check_fields(fields: DocumentFields) -> None:
+def check_fields(fields: ConfigFields) -> None:
     """Raise :class:`BadEdit` where a field cannot be meant; what :func:`read_fields` checks when reading."""
     for field, allowed in _SCALARS.items():
         if not allowed(getattr(fields, field)):
@@ -231,7 +231,7 @@ def check_fields(fields: DocumentFields) -> None:
     _check_zones(fields.zones)
 
 
-def check_limits(limits: StatedLimits) -> None:
+def check_limits(limits: ConfiguredLimits) -> None:
     """Raise :class:`BadEdit` where a limit cannot be meant."""
     for key, (least, most) in BOUNDS.items():
         value = getattr(limits, key)
@@ -274,7 +274,7 @@ _SCALARS: Final[dict[str, Callable[[object], bool]]] = {
 }
 
 
-def _scalar(document: Document, key: str) -> object:
+def _read_scalar(document: Document, key: str) -> object:
     found = document.get(ROOT, key)
     if found is None or not isinstance(found[0], tuple):
         return None
@@ -283,7 +283,7 @@ def _scalar(document: Document, key: str) -> object:
     return bytes(value) if kind == ScalarType.Bytes and isinstance(value, list | bytes) else value
 
 
-def _zones(document: Document) -> tuple[str, ...]:
+def _read_zones(document: Document) -> tuple[str, ...]:
     """The zones as people call them; none where one of them cannot be meant."""
     found = document.get(ROOT, "zones")
     if found is None or found[0] != ObjType.Map:
@@ -291,10 +291,10 @@ def _zones(document: Document) -> tuple[str, ...]:
     keys = document.keys(found[1])
     if not all(key.isascii() and is_zone_name(key) for key in keys):
         return ()
-    return tuple(sorted(_called(document.get(found[1], key), key) for key in keys))
+    return tuple(sorted(_zone_display_name(document.get(found[1], key), key) for key in keys))
 
 
-def _called(found: object, key: str) -> str:
+def _zone_display_name(found: object, key: str) -> str:
     """What people call the zone with this plain name; a name that belongs to another one is passed over."""
     match found:
         case ((ScalarType.Str, str(name)), _) if is_zone_name(name) and plain_zone(name) == key:
@@ -303,7 +303,7 @@ def _called(found: object, key: str) -> str:
             return key
 
 
-def _apply(transaction: Transaction, edit: Edit) -> None:
+def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
     for key, kind, value in (
         ("name", ScalarType.Str, edit.name),
         ("currency", ScalarType.Str, edit.currency),
@@ -339,5 +339,5 @@ def _guarded(call: Callable[[], _T]) -> _T:
         return call()
     except BaseException as error:
         if type(error) is Exception or type(error).__name__ == "PanicException":
-            raise Unreadable(f"Automerge cannot apply a change: {error}") from error
+            raise UnreadableChange(f"Automerge cannot apply a change: {error}") from error
         raise

@@ -23,7 +23,7 @@ from mesh.entries.automerge_change import Change
 from mesh.limits import DOCUMENT_CHANGES_MAX, DOCUMENT_OPERATIONS_MAX
 
 
-class Why(Enum):
+class ExclusionReason(Enum):
     """Why a change does not count, in words for people."""
 
     MISSING = "it builds on a change that has not arrived here"
@@ -36,28 +36,28 @@ class Why(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class ClosedSet:
+class CausalClosure:
     """`order`: the changes that count, ancestors first. `stranded`: why each of the others does not."""
 
     order: tuple[Change, ...]
-    stranded: Mapping[bytes, Why]
+    stranded: Mapping[bytes, ExclusionReason]
     heads: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CausalPast:
     """What the author of a change knew: changes by actor, and the highest operation."""
 
     clock: Mapping[bytes, int]
     max_op: int
 
 
-def closed_set(
+def causal_closure(
     changes: Mapping[bytes, Change],
     unreadable: Collection[bytes] = (),
     cut_off: Collection[bytes] = (),
     device_of: Callable[[bytes], int | None] = lambda actor: None,
-) -> ClosedSet:
+) -> CausalClosure:
     """Evaluate the rules above over changes by hash; `unreadable` and `cut_off` ones count for nothing.
 
     `device_of` maps an actor to its device's serial. Actors of unknown devices share one size limit.
@@ -71,18 +71,18 @@ def closed_set(
     ready = [digest for digest, count in waiting.items() if count == 0]
     heapq.heapify(ready)
     order: list[Change] = []
-    known: dict[bytes, _Known] = {}
+    known: dict[bytes, _CausalPast] = {}
     counts: Counter[int | None] = Counter()
     operations: Counter[int | None] = Counter()
     while ready:
         change = changes[heapq.heappop(ready)]
-        before = _knowledge(change, known)
+        before = _causal_past(change, known)
         device = device_of(change.actor)
         why = stranded.get(change.hash) or _broken_rule(change, before, counts[device], operations[device])
         if why is not None:
             stranded[change.hash] = why
             continue
-        known[change.hash] = _Known({**before.clock, change.actor: change.seq}, max(before.max_op, change.max_op))
+        known[change.hash] = _CausalPast({**before.clock, change.actor: change.seq}, max(before.max_op, change.max_op))
         order.append(change)
         counts[device] += 1
         operations[device] += change.operations
@@ -93,38 +93,38 @@ def closed_set(
     for digest, change in changes.items():
         if digest not in known and digest not in stranded:
             missing = any(dependency not in changes for dependency in change.dependencies)
-            stranded[digest] = Why.MISSING if missing else Why.FOLLOWS
+            stranded[digest] = ExclusionReason.MISSING if missing else ExclusionReason.FOLLOWS
     depended_on = {dependency for change in order for dependency in change.dependencies}
     heads = tuple(sorted(change.hash for change in order if change.hash not in depended_on))
-    return ClosedSet(tuple(order), stranded, heads)
+    return CausalClosure(tuple(order), stranded, heads)
 
 
 def _excluded(
     changes: Mapping[bytes, Change], unreadable: Collection[bytes], cut_off: Collection[bytes]
-) -> dict[bytes, Why]:
+) -> dict[bytes, ExclusionReason]:
     places = Counter((change.actor, change.seq) for digest, change in changes.items() if digest not in cut_off)
-    excluded = dict.fromkeys(unreadable, Why.UNREADABLE)
+    excluded = dict.fromkeys(unreadable, ExclusionReason.UNREADABLE)
     for digest, change in changes.items():
         if digest in cut_off:
-            excluded[digest] = Why.REVOKED
+            excluded[digest] = ExclusionReason.REVOKED
         elif places[change.actor, change.seq] > 1:
-            excluded[digest] = Why.CONTESTED
+            excluded[digest] = ExclusionReason.CONTESTED
     return excluded
 
 
-def _knowledge(change: Change, known: Mapping[bytes, _Known]) -> _Known:
+def _causal_past(change: Change, known: Mapping[bytes, _CausalPast]) -> _CausalPast:
     clock: dict[bytes, int] = {}
     max_op = 0
     for dependency in change.dependencies:
         max_op = max(max_op, known[dependency].max_op)
         for actor, seq in known[dependency].clock.items():
             clock[actor] = max(seq, clock.get(actor, 0))
-    return _Known(clock, max_op)
+    return _CausalPast(clock, max_op)
 
 
-def _broken_rule(change: Change, before: _Known, count: int, operations: int) -> Why | None:
+def _broken_rule(change: Change, before: _CausalPast, count: int, operations: int) -> ExclusionReason | None:
     if change.seq != before.clock.get(change.actor, 0) + 1 or change.start_op != before.max_op + 1:
-        return Why.OUT_OF_ORDER
+        return ExclusionReason.OUT_OF_ORDER
     if count >= DOCUMENT_CHANGES_MAX or operations + change.operations > DOCUMENT_OPERATIONS_MAX:
-        return Why.FULL
+        return ExclusionReason.FULL
     return None

@@ -20,17 +20,24 @@ from dataclasses import dataclass
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
-from mesh.core.offline_limits import USUAL, Caps, OfflineLimits, StatedLimits
+from mesh.core.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
 from mesh.entries.automerge_change import BadChange, Change, parse_change
-from mesh.entries.rules import FIRST
+from mesh.entries.rules import RULES_INITIAL
 from mesh.errors import PeerError
-from mesh.views.config.automerge_document import BadDocument, DocumentFields, Fiscal, Unreadable, load, read_fields
-from mesh.views.config.causal_closure import ClosedSet, Why, closed_set
+from mesh.views.config.automerge_document import (
+    BadConfig,
+    ConfigFields,
+    FiscalCountry,
+    UnreadableChange,
+    load,
+    read_fields,
+)
+from mesh.views.config.causal_closure import CausalClosure, ExclusionReason, causal_closure
 from mesh.views.membership.trust import TrustView
 
 
 @dataclass(frozen=True, slots=True)
-class VenueDocument:
+class VenueConfig:
     """What a device needs to know about its venue. `zones` are sorted; `digest` is 32 bytes."""
 
     name: str
@@ -42,15 +49,15 @@ class VenueDocument:
     card_id_key: bytes
     """16 bytes; card ids in entries are hashes under this key, not chip serial numbers."""
     digest: bytes
-    stated: StatedLimits = USUAL
+    stated: ConfiguredLimits = DEFAULT_LIMITS
     """What managers set of limits and caps; :attr:`limits` and :attr:`caps` are those that hold."""
     card_mac_key: bytes | None = None
     """16 bytes under which records on small chips are sealed. None where the key is not in the document itself."""
-    rules: int = FIRST
+    rules: int = RULES_INITIAL
     """The rules of money that this event goes by (mesh.views.membership.rules_version)."""
     card_key_id: bytes | None = None
     """Names the key for small chips that devices which sell have in sealed boxes."""
-    fiscal: Fiscal | None = None
+    fiscal: FiscalCountry | None = None
     """Whose fiscal API hears of each sale; None at most venues."""
 
     @property
@@ -83,7 +90,7 @@ class StrandedChange:
     entry_id: bytes
     log_id: bytes
     seq: int
-    why: Why
+    why: ExclusionReason
     missing: tuple[bytes, ...]
 
 
@@ -96,12 +103,12 @@ class _Place:
 
 @dataclass(frozen=True, slots=True)
 class _State:
-    closed: ClosedSet
-    document: VenueDocument | None
+    closed: CausalClosure
+    document: VenueConfig | None
     problem: str | None
 
 
-class VenueDocumentView:
+class VenueConfigView:
     """The fold. Folding an entry twice changes nothing; the answers are functions of the set of entries folded."""
 
     __slots__ = ("_changes", "_places", "_refused", "_state", "_trust", "_version")
@@ -117,7 +124,7 @@ class VenueDocumentView:
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
         """Take up one VENUE_CHANGE entry. `roles` are those of the log's genesis certificate. Never raises."""
         try:
-            change = _checked(log_id, roles, body)
+            change = _parse_authorised_change(log_id, roles, body)
         except PeerError as error:
             self._refused[entry_id] = RefusedChange(entry_id, log_id, seq, str(error))
             return
@@ -128,7 +135,7 @@ class VenueDocumentView:
             self._changes[change.hash] = change
             self._state = None
 
-    def document(self) -> VenueDocument | None:
+    def document(self) -> VenueConfig | None:
         """The venue document, or None where none can be read: then :meth:`problem` says why."""
         return self._current().document
 
@@ -175,7 +182,7 @@ class WrongActor(PeerError):
     """A change speaks for another author than the one who signed the entry."""
 
 
-def _checked(log_id: bytes, roles: Collection[Role], body: bytes) -> Change:
+def _parse_authorised_change(log_id: bytes, roles: Collection[Role], body: bytes) -> Change:
     if Role.MANAGER not in roles:
         raise NotAManager("its author is not a manager")
     change = parse_change(body)
@@ -190,22 +197,22 @@ def _evaluate(changes: dict[bytes, Change], cut_off: set[bytes], trust: TrustVie
     """Find the closed set that Automerge can apply. Each round takes one unreadable change out, so it ends."""
     unreadable: set[bytes] = set()
     while True:
-        closed = closed_set(changes, unreadable, cut_off, trust.author)
+        closed = causal_closure(changes, unreadable, cut_off, trust.author)
         if not closed.order:
             return _State(closed, None, "no venue document has arrived here yet")
         raws = [change.raw for change in closed.order]
         try:
             fields = read_fields(load(raws))
-        except Unreadable:
+        except UnreadableChange:
             unreadable.add(closed.order[_first_unreadable(raws)].hash)
-        except BadDocument as error:
+        except BadConfig as error:
             return _State(closed, None, str(error))
         else:
-            return _State(closed, _document(closed, fields), None)
+            return _State(closed, _make_config(closed, fields), None)
 
 
-def _document(closed: ClosedSet, fields: DocumentFields) -> VenueDocument:
-    return VenueDocument(
+def _make_config(closed: CausalClosure, fields: ConfigFields) -> VenueConfig:
+    return VenueConfig(
         name=fields.name,
         currency=Currency(fields.currency, fields.exponent),
         zones=fields.zones,
@@ -228,7 +235,7 @@ def _first_unreadable(raws: list[bytes]) -> int:
         middle = (readable + broken) // 2
         try:
             load(raws[:middle])
-        except Unreadable:
+        except UnreadableChange:
             broken = middle
         else:
             readable = middle

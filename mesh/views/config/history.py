@@ -11,16 +11,16 @@ from dataclasses import asdict, dataclass
 from functools import cache
 from typing import Any, Final
 
-from mesh.core.offline_limits import BOUNDS, StatedLimits
+from mesh.core.offline_limits import BOUNDS, ConfiguredLimits
 from mesh.core.zone import plain_zone
 from mesh.entries.automerge_change import parse_change
 from mesh.views.config.automerge_document import (
     ACTOR_BYTES,
     NO_FISCAL,
-    BadDocument,
+    BadConfig,
     BadEdit,
-    Edit,
-    Unreadable,
+    ConfigEdit,
+    UnreadableChange,
     load,
     make_change,
     read_fields,
@@ -31,7 +31,7 @@ ZONE_PREFIX: Final = "zone "
 
 
 @dataclass(frozen=True, slots=True)
-class Replaced:
+class ReplacedValue:
     """A value of a field that does not apply, and the value that applies instead."""
 
     field: str
@@ -43,7 +43,7 @@ def field_values(changes: Sequence[bytes]) -> dict[str, Any]:
     """Return the fields of the document that `changes` (ancestors first) make; empty if it is not valid."""
     try:
         fields = read_fields(load(changes))
-    except (BadDocument, Unreadable):
+    except (BadConfig, UnreadableChange):
         return {}
     values = asdict(fields)
     values |= values.pop("limits")
@@ -51,9 +51,9 @@ def field_values(changes: Sequence[bytes]) -> dict[str, Any]:
     return values | {"fiscal": NO_FISCAL if fields.fiscal is None else fields.fiscal.value}
 
 
-def differences(before: Mapping[str, object], after: Mapping[str, object]) -> list[Replaced]:
+def differences(before: Mapping[str, object], after: Mapping[str, object]) -> list[ReplacedValue]:
     """Compare two results of `field_values`."""
-    pairs = (Replaced(field, before.get(field), after.get(field)) for field in sorted({*before, *after}))
+    pairs = (ReplacedValue(field, before.get(field), after.get(field)) for field in sorted({*before, *after}))
     return [pair for pair in pairs if pair.value != pair.current]
 
 
@@ -63,7 +63,7 @@ def all_zones(changes: Sequence[bytes]) -> list[str]:
     return list({zone: None for values in versions for field, zone in values.items() if field.startswith(ZONE_PREFIX)})
 
 
-def lost_edits(changes: Sequence[bytes]) -> list[Replaced]:
+def lost_edits(changes: Sequence[bytes]) -> list[ReplacedValue]:
     """Return the edits that lost to a concurrent edit, until a manager sets the field again to either value."""
     ancestors = _ancestors(changes)
     fork = next((index for index, known in enumerate(ancestors) if len(known) < index), None)
@@ -81,7 +81,7 @@ def lost_edits(changes: Sequence[bytes]) -> list[Replaced]:
         else:
             is_open = _has_conflict(changes, field, current[field])
         if is_open:
-            lost += [Replaced(field, value, current.get(field)) for value in losers]
+            lost += [ReplacedValue(field, value, current.get(field)) for value in losers]
     return lost
 
 
@@ -117,7 +117,9 @@ def _latest_writes(
 
 def _has_conflict(changes: Sequence[bytes], field: str, current: Any) -> bool:
     """Setting a field to its current value makes a change only if there are losing values to delete."""
-    edit = Edit(limits=StatedLimits(**{field: current})) if field in BOUNDS else Edit(**{field: current})
+    edit = (
+        ConfigEdit(limits=ConfiguredLimits(**{field: current})) if field in BOUNDS else ConfigEdit(**{field: current})
+    )
     try:
         make_change(changes, bytes(ACTOR_BYTES), edit)
     except BadEdit:

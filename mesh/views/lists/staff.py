@@ -14,9 +14,9 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from mesh.entries.staff import (
-    Staff,
+    StaffList,
 )
 from mesh.views.lists.published import PublishedView
 
-StaffView: TypeAlias = PublishedView[Staff]
+StaffView: TypeAlias = PublishedView[StaffList]
 """The lists of people that are known."""

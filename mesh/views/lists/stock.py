@@ -28,7 +28,7 @@ from typing import NamedTuple
 from mesh.core.device_name import folded_name
 from mesh.core.kinds import Role
 from mesh.entries.sale import LineKind, SaleBody
-from mesh.entries.stock import Delivery, Place, decode_delivery
+from mesh.entries.stock import Delivery, StockKey, decode_delivery
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 
@@ -60,9 +60,9 @@ class StockView:
             if not all(self._trust.is_cut_off(*place) for place in places)
         ]
 
-    def delivered(self) -> dict[Place, int]:
+    def delivered(self) -> dict[StockKey, int]:
         """By bar and product, in this order. Never less than nothing, also where more was moved away than came."""
-        numbers = Counter[Place]()
+        numbers = Counter[StockKey]()
         for one in self.deliveries():
             numbers.update(one.places)
         return {place: max(0, number) for place, number in sorted(numbers.items())}
@@ -76,11 +76,11 @@ class StockView:
 # -- What was taken ------------------------------------------------------------------------------------------------
 
 
-class Taken(NamedTuple):
+class StockMovement(NamedTuple):
     """Goods of one product that a receipt took from a bar's stock; less than nothing is what came back with it."""
 
     bar: str
-    """As in :data:`Place`."""
+    """As in :data:`StockKey`."""
     product: int
     nonce: bytes
     """Of the SALE entry: it counts once, however often its device signed it."""
@@ -90,17 +90,19 @@ class Taken(NamedTuple):
     """The nonce of the sale whose goods came back; empty otherwise."""
 
 
-def taken_by(bar: str, sale: SaleBody) -> list[Taken]:
+def stock_movements(bar: str, sale: SaleBody) -> list[StockMovement]:
     """What a sale of the device with this name took: goods of the price list, no cups and no typed amounts."""
     goods = Counter[int]()
     for line in sale.order.lines:
         if line.kind is LineKind.GOODS and line.product:
             goods[line.product] += line.quantity
     bar = folded_name(bar)
-    return [Taken(bar, product, sale.nonce, sale.number, number, sale.about) for product, number in goods.items()]
+    return [
+        StockMovement(bar, product, sale.nonce, sale.number, number, sale.about) for product, number in goods.items()
+    ]
 
 
-def lined_up(taken: Iterable[Taken]) -> list[tuple[int, int]]:
+def kept_by_receipt(taken: Iterable[StockMovement]) -> list[tuple[int, int]]:
     """(receipt, how many its guest kept) of one product at one bar, by the register's numbers."""
     kept, receipts = defaultdict[bytes, int](int), dict[bytes, int]()
     for one in taken:
@@ -111,7 +113,7 @@ def lined_up(taken: Iterable[Taken]) -> list[tuple[int, int]]:
     return [(receipt, kept[sale]) for receipt, sale in found]
 
 
-def not_there(delivered: int, quantities: Iterable[int]) -> list[int]:
+def shortfalls(delivered: int, quantities: Iterable[int]) -> list[int]:
     """How much of what each one in a line took was not there.
 
     >>> not_there(4, [2, 1, 3])
@@ -125,7 +127,7 @@ def not_there(delivered: int, quantities: Iterable[int]) -> list[int]:
 
 
 @dataclass(frozen=True, slots=True)
-class Level:
+class StockLevel:
     """One product at one bar, as far as is known here."""
 
     delivered: int
@@ -140,17 +142,17 @@ class Level:
         return max(0, self.taken - self.delivered)
 
 
-def left_at(bar: str, delivered: Mapping[Place, int], sales: Iterable[SaleBody]) -> dict[int, Level]:
+def stock_levels_at(bar: str, delivered: Mapping[StockKey, int], sales: Iterable[SaleBody]) -> dict[int, StockLevel]:
     """By product: what is left at a bar as its own register knows it, from its own sales; for its screen.
 
     `delivered` is :meth:`StockView.delivered`. Products that were never delivered here have no stock, and are left out.
     """
-    taken = defaultdict[int, set[Taken]](set)
+    taken = defaultdict[int, set[StockMovement]](set)
     for sale in sales:
-        for one in taken_by(bar, sale):
+        for one in stock_movements(bar, sale):
             taken[one.product].add(one)
     return {
-        product: Level(number, sum(kept for _, kept in lined_up(taken[product])))
+        product: StockLevel(number, sum(kept for _, kept in kept_by_receipt(taken[product])))
         for (where, product), number in delivered.items()
         if where == folded_name(bar)
     }

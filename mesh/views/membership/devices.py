@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate
 from mesh.core.kinds import Role
-from mesh.entries.wristband_record import SEALED_BYTES, is_sealed_by, key_id, writer_of
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, is_signed_by, key_id, writer_of
 from mesh.errors import PeerError
 
-SEALING_ROLES = frozenset({Role.READER, Role.TILL})
+RECORD_SIGNING_ROLES = frozenset({Role.READER, Role.TILL})
 
 
 class DevicesView:
@@ -45,14 +45,16 @@ class DevicesView:
 
     def sealing(self, reader: bytes) -> list[DeviceCertificate]:
         """The devices that may have sealed a record which names this 4-byte key id, revoked ones too."""
-        return [certificate for certificate in self._by_key_id.get(reader, ()) if certificate.roles & SEALING_ROLES]
+        return [
+            certificate for certificate in self._by_key_id.get(reader, ()) if certificate.roles & RECORD_SIGNING_ROLES
+        ]
 
     def sealer(self, sealed: bytes) -> DeviceCertificate | None:
         """The device whose Ed25519 seal is on these 106 bytes; None: it is hearsay."""
-        if len(sealed) != SEALED_BYTES:
+        if len(sealed) != SIGNED_RECORD_BYTES:
             return None
         candidates = self.sealing(writer_of(sealed))
-        return next((device for device in candidates if is_sealed_by(sealed, device.log_key)), None)
+        return next((device for device in candidates if is_signed_by(sealed, device.log_key)), None)
 
     def sealing_keys(self, reader: bytes) -> list[bytes]:
         """Their log keys. A seal says who wrote a record; whether it counts is for the view of cards to say."""

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.entries.rules import FIRST, SPEAKERS, decode_rules
+from mesh.entries.rules import RULES_INITIAL, RULES_WRITERS, decode_rules
 from mesh.errors import PeerError
 
 
@@ -40,9 +40,9 @@ class RulesView:
 
     def known(self, serial: int) -> int:
         """The newest rules that a device is known to know."""
-        return self._known.get(serial, FIRST)
+        return self._known.get(serial, RULES_INITIAL)
 
     def behind(self, devices: Iterable[DeviceCertificate], rules: int) -> list[DeviceCertificate]:
         """Those who count money, or forward it, among these and are not known to know these rules, by name."""
-        found = [device for device in devices if device.roles & SPEAKERS and self.known(device.serial) < rules]
+        found = [device for device in devices if device.roles & RULES_WRITERS and self.known(device.serial) < rules]
         return sorted(found, key=lambda device: (device.name, device.serial))

@@ -16,18 +16,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
-from mesh.core.revocation import Revocations, Statement
+from mesh.core.revocation import Revocations, RevocationStatement
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 
-_WIDTH = HASH_PREFIX_BYTES
+_ID_BYTES = HASH_PREFIX_BYTES
 _CONTRADICTIONS_MAX = 7
 """Statements with one number that :meth:`TrustView.revision` tells apart."""
 
 
 @dataclass(slots=True)
-class _Piece:
+class _Segment:
     """Consecutive entries of one chain: 16 bytes of each id, packed, and of the id before the first."""
 
     first_seq: int
@@ -37,24 +37,24 @@ class _Piece:
     @property
     def end_seq(self) -> int:
         """The seq after the last."""
-        return self.first_seq + len(self.ids) // _WIDTH
+        return self.first_seq + len(self.ids) // _ID_BYTES
 
     def id_at(self, seq: int) -> bytes:
-        at = (seq - self.first_seq) * _WIDTH
-        return bytes(self.ids[at : at + _WIDTH])
+        at = (seq - self.first_seq) * _ID_BYTES
+        return bytes(self.ids[at : at + _ID_BYTES])
 
-    def holds(self, seq: int, identifier: bytes) -> bool:
+    def contains(self, seq: int, identifier: bytes) -> bool:
         return self.first_seq <= seq < self.end_seq and self.id_at(seq) == identifier
 
-    def follows(self, other: _Piece) -> bool:
-        return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-_WIDTH:])
+    def follows(self, other: _Segment) -> bool:
+        return self.first_seq == other.end_seq and self.prev == bytes(other.ids[-_ID_BYTES:])
 
 
 @dataclass(frozen=True, slots=True)
-class _Reach:
+class _Span:
     """Part of a piece that lies on the chain of a cut: its entries from `first_seq` to `last_seq`."""
 
-    piece: _Piece
+    segment: _Segment
     first_seq: int
     last_seq: int
 
@@ -63,8 +63,8 @@ class _Reach:
 class _Log:
     serial: int
     contested_from: int | None = None
-    pieces: list[_Piece] = field(default_factory=list)
-    chains: tuple[tuple[_Reach, ...], ...] | None = None
+    segments: list[_Segment] = field(default_factory=list)
+    chains: tuple[tuple[_Span, ...], ...] | None = None
     """What is known to lie on the chain of each holding cut; None where that has to be looked at again."""
 
 
@@ -92,15 +92,15 @@ class TrustView:
         """Say whose log it is, before anything of it is folded."""
         self._logs.setdefault(log_id, _Log(serial))
 
-    def fold(self, run: Run) -> None:
+    def fold(self, run: EntryBatch) -> None:
         """Take in a run of an opened log, whatever its lane."""
         self.hold(run.log_id, run.first_seq, run.prev, run.ids)
 
     def hold(self, log_id: bytes, first_seq: int, prev: bytes, ids: Sequence[bytes]) -> None:
         """Take in where consecutive entries of an opened log stand; what is held already is passed over."""
         log = self._logs[log_id]
-        new = _Piece(first_seq, prev[:_WIDTH], bytearray().join([identifier[:_WIDTH] for identifier in ids]))
-        if not _add(log.pieces, new):
+        new = _Segment(first_seq, prev[:_ID_BYTES], bytearray().join([identifier[:_ID_BYTES] for identifier in ids]))
+        if not _add_segment(log.segments, new):
             return
         log.chains = None
         if log.serial in self.revocations:
@@ -113,7 +113,7 @@ class TrustView:
             log.contested_from = from_seq
             self.version += 1
 
-    def revoke(self, statement: Statement) -> None:
+    def revoke(self, statement: RevocationStatement) -> None:
         """Take in a checked statement of the authority."""
         if self.revocations.add(statement):
             self.version += 1
@@ -127,7 +127,7 @@ class TrustView:
         log = self._logs[log_id]
         if log.serial not in self.revocations:
             return log.contested_from is None or seq < log.contested_from
-        identifier = entry_id[:_WIDTH]
+        identifier = entry_id[:_ID_BYTES]
         return all(_lies_on(chain, seq, identifier) for chain in self._chains(log_id, log))
 
     def revision(self, log_id: bytes, seq: int, entry_id: bytes) -> int:
@@ -171,29 +171,31 @@ class TrustView:
         revoked = log.serial in self.revocations
         cuts = self.revocations.cuts(log.serial, log_id)
         if revoked:
-            counted_to = _common_end(self._chains(log_id, log))
+            counted_to = _last_common_seq(self._chains(log_id, log))
         else:
-            last = max((piece.end_seq - 1 for piece in log.pieces), default=-1)
+            last = max((piece.end_seq - 1 for piece in log.segments), default=-1)
             end = last if log.contested_from is None else min(last, log.contested_from - 1)
             counted_to = end if end >= 0 else None
         return LogTrust(log.contested_from, revoked, cuts, counted_to)
 
-    def _chains(self, log_id: bytes, log: _Log) -> tuple[tuple[_Reach, ...], ...]:
+    def _chains(self, log_id: bytes, log: _Log) -> tuple[tuple[_Span, ...], ...]:
         if log.chains is None:
             cuts = self.revocations.cuts(log.serial, log_id)
-            log.chains = tuple(() if cut is None else tuple(_chain(log.pieces, cut)) for cut in cuts)
+            log.chains = tuple(() if cut is None else tuple(_ancestor_spans(log.segments, cut)) for cut in cuts)
         return log.chains
 
 
-def _add(pieces: list[_Piece], new: _Piece) -> bool:
+def _add_segment(pieces: list[_Segment], new: _Segment) -> bool:
     """Add what is not held yet of `new`, joined to what it follows and to what follows it; False if all of it is."""
-    while (held := _holding(pieces, new.first_seq, new.id_at(new.first_seq))) is not None:
+    while (held := _find_segment(pieces, new.first_seq, new.id_at(new.first_seq))) is not None:
         count = 0
-        while count * _WIDTH < len(new.ids) and held.holds(new.first_seq + count, new.id_at(new.first_seq + count)):
+        while count * _ID_BYTES < len(new.ids) and held.contains(
+            new.first_seq + count, new.id_at(new.first_seq + count)
+        ):
             count += 1
-        if count * _WIDTH == len(new.ids):
+        if count * _ID_BYTES == len(new.ids):
             return False
-        new = _Piece(new.first_seq + count, new.id_at(new.first_seq + count - 1), new.ids[count * _WIDTH :])
+        new = _Segment(new.first_seq + count, new.id_at(new.first_seq + count - 1), new.ids[count * _ID_BYTES :])
     for piece in pieces:
         if new.follows(piece):
             piece.ids += new.ids
@@ -209,30 +211,30 @@ def _add(pieces: list[_Piece], new: _Piece) -> bool:
     return True
 
 
-def _holding(pieces: Iterable[_Piece], seq: int, identifier: bytes) -> _Piece | None:
-    return next((piece for piece in pieces if piece.holds(seq, identifier)), None)
+def _find_segment(pieces: Iterable[_Segment], seq: int, identifier: bytes) -> _Segment | None:
+    return next((piece for piece in pieces if piece.contains(seq, identifier)), None)
 
 
-def _chain(pieces: Sequence[_Piece], cut: Position) -> list[_Reach]:
+def _ancestor_spans(pieces: Sequence[_Segment], cut: Position) -> list[_Span]:
     """The parts of pieces that lead back from a cut, newest first, as far as they are held."""
-    reaches: list[_Reach] = []
-    seq, identifier = cut.seq, cut.id[:_WIDTH]
-    while seq >= 0 and (piece := _holding(pieces, seq, identifier)) is not None:
-        reaches.append(_Reach(piece, piece.first_seq, seq))
+    reaches: list[_Span] = []
+    seq, identifier = cut.seq, cut.id[:_ID_BYTES]
+    while seq >= 0 and (piece := _find_segment(pieces, seq, identifier)) is not None:
+        reaches.append(_Span(piece, piece.first_seq, seq))
         seq, identifier = piece.first_seq - 1, piece.prev
     return reaches
 
 
-def _common_end(chains: Sequence[Sequence[_Reach]]) -> int | None:
+def _last_common_seq(chains: Sequence[Sequence[_Span]]) -> int | None:
     """The last seq whose entry lies on every chain."""
     if not all(chains):
         return None
     for reach in chains[0]:
         for seq in range(reach.last_seq, reach.first_seq - 1, -1):
-            if all(_lies_on(chain, seq, reach.piece.id_at(seq)) for chain in chains[1:]):
+            if all(_lies_on(chain, seq, reach.segment.id_at(seq)) for chain in chains[1:]):
                 return seq
     return None
 
 
-def _lies_on(chain: Iterable[_Reach], seq: int, identifier: bytes) -> bool:
-    return any(reach.first_seq <= seq <= reach.last_seq and reach.piece.id_at(seq) == identifier for reach in chain)
+def _lies_on(chain: Iterable[_Span], seq: int, identifier: bytes) -> bool:
+    return any(reach.first_seq <= seq <= reach.last_seq and reach.segment.id_at(seq) == identifier for reach in chain)

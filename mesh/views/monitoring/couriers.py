@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from mesh.entries.courier_pickup import decode_carried
+from mesh.entries.courier_pickup import decode_pickup
 from mesh.errors import PeerError
 from mesh.limits import CARRYING_PHONES_MAX
 
 
 @dataclass(frozen=True, slots=True)
-class Carrying:
+class PhoneInTransit:
     """What a phone is known to have, and no receipt covers."""
 
     phone: bytes
@@ -28,7 +28,7 @@ class Carrying:
     logs: tuple[tuple[bytes, int], ...]
 
 
-class CarriedView:
+class PickupsView:
     """The fold, in any order."""
 
     def __init__(self) -> None:
@@ -38,7 +38,7 @@ class CarriedView:
     def fold(self, body: bytes, time_ms: int) -> None:
         """Take up one entry; one that breaks a rule counts for nothing."""
         try:
-            load = decode_carried(body)
+            load = decode_pickup(body)
         except PeerError:
             return
         logs = self._phones.setdefault(load.phone, {})
@@ -48,7 +48,7 @@ class CarriedView:
         if len(self._phones) > CARRYING_PHONES_MAX:
             del self._phones[next(iter(self._phones))]
 
-    def carrying(self, is_safe: Callable[[bytes, int], bool]) -> list[Carrying]:
+    def carrying(self, is_safe: Callable[[bytes, int], bool]) -> list[PhoneInTransit]:
         """Who has what is not safe yet, longest first. `is_safe` says whether a receipt covers a log up to a seq."""
         found = []
         for phone, logs in self._phones.items():
@@ -59,5 +59,5 @@ class CarriedView:
             times = [time_ms for said in open_logs.values() for time_ms in said.values()]
             if times:
                 held = tuple(sorted((log_id, max(said)) for log_id, said in open_logs.items() if said))
-                found.append(Carrying(phone, min(times), held))
+                found.append(PhoneInTransit(phone, min(times), held))
         return sorted(found, key=lambda one: (one.since_ms, one.phone))

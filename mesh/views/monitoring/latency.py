@@ -15,18 +15,18 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind
-from mesh.entries.latency import Latency
+from mesh.entries.latency import LatencyStats
 from mesh.entries.latency_body import LatencyBody, decode_latency
 from mesh.errors import PeerError
 
-Counts: TypeAlias = Callable[[bytes, int, bytes], bool]
+IsTrusted: TypeAlias = Callable[[bytes, int, bytes], bool]
 """Whether an entry counts, by log, seq and id."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _LatencyEntry:
     log_id: bytes
     seq: int
     device: DeviceCertificate
@@ -38,16 +38,16 @@ class ReaderLatency:
     """One device's taps."""
 
     device: DeviceCertificate
-    latency: Latency
+    latency: LatencyStats
 
 
 class LatencyView:
     """The fold."""
 
     def __init__(self) -> None:
-        self._entries: dict[bytes, _Held] = {}
+        self._entries: dict[bytes, _LatencyEntry] = {}
 
-    def fold(self, run: Run, genesis: Genesis) -> None:
+    def fold(self, run: EntryBatch, genesis: Genesis) -> None:
         """Take in a run of any lane; what is no latency, or breaks its rules, counts for nothing."""
         if not genesis.certificate.roles & SELLING:
             return
@@ -58,23 +58,23 @@ class LatencyView:
                 body = decode_latency(fields[6])
             except PeerError:
                 continue
-            self._entries[identifier] = _Held(run.log_id, seq, genesis.certificate, body)
+            self._entries[identifier] = _LatencyEntry(run.log_id, seq, genesis.certificate, body)
 
-    def readers(self, counts: Counts) -> list[ReaderLatency]:
+    def readers(self, counts: IsTrusted) -> list[ReaderLatency]:
         """Each device that has measured taps, by name."""
         found: dict[int, ReaderLatency] = {}
         for held in self._counted(counts):
-            found.setdefault(held.device.serial, ReaderLatency(held.device, Latency())).latency.add(held.body)
+            found.setdefault(held.device.serial, ReaderLatency(held.device, LatencyStats())).latency.add(held.body)
         return sorted(found.values(), key=lambda one: (one.device.name, one.device.serial))
 
-    def venue(self, counts: Counts) -> Latency:
+    def venue(self, counts: IsTrusted) -> LatencyStats:
         """Everybody's taps together."""
-        venue = Latency()
+        venue = LatencyStats()
         for held in self._counted(counts):
             venue.add(held.body)
         return venue
 
-    def _counted(self, counts: Counts) -> Iterator[_Held]:
+    def _counted(self, counts: IsTrusted) -> Iterator[_LatencyEntry]:
         # By id, so that what is shown does not depend on the order of arrival either.
         for identifier, held in sorted(self._entries.items()):
             if counts(held.log_id, held.seq, identifier):

@@ -26,28 +26,28 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from mesh.core.acknowledgement import Receipt, decode_receipt, verify_receipt
+from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, verify_acknowledgement
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Fields, Genesis, Run
+from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.entries.tap_body import decode_abort, decode_taps
-from mesh.entries.tap_validation import Author, Refusal, author_of, judge_taps
+from mesh.entries.tap_validation import LogAuthor, TapRejection, author_of, validate_taps
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, record_hash
 from mesh.errors import PeerError
 from mesh.views.membership.devices import DevicesView
-from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_last_seen, gap_below, known_record
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.gaps import Gap, KnownRecord, balance_last_seen, gap_ending_at, known_record
+from mesh.views.wristbands.view import WristbandsView
 
 
-class Place(NamedTuple):
+class EntryLocation(NamedTuple):
     """Where an entry is."""
 
     log_id: bytes
     seq: int
 
 
-class Sum(NamedTuple):
+class OperationTotal(NamedTuple):
     """Taps of one operation, and their amount in minor units."""
 
     operation: Operation
@@ -56,30 +56,30 @@ class Sum(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class WitnessedGap:
     """A hole in a card's chain, closed by a record that a wristband showed to another reader."""
 
     card: bytes
     gap: Gap
     writer: int
     """Serial number of the device whose seal is on the record that ends the hole."""
-    shown_in: Place
+    shown_in: EntryLocation
     """The tap that holds that record as read; of several the smallest."""
     is_given_up: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Hearsay:
+class UnverifiedRecord:
     """A record that claims a lost device as its writer, without a seal that proves it."""
 
     card: bytes
-    shown_in: Place
+    shown_in: EntryLocation
     said: Gap | None = None
     """What a record under a MAC says was written; None where a signature that should be there does not hold."""
 
 
 @dataclass(frozen=True, slots=True)
-class LogLeft:
+class RecoveredLog:
     """What is left of one log of a lost device."""
 
     log_id: bytes
@@ -100,21 +100,21 @@ class LogLeft:
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class RecoveryReport:
     """Everything that is known here about what some devices wrote."""
 
     devices: tuple[DeviceCertificate, ...]
     revoked: frozenset[int]
     """Serials whose keys the venue does not trust any more: a seal may be of whoever has the disk."""
-    logs: tuple[LogLeft, ...]
-    held: tuple[Sum, ...]
-    not_counted: tuple[Sum, ...]
+    logs: tuple[RecoveredLog, ...]
+    held: tuple[OperationTotal, ...]
+    not_counted: tuple[OperationTotal, ...]
     """Of those held: contested, outside a cut, aborted, or a second entry for money already posted."""
-    shown: tuple[Shown, ...]
-    together: tuple[Shown, ...]
-    perhaps: tuple[Shown, ...]
-    given_up: tuple[Shown, ...]
-    hearsay: tuple[Hearsay, ...]
+    shown: tuple[WitnessedGap, ...]
+    together: tuple[WitnessedGap, ...]
+    perhaps: tuple[WitnessedGap, ...]
+    given_up: tuple[WitnessedGap, ...]
+    hearsay: tuple[UnverifiedRecord, ...]
     unseen_sales_minor_max: int | None
     """See the module's docstring; None for a device that may raise balances: then nothing bounds it."""
 
@@ -122,26 +122,26 @@ class Recovered:
 @dataclass(slots=True)
 class _Log:
     genesis: Genesis
-    author: Author
+    author: LogAuthor
     spans: list[tuple[int, int]]
     first_time_ms: int | None = None
     last_time_ms: int | None = None
 
 
-class RecoveredView:
+class RecoveryView:
     """The fold. `cards` and `devices` see the same entries, before :meth:`recover` is asked."""
 
-    def __init__(self, cards: CardsView, devices: DevicesView, root: VenueRoot) -> None:
+    def __init__(self, cards: WristbandsView, devices: DevicesView, root: VenueRoot) -> None:
         self._cards = cards
         self._devices = devices
         self._root = root
         self._logs: dict[bytes, _Log] = {}
         self._written: set[bytes] = set()
-        self._witnesses: dict[bytes, dict[bytes, Place]] = {}
+        self._witnesses: dict[bytes, dict[bytes, EntryLocation]] = {}
         """By hash of a record that no held tap wrote: its bytes and seal as they were read, and where."""
         self._aborted: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """By hash of a record: log keys of devices that gave it up."""
-        self._receipts: defaultdict[bytes, list[tuple[Receipt, bytes]]] = defaultdict(list)
+        self._receipts: defaultdict[bytes, list[tuple[Acknowledgement, bytes]]] = defaultdict(list)
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 
@@ -151,7 +151,7 @@ class RecoveredView:
         if log_id not in self._logs:
             self._logs[log_id] = _Log(genesis, author_of(genesis.certificate), [])
 
-    def fold(self, run: Run) -> None:
+    def fold(self, run: EntryBatch) -> None:
         """Take in a run of an opened log."""
         log = self._logs[run.log_id]
         log.spans.append((run.first_seq, run.last_seq))
@@ -171,11 +171,11 @@ class RecoveredView:
             case Lane.TELEMETRY:
                 pass
 
-    def _fold_taps(self, run: Run, author: Author) -> None:
+    def _fold_taps(self, run: EntryBatch, author: LogAuthor) -> None:
         taps = [fields for fields in run.fields if fields[5] == Kind.TAP]
         decoded = decode_taps([fields[6] for fields in taps])
-        for fields, values, found in zip(taps, decoded, judge_taps(decoded, author), strict=True):
-            if isinstance(found, Refusal):
+        for fields, values, found in zip(taps, decoded, validate_taps(decoded, author), strict=True):
+            if isinstance(found, TapRejection):
                 continue
             assert values is not None, "what cannot be read is refused"
             witness, written = values[3], record_hash(values[4])[:HASH_PREFIX_BYTES]
@@ -183,10 +183,10 @@ class RecoveredView:
             self._witnesses.pop(written, None)
             consumed = found[1] if isinstance(found, tuple) else found.consumed
             if witness and consumed not in self._written:
-                place, places = Place(run.log_id, fields[2]), self._witnesses.setdefault(consumed, {})
+                place, places = EntryLocation(run.log_id, fields[2]), self._witnesses.setdefault(consumed, {})
                 places[witness] = min(place, places.get(witness, place))
 
-    def _fold_abort(self, body: bytes, author: Author) -> None:
+    def _fold_abort(self, body: bytes, author: LogAuthor) -> None:
         try:
             self._aborted[decode_abort(body).written_hash[:HASH_PREFIX_BYTES]].add(author.log_key)
         except PeerError:
@@ -194,14 +194,14 @@ class RecoveredView:
 
     def _fold_receipt(self, fields: Fields) -> None:
         try:
-            receipt = decode_receipt(fields[6])
+            receipt = decode_acknowledgement(fields[6])
         except PeerError:
             return
         self._receipts[receipt.log_id].append((receipt, fields[6]))
 
     # -- Asking ----------------------------------------------------------------------------------------------------
 
-    def recover(self, serials: Collection[int]) -> Recovered:
+    def recover(self, serials: Collection[int]) -> RecoveryReport:
         """What is known of the devices with these serial numbers."""
         certificates = [c for c in self._devices.all() if c.serial in serials]
         shown, hearsay = self._shown(frozenset(serials))
@@ -209,7 +209,7 @@ class RecoveredView:
         missed = [one for one in own if not one.is_given_up]
         held, not_counted = self._taps_of(frozenset(serials))
         sells_only = all(Role.TILL not in certificate.roles for certificate in certificates)
-        return Recovered(
+        return RecoveryReport(
             devices=tuple(certificates),
             revoked=frozenset(s for s in serials if s in self._cards.trust.revocations),
             logs=tuple(self._logs_left(frozenset(serials))),
@@ -223,11 +223,11 @@ class RecoveredView:
             unseen_sales_minor_max=self._on_wristbands() if certificates and sells_only else None,
         )
 
-    def all_shown(self) -> tuple[Shown, ...]:
+    def all_shown(self) -> tuple[WitnessedGap, ...]:
         """Every hole of every card that a sealed record closes, whoever wrote that record; by card and seq."""
         return self._shown(frozenset())[0]
 
-    def _sealed(self) -> dict[bytes, tuple[bytes, DeviceCertificate, Place]]:
+    def _sealed(self) -> dict[bytes, tuple[bytes, DeviceCertificate, EntryLocation]]:
         """Records that nobody held here wrote and that a device of this venue sealed, by hash."""
         found = {}
         for hashed, places in self._witnesses.items():
@@ -238,9 +238,9 @@ class RecoveredView:
                 found[hashed] = (data, sealer, place)
         return found
 
-    def _shown(self, serials: frozenset[int]) -> tuple[tuple[Shown, ...], tuple[Hearsay, ...]]:
+    def _shown(self, serials: frozenset[int]) -> tuple[tuple[WitnessedGap, ...], tuple[UnverifiedRecord, ...]]:
         sealed = self._sealed()
-        claimed = {writer_of_device(c) for c in self._devices.all() if c.serial in serials}
+        claimed = {device_key_id(c) for c in self._devices.all() if c.serial in serials}
         by_card: defaultdict[bytes, list[bytes]] = defaultdict(list)
         hearsay = []
         for hashed, places in self._witnesses.items():
@@ -249,15 +249,15 @@ class RecoveredView:
             if hashed in sealed:
                 by_card[card].append(hashed)
             elif any(is_writer(witness, key) for key in claimed):
-                hearsay.append(Hearsay(card, place, self._said(witness)))
+                hearsay.append(UnverifiedRecord(card, place, self._said(witness)))
         shown = []
         for card, hashes in by_card.items():
             known = self._known(card, (sealed[hashed][0] for hashed in hashes))
             for hashed in hashes:
                 data, sealer, place = sealed[hashed]
-                gap = gap_below(known_record(decode_record(data[:RECORD_BYTES])), known)
+                gap = gap_ending_at(known_record(decode_record(data[:RECORD_BYTES])), known)
                 given_up = sealer.log_key in self._aborted.get(hashed, ())
-                shown.append(Shown(card, gap, sealer.serial, place, given_up))
+                shown.append(WitnessedGap(card, gap, sealer.serial, place, given_up))
         ordered = sorted(shown, key=lambda one: (one.card, one.gap.last_seq, one.shown_in))
         return tuple(ordered), tuple(sorted(hearsay, key=lambda one: (one.card, one.shown_in)))
 
@@ -266,7 +266,7 @@ class RecoveredView:
         if witness[0] != PACKED_VERSION:
             return None
         record = decode_record(witness[:RECORD_BYTES])
-        return gap_below(known_record(record), self._known(record.card))
+        return gap_ending_at(known_record(record), self._known(record.card))
 
     def _known(self, card: bytes, sealed: Iterable[bytes] = ()) -> list[KnownRecord]:
         """Every record of a card that a held tap wrote, and these."""
@@ -278,7 +278,7 @@ class RecoveredView:
     def _on_wristbands(self) -> int:
         return sum(balance_last_seen(self._known(card)) for card in self._cards.cards())
 
-    def _taps_of(self, serials: frozenset[int]) -> tuple[tuple[Sum, ...], tuple[Sum, ...]]:
+    def _taps_of(self, serials: frozenset[int]) -> tuple[tuple[OperationTotal, ...], tuple[OperationTotal, ...]]:
         numbers = {number for number, log_id in self._cards.log_ids().items() if self._serial(log_id) in serials}
         held: defaultdict[int, list[int]] = defaultdict(list)
         not_counted: defaultdict[int, list[int]] = defaultdict(list)
@@ -290,7 +290,7 @@ class RecoveredView:
                 held[fact.named_operation].append(fact.amount_minor)
                 if fact in uncounted:
                     not_counted[fact.named_operation].append(fact.amount_minor)
-        return _sums(held), _sums(not_counted)
+        return _operation_totals(held), _operation_totals(not_counted)
 
     def _serial(self, log_id: bytes) -> int | None:
         log = self._logs.get(log_id)
@@ -298,7 +298,7 @@ class RecoveredView:
 
     # -- Logs ------------------------------------------------------------------------------------------------------
 
-    def _logs_left(self, serials: frozenset[int]) -> list[LogLeft]:
+    def _logs_left(self, serials: frozenset[int]) -> list[RecoveredLog]:
         heads: dict[bytes, tuple[int, int]] = {}
         """By log: whose it is, and the highest seq that anybody named."""
         for serial, log_id, seq in self._named(serials):
@@ -325,25 +325,25 @@ class RecoveredView:
                     if self._serial(log_id) in (None, serial):
                         yield serial, log_id, place.seq
 
-    def _receipt(self, log_id: bytes) -> Receipt | None:
+    def _receipt(self, log_id: bytes) -> Acknowledgement | None:
         """The receipt that covers most of a log, by a settlement service whose key is still trusted."""
         for receipt, data in sorted(self._receipts.get(log_id, ()), key=lambda one: (-one[0].head_seq, one[1])):
             try:
-                signer = verify_receipt(data, self._root).signer
+                signer = verify_acknowledgement(data, self._root).signer
             except PeerError:
                 continue
             if signer.serial not in self._cards.trust.revocations:
                 return receipt
         return None
 
-    def _log_left(self, log_id: bytes, serial: int, known_to: int) -> LogLeft:
+    def _log_left(self, log_id: bytes, serial: int, known_to: int) -> RecoveredLog:
         log = self._logs.get(log_id)
         if log is None:
-            return LogLeft(log_id, serial, None, 0, known_to + 1, None, None, None)
-        entries = _count(log.spans)
+            return RecoveredLog(log_id, serial, None, 0, known_to + 1, None, None, None)
+        entries = _count_distinct_seqs(log.spans)
         missing_sales = self._missing_sales(log_id, known_to) if entries <= known_to else None
         times = (log.first_time_ms, log.last_time_ms)
-        return LogLeft(log_id, serial, log.genesis.lane, entries, known_to + 1, *times, missing_sales)
+        return RecoveredLog(log_id, serial, log.genesis.lane, entries, known_to + 1, *times, missing_sales)
 
     def _missing_sales(self, log_id: bytes, known_to: int) -> int | None:
         """A receipt's sum less what is held, where it covers all of a log that never forked."""
@@ -357,16 +357,16 @@ class RecoveredView:
         return receipt.sum_minor - held if receipt.sum_minor >= held else None
 
 
-def writer_of_device(certificate: DeviceCertificate) -> bytes:
+def device_key_id(certificate: DeviceCertificate) -> bytes:
     """The 4 bytes by which records name this device."""
     return author_of(certificate).key_id
 
 
-def _sums(amounts: dict[int, list[int]]) -> tuple[Sum, ...]:
-    return tuple(Sum(Operation(operation), len(of), sum(of)) for operation, of in sorted(amounts.items()))
+def _operation_totals(amounts: dict[int, list[int]]) -> tuple[OperationTotal, ...]:
+    return tuple(OperationTotal(Operation(operation), len(of), sum(of)) for operation, of in sorted(amounts.items()))
 
 
-def _count(spans: Iterable[tuple[int, int]]) -> int:
+def _count_distinct_seqs(spans: Iterable[tuple[int, int]]) -> int:
     """How many seqs lie in these spans, each counted once."""
     total, end = 0, -1
     for first, last in sorted(spans):

@@ -17,22 +17,22 @@ from typing import Final, TypeVar
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.sale import SaleBody, TenderKind, decode_sale
+from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.till import What, decode_till
+from mesh.entries.till import TillAction, decode_till
 from mesh.errors import PeerError
 
 _Key = TypeVar("_Key", Operation, str)
 _DRAWER_RECORDS: Final = {
-    What.FLOAT: "drawer_float",
-    What.PUT_IN: "drawer_deposit",
-    What.TAKE_OUT: "drawer_withdrawal",
-    What.CLOSE: "drawer_count",
+    TillAction.FLOAT: "drawer_float",
+    TillAction.PUT_IN: "drawer_deposit",
+    TillAction.TAKE_OUT: "drawer_withdrawal",
+    TillAction.CLOSE: "drawer_count",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Sum:
+class Subtotal:
     """The number and total amount of records of one type."""
 
     count: int
@@ -40,17 +40,17 @@ class Sum:
 
 
 @dataclass(frozen=True, slots=True)
-class Alone:
+class MoneyAtRisk:
     """What would be lost with some entries of one device."""
 
     entries: int = 0
-    sums: tuple[tuple[Operation, Sum], ...] = ()
+    sums: tuple[tuple[Operation, Subtotal], ...] = ()
     """Taps, by operation."""
     oldest_ms: int | None = None
     """The time of the oldest money record by the device's clock; None if there is none."""
-    payments: tuple[tuple[str, Sum], ...] = ()
+    payments: tuple[tuple[str, Subtotal], ...] = ()
     """Sales and refunds without a wristband, by type: ``cash_sale``, ``card_refund``, ``free_sale`` and so on."""
-    drawer: tuple[tuple[str, Sum], ...] = ()
+    drawer: tuple[tuple[str, Subtotal], ...] = ()
     """Drawer records, by type."""
 
     @property
@@ -67,8 +67,8 @@ class Alone:
         """The total of all taps and payments."""
         return sum(one.amount_minor for _, one in (*self.sums, *self.payments))
 
-    def __add__(self, other: Alone) -> Alone:
-        return Alone(
+    def __add__(self, other: MoneyAtRisk) -> MoneyAtRisk:
+        return MoneyAtRisk(
             self.entries + other.entries,
             _totals(self.sums + other.sums),
             min((time for time in (self.oldest_ms, other.oldest_ms) if time is not None), default=None),
@@ -77,46 +77,46 @@ class Alone:
         )
 
 
-def alone_of(entries: Iterable[bytes]) -> Alone:
+def sum_money_at_risk(entries: Iterable[bytes]) -> MoneyAtRisk:
     """Sum up raw entries of money logs."""
     count, times = 0, []
-    taps: list[tuple[Operation, Sum]] = []
-    payments: list[tuple[str, Sum]] = []
-    drawer: list[tuple[str, Sum]] = []
+    taps: list[tuple[Operation, Subtotal]] = []
+    payments: list[tuple[str, Subtotal]] = []
+    drawer: list[tuple[str, Subtotal]] = []
     for entry in map(decode_entry, entries):
         count += 1
         try:
             match entry.kind:
                 case Kind.TAP:
                     tap = decode_tap(entry.body)
-                    taps.append((tap.operation, Sum(1, tap.amount_minor)))
+                    taps.append((tap.operation, Subtotal(1, tap.amount_minor)))
                 case Kind.SALE if paid := _payments(decode_sale(entry.body)):
                     payments += paid
                 case Kind.TILL if (till := decode_till(entry.body)).what in _DRAWER_RECORDS:
-                    drawer.append((_DRAWER_RECORDS[till.what], Sum(1, till.amount_minor)))
+                    drawer.append((_DRAWER_RECORDS[till.what], Subtotal(1, till.amount_minor)))
                 case _:
                     continue
         except PeerError:
             continue
         times.append(entry.time_ms)
-    return Alone(count, _totals(taps), min(times, default=None), _totals(payments), _totals(drawer))
+    return MoneyAtRisk(count, _totals(taps), min(times, default=None), _totals(payments), _totals(drawer))
 
 
-def _payments(sale: SaleBody) -> list[tuple[str, Sum]]:
+def _payments(sale: SaleBody) -> list[tuple[str, Subtotal]]:
     if not sale.tenders:
-        return [("free_sale", Sum(1, 0))]
+        return [("free_sale", Subtotal(1, 0))]
     amounts = Counter[str]()
     for tender in sale.tenders:
-        if tender.kind is not TenderKind.WRISTBAND:
-            method = "free" if tender.kind is TenderKind.GIVEN else tender.kind.name.lower()
+        if tender.kind is not PaymentMethod.WRISTBAND:
+            method = "free" if tender.kind is PaymentMethod.GIVEN else tender.kind.name.lower()
             amounts[f"{method}_{'refund' if tender.amount_minor < 0 else 'sale'}"] += abs(tender.amount_minor)
-    return [(name, Sum(1, amount)) for name, amount in amounts.items()]
+    return [(name, Subtotal(1, amount)) for name, amount in amounts.items()]
 
 
-def _totals(parts: Iterable[tuple[_Key, Sum]]) -> tuple[tuple[_Key, Sum], ...]:
+def _totals(parts: Iterable[tuple[_Key, Subtotal]]) -> tuple[tuple[_Key, Subtotal], ...]:
     counts: Counter[_Key] = Counter()
     amounts: Counter[_Key] = Counter()
     for key, part in parts:
         counts[key] += part.count
         amounts[key] += part.amount_minor
-    return tuple((key, Sum(counts[key], amounts[key])) for key in sorted(counts))
+    return tuple((key, Subtotal(counts[key], amounts[key])) for key in sorted(counts))

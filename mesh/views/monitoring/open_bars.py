@@ -15,7 +15,7 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import Genesis, Run
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING
 
 
@@ -46,7 +46,7 @@ class OpenBarsView:
         self._logs: dict[int, dict[bytes, _Log]] = {}
         """By serial number."""
 
-    def fold(self, run: Run, genesis: Genesis) -> None:
+    def fold(self, run: EntryBatch, genesis: Genesis) -> None:
         """Take in one run of a log; runs of devices that do not sell are passed over."""
         if genesis.certificate.roles & SELLING:
             self.hear(run.log_id, genesis, run.fields[0][4], run.fields[-1][4])
@@ -69,11 +69,11 @@ class OpenBarsView:
             if device.roles & SELLING and device.serial not in closed:
                 logs = self._logs.get(device.serial, {})
                 heard_ms = max((log.last_ms for log in logs.values()), default=None)
-                found.append(OpenBar(device, heard_ms, _overlap(logs.items())))
+                found.append(OpenBar(device, heard_ms, _has_concurrent_logs(logs.items())))
         return sorted(found, key=lambda bar: (bar.heard_ms or 0, bar.device.name))
 
 
-def _overlap(logs: Iterable[tuple[bytes, _Log]]) -> bool:
+def _has_concurrent_logs(logs: Iterable[tuple[bytes, _Log]]) -> bool:
     """Whether two of these logs were written at the same time by programs that did not know of each other."""
     running: list[tuple[bytes, _Log]] = []
     for log_id, log in sorted(logs, key=lambda one: (one[1].first_ms, one[0])):

@@ -19,20 +19,20 @@ from dataclasses import dataclass
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import SELLING
-from mesh.entries.end import EndBody, Unfinished, decode_end
+from mesh.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.errors import PeerError
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class StoppedReader:
     """A reader that stopped in good order and has not started since."""
 
     device: DeviceCertificate
     money: KnownHead | None
-    unfinished: tuple[Unfinished, ...]
+    unfinished: tuple[UnfinishedTap, ...]
 
 
-class EndsView:
+class ShutdownsView:
     """Folds the genesis of every log, and END entries, in any order and any number of times."""
 
     def __init__(self) -> None:
@@ -57,14 +57,14 @@ class EndsView:
         # Where a log forked it has two entries at one seq, and neither counts: which one is kept does not matter.
         self._ends.setdefault(log_id, {})[seq] = identifier, author, end
 
-    def ended(self, counts: Callable[[bytes, int, bytes], bool]) -> list[Ended]:
+    def ended(self, counts: Callable[[bytes, int, bytes], bool]) -> list[StoppedReader]:
         """Each reader that has stopped, by name; `counts` is asked with log, seq and id."""
         found, named = [], self._named_heads()
         for log_id, by_seq in self._ends.items():
             said = [by_seq[seq] for seq in sorted(by_seq) if counts(log_id, seq, by_seq[seq][0])]
             if said and named.get((said[0][1].serial, log_id), -1) < max(by_seq):
                 unfinished = tuple(tap for _, _, end in said for tap in end.unfinished)
-                found.append(Ended(said[-1][1], said[-1][2].money, unfinished))
+                found.append(StoppedReader(said[-1][1], said[-1][2].money, unfinished))
         return sorted(found, key=lambda one: (one.device.name, one.device.serial))
 
     def _named_heads(self) -> dict[tuple[int, bytes], int]:

@@ -19,14 +19,14 @@ from typing import Protocol, TypeVar
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.entries.sale import LineKind, Reason, SaleBody, TenderKind, decode_sale
+from mesh.entries.sale import DiscountReason, LineKind, PaymentMethod, SaleBody, decode_sale
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.till import Closing, TillBody, What, decode_till
+from mesh.entries.till import ClosingTotals, TillAction, TillBody, decode_till
 
-PUTS_IN = frozenset({Operation.ISSUE, Operation.TOP_UP})
+CASH_IN_OPERATIONS = frozenset({Operation.ISSUE, Operation.TOP_UP})
 
 
-class OwnLog(Protocol):
+class RegisterLog(Protocol):
     """A log, as far as its place among those of its device goes."""
 
     @property
@@ -36,7 +36,7 @@ class OwnLog(Protocol):
     def genesis(self) -> Genesis: ...
 
 
-_Log = TypeVar("_Log", bound=OwnLog)
+_Log = TypeVar("_Log", bound=RegisterLog)
 
 
 def money_logs(logs: Iterable[_Log]) -> list[_Log]:
@@ -57,7 +57,7 @@ def money_logs(logs: Iterable[_Log]) -> list[_Log]:
 
 
 @dataclass(slots=True)
-class Amount:
+class VatTotal:
     """Of one VAT rate. `net_minor` is None where the venue states no VAT."""
 
     gross_minor: int = 0
@@ -65,7 +65,7 @@ class Amount:
 
 
 @dataclass(slots=True)
-class Tendered:
+class PaymentTotal:
     """Of one way to pay: what came in, and what was given back, both positive."""
 
     in_minor: int = 0
@@ -73,7 +73,7 @@ class Tendered:
 
 
 @dataclass(slots=True)
-class Reduced:
+class DiscountTotal:
     """What was not paid in full, for one reason."""
 
     quantity: int = 0
@@ -81,7 +81,7 @@ class Reduced:
 
 
 @dataclass(slots=True)
-class Served:
+class CashierTotal:
     """What one cashier sold."""
 
     receipts: int = 0
@@ -89,7 +89,7 @@ class Served:
 
 
 @dataclass(slots=True)
-class Drawer:
+class DrawerTotals:
     """Cash, in the minor unit, all positive."""
 
     float_minor: int = 0
@@ -104,7 +104,7 @@ class Drawer:
 
 
 @dataclass(slots=True)
-class Day:
+class BusinessDay:
     """From one count of the drawer to the next; an X report while it is not over."""
 
     z: int = 1
@@ -115,16 +115,16 @@ class Day:
     receipts: int = 0
     first_receipt: int = 0
     last_receipt: int = 0
-    rates: defaultdict[int | None, Amount] = field(default_factory=lambda: defaultdict(Amount))
+    rates: defaultdict[int | None, VatTotal] = field(default_factory=lambda: defaultdict(VatTotal))
     deposits_minor: int = 0
     out: int = 0
     back: int = 0
     """Cups and bottles."""
     tips_minor: int = 0
-    tenders: defaultdict[TenderKind, Tendered] = field(default_factory=lambda: defaultdict(Tendered))
-    reduced: defaultdict[Reason, Reduced] = field(default_factory=lambda: defaultdict(Reduced))
-    cashiers: defaultdict[int, Served] = field(default_factory=lambda: defaultdict(Served))
-    drawer: Drawer = field(default_factory=Drawer)
+    tenders: defaultdict[PaymentMethod, PaymentTotal] = field(default_factory=lambda: defaultdict(PaymentTotal))
+    reduced: defaultdict[DiscountReason, DiscountTotal] = field(default_factory=lambda: defaultdict(DiscountTotal))
+    cashiers: defaultdict[int, CashierTotal] = field(default_factory=lambda: defaultdict(CashierTotal))
+    drawer: DrawerTotals = field(default_factory=DrawerTotals)
     total_before_minor: int = 0
     absolute_before_minor: int = 0
     absolute_minor: int = 0
@@ -137,15 +137,15 @@ class Day:
     @property
     def expected_minor(self) -> int:
         """What the drawer should have."""
-        drawer, cash = self.drawer, self.tenders[TenderKind.CASH]
+        drawer, cash = self.drawer, self.tenders[PaymentMethod.CASH]
         given_out = cash.back_minor + drawer.paid_out_minor + sum(amount for amount, _ in drawer.taken_out)
         return drawer.float_minor + cash.in_minor + drawer.top_ups_minor + drawer.put_in_minor - given_out
 
     @property
-    def closing(self) -> Closing:
+    def closing(self) -> ClosingTotals:
         """What its close signs."""
         total, absolute = self.total_before_minor + self.sold_minor, self.absolute_before_minor + self.absolute_minor
-        return Closing(self.z, self.first_receipt, self.last_receipt, self.expected_minor, total, absolute)
+        return ClosingTotals(self.z, self.first_receipt, self.last_receipt, self.expected_minor, total, absolute)
 
     @property
     def is_empty(self) -> bool:
@@ -155,35 +155,37 @@ class Day:
         return not (self.receipts or any(cash) or drawer.taken_out)
 
 
-def days(entries: Iterable[Entry]) -> Iterator[tuple[Day, Closing | None]]:
+def business_days(entries: Iterable[Entry]) -> Iterator[tuple[BusinessDay, ClosingTotals | None]]:
     """Each day of a register's own money entries, oldest first, with what its close signed; the last may be open.
 
     Begin with the first entry, or right behind a close and with :func:`day_after` it.
     """
-    day = Day()
+    day = BusinessDay()
     for entry in entries:
-        closing = add(day, entry)
+        closing = add_entry(day, entry)
         if closing is not None:
             yield day, closing
             day = day_after(closing, day.drawer.counted_minor or 0)
     yield day, None
 
 
-def day_after(closing: Closing, counted_minor: int) -> Day:
+def day_after(closing: ClosingTotals, counted_minor: int) -> BusinessDay:
     """What was counted stays in the drawer until somebody says otherwise."""
-    day = Day(closing.z + 1, total_before_minor=closing.total_minor, absolute_before_minor=closing.absolute_minor)
+    day = BusinessDay(
+        closing.z + 1, total_before_minor=closing.total_minor, absolute_before_minor=closing.absolute_minor
+    )
     day.drawer.float_minor = counted_minor
     return day
 
 
-def add(day: Day, entry: Entry) -> Closing | None:
+def add_entry(day: BusinessDay, entry: Entry) -> ClosingTotals | None:
     """Take in the next entry; returns what was signed where it closes the day."""
     match entry.kind:
         case Kind.SALE:
             _add_sale(day, decode_sale(entry.body))
         case Kind.TAP:
             tap = decode_tap(entry.body)
-            if tap.operation in PUTS_IN:
+            if tap.operation in CASH_IN_OPERATIONS:
                 day.drawer.top_ups_minor += tap.amount_minor
             elif tap.operation is Operation.PAYOUT:
                 day.drawer.paid_out_minor += tap.amount_minor
@@ -197,7 +199,7 @@ def add(day: Day, entry: Entry) -> Closing | None:
     return None
 
 
-def _add_sale(day: Day, sale: SaleBody) -> None:
+def _add_sale(day: BusinessDay, sale: SaleBody) -> None:
     day.receipts += 1
     day.first_receipt = day.first_receipt or sale.number
     day.last_receipt = sale.number
@@ -216,8 +218,8 @@ def _add_sale(day: Day, sale: SaleBody) -> None:
             case LineKind.CUP_BACK:
                 day.back -= line.quantity
                 day.deposits_minor += line.gross_minor
-        if line.discount_minor and line.reason in Reason.__members__.values():
-            reduced, sign = day.reduced[Reason(line.reason)], 1 if line.quantity > 0 else -1
+        if line.discount_minor and line.reason in DiscountReason.__members__.values():
+            reduced, sign = day.reduced[DiscountReason(line.reason)], 1 if line.quantity > 0 else -1
             reduced.quantity += line.quantity
             reduced.minor += sign * line.discount_minor
     for tender in sale.tenders:
@@ -231,19 +233,19 @@ def _add_sale(day: Day, sale: SaleBody) -> None:
     served.minor += total
 
 
-def _add_till(day: Day, till: TillBody, time_ms: int) -> None:
+def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
     drawer = day.drawer
     match till.what:
-        case What.SIGN_IN:
+        case TillAction.SIGN_IN:
             return
-        case What.FLOAT:
+        case TillAction.FLOAT:
             # Whatever guests put on wristbands before is in what was counted.
             drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor = till.amount_minor, 0, 0
-        case What.PUT_IN:
+        case TillAction.PUT_IN:
             drawer.put_in_minor += till.amount_minor
-        case What.TAKE_OUT:
+        case TillAction.TAKE_OUT:
             drawer.taken_out.append((till.amount_minor, till.note))
-        case What.CLOSE:
+        case TillAction.CLOSE:
             drawer.counted_minor = till.amount_minor
             day.closed_ms, day.closed_by = time_ms, till.cashier
     day.opened_ms = day.opened_ms or time_ms

@@ -15,34 +15,34 @@ from typing import Final, TypeAlias
 from mesh.core.currency import Currency
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.core.text import cell
-from mesh.entries.sale import Line, LineKind, SaleBody, TenderKind, decode_sale
-from mesh.entries.till import Closing
-from mesh.views.register.day import Day, days
+from mesh.core.text import escape_formula
+from mesh.entries.sale import LineKind, OrderLine, PaymentMethod, SaleBody, decode_sale
+from mesh.entries.till import ClosingTotals
+from mesh.views.register.day import BusinessDay, business_days
 from mesh.views.register.z_report import TENDERS
 
-TYPED: Final = "typed amounts"
+OPEN_AMOUNT_LABEL: Final = "typed amounts"
 COLUMNS: Final = (
     *("register", "Z", "day", "hour", "kind", "product", "VAT rate", "paid by"),
     *("number", "amount", "net", "VAT"),
 )
-KINDS: Final = {
+LINE_KIND_LABELS: Final = {
     LineKind.GOODS: "sale",
     LineKind.CUP_OUT: "deposit",
     LineKind.CUP_BACK: "deposit",
     LineKind.TIP: "tip",
 }
 
-NameOf: TypeAlias = Callable[[bytes, int], str]
+ProductNameLookup: TypeAlias = Callable[[bytes, int], str]
 """The name of a product by the digest of its price list and its number; empty where it is not known."""
 
 
 @dataclass(frozen=True, slots=True)
-class Reckoned:
+class DaySales:
     """One day of a register: what its entries come to, and what it signed when the drawer was counted."""
 
-    day: Day
-    signed: Closing | None
+    day: BusinessDay
+    signed: ClosingTotals | None
     """None while the day is not over."""
     sales: tuple[tuple[int, SaleBody], ...]
     """Each with its time, in milliseconds since 1970."""
@@ -53,7 +53,7 @@ class Reckoned:
 
 
 @dataclass(slots=True)
-class Sum:
+class SalesTotal:
     """What a number of lines come to. `net_minor` is None where no VAT was stated."""
 
     quantity: int = 0
@@ -68,7 +68,7 @@ class Sum:
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Place:
+class SalesGroup:
     """Where a part of a line belongs."""
 
     hour: str
@@ -76,10 +76,10 @@ class Place:
     product: str
     rate: int
     """Hundredths of a percent of VAT; -1: none stated."""
-    tender: TenderKind
+    tender: PaymentMethod
 
 
-def reckoned(entries: Iterable[Entry]) -> Iterator[Reckoned]:
+def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
     """Each day of a register's own money entries, oldest first; the last may be open."""
     sales: list[tuple[int, SaleBody]] = []
 
@@ -89,33 +89,37 @@ def reckoned(entries: Iterable[Entry]) -> Iterator[Reckoned]:
                 sales.append((entry.time_ms, decode_sale(entry.body)))
             yield entry
 
-    for day, signed in days(noted()):
+    for day, signed in business_days(noted()):
         if signed is not None or day.opened_ms:  # what was counted stays in the drawer overnight: that is no day yet
-            yield Reckoned(day, signed, tuple(sales))
+            yield DaySales(day, signed, tuple(sales))
         sales.clear()
 
 
-def sums(sales: Iterable[tuple[int, SaleBody]], name_of: NameOf, hour_of: Callable[[int], str]) -> dict[Place, Sum]:
+def group_sales(
+    sales: Iterable[tuple[int, SaleBody]], name_of: ProductNameLookup, hour_of: Callable[[int], str]
+) -> dict[SalesGroup, SalesTotal]:
     """What was sold, as finely as anybody asks; `hour_of` writes the hour in which a moment lies."""
-    found: defaultdict[Place, Sum] = defaultdict(Sum)
+    found: defaultdict[SalesGroup, SalesTotal] = defaultdict(SalesTotal)
     for time_ms, sale in sales:
-        for line, tender, part in parts(sale):
+        for line, tender, part in split_by_method(sale):
             name = name_of(sale.order.catalogue, line.product) or (
-                TYPED if line.kind is LineKind.GOODS else KINDS[line.kind]
+                OPEN_AMOUNT_LABEL if line.kind is LineKind.GOODS else LINE_KIND_LABELS[line.kind]
             )
             rate = -1 if line.rate is None else line.rate
-            found[Place(hour_of(time_ms), KINDS[line.kind], name, rate, tender)].add(*part)
+            found[SalesGroup(hour_of(time_ms), LINE_KIND_LABELS[line.kind], name, rate, tender)].add(*part)
     return dict(found)
 
 
-def parts(sale: SaleBody) -> Iterator[tuple[Line, TenderKind, tuple[int, int, int | None]]]:
+def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, tuple[int, int, int | None]]]:
     """Each line with how it was paid: quantity, amount and net amount, which all add up to the line's."""
-    paid: defaultdict[TenderKind, int] = defaultdict(int)
+    paid: defaultdict[PaymentMethod, int] = defaultdict(int)
     for tender in sale.tenders:
         paid[tender.kind] += tender.amount_minor
-    kinds = list(paid) or [TenderKind.GIVEN]
+    kinds = list(paid) or [PaymentMethod.GIVEN]
     lines = sale.order.lines
-    for line, row in zip(lines, divided([line.gross_minor for line in lines], list(paid.values())), strict=True):
+    for line, row in zip(
+        lines, allocate_tenders([line.gross_minor for line in lines], list(paid.values())), strict=True
+    ):
         quantity, net = line.quantity, line.net_minor
         held = [(kind, amount) for kind, amount in zip(kinds, row, strict=True) if amount] or [(kinds[0], 0)]
         for number, (kind, amount) in enumerate(held, 1):
@@ -124,7 +128,7 @@ def parts(sale: SaleBody) -> Iterator[tuple[Line, TenderKind, tuple[int, int, in
             quantity, net = 0, None if net is None or share is None else net - share
 
 
-def divided(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
+def allocate_tenders(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
     """How much of each line each tender paid. Rows come to the lines, and columns to the tenders.
 
     >>> divided([1300, -200], [500, 600])
@@ -141,23 +145,35 @@ def divided(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
     return table
 
 
-def rows(
-    days_of: Iterable[tuple[str, Reckoned]], name_of: NameOf, hour_of: Callable[[int], str], currency: Currency
+def spreadsheet_rows(
+    days_of: Iterable[tuple[str, DaySales]],
+    name_of: ProductNameLookup,
+    hour_of: Callable[[int], str],
+    currency: Currency,
 ) -> Iterator[Sequence[str | int]]:
     """For a spreadsheet: registers' days, each with the register's name."""
     yield COLUMNS
     for register, one in days_of:
         z = one.day.z if one.signed else ""
-        for place, sold in sorted(sums(one.sales, name_of, hour_of).items()):
+        for place, sold in sorted(group_sales(one.sales, name_of, hour_of).items()):
             date, _, hour = place.hour.partition(" ")
             rate = "" if place.rate < 0 else f"{place.rate / 100:g}"
             vat = () if sold.net_minor is None else (sold.net_minor, sold.gross_minor - sold.net_minor)
-            amounts = [plain(amount, currency) for amount in (sold.gross_minor, *vat)]
-            what = (place.kind, cell(place.product), rate, TENDERS[place.tender].lower())
-            yield (cell(register), z, date, hour, *what, sold.quantity, *amounts, *([""] * (3 - len(amounts))))
+            amounts = [format_plain_amount(amount, currency) for amount in (sold.gross_minor, *vat)]
+            what = (place.kind, escape_formula(place.product), rate, TENDERS[place.tender].lower())
+            yield (
+                escape_formula(register),
+                z,
+                date,
+                hour,
+                *what,
+                sold.quantity,
+                *amounts,
+                *([""] * (3 - len(amounts))),
+            )
 
 
-def plain(amount_minor: int, currency: Currency) -> str:
+def format_plain_amount(amount_minor: int, currency: Currency) -> str:
     """An amount without its currency.
 
     >>> plain(-650, Currency("EUR", 2))

@@ -10,21 +10,21 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from mesh.entries.catalogue import WHOLE
+from mesh.entries.catalogue import VAT_RATE_SCALE
 
 
-def net_of(gross_minor: int, rate: int) -> int:
+def net_amount(gross_minor: int, rate: int) -> int:
     """An amount without its VAT, rounded half up.
 
     >>> net_of(1050, 2000)
     875
     """
     if gross_minor < 0:
-        return -net_of(-gross_minor, rate)
-    return (2 * gross_minor * WHOLE + WHOLE + rate) // (2 * (WHOLE + rate))
+        return -net_amount(-gross_minor, rate)
+    return (2 * gross_minor * VAT_RATE_SCALE + VAT_RATE_SCALE + rate) // (2 * (VAT_RATE_SCALE + rate))
 
 
-def nets(lines: Sequence[tuple[int, int | None]]) -> list[int | None]:
+def net_amounts(lines: Sequence[tuple[int, int | None]]) -> list[int | None]:
     """The net amount of each line, from its gross amount and its rate; None where it has no rate.
 
     >>> nets([(350, 2000), (350, 2000), (350, 2000), (320, 1000), (435, 1000)])
@@ -38,12 +38,12 @@ def nets(lines: Sequence[tuple[int, int | None]]) -> list[int | None]:
     for (rate, gives_back), places in groups.items():
         grosses = [abs(lines[at][0]) for at in places]
         sign = -1 if gives_back else 1
-        for at, net in zip(places, _spread(net_of(sum(grosses), rate), grosses), strict=True):
+        for at, net in zip(places, _apportion(net_amount(sum(grosses), rate), grosses), strict=True):
             found[at] = sign * net
     return found
 
 
-def _spread(total: int, shares: Sequence[int]) -> list[int]:
+def _apportion(total: int, shares: Sequence[int]) -> list[int]:
     """Split an amount in proportion to these shares."""
     whole = sum(shares) or 1
     parts = [total * share // whole for share in shares]

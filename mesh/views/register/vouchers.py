@@ -10,18 +10,18 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
-from mesh.entries.sale import TenderKind, decode_sale
+from mesh.entries.sale import PaymentMethod, decode_sale
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
-from mesh.views.register.voucher_number import is_number
+from mesh.views.register.voucher_number import is_voucher_number
 
-MARK: Final = bytes([0x83, TenderKind.VOUCHER])
+VOUCHER_TENDER_PREFIX: Final = bytes([0x83, PaymentMethod.VOUCHER])
 """How a voucher begins among the tenders of a sale: of all other entries hardly any has these bytes."""
 
 
-class Use(NamedTuple):
+class Redemption(NamedTuple):
     """A sale that a voucher paid, or a part of it."""
 
     time_ms: int
@@ -31,8 +31,8 @@ class Use(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Tendered:
-    use: Use
+class _VoucherTender:
+    use: Redemption
     about: bytes
     places: set[tuple[bytes, int, bytes]] = field(default_factory=set)
     """Entries that say so: a device may have signed one sale twice."""
@@ -43,13 +43,13 @@ class VouchersView:
 
     def __init__(self, trust: TrustView) -> None:
         self._trust = trust
-        self._tendered: defaultdict[bytes, dict[tuple[int | None, bytes], _Tendered]] = defaultdict(dict)
+        self._tendered: defaultdict[bytes, dict[tuple[int | None, bytes], _VoucherTender]] = defaultdict(dict)
         """By the voucher's number, then by who signed the sale and its nonce."""
 
-    def fold(self, run: Run) -> None:
+    def fold(self, run: EntryBatch) -> None:
         """Take in a run of the money log of a device that sells."""
         for fields, identifier in zip(run.fields, run.ids, strict=True):
-            if fields[5] == Kind.SALE and MARK in fields[6]:
+            if fields[5] == Kind.SALE and VOUCHER_TENDER_PREFIX in fields[6]:
                 self.add(run.log_id, fields[2], identifier, fields[4], fields[6])
 
     def add(self, log_id: bytes, seq: int, entry_id: bytes, time_ms: int, body: bytes) -> None:
@@ -60,15 +60,15 @@ class VouchersView:
             return
         author, paid = self._trust.author(log_id), defaultdict[bytes, int](int)
         for tender in sale.tenders:
-            if tender.kind is TenderKind.VOUCHER and is_number(tender.reference.decode("ascii", "replace")):
+            if tender.kind is PaymentMethod.VOUCHER and is_voucher_number(tender.reference.decode("ascii", "replace")):
                 paid[tender.reference] += tender.amount_minor
         for number, amount_minor in paid.items():
-            found = _Tendered(Use(time_ms, log_id, sale.number, amount_minor), sale.about)
+            found = _VoucherTender(Redemption(time_ms, log_id, sale.number, amount_minor), sale.about)
             self._tendered[number].setdefault((author, sale.nonce), found).places.add((log_id, seq, entry_id))
 
-    def uses(self, number: bytes) -> list[Use]:
+    def uses(self, number: bytes) -> list[Redemption]:
         """The sales that this voucher paid and that were not given back on it, the first one first."""
-        kept, sales = defaultdict[tuple[int | None, bytes], int](int), dict[tuple[int | None, bytes], Use]()
+        kept, sales = defaultdict[tuple[int | None, bytes], int](int), dict[tuple[int | None, bytes], Redemption]()
         for (author, nonce), one in self._tendered.get(number, {}).items():
             if all(self._trust.is_cut_off(*place) for place in one.places):
                 continue
@@ -77,7 +77,7 @@ class VouchersView:
                 sales[author, nonce] = one.use
         return sorted(use._replace(amount_minor=kept[sale]) for sale, use in sales.items() if kept[sale] > 0)
 
-    def used_twice(self) -> dict[bytes, list[Use]]:
+    def used_twice(self) -> dict[bytes, list[Redemption]]:
         """Vouchers that paid more than one sale, by number."""
         found = {number: self.uses(number) for number in sorted(self._tendered)}
         return {number: uses for number, uses in found.items() if len(uses) > 1}

@@ -7,30 +7,30 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.currency import Currency
-from mesh.entries.definition import Shown
-from mesh.entries.sale import Reason, TenderKind
-from mesh.views.register.day import Amount, Day
+from mesh.entries.definition import DisplayValue
+from mesh.entries.sale import DiscountReason, PaymentMethod
+from mesh.views.register.day import BusinessDay, VatTotal
 
 WIDTH: Final = 48
-NAME: Final = 20
+LABEL_WIDTH: Final = 20
 """A longer one takes what is free of the first column; else, in another language, it has a line of its own."""
-TENDERS: Final[Mapping[TenderKind, str]] = {
-    TenderKind.WRISTBAND: "Wristband",
-    TenderKind.CASH: "Cash",
-    TenderKind.CARD: "Card",
-    TenderKind.VOUCHER: "Voucher",
-    TenderKind.GIVEN: "Given",
+TENDERS: Final[Mapping[PaymentMethod, str]] = {
+    PaymentMethod.WRISTBAND: "Wristband",
+    PaymentMethod.CASH: "Cash",
+    PaymentMethod.CARD: "Card",
+    PaymentMethod.VOUCHER: "Voucher",
+    PaymentMethod.GIVEN: "Given",
 }
-REASONS: Final[Mapping[Reason, str]] = {
-    Reason.STAFF: "Staff",
-    Reason.GIFT: "Gifts",
-    Reason.ARTIST: "Artists",
-    Reason.SPILLED: "Spilled",
+DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
+    DiscountReason.STAFF: "Staff",
+    DiscountReason.GIFT: "Gifts",
+    DiscountReason.ARTIST: "Artists",
+    DiscountReason.SPILLED: "Spilled",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Heading:
+class ReportHeading:
     """Who reports, and how times and people are named."""
 
     register: str
@@ -40,7 +40,9 @@ class Heading:
     """A cashier's name; empty for nobody."""
 
 
-def lines(day: Day, heading: Heading, currency: Currency, say: Callable[[str], str] = str) -> Iterator[str]:
+def z_report_lines(
+    day: BusinessDay, heading: ReportHeading, currency: Currency, say: Callable[[str], str] = str
+) -> Iterator[str]:
     """The report. While the drawer was not counted it does not say what should be in it. `say` translates."""
 
     def money(minor: int) -> str:
@@ -48,21 +50,25 @@ def lines(day: Day, heading: Heading, currency: Currency, say: Callable[[str], s
 
     def row(name: str, *columns: str) -> str:
         said = "".join(f"{column:>{width}}" for column, width in zip(columns, (10, 9, 9), strict=False))
-        over = max(0, len(name) - NAME)
-        has_room = len(name) < NAME or not said[: over + 1].strip()
+        over = max(0, len(name) - LABEL_WIDTH)
+        has_room = len(name) < LABEL_WIDTH or not said[: over + 1].strip()
         return f"{name:<20}{said[over:]}" if has_room else f"{name}\n{'':<20}{said}"
 
     is_closed = day.drawer.counted_minor is not None
-    yield _apart(f"Z {day.z}" if is_closed else say("X: the day goes on"), heading.register)
-    yield say(f"Opened {_when(day.opened_ms, day.opened_by, heading)}")
+    yield _justify(f"Z {day.z}" if is_closed else say("X: the day goes on"), heading.register)
+    yield say(f"Opened {_time_and_cashier(day.opened_ms, day.opened_by, heading)}")
     if is_closed:
-        yield say(f"Closed {_when(day.closed_ms, day.closed_by, heading)}")
+        yield say(f"Closed {_time_and_cashier(day.closed_ms, day.closed_by, heading)}")
     yield say(f"Receipts {day.first_receipt} - {day.last_receipt}" if day.receipts else "No receipts")
     yield ""
     yield row(*map(say, ("TURNOVER", "incl. VAT", "net", "VAT")))
-    for rate, amount in _rates(day):
-        yield row(_rate(rate, say), money(amount.gross_minor), *_vat(amount, money))
-    yield row(f" {say('Sum')}", money(sum(one.gross_minor for one in day.rates.values())), *_vat(_sum(day), money))
+    for rate, amount in _rates_descending(day):
+        yield row(_rate_label(rate, say), money(amount.gross_minor), *_vat_columns(amount, money))
+    yield row(
+        f" {say('Sum')}",
+        money(sum(one.gross_minor for one in day.rates.values())),
+        *_vat_columns(_turnover(day), money),
+    )
     if day.out or day.back or day.deposits_minor:
         yield row(say("Deposits"), money(day.deposits_minor), "", say(f"{day.out} out, {day.back} back").rjust(9))
     if day.tips_minor:
@@ -80,13 +86,13 @@ def lines(day: Day, heading: Heading, currency: Currency, say: Callable[[str], s
         yield ""
         yield say("NOT PAID IN FULL")
         for reason, reduced in sorted(one for one in day.reduced.items() if one[1].quantity):
-            yield row(f" {say(REASONS.get(reason, reason.name))}", money(reduced.minor), str(reduced.quantity))
+            yield row(f" {say(DISCOUNT_LABELS.get(reason, reason.name))}", money(reduced.minor), str(reduced.quantity))
     if {*day.cashiers} - {0}:
         yield ""
         yield say("SOLD BY")
         for number, served in sorted(day.cashiers.items()):
             yield row(f" {(heading.name_of(number) or say('Nobody'))[:18]}", money(served.minor), str(served.receipts))
-    yield from _drawer(day, row, money, say)
+    yield from _drawer_lines(day, row, money, say)
     if is_closed:
         yield ""
         yield row(say("TOTAL SINCE THE FIRST"), "", say("absolute"))
@@ -95,8 +101,10 @@ def lines(day: Day, heading: Heading, currency: Currency, say: Callable[[str], s
         yield row(f" {say('after')}", money(closing.total_minor), money(closing.absolute_minor))
 
 
-def _drawer(day: Day, row: Callable[..., str], money: Callable[[int], str], say: Callable[[str], str]) -> Iterator[str]:
-    drawer, cash = day.drawer, day.tenders[TenderKind.CASH]
+def _drawer_lines(
+    day: BusinessDay, row: Callable[..., str], money: Callable[[int], str], say: Callable[[str], str]
+) -> Iterator[str]:
+    drawer, cash = day.drawer, day.tenders[PaymentMethod.CASH]
     yield ""
     yield say("DRAWER")
     yield row(f" {say('Float')}", money(drawer.float_minor))
@@ -117,44 +125,45 @@ def _drawer(day: Day, row: Callable[..., str], money: Callable[[int], str], say:
         yield row(f" {say('DIFFERENCE')}", money(drawer.counted_minor - day.expected_minor))
 
 
-def _apart(left: str, right: str) -> str:
+def _justify(left: str, right: str) -> str:
     """At both ends of a line; two lines where they do not fit."""
     return f"{left}{right:>{WIDTH - len(left)}}" if len(left) + len(right) < WIDTH else f"{left}\n{right}"
 
 
-def _when(time_ms: int, cashier: int, heading: Heading) -> str:
+def _time_and_cashier(time_ms: int, cashier: int, heading: ReportHeading) -> str:
     name = heading.name_of(cashier)
     return f"{heading.clock(time_ms) if time_ms else '-'}{f' {name}' if name else ''}"
 
 
-def _rates(day: Day) -> list[tuple[int | None, Amount]]:
+def _rates_descending(day: BusinessDay) -> list[tuple[int | None, VatTotal]]:
     """The highest first."""
     return sorted(day.rates.items(), key=lambda one: -1 if one[0] is None else one[0], reverse=True)
 
 
-def _rate(rate: int | None, say: Callable[[str], str]) -> str:
+def _rate_label(rate: int | None, say: Callable[[str], str]) -> str:
     return f" {say('no VAT stated')}" if rate is None else f" {rate / 100:g} %"
 
 
-def _sum(day: Day) -> Amount:
+def _turnover(day: BusinessDay) -> VatTotal:
     nets = [one.net_minor for one in day.rates.values()]
     total = None if None in nets or not nets else sum(net for net in nets if net is not None)
-    return Amount(sum(one.gross_minor for one in day.rates.values()), total)
+    return VatTotal(sum(one.gross_minor for one in day.rates.values()), total)
 
 
-def _vat(amount: Amount, money: Callable[[int], str]) -> tuple[str, ...]:
+def _vat_columns(amount: VatTotal, money: Callable[[int], str]) -> tuple[str, ...]:
     net = amount.net_minor
     return () if net is None else (money(net), money(amount.gross_minor - net))
 
 
-def fields(day: Day, heading: Heading) -> dict[str, Shown]:
+def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:
     """The same for programs; amounts in the minor unit."""
     drawer = day.drawer
     is_closed = drawer.counted_minor is not None
-    rates: list[Shown] = [
-        {"rate": rate, "gross_minor": one.gross_minor, "net_minor": one.net_minor} for rate, one in _rates(day)
+    rates: list[DisplayValue] = [
+        {"rate": rate, "gross_minor": one.gross_minor, "net_minor": one.net_minor}
+        for rate, one in _rates_descending(day)
     ]
-    taken_out: list[Shown] = [{"amount_minor": amount, "note": note} for amount, note in drawer.taken_out]
+    taken_out: list[DisplayValue] = [{"amount_minor": amount, "note": note} for amount, note in drawer.taken_out]
     return {
         "z": day.z if is_closed else None,
         "register": heading.register,

@@ -6,7 +6,8 @@
 * An entry is settled when every live epoch has acknowledged it. So entries lost in a restore stop counting as soon as
   the new epoch is known, and the settled prefix of a log can shrink.
 * Receipts for this device's own logs are verified on arrival. For other logs, the newest receipt from each carrier
-  waits for :meth:`ReceiptsView.verify_next`, so that neither a tap nor a start waits for a whole venue's signatures.
+  waits for :meth:`AcknowledgementsView.verify_next`, so that neither a tap nor a start waits for a whole venue's
+  signatures.
   A forged receipt therefore displaces nothing that another log carried.
 
 Known epochs, superseded epochs and revocations are grow-only sets, so arrival order does not matter.
@@ -20,14 +21,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from mesh.core.acknowledgement import Receipt, decode_receipt, verify_receipt
+from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, verify_acknowledgement
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.succession import verify_succession
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 
 
-class _Signed(NamedTuple):
+class _SignedHead(NamedTuple):
     head_seq: int
     data: bytes
 
@@ -37,7 +38,7 @@ class _Service:
     """The verified statements of one settlement service."""
 
     certificate: DeviceCertificate
-    live: dict[bytes, dict[bytes, _Signed]] = field(default_factory=dict)
+    live: dict[bytes, dict[bytes, _SignedHead]] = field(default_factory=dict)
     """The highest receipt, by epoch and log."""
     superseded: dict[bytes, bytes] = field(default_factory=dict)
     """The succession that ended each epoch."""
@@ -46,7 +47,7 @@ class _Service:
         receipt = self.live[epoch].get(log_id)
         return -1 if receipt is None else receipt.head_seq
 
-    def is_news(self, epoch: bytes, log_id: bytes, head_seq: int) -> bool:
+    def is_new(self, epoch: bytes, log_id: bytes, head_seq: int) -> bool:
         if epoch in self.live:
             return head_seq > self.acknowledged(epoch, log_id)
         return epoch not in self.superseded
@@ -61,7 +62,7 @@ class _Service:
         return min(seqs, default=-1)
 
 
-class ReceiptsView:
+class AcknowledgementsView:
     """Folds the bodies of RECEIPT and SUCCESSION entries, in any order. `own_logs` is watched, not copied."""
 
     def __init__(self, root: VenueRoot, own_logs: AbstractSet[bytes], trust: TrustView | None = None) -> None:
@@ -70,25 +71,25 @@ class ReceiptsView:
         self._trust = TrustView() if trust is None else trust
         self._services: dict[bytes, _Service] = {}
         """By DER certificate."""
-        self._unverified: dict[bytes, dict[tuple[bytes, _Service, bytes], _Signed]] = {}
+        self._unverified: dict[bytes, dict[tuple[bytes, _Service, bytes], _SignedHead]] = {}
         """By log, then by carrier, service and epoch."""
         self._own_progress = 0
 
     def fold(self, body: bytes, carrier: bytes = b"") -> None:
         """Add a receipt found in the log `carrier`. An invalid receipt is ignored."""
         try:
-            receipt = decode_receipt(body)
+            receipt = decode_acknowledgement(body)
         except PeerError:
             return
         service, epoch = self._services.get(receipt.certificate), receipt.store_epoch
-        if service is not None and not service.is_news(epoch, receipt.log_id, receipt.head_seq):
+        if service is not None and not service.is_new(epoch, receipt.log_id, receipt.head_seq):
             return
         if service is None or epoch not in service.live or receipt.log_id in self._own_logs:
             self._verify_and_add(body)
             return
         waiting, key = self._unverified.setdefault(receipt.log_id, {}), (carrier, service, epoch)
         if key not in waiting or waiting[key].head_seq < receipt.head_seq:
-            waiting[key] = _Signed(receipt.head_seq, body)
+            waiting[key] = _SignedHead(receipt.head_seq, body)
 
     def fold_succession(self, body: bytes) -> None:
         """Add an epoch succession. An invalid statement is ignored."""
@@ -114,7 +115,7 @@ class ReceiptsView:
         """Verify the waiting receipts of this log."""
         waiting = self._unverified.pop(log_id, {})
         for (_, service, epoch), receipt in sorted(waiting.items(), key=lambda item: -item[1].head_seq):
-            if service.is_news(epoch, log_id, receipt.head_seq):
+            if service.is_new(epoch, log_id, receipt.head_seq):
                 self._verify_and_add(receipt.data)
 
     def covers(self, log_id: bytes, seq: int) -> bool:
@@ -130,15 +131,15 @@ class ReceiptsView:
         """A counter that rises whenever a service acknowledges more of this device's own logs."""
         return self._own_progress
 
-    def is_redundant(self, receipt: Receipt) -> bool:
+    def is_redundant(self, receipt: Acknowledgement) -> bool:
         """Return whether the receipt's epoch has ended, or is known to have acknowledged at least as much."""
         self.verify(receipt.log_id)
         service = self._services.get(receipt.certificate)
-        return service is not None and not service.is_news(receipt.store_epoch, receipt.log_id, receipt.head_seq)
+        return service is not None and not service.is_new(receipt.store_epoch, receipt.log_id, receipt.head_seq)
 
     def contains(self, body: bytes) -> bool:
         """Return whether exactly this receipt is the highest known one of its log and epoch."""
-        receipt = decode_receipt(body)
+        receipt = decode_acknowledgement(body)
         self.verify(receipt.log_id)
         service = self._services.get(receipt.certificate)
         known = None if service is None else service.live.get(receipt.store_epoch, {}).get(receipt.log_id)
@@ -172,9 +173,9 @@ class ReceiptsView:
 
     def _verify_and_add(self, body: bytes) -> None:
         with suppress(PeerError):
-            verified = verify_receipt(body, self._root)
+            verified = verify_acknowledgement(body, self._root)
             receipt, service = verified.receipt, self._service(verified.signer)
-            service.live.setdefault(receipt.store_epoch, {})[receipt.log_id] = _Signed(receipt.head_seq, body)
+            service.live.setdefault(receipt.store_epoch, {})[receipt.log_id] = _SignedHead(receipt.head_seq, body)
             if receipt.log_id in self._own_logs and receipt.head_seq > 0:
                 self._own_progress += 1
 

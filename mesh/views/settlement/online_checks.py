@@ -10,37 +10,37 @@
 from __future__ import annotations
 
 from mesh.core.certificate import VenueRoot
-from mesh.core.online_check import CheckAnswer, VerifiedAnswer, verify_check_answer
+from mesh.core.online_check import CheckResponse, VerifiedCheckResponse, verify_check_response
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 
 
-class ChecksView:
+class OnlineChecksView:
     """Folds bodies of CHECK_ANSWER entries, in any order, any number of times."""
 
     def __init__(self, root: VenueRoot, trust: TrustView) -> None:
         self._root = root
         self._trust = trust
-        self._answers: dict[tuple[bytes, bytes], tuple[VerifiedAnswer, ...]] = {}
+        self._answers: dict[tuple[bytes, bytes], tuple[VerifiedCheckResponse, ...]] = {}
         """By card and record: the newest of each signer."""
 
     def fold(self, body: bytes) -> None:
         """Take in an answer; one that does not hold allows nothing and forbids nothing."""
         try:
-            verified = verify_check_answer(body, self._root)
+            verified = verify_check_response(body, self._root)
         except PeerError:
             return
         subject = verified.answer.card, verified.answer.record_hash
         known = {one.signer.serial: one for one in self._answers.get(subject, ())}
         serial = verified.signer.serial
-        known[serial] = max(known.get(serial, verified), verified, key=_weight)
+        known[serial] = max(known.get(serial, verified), verified, key=_precedence)
         self._answers[subject] = tuple(known.values())
 
-    def answer(self, card: bytes, record_hash: bytes) -> CheckAnswer | None:
+    def answer(self, card: bytes, record_hash: bytes) -> CheckResponse | None:
         """What the service says about this record; `None` where it has not answered, or by a revoked device only."""
         answers = self._answers.get((card, record_hash), ())
         trusted = [one for one in answers if one.signer.serial not in self._trust.revocations]
-        return max(trusted, key=_weight).answer if trusted else None
+        return max(trusted, key=_precedence).answer if trusted else None
 
     @property
     def count(self) -> int:
@@ -49,11 +49,13 @@ class ChecksView:
 
     def holds(self, data: bytes) -> bool:
         """Whether this very answer, or a later one of its signer, is here already; for whoever publishes them."""
-        verified = verify_check_answer(data, self._root)
+        verified = verify_check_response(data, self._root)
         answers = self._answers.get((verified.answer.card, verified.answer.record_hash), ())
-        return any(one.signer.serial == verified.signer.serial and _weight(one) >= _weight(verified) for one in answers)
+        return any(
+            one.signer.serial == verified.signer.serial and _precedence(one) >= _precedence(verified) for one in answers
+        )
 
 
-def _weight(verified: VerifiedAnswer) -> tuple[int, int, int, bytes]:
+def _precedence(verified: VerifiedCheckResponse) -> tuple[int, int, int, bytes]:
     answer = verified.answer
     return answer.entries, int(answer.verdict), -answer.allowed_minor, verified.data

@@ -26,17 +26,17 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import MOVED_AWAY, TapFact
+from mesh.entries.transaction import MOVED_AWAY, Transaction
 
 _VOID: Final = int(Operation.VOID)
 
 
 @dataclass(frozen=True, slots=True)
-class Branches:
+class ConflictBranches:
     """Facts that consumed one record and wrote different ones; `totals_minor` are the debits along each branch."""
 
     consumed: bytes
-    facts: tuple[TapFact, ...]
+    facts: tuple[Transaction, ...]
     totals_minor: tuple[int, ...]
 
     @property
@@ -45,7 +45,7 @@ class Branches:
         return sum(self.totals_minor) - min(self.totals_minor)
 
 
-class Borne(NamedTuple):
+class Reimbursement(NamedTuple):
     """What the venue bears of one double spend: a credit without a tap (mesh.views.wristbands.reimbursements)."""
 
     entry_id: bytes
@@ -58,31 +58,31 @@ class Borne(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class CardAccount:
+class WristbandAccount:
     """The venue's ledger of one card."""
 
     balance_minor: int
-    counted: tuple[TapFact, ...]
-    uncounted: tuple[TapFact, ...]
+    counted: tuple[Transaction, ...]
+    uncounted: tuple[Transaction, ...]
     """Contested, aborted, or a second entry for money already posted."""
-    conflicts: tuple[Branches, ...]
-    borne: tuple[Borne, ...] = ()
+    conflicts: tuple[ConflictBranches, ...]
+    borne: tuple[Reimbursement, ...] = ()
     """In the balance already."""
 
 
-def settle_card(
-    facts: Iterable[TapFact], not_counted: Collection[bytes] = frozenset(), posted: Sequence[TapFact] = ()
-) -> CardAccount:
+def compute_account(
+    facts: Iterable[Transaction], not_counted: Collection[bytes] = frozenset(), posted: Sequence[Transaction] = ()
+) -> WristbandAccount:
     """Fold the facts of one card; `not_counted` has the entry ids of those that are contested or aborted.
 
     `posted` are other facts of the card that count already: their sales may be taken back by voids among `facts`.
     """
     ordered = sorted(set(facts), key=lambda fact: fact.entry_id)
-    counted: list[TapFact] = []
-    uncounted: list[TapFact] = []
+    counted: list[Transaction] = []
+    uncounted: list[Transaction] = []
     tap_ids: set[tuple[bytes, bytes]] = set()
     writes: set[tuple[bytes, bytes]] = set()
-    voids: list[TapFact] = []
+    voids: list[Transaction] = []
     for fact in ordered:
         if fact.operation == _VOID:
             voids.append(fact)
@@ -97,27 +97,27 @@ def settle_card(
         counted.append(fact)
     if voids:
         # After all others, because what they are worth depends on which sales count. They displace nothing.
-        standing = _standing_voids([v for v in voids if v.entry_id not in not_counted], [*posted, *counted])
+        standing = _valid_voids([v for v in voids if v.entry_id not in not_counted], [*posted, *counted])
         counted = sorted([*counted, *standing], key=lambda fact: fact.entry_id)
         uncounted = [fact for fact in ordered if fact not in counted]
-    return _account(counted, uncounted)
+    return _make_account(counted, uncounted)
 
 
-def without(account: CardAccount, gone: Collection[TapFact]) -> CardAccount:
+def exclude_transactions(account: WristbandAccount, gone: Collection[Transaction]) -> WristbandAccount:
     """The account if these taps, and voids of sales among them, did not count; nothing else counts in their place."""
     left = [fact for fact in account.counted if fact not in gone]
     sales = {(fact.author, fact.tap_id) for fact in left}
     counted = [fact for fact in left if fact.operation != _VOID or (fact.author, fact.voided) in sales]
     uncounted = {*account.uncounted, *account.counted} - set(counted)
-    return _account(counted, sorted(uncounted, key=lambda fact: fact.entry_id))
+    return _make_account(counted, sorted(uncounted, key=lambda fact: fact.entry_id))
 
 
-def _account(counted: list[TapFact], uncounted: Sequence[TapFact]) -> CardAccount:
+def _make_account(counted: list[Transaction], uncounted: Sequence[Transaction]) -> WristbandAccount:
     balance = sum(fact.delta_minor for fact in counted)
-    return CardAccount(balance, tuple(counted), tuple(uncounted), tuple(_conflicts(counted)))
+    return WristbandAccount(balance, tuple(counted), tuple(uncounted), tuple(_find_conflicts(counted)))
 
 
-def _standing_voids(voids: Sequence[TapFact], others: Sequence[TapFact]) -> list[TapFact]:
+def _valid_voids(voids: Sequence[Transaction], others: Sequence[Transaction]) -> list[Transaction]:
     """Those of these voids, in order, that take back what is left of a sale among the others."""
     left = {(fact.author, fact.tap_id): fact.amount_minor for fact in others if fact.operation == Operation.SALE}
     for fact in others:
@@ -137,25 +137,25 @@ def _standing_voids(voids: Sequence[TapFact], others: Sequence[TapFact]) -> list
     return standing
 
 
-def _conflicts(counted: list[TapFact]) -> list[Branches]:
-    children: defaultdict[bytes, list[TapFact]] = defaultdict(list)
+def _find_conflicts(counted: list[Transaction]) -> list[ConflictBranches]:
+    children: defaultdict[bytes, list[Transaction]] = defaultdict(list)
     for fact in counted:
         children[fact.consumed].append(fact)
     found = []
     for consumed, facts in sorted(children.items()):
         if len(facts) > 1:
-            totals = tuple(_debits_along(fact, children) for fact in facts)
-            found.append(Branches(consumed, tuple(facts), totals))
+            totals = tuple(_branch_debits(fact, children) for fact in facts)
+            found.append(ConflictBranches(consumed, tuple(facts), totals))
     return found
 
 
-def _debits_along(start: TapFact, children: Mapping[bytes, Sequence[TapFact]]) -> int:
+def _branch_debits(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> int:
     """What a till moved on from here is its owner's again; only a branch that begins so is worth what it moved."""
-    taps = (fact for fact in branch(start, children) if fact is start or fact.operation != MOVED_AWAY)
+    taps = (fact for fact in walk_branch(start, children) if fact is start or fact.operation != MOVED_AWAY)
     return sum(max(0, -fact.delta_minor) for fact in taps)
 
 
-def branch(start: TapFact, children: Mapping[bytes, Sequence[TapFact]]) -> Iterator[TapFact]:
+def walk_branch(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> Iterator[Transaction]:
     """A tap and all that descends from it, each record visited once; `children` are taps by what they consumed."""
     pending, visited = [start], {start.consumed}
     while pending:

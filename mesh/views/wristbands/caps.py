@@ -22,17 +22,17 @@ from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
 from mesh.core.offline_limits import Caps
 from mesh.entries.tap_body import TapValues
-from mesh.entries.tap_validation import AboutAnother, Judged, Refusal
+from mesh.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue
 from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import PERIOD_AT
 
-PUTS_ON: Final[frozenset[int]] = CREDITS - {Operation.VOID}
+TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID}
 """What raises a balance at a till. A void takes back what the same device sold, and no more."""
-_MOVES_CASH: Final = PUTS_ON | {Operation.PAYOUT}
+_MOVES_CASH: Final = TILL_CREDITS | {Operation.PAYOUT}
 
 
-class Cap(Enum):
-    """The caps of a till. The values are the fields of :class:`Caps` and of :class:`Cash` that are compared."""
+class TillCap(Enum):
+    """The caps of a till. The values are the fields of :class:`Caps` and of :class:`TillTotals` that are compared."""
 
     TOP_UP = "top_up_minor"
     PAYOUT = "payout_minor"
@@ -41,7 +41,7 @@ class Cap(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Cash:
+class TillTotals:
     """What one device signed in one venue period, in the currency's minor unit."""
 
     top_up_minor: int = 0
@@ -53,36 +53,36 @@ class Cash:
     till_payouts_minor: int = 0
     """All that it paid out."""
 
-    def __add__(self, other: Cash) -> Cash:
-        return Cash(
+    def __add__(self, other: TillTotals) -> TillTotals:
+        return TillTotals(
             max(self.top_up_minor, other.top_up_minor),
             max(self.payout_minor, other.payout_minor),
             self.till_top_ups_minor + other.till_top_ups_minor,
             self.till_payouts_minor + other.till_payouts_minor,
         )
 
-    def over(self, caps: Caps) -> list[Cap]:
+    def over(self, caps: Caps) -> list[TillCap]:
         """The caps that this is above."""
-        return [cap for cap in Cap if getattr(self, cap.value) > getattr(caps, cap.value)]
+        return [cap for cap in TillCap if getattr(self, cap.value) > getattr(caps, cap.value)]
 
 
-NOTHING: Final = Cash()
+ZERO_TOTALS: Final = TillTotals()
 
 
-def cash_of(operation: int, amount_minor: int) -> Cash:
+def tap_totals(operation: int, amount_minor: int) -> TillTotals:
     """What one tap comes to; nothing for sales, voids and corrections."""
-    if operation in PUTS_ON:
-        return Cash(top_up_minor=amount_minor, till_top_ups_minor=amount_minor)
+    if operation in TILL_CREDITS:
+        return TillTotals(top_up_minor=amount_minor, till_top_ups_minor=amount_minor)
     if operation == Operation.PAYOUT:
-        return Cash(payout_minor=amount_minor, till_payouts_minor=amount_minor)
-    return NOTHING
+        return TillTotals(payout_minor=amount_minor, till_payouts_minor=amount_minor)
+    return ZERO_TOTALS
 
 
-def exceeded(operation: int, amount_minor: int, before: Cash, caps: Caps) -> Cap | None:
+def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, caps: Caps) -> TillCap | None:
     """The first cap that a till would exceed with this tap; `before` is what it signed in the same period."""
-    tap = cash_of(operation, amount_minor)
+    tap = tap_totals(operation, amount_minor)
     # Only what this tap raises: a till that paid out all it may still takes money, and the other way round.
-    earlier = Cash(
+    earlier = TillTotals(
         till_top_ups_minor=before.till_top_ups_minor if tap.top_up_minor else 0,
         till_payouts_minor=before.till_payouts_minor if tap.payout_minor else 0,
     )
@@ -90,68 +90,68 @@ def exceeded(operation: int, amount_minor: int, before: Cash, caps: Caps) -> Cap
 
 
 @dataclass(frozen=True, slots=True)
-class Beyond:
+class CapViolation:
     """A device signed more than one of its caps."""
 
     device: DeviceCertificate
-    cap: Cap
+    cap: TillCap
     period: int
     signed_minor: int
     cap_minor: int
 
 
-_SAID: Final[Mapping[Cap, str]] = {
-    Cap.TOP_UP: "put {signed} on a wristband in one tap, and a till may put {cap}",
-    Cap.PAYOUT: "paid out {signed} in one tap, and a till may pay out {cap}",
-    Cap.TILL_TOP_UPS: "put {signed} on wristbands in period {period}, and one till may put {cap}",
-    Cap.TILL_PAYOUTS: "paid out {signed} in period {period}, and one till may pay out {cap}",
+_VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
+    TillCap.TOP_UP: "put {signed} on a wristband in one tap, and a till may put {cap}",
+    TillCap.PAYOUT: "paid out {signed} in one tap, and a till may pay out {cap}",
+    TillCap.TILL_TOP_UPS: "put {signed} on wristbands in period {period}, and one till may put {cap}",
+    TillCap.TILL_PAYOUTS: "paid out {signed} in period {period}, and one till may pay out {cap}",
 }
 
 
-def beyond_text(beyond: Beyond, currency: Currency) -> str:
+def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     """For people: who signed more than its caps, and what to do about it."""
     signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
     name = beyond.device.name
     return (
-        f"look at {name}: it {_SAID[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)}. Count its cash "
+        f"look at {name}: it {_VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)}. Count its cash "
         f"box. If it is not where it should be, or in wrong hands: tapmesh venue revoke '{name}'"
     )
 
 
 @dataclass(slots=True)
-class _Signed:
+class _TillHistory:
     """What one device signed, in all of its logs."""
 
     device: DeviceCertificate
     periods: dict[int, list[int]] = field(default_factory=dict)
-    """By the period in the records that it wrote: the fields of :class:`Cash`."""
+    """By the period in the records that it wrote: the fields of :class:`TillTotals`."""
     entries: set[bytes] = field(default_factory=set)
 
-    def up_to(self, period: int) -> Mapping[int, Cash]:
+    def up_to(self, period: int) -> Mapping[int, TillTotals]:
         """By venue period, up to the one that is now."""
-        found: dict[int, Cash] = {}
+        found: dict[int, TillTotals] = {}
         for written, cash in self.periods.items():
             counted = min(written, period)
-            found[counted] = found.get(counted, NOTHING) + Cash(*cash)
+            found[counted] = found.get(counted, ZERO_TOTALS) + TillTotals(*cash)
         return found
 
 
-class CashView:
+class TillTotalsView:
     """The fold. Folding an entry twice changes nothing; the answers are functions of the set of entries folded."""
 
     __slots__ = ("_by_key", "_by_log")
 
     def __init__(self) -> None:
-        self._by_key: dict[bytes, _Signed] = {}
-        self._by_log: dict[bytes, _Signed] = {}
+        self._by_key: dict[bytes, _TillHistory] = {}
+        self._by_log: dict[bytes, _TillHistory] = {}
 
     def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:
         """Say whose money log this is; without that nothing of it is counted."""
         if Role.TILL in device.roles:
-            self._by_log[log_id] = self._by_key.setdefault(device.log_key, _Signed(device))
+            self._by_log[log_id] = self._by_key.setdefault(device.log_key, _TillHistory(device))
 
     def fold(
-        self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], found: Sequence[Judged]
+        self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], found: Sequence[TapValidation]
     ) -> None:
         """Take in TAP entries: their ids, their bodies as decoded, and what the rules made of each.
 
@@ -162,11 +162,11 @@ class CashView:
             return
         entries, periods = signed.entries, signed.periods
         for identifier, values, judged in zip(ids, taps, found, strict=True):
-            if values is None or values[1] not in _MOVES_CASH or type(judged) is Refusal or identifier in entries:
+            if values is None or values[1] not in _MOVES_CASH or type(judged) is TapRejection or identifier in entries:
                 continue
             entries.add(identifier)
             operation, amount, period = values[1], values[2], values[4][PERIOD_AT]
-            if type(judged) is AboutAnother and judged.operation not in _MOVES_CASH:
+            if type(judged) is VoidOrReissue and judged.operation not in _MOVES_CASH:
                 continue  # a reissue onto the same wristband
             cash = periods.get(period)
             if cash is None:
@@ -175,15 +175,15 @@ class CashView:
             cash[at] = max(cash[at], amount)
             cash[at + 2] += amount
 
-    def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, Cash]:
+    def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, TillTotals]:
         """What the device that these logs belong to signed, by venue period; `period` is the one that is now."""
         found = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
         return {} if found is None else found.up_to(period)
 
-    def beyond(self, caps: Caps, period: int) -> list[Beyond]:
+    def beyond(self, caps: Caps, period: int) -> list[CapViolation]:
         """Every cap that a device signed more than, by the device's name. `period` is the venue's now."""
         return [
-            Beyond(signed.device, cap, of_period, getattr(cash, cap.value), getattr(caps, cap.value))
+            CapViolation(signed.device, cap, of_period, getattr(cash, cap.value), getattr(caps, cap.value))
             for signed in sorted(self._by_key.values(), key=lambda one: (one.device.name, one.device.log_key))
             for of_period, cash in sorted(signed.up_to(period).items())
             for cap in cash.over(caps)

@@ -15,13 +15,13 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from itertools import chain
 
-from mesh.entries.transaction import MOVED_AWAY, TapFact
-from mesh.views.wristbands.account import CardAccount, branch
+from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.views.wristbands.account import WristbandAccount, walk_branch
 
 
-def uncorroborated(account: CardAccount) -> list[TapFact]:
+def uncorroborated_taps(account: WristbandAccount) -> list[Transaction]:
     """The taps that began a branch of one of this wristband's conflicts and that no other device bears out."""
-    read_by: defaultdict[bytes, list[TapFact]] = defaultdict(list)
+    read_by: defaultdict[bytes, list[Transaction]] = defaultdict(list)
     for fact in account.counted:
         if fact.operation != MOVED_AWAY:  # A till that replaces a lost wristband has only its number.
             read_by[fact.consumed].append(fact)
@@ -29,12 +29,12 @@ def uncorroborated(account: CardAccount) -> list[TapFact]:
     return [
         fact
         for fact in started
-        if fact.operation != MOVED_AWAY and all(later.author == fact.author for later in branch(fact, read_by))
+        if fact.operation != MOVED_AWAY and all(later.author == fact.author for later in walk_branch(fact, read_by))
     ]
 
 
 @dataclass(slots=True)
-class Alone:
+class SoleWitness:
     """How many wristbands' double spends rest on the word of one device."""
 
     cards: int = 0
@@ -42,13 +42,13 @@ class Alone:
     """Devices that are in nearly all of these too: it may be one of them instead."""
 
 
-def unexplained(cards: Sequence[AbstractSet[int]], few: int) -> dict[int, Alone]:
+def find_sole_witnesses(cards: Sequence[AbstractSet[int]], few: int) -> dict[int, SoleWitness]:
     """Who is alone in more double spends than another device explains; `cards` has who is alone in those of each card.
 
     Whoever is alone in most is taken first, and these cards with it; then the rest are counted again. A device that is
     missing in at most `few` of the first one's cards cannot be told from it: both are counted.
     """
-    found: defaultdict[int, Alone] = defaultdict(Alone)
+    found: defaultdict[int, SoleWitness] = defaultdict(SoleWitness)
     left: Collection[AbstractSet[int]] = [card for card in cards if card]
     while left:
         counts = Counter(chain.from_iterable(left))

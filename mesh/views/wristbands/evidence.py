@@ -21,60 +21,62 @@ from mesh.core.chain import parse_genesis
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, Entry, decode_entry, entry_id, verify_signature
 from mesh.core.kinds import Kind
-from mesh.entries.table import out_of_place
+from mesh.entries.table import lane_error
 from mesh.entries.tap_body import decode_tap
-from mesh.entries.tap_validation import CountedTap, author_of, read_tap
+from mesh.entries.tap_validation import ValidTap, author_of, read_tap
 from mesh.errors import PeerError
-from mesh.limits import CASE_BYTES_MAX, CASE_TAPS_MAX
+from mesh.limits import DOUBLE_SPEND_BYTES_MAX, DOUBLE_SPEND_TAPS_MAX
 
-CASE_VERSION: Final = 1
+PROOF_VERSION: Final = 1
 
 
-class NoCase(PeerError):
+class InvalidProof(PeerError):
     """The bytes prove nothing against a card."""
 
 
 @dataclass(frozen=True, slots=True)
-class Witnessed:
+class SignedTap:
     """One signed tap of a case, and the device that signed it."""
 
     genesis: bytes
     """The raw genesis of the log that the tap is in."""
     entry: Entry
     device: DeviceCertificate
-    tap: CountedTap
+    tap: ValidTap
 
 
 @dataclass(frozen=True, slots=True)
-class Case:
+class DoubleSpendProof:
     """A card spent more than once from one record, with everything needed to show it."""
 
     data: bytes
     """The case itself: what is kept, handed on and checked by others."""
     card: bytes
     consumed: bytes
-    taps: tuple[Witnessed, ...]
+    taps: tuple[SignedTap, ...]
 
 
-def make_case(root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]) -> Case:
+def make_proof(root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]) -> DoubleSpendProof:
     """Build and check a case from (genesis, tap) pairs of raw entries; raises a `PeerError` if it does not hold."""
     ordered = sorted(evidence, key=lambda pair: entry_id(pair[1]))
-    return check_case(encode([CASE_VERSION, root.der, [[genesis, tap] for genesis, tap in ordered]]), root)
+    return verify_proof(encode([PROOF_VERSION, root.der, [[genesis, tap] for genesis, tap in ordered]]), root)
 
 
-def prove_case(root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]) -> tuple[Case | None, list[int]]:
+def prove_double_spend(
+    root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]
+) -> tuple[DoubleSpendProof | None, list[int]]:
     """The case of those taps that were really signed, `None` if they prove nothing; and which, by place, were not.
 
     The pairs follow every rule of the view; raises a `PeerError` if they do not hold though all of them are signed.
     """
     try:
-        return make_case(root, evidence), []
+        return make_proof(root, evidence), []
     except PeerError:
         forged = [at for at, pair in enumerate(evidence) if not _is_signed(root, pair)]
         if not forged:
             raise
     signed = [pair for at, pair in enumerate(evidence) if at not in forged]
-    return (make_case(root, signed) if len(signed) >= 2 else None), forged
+    return (make_proof(root, signed) if len(signed) >= 2 else None), forged
 
 
 def _is_signed(root: VenueRoot, pair: tuple[bytes, bytes]) -> bool:
@@ -86,29 +88,29 @@ def _is_signed(root: VenueRoot, pair: tuple[bytes, bytes]) -> bool:
     return True
 
 
-def check_case(data: bytes, root: VenueRoot) -> Case:
+def verify_proof(data: bytes, root: VenueRoot) -> DoubleSpendProof:
     """Check a case from the venue root alone, or raise a `PeerError` that says what does not hold."""
-    match decode_array(data, bytes_max=CASE_BYTES_MAX):
-        case [int(version), bytes(der), list(pairs)] if version is not True and version == CASE_VERSION:
+    match decode_array(data, bytes_max=DOUBLE_SPEND_BYTES_MAX):
+        case [int(version), bytes(der), list(pairs)] if version is not True and version == PROOF_VERSION:
             pass
         case _:
-            raise NoCase("a case is [1, root certificate, [[genesis, tap], ...]]")
+            raise InvalidProof("a case is [1, root certificate, [[genesis, tap], ...]]")
     if der != root.der:
-        raise NoCase("the case is of another venue")
-    if not 2 <= len(pairs) <= CASE_TAPS_MAX:
-        raise NoCase(f"a case has 2 to {CASE_TAPS_MAX} taps")
-    taps = _of_one_record([_witnessed(pair, root) for pair in pairs])
+        raise InvalidProof("the case is of another venue")
+    if not 2 <= len(pairs) <= DOUBLE_SPEND_TAPS_MAX:
+        raise InvalidProof(f"a case has 2 to {DOUBLE_SPEND_TAPS_MAX} taps")
+    taps = _align_on_shared_record([_verify_tap(pair, root) for pair in pairs])
     first = taps[0].tap
     tap_ids = {(w.tap.fact.author, w.tap.fact.tap_id) for w in taps}
     if len(tap_ids) < len(taps) or len({w.tap.fact.written for w in taps}) < len(taps):
-        raise NoCase("two of the taps are one tap")
+        raise InvalidProof("two of the taps are one tap")
     ids = [w.entry.id for w in taps]
     if ids != sorted(ids):
-        raise NoCase("the taps are not in order of their ids")
-    return Case(data, first.card, first.fact.consumed, taps)
+        raise InvalidProof("the taps are not in order of their ids")
+    return DoubleSpendProof(data, first.card, first.fact.consumed, taps)
 
 
-def _of_one_record(taps: Sequence[Witnessed]) -> tuple[Witnessed, ...]:
+def _align_on_shared_record(taps: Sequence[SignedTap]) -> tuple[SignedTap, ...]:
     """All of them as what they did to one record; a reissue consumed one of each of two wristbands."""
     for first in _sides(taps[0].tap):
         place = (first.card, first.fact.consumed)
@@ -120,36 +122,36 @@ def _of_one_record(taps: Sequence[Witnessed]) -> tuple[Witnessed, ...]:
         ]
         if len(found) == len(taps):
             return tuple(found)
-    raise NoCase("the taps did not consume one record of one card")
+    raise InvalidProof("the taps did not consume one record of one card")
 
 
-def _sides(tap: CountedTap) -> list[CountedTap]:
+def _sides(tap: ValidTap) -> list[ValidTap]:
     return [tap] if tap.replaced is None else [tap, tap.replaced]
 
 
-def _raw_pair(pair: object) -> tuple[bytes, bytes]:
+def _parse_pair(pair: object) -> tuple[bytes, bytes]:
     match pair:
         case [bytes(genesis), bytes(tap)]:
             return genesis, tap
         case _:
-            raise NoCase("each tap of a case is [genesis, tap]")
+            raise InvalidProof("each tap of a case is [genesis, tap]")
 
 
-def _witnessed(pair: object, root: VenueRoot) -> Witnessed:
-    genesis, data = _raw_pair(pair)
+def _verify_tap(pair: object, root: VenueRoot) -> SignedTap:
+    genesis, data = _parse_pair(pair)
     log = parse_genesis(genesis, root)
     author = log.certificate
     entry = decode_entry(data)
     if entry.kind != Kind.TAP or entry.log_id != entry_id(genesis)[:LOG_ID_BYTES]:
-        raise NoCase("an entry of the case is not a tap of the log whose genesis is given")
-    if (misplaced := out_of_place(entry.kind, log.lane)) is not None:
-        raise NoCase(misplaced)
+        raise InvalidProof("an entry of the case is not a tap of the log whose genesis is given")
+    if (misplaced := lane_error(entry.kind, log.lane)) is not None:
+        raise InvalidProof(misplaced)
     verify_signature(genesis, author.log_key)
     verify_signature(data, author.log_key)
     tap = read_tap(entry.body, author_of(author), entry_id=entry.id, log=0, seq=entry.seq)
-    if not isinstance(tap, CountedTap):
-        raise NoCase(f"a tap of the case counts for nothing: {tap.value}")
-    return Witnessed(genesis, entry, author, tap)
+    if not isinstance(tap, ValidTap):
+        raise InvalidProof(f"a tap of the case counts for nothing: {tap.value}")
+    return SignedTap(genesis, entry, author, tap)
 
 
 def is_tap(data: bytes, tap_id: bytes) -> bool:

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from mesh.entries.transaction import HASH_PREFIX_BYTES
-from mesh.entries.wristband_record import NO_PARENT, CardRecord, is_parent, record_hash
+from mesh.entries.wristband_record import NO_PARENT, WristbandRecord, is_parent, record_hash
 
 
 class KnownRecord(NamedTuple):
@@ -38,7 +38,7 @@ class KnownRecord(NamedTuple):
     """Where `spent` began anew; 1 is the beginning."""
 
 
-BLANK_CARD: Final = KnownRecord(bytes(HASH_PREFIX_BYTES), 0, 0, 0, NO_PARENT)
+BLANK_WRISTBAND: Final = KnownRecord(bytes(HASH_PREFIX_BYTES), 0, 0, 0, NO_PARENT)
 """What every card is before its first record."""
 
 
@@ -57,7 +57,7 @@ class Gap:
         return self.last_seq - self.first_seq + 1
 
 
-def known_record(record: CardRecord) -> KnownRecord:
+def known_record(record: WristbandRecord) -> KnownRecord:
     return KnownRecord(
         record_hash(record.encode())[:HASH_PREFIX_BYTES],
         record.seq,
@@ -68,17 +68,17 @@ def known_record(record: CardRecord) -> KnownRecord:
     )
 
 
-def gap_below(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
+def gap_ending_at(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
     """The hole that ends with the writing of `shown`, which no entry tells of; `known` are that card's records."""
     unclear = Gap(shown.seq, shown.seq, None, None)
-    if shown.seq <= BLANK_CARD.seq:
+    if shown.seq <= BLANK_WRISTBAND.seq:
         return unclear
-    below = [BLANK_CARD, *(record for record in known if record.seq < shown.seq)]
+    below = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
     nearest_seq = max(record.seq for record in below)
     nearest = [record for record in below if record.seq == nearest_seq]
     if nearest_seq == shown.seq - 1:
         nearest = [record for record in nearest if is_parent(shown.parent, record.hash)]
-    elif not _is_one_line(known):
+    elif not _is_linear(known):
         return unclear
     if len(nearest) != 1:
         return unclear
@@ -96,9 +96,9 @@ def gap_below(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
     return Gap(before.seq + 1, shown.seq, spent, credited)
 
 
-def _is_one_line(known: Collection[KnownRecord]) -> bool:
+def _is_linear(known: Collection[KnownRecord]) -> bool:
     """Whether no two records have one seq, and each whose parent could be known names it."""
-    by_seq: dict[int, KnownRecord] = {0: BLANK_CARD}
+    by_seq: dict[int, KnownRecord] = {0: BLANK_WRISTBAND}
     for record in known:
         if by_seq.setdefault(record.seq, record) != record:
             return False

@@ -12,15 +12,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 
 from mesh.entries.tap_body import TapBody
-from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, TapFact
+from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id, record_hash
-from mesh.views.wristbands.reissues import record_after
+from mesh.views.wristbands.reissues import record_after_reissue
 
 
-def has_holes(
-    facts: Iterable[TapFact],
+def has_gaps(
+    facts: Iterable[Transaction],
     given_up_by: Callable[[bytes], Collection[bytes]],
-    record_read: Callable[[TapFact], bytes],
+    record_read: Callable[[Transaction], bytes],
 ) -> bool:
     """Whether some record that these taps of one wristband read is not accounted for.
 
@@ -34,20 +34,20 @@ def has_holes(
         return False
     moves = [fact for fact in facts if fact.operation == MOVED_AWAY]
     if len(moves) > 1:
-        left = {record_hash(record_after(record_read(move)))[:HASH_PREFIX_BYTES] for move in moves}
+        left = {record_hash(record_after_reissue(record_read(move)))[:HASH_PREFIX_BYTES] for move in moves}
         missing = {consumed: fact for consumed, fact in missing.items() if consumed not in left}
     return any(
-        not (by := given_up_by(consumed)) or not _is_given_up(record_read(fact), by, known)
+        not (by := given_up_by(consumed)) or not _is_aborted_write(record_read(fact), by, known)
         for consumed, fact in missing.items()
     )
 
 
-def record_consumed(tap: TapBody, fact: TapFact) -> bytes:
+def record_consumed(tap: TapBody, fact: Transaction) -> bytes:
     """The 42 bytes that a tap consumed, on the side of it that `fact` is."""
     return tap.about if fact.operation == MOVED_AWAY else tap.witness[:RECORD_BYTES]
 
 
-def _is_given_up(record: bytes, by: Iterable[bytes], known: Iterable[bytes]) -> bool:
+def _is_aborted_write(record: bytes, by: Iterable[bytes], known: Iterable[bytes]) -> bool:
     if not any(is_writer(record, key_id(log_key)) for log_key in by):
         return False
     fields = decode_record(record)

@@ -20,13 +20,13 @@ class NoSuchWristband(LocalError):
     """No wristband is known here by that number, or more than one; nothing was changed."""
 
 
-def number_of(card: bytes) -> str:
+def wristband_number(card: bytes) -> str:
     """As it is shown: ``3f9a-77c2``."""
     digits = card.hex()[:DIGITS]
     return f"{digits[: DIGITS // 2]}-{digits[DIGITS // 2 :]}"
 
 
-def find_card(number: str, cards: Iterable[bytes]) -> bytes:
+def find_wristband(number: str, cards: Iterable[bytes]) -> bytes:
     """The one card that a number names, or :class:`NoSuchWristband`; dashes and capitals do not matter."""
     digits = number.replace("-", "").lower()
     if len(digits) < DIGITS or set(digits) - set("0123456789abcdef"):

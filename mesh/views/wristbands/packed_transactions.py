@@ -18,7 +18,7 @@ _LOG_AT: Final = 48
 _SEQ_AT: Final = 52
 
 
-def stands_at(held: bytes, offset: int, value: bytes) -> bool:
+def contains_field(held: bytes, offset: int, value: bytes) -> bool:
     """Whether some packed fact has `value` at `offset`."""
     at = held.find(value)
     while at >= 0:
@@ -31,10 +31,10 @@ def stands_at(held: bytes, offset: int, value: bytes) -> bool:
 def collides(held: bytes, packed: bytes) -> bool:
     """Whether one that is held consumed the same record as this one, or has its tap id."""
     consumed, tap_id = packed[CONSUMED_AT:TAP_ID_AT], packed[TAP_ID_AT : TAP_ID_AT + TAP_ID_BYTES]
-    return stands_at(held, CONSUMED_AT, consumed) or stands_at(held, TAP_ID_AT, tap_id)
+    return contains_field(held, CONSUMED_AT, consumed) or contains_field(held, TAP_ID_AT, tap_id)
 
 
-def ordered(held: bytes, log_ids: Mapping[bytes, bytes]) -> bytes:
+def canonical_form(held: bytes, log_ids: Mapping[bytes, bytes]) -> bytes:
     """A card's facts once each, in order, with log ids for a view's own numbers."""
     facts = {held[at : at + PACKED.size] for at in range(0, len(held), PACKED.size)}
     return b"".join(sorted(f[:_LOG_AT] + log_ids[f[_LOG_AT:_SEQ_AT]] + f[_SEQ_AT:] for f in facts))

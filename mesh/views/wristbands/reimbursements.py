@@ -26,11 +26,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from mesh.entries.transaction import MOVED_AWAY, TapFact
-from mesh.views.wristbands.account import Borne, CardAccount, branch
+from mesh.entries.transaction import MOVED_AWAY, Transaction
+from mesh.views.wristbands.account import Reimbursement, WristbandAccount, walk_branch
 
 
-class Claim(NamedTuple):
+class ReimbursementClaim(NamedTuple):
     """A BORNE entry about one card, and where it stands; `entry_id` is the first 16 bytes of its id."""
 
     consumed: bytes
@@ -42,49 +42,49 @@ class Claim(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Side:
+class SpendBranch:
     """One side of a double spend: the tap that it begins with, and all that descend from it."""
 
     consumed: bytes
-    taps: tuple[TapFact, ...]
+    taps: tuple[Transaction, ...]
 
     @property
     def took_minor(self) -> int:
         """Debits less credits, at least 0."""
-        return taken_by(self.taps)
+        return net_debit(self.taps)
 
 
-def taken_by(taps: Iterable[TapFact]) -> int:
+def net_debit(taps: Iterable[Transaction]) -> int:
     """What these taps took from the account."""
     return max(0, -sum(tap.delta_minor for tap in taps))
 
 
-def sides(account: CardAccount) -> list[Side]:
+def spend_branches(account: WristbandAccount) -> list[SpendBranch]:
     """The sides of every double spend of an account. A till that moves an account is no side: it took nothing."""
-    children: defaultdict[bytes, list[TapFact]] = defaultdict(list)
+    children: defaultdict[bytes, list[Transaction]] = defaultdict(list)
     for fact in account.counted:
         if fact.operation != MOVED_AWAY:
             children[fact.consumed].append(fact)
     return [
-        Side(branches.consumed, tuple(branch(first, children)))
+        SpendBranch(branches.consumed, tuple(walk_branch(first, children)))
         for branches in account.conflicts
         for first in branches.facts
         if first.operation != MOVED_AWAY
     ]
 
 
-def bear(account: CardAccount, claims: Iterable[Claim]) -> CardAccount:
+def apply_reimbursements(account: WristbandAccount, claims: Iterable[ReimbursementClaim]) -> WristbandAccount:
     """The account with what the venue bears of it; `claims` are those that are neither contested nor given up."""
-    by_place = {(side.consumed, side.taps[0].tap_id): side for side in reversed(sides(account))}
-    borne: dict[bytes, Borne] = {}
-    covered: set[TapFact] = set()
+    by_place = {(side.consumed, side.taps[0].tap_id): side for side in reversed(spend_branches(account))}
+    borne: dict[bytes, Reimbursement] = {}
+    covered: set[Transaction] = set()
     for claim in sorted(claims, key=lambda claim: claim.entry_id):
         side = by_place.get((claim.consumed, claim.tap_id))
         if side is None or claim.consumed in borne:
             continue
-        took_minor = taken_by(tap for tap in side.taps if tap not in covered)
+        took_minor = net_debit(tap for tap in side.taps if tap not in covered)
         covered.update(side.taps)
         amount_minor = min(claim.amount_minor, took_minor)
-        borne[claim.consumed] = Borne(claim.entry_id, claim.log, claim.seq, claim.tap_id, amount_minor)
+        borne[claim.consumed] = Reimbursement(claim.entry_id, claim.log, claim.seq, claim.tap_id, amount_minor)
     total_minor = sum(one.amount_minor for one in borne.values())
     return replace(account, balance_minor=account.balance_minor + total_minor, borne=tuple(borne.values()))

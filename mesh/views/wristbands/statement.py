@@ -22,13 +22,13 @@ from mesh.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.entries.wristband_record import PACKED_VERSION, RECORD_BYTES, decode_record, is_writer, key_id, record_hash
 from mesh.views.membership.devices import DevicesView
 from mesh.views.wristbands.evidence import is_tap
-from mesh.views.wristbands.gaps import Gap, gap_below, known_record
-from mesh.views.wristbands.reissues import moves
-from mesh.views.wristbands.view import CardsView, TapRef
+from mesh.views.wristbands.gaps import Gap, gap_ending_at, known_record
+from mesh.views.wristbands.reissues import outgoing_reissues
+from mesh.views.wristbands.view import TapRef, WristbandsView
 
 
 @dataclass(frozen=True, slots=True)
-class Witness:
+class WitnessedRecord:
     """A record that a wristband showed, and the log key whose seal on it verifies; None: nobody's that is known."""
 
     sealed: bytes
@@ -36,7 +36,7 @@ class Witness:
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingWrite:
     """A record that was seen, whose entry is not held and whose amount is not certain."""
 
     record: bytes
@@ -46,13 +46,13 @@ class Missing:
 
 
 @dataclass(frozen=True, slots=True)
-class Statement:
+class AccountStatement:
     """One wristband's account; amounts in minor units."""
 
     balance_minor: int
     """Credits less counted and provisional debits."""
     provisional_minor: int
-    missing: tuple[Missing, ...]
+    missing: tuple[MissingWrite, ...]
     newest: bytes
     """The 42 bytes of the newest record that is known, empty where none is."""
     movable_minor: int
@@ -69,18 +69,18 @@ def records_read(entries: Iterable[bytes], tap: TapRef) -> list[bytes]:
     return [decode_tap(decode_entry(data).body).witness for data in entries if is_tap(data, tap.tap_id)]
 
 
-def replaced_in(entries: Iterable[bytes], reissue: TapRef) -> list[bytes]:
+def records_replaced(entries: Iterable[bytes], reissue: TapRef) -> list[bytes]:
     """The same for the record that a reissue replaced, 42 bytes."""
     return [decode_tap(decode_entry(data).body).about for data in entries if is_tap(data, reissue.tap_id)]
 
 
-def witness_of(sealed: bytes, devices: DevicesView) -> Witness:
+def identify_signer(sealed: bytes, devices: DevicesView) -> WitnessedRecord:
     """A record with whoever sealed it."""
     sealer = devices.sealer(sealed)
-    return Witness(sealed, None if sealer is None else sealer.log_key)
+    return WitnessedRecord(sealed, None if sealer is None else sealer.log_key)
 
 
-def missing_writes(cards: CardsView, card: bytes) -> list[TapRef]:
+def missing_writes(cards: WristbandsView, card: bytes) -> list[TapRef]:
     """The taps that read a record whose entry is not held; in each is that record, as it was read."""
     taps = cards.taps(card)
     written = {fact.written for fact, _ in taps if fact.operation != MOVED_AWAY}
@@ -89,32 +89,32 @@ def missing_writes(cards: CardsView, card: bytes) -> list[TapRef]:
     return [cards.ref(card, fact) for consumed, fact in sorted(holes.items()) if consumed not in written]
 
 
-def account_statement(cards: CardsView, card: bytes, witnesses: Collection[Witness]) -> Statement:
+def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[WitnessedRecord]) -> AccountStatement:
     """The account of a card. `witnesses` are what :func:`missing_writes` found, and what the wristband itself shows."""
     entries = {written for fact, written in cards.taps(card) if fact.operation != MOVED_AWAY}
     seen = {witness.sealed[:RECORD_BYTES]: witness for witness in witnesses}
     known = {data: known_record(decode_record(data)) for data in entries | seen.keys()}
-    provisional, missing = 0, list[Missing]()
+    provisional, missing = 0, list[MissingWrite]()
     for data in sorted(seen.keys() - entries):
-        gap, writer = gap_below(known[data], list(known.values())), seen[data].log_key
-        given_up = _is_given_up(data, writer, cards.given_up_by(record_hash(data)[:HASH_PREFIX_BYTES]))
+        gap, writer = gap_ending_at(known[data], list(known.values())), seen[data].log_key
+        given_up = _is_aborted_write(data, writer, cards.given_up_by(record_hash(data)[:HASH_PREFIX_BYTES]))
         if given_up and gap.writes == 1:
             continue
         if given_up or writer is None or gap.spent_minor is None or gap.credited_minor is None:
-            missing.append(Missing(data, gap))
+            missing.append(MissingWrite(data, gap))
         else:
             provisional += gap.spent_minor - gap.credited_minor
     newest = max(known, key=lambda data: (known[data].seq, data), default=b"")
     account = cards.account(card)
     movable = balance = account.balance_minor - provisional
     if missing:
-        moved = sum(move.amount_minor for move in moves(account))
+        moved = sum(move.amount_minor for move in outgoing_reissues(account))
         borne = sum(one.amount_minor for one in account.borne)
         movable = min(balance, known[newest].balance + borne - moved)
-    return Statement(balance, provisional, tuple(missing), newest, max(0, movable) if newest else 0)
+    return AccountStatement(balance, provisional, tuple(missing), newest, max(0, movable) if newest else 0)
 
 
-def _is_given_up(record: bytes, writer: bytes | None, by: Collection[bytes]) -> bool:
+def _is_aborted_write(record: bytes, writer: bytes | None, by: Collection[bytes]) -> bool:
     """Whether the device that wrote a record gave it up; `by` are the log keys of those that say so."""
     if record[0] == PACKED_VERSION:
         return any(is_writer(record, key_id(key)) for key in by)

@@ -18,13 +18,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import CORRECTED, MOVED_AWAY, TapFact
-from mesh.views.wristbands.account import CardAccount, branch, without
+from mesh.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.views.wristbands.account import WristbandAccount, exclude_transactions, walk_branch
 
 _REISSUES = frozenset({int(Operation.REISSUE), MOVED_AWAY, CORRECTED})
 
 
-def lone_words(counted: Iterable[TapFact], is_revoked: Callable[[int], bool]) -> set[TapFact]:
+def uncorroborated_revoked_taps(counted: Iterable[Transaction], is_revoked: Callable[[int], bool]) -> set[Transaction]:
     """The taps of revoked devices that nobody else has borne out; `is_revoked` takes the number of a log."""
     readers = _by_record_read(counted)
     return {
@@ -32,21 +32,25 @@ def lone_words(counted: Iterable[TapFact], is_revoked: Callable[[int], bool]) ->
         for facts in readers.values()
         for fact in facts
         if is_revoked(fact.log)
-        and all(is_revoked(later.log) and later.operation not in _REISSUES for later in branch(fact, readers))
+        and all(is_revoked(later.log) and later.operation not in _REISSUES for later in walk_branch(fact, readers))
     }
 
 
-def without_lone_words(account: CardAccount, is_revoked: Callable[[int], bool]) -> CardAccount:
+def exclude_uncorroborated(account: WristbandAccount, is_revoked: Callable[[int], bool]) -> WristbandAccount:
     """The account in which no revoked device's word alone stands against another tap."""
     if not account.conflicts:
         return account
-    words, readers = lone_words(account.counted, is_revoked), _by_record_read(account.counted)
+    words, readers = uncorroborated_revoked_taps(account.counted, is_revoked), _by_record_read(account.counted)
     starts = [fact for branches in account.conflicts for fact in branches.facts if fact in words]
-    return without(account, {fact for start in starts for fact in branch(start, readers)}) if starts else account
+    return (
+        exclude_transactions(account, {fact for start in starts for fact in walk_branch(start, readers)})
+        if starts
+        else account
+    )
 
 
-def _by_record_read(counted: Iterable[TapFact]) -> Mapping[bytes, Sequence[TapFact]]:
-    readers: defaultdict[bytes, list[TapFact]] = defaultdict(list)
+def _by_record_read(counted: Iterable[Transaction]) -> Mapping[bytes, Sequence[Transaction]]:
+    readers: defaultdict[bytes, list[Transaction]] = defaultdict(list)
     for fact in counted:
         if fact.operation != MOVED_AWAY:
             readers[fact.consumed].append(fact)

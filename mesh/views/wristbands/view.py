@@ -13,22 +13,30 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, NamedTuple, TypeAlias
 
-from mesh.core.chain import Fields, Genesis, KnownHead, Run
+from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
 from mesh.core.kinds import Kind, Operation
-from mesh.core.revocation import Statement
-from mesh.entries.reimbursement import decode_borne
-from mesh.entries.rules import FIRST, LONE_WORDS
+from mesh.core.revocation import RevocationStatement
+from mesh.entries.reimbursement import decode_reimbursement
+from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
 from mesh.entries.tap_body import TapValues, decode_abort, decode_tap, decode_taps
-from mesh.entries.tap_validation import AboutAnother, Author, Judged, Refusal, author_of, judge_taps, undoes
-from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, TapFact
+from mesh.entries.tap_validation import (
+    LogAuthor,
+    TapRejection,
+    TapValidation,
+    VoidOrReissue,
+    abort_applies,
+    author_of,
+    validate_taps,
+)
+from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import is_parent, record_hash
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
-from mesh.views.wristbands.account import Branches, CardAccount, settle_card
-from mesh.views.wristbands.packed_transactions import PACKED, TAP_ID_AT, collides, ordered, stands_at
-from mesh.views.wristbands.reimbursements import Claim, bear
-from mesh.views.wristbands.reissues import moved_twice, record_after
-from mesh.views.wristbands.uncorroborated import lone_words, without_lone_words
+from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
+from mesh.views.wristbands.packed_transactions import PACKED, TAP_ID_AT, canonical_form, collides, contains_field
+from mesh.views.wristbands.reimbursements import ReimbursementClaim, apply_reimbursements
+from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after_reissue
+from mesh.views.wristbands.uncorroborated import exclude_uncorroborated, uncorroborated_revoked_taps
 
 _TAP: Final = int(Kind.TAP)
 
@@ -60,7 +68,7 @@ class Conflict:
     """At most this much was spent by a copy: all branches but the smallest."""
 
 
-class CardStatus(Enum):
+class WristbandStatus(Enum):
     """What a reader may do with a card, from everything known here."""
 
     OPEN = "open"
@@ -68,10 +76,10 @@ class CardStatus(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class CardStanding:
+class WristbandStanding:
     """The answer to: this card shows this record; what is known here that speaks against it?"""
 
-    status: CardStatus
+    status: WristbandStatus
     conflicts: tuple[Conflict, ...]
     """Why it is held."""
     consumed_by: TapRef | None
@@ -87,11 +95,11 @@ class CardStanding:
 @dataclass(slots=True)
 class _Log:
     log_id: bytes
-    author: Author
+    author: LogAuthor
     known_heads: tuple[KnownHead, ...]
 
 
-class _AbortPlace(NamedTuple):
+class _AbortRef(NamedTuple):
     """Where an abort stands: this view's number of the log, seq, and 16 bytes of the entry's id."""
 
     log: int
@@ -99,11 +107,11 @@ class _AbortPlace(NamedTuple):
     entry_id: bytes
 
 
-_Listener: TypeAlias = "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[Judged]], None]"
+_Listener: TypeAlias = "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]"
 
 
 @dataclass(slots=True)
-class Sharing:
+class InternPool:
     """What the views of many devices in one process have in common (a simulator's): equal facts are one object."""
 
     numbers: dict[bytes, int] = field(default_factory=dict)
@@ -117,26 +125,26 @@ class Sharing:
         return self.known.setdefault(value, value)
 
 
-class CardsView:
+class WristbandsView:
     """The fold. One instance per node; it sees each entry at least once, in any order.
 
     `trust` says which entries count; it is the caller's where other views ask it too.
     """
 
-    def __init__(self, trust: TrustView | None = None, sharing: Sharing | None = None) -> None:
+    def __init__(self, trust: TrustView | None = None, sharing: InternPool | None = None) -> None:
         self.trust = TrustView() if trust is None else trust
         self._cards: dict[bytes, bytes] = {}
         self._logs: dict[int, _Log] = {}
         self._log_numbers: dict[bytes, int] = {}
         self._sharing = sharing
-        self._aborts: dict[bytes, dict[_AbortPlace, None]] = {}
-        self._given_up: dict[bytes, set[_AbortPlace]] = {}
+        self._aborts: dict[bytes, dict[_AbortRef, None]] = {}
+        self._given_up: dict[bytes, set[_AbortRef]] = {}
         """The same by 16 bytes of the hash of the record that may be on a card all the same."""
         self._others_folded = 0
         """Aborts, and what the venue bears."""
-        self._newest: tuple[tuple[bytes, int, int, bool], bytes, CardAccount] | None = None
+        self._newest: tuple[tuple[bytes, int, int, bool], bytes, WristbandAccount] | None = None
         """The account that was evaluated last, and what it rests on: a tap asks for one card several times."""
-        self._refused: dict[tuple[int, int], Refusal] = {}
+        self._refused: dict[tuple[int, int], TapRejection] = {}
         self._collided: set[bytes] = set()
         self._voided: dict[bytes, bytes] = {}
         """By 16 bytes of a void's entry id: the tap id that it takes back."""
@@ -146,11 +154,11 @@ class CardsView:
         """By wristband that was reissued: the wristbands whose accounts it took over."""
         self._after: dict[bytes, bytes] = {}
         """By record that a reissue replaced: the one that the next reissue of the same account names."""
-        self._claims: dict[bytes, dict[Claim, None]] = {}
+        self._claims: dict[bytes, dict[ReimbursementClaim, None]] = {}
         """By card: what tills say that the venue bears."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
         """By card and record consumed: the entries of conflicts that were reported."""
-        self.rules: Callable[[], int] = lambda: FIRST
+        self.rules: Callable[[], int] = lambda: RULES_INITIAL
         """The rules of money that the event goes by (mesh.views.membership.rules_version); set by who has the venue
         document."""
         self.judged: _Listener | None = None
@@ -168,7 +176,7 @@ class CardsView:
             self._logs[number] = _Log(log_id, author_of(genesis.certificate), genesis.known_heads)
             self.trust.open_log(log_id, genesis.certificate.serial)
 
-    def fold(self, run: Run) -> list[bytes]:
+    def fold(self, run: EntryBatch) -> list[bytes]:
         """Take in a run of an opened log; return the cards that have a conflict now that was not there before."""
         number = self._log_numbers[run.log_id]
         touched: list[bytes] = []
@@ -181,7 +189,7 @@ class CardsView:
             self._fold_taps(number, [run.fields[at] for at in taps], [run.ids[at] for at in taps], touched)
             aborts = [at for at, fields in enumerate(run.fields) if fields[5] == Kind.ABORT]
             for at in aborts:
-                place = _AbortPlace(number, run.fields[at][2], run.ids[at][:HASH_PREFIX_BYTES])
+                place = _AbortRef(number, run.fields[at][2], run.ids[at][:HASH_PREFIX_BYTES])
                 self._fold_abort(place, run.fields[at][6])
             for at in (at for at, fields in enumerate(run.fields) if fields[5] == Kind.BORNE):
                 self._fold_borne(number, run.fields[at], run.ids[at])
@@ -196,14 +204,14 @@ class CardsView:
 
     def _fold_taps(self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], touched: list[bytes]) -> None:
         decoded = decode_taps([fields[6] for fields in taps])
-        judged = judge_taps(decoded, self._logs[number].author)
+        judged = validate_taps(decoded, self._logs[number].author)
         if self.judged is not None:
             self.judged(self._logs[number].log_id, ids, decoded, judged)
         cards, pack = self._cards, PACKED.pack
         one = None if self._sharing is None else self._sharing.one
         for fields, identifier, values, found in zip(taps, ids, decoded, judged, strict=True):
             if not isinstance(found, tuple):
-                if isinstance(found, Refusal):
+                if isinstance(found, TapRejection):
                     self._refuse(number, fields[2], found)
                 else:
                     self._fold_about(found, number, fields, identifier, touched)
@@ -225,7 +233,7 @@ class CardsView:
                     touched += sorted(self._awaited.pop(values[0], ()))
 
     def _fold_about(
-        self, found: AboutAnother, number: int, fields: Fields, identifier: bytes, touched: list[bytes]
+        self, found: VoidOrReissue, number: int, fields: Fields, identifier: bytes, touched: list[bytes]
     ) -> None:
         """A void or a reissue: few, so there is time for what the loop above has none for."""
         tap = decode_tap(fields[6])
@@ -240,26 +248,26 @@ class CardsView:
             self._voided[identifier[:HASH_PREFIX_BYTES]] = found.voided
             if found.card in self._collided:
                 touched.append(found.card)
-            if not stands_at(self._cards[found.card], TAP_ID_AT, found.voided):
+            if not contains_field(self._cards[found.card], TAP_ID_AT, found.voided):
                 self._awaited.setdefault(found.voided, set()).add(found.card)
         if found.replaced is not None:
             old, consumed = found.replaced
             keep(old, consumed, MOVED_AWAY)
             self._replaces.setdefault(found.card, set()).add(old)
-            self._after[consumed] = record_hash(record_after(tap.about))[:HASH_PREFIX_BYTES]
+            self._after[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
 
     def _collide(self, card: bytes, held: bytes, packed: bytes, touched: list[bytes]) -> None:
         """Perhaps something else consumed the same record, or has the same tap id, or this very entry came again."""
-        if not stands_at(held, 0, packed):
+        if not contains_field(held, 0, packed):
             self._cards[card] = held + packed
         if collides(held, packed):
             touched.append(card)
 
-    def _fold_abort(self, place: _AbortPlace, body: bytes) -> None:
+    def _fold_abort(self, place: _AbortRef, body: bytes) -> None:
         try:
             abort = decode_abort(body)
         except PeerError:
-            self._refuse(place.log, place.seq, Refusal.MALFORMED)
+            self._refuse(place.log, place.seq, TapRejection.MALFORMED)
             return
         # A dict: whoever signs one tap id over and over is not to make each fold look through all of them.
         self._aborts.setdefault(abort.tap_id, {})[place] = None
@@ -268,18 +276,20 @@ class CardsView:
 
     def _fold_borne(self, number: int, fields: Fields, identifier: bytes) -> None:
         try:
-            found = decode_borne(fields[6])
+            found = decode_reimbursement(fields[6])
         except PeerError:
-            self._refuse(number, fields[2], Refusal.MALFORMED)
+            self._refuse(number, fields[2], TapRejection.MALFORMED)
             return
         if Operation.REISSUE not in self._logs[number].author.operations:
-            self._refuse(number, fields[2], Refusal.ROLE)
+            self._refuse(number, fields[2], TapRejection.ROLE)
             return
         place = (identifier[:HASH_PREFIX_BYTES], number, fields[2])
-        self._claims.setdefault(found.card, {})[Claim(found.consumed, found.tap_id, found.amount_minor, *place)] = None
+        self._claims.setdefault(found.card, {})[
+            ReimbursementClaim(found.consumed, found.tap_id, found.amount_minor, *place)
+        ] = None
         self._others_folded += 1
 
-    def _refuse(self, number: int, seq: int, why: Refusal) -> None:
+    def _refuse(self, number: int, seq: int, why: TapRejection) -> None:
         """Where a fork has two entries at one seq, the same one of two reasons is kept whichever came first."""
         known = self._refused.setdefault((number, seq), why)
         self._refused[number, seq] = min(known, why, key=lambda refusal: refusal.name)
@@ -310,7 +320,7 @@ class CardsView:
         self.trust.contest(log_id, from_seq)
         return self.look_again()
 
-    def revoke(self, statement: Statement) -> list[bytes]:
+    def revoke(self, statement: RevocationStatement) -> list[bytes]:
         """The authority ended a device's trust, or moved its cut; same answer as :meth:`contest`."""
         self.trust.revoke(statement)
         return self.look_again()
@@ -329,7 +339,7 @@ class CardsView:
         """Every card with at least one well-formed tap."""
         return self._cards.keys()
 
-    def taps(self, card: bytes) -> list[tuple[TapFact, bytes]]:
+    def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
         """Every well-formed tap of a card that is held, whether or not it counts, and the record that it wrote.
 
         The record that a reissue wrote (`MOVED_AWAY`) is another card's.
@@ -350,13 +360,13 @@ class CardsView:
             held = self._cards[card]
             facts = known.get(held)
             if facts is None:
-                facts = known[held] = ordered(held, ids)
+                facts = known[held] = canonical_form(held, ids)
             digest.update(card + len(facts).to_bytes(4, "big") + facts)
         for card in sorted(self._claims):
             digest.update(card + b"".join(sorted(claim.entry_id for claim in self._claims[card])))
         return digest.digest()
 
-    def account(self, card: bytes) -> CardAccount:
+    def account(self, card: bytes) -> WristbandAccount:
         """The venue's ledger of one card, from everything held here."""
         held = self._cards.get(card, b"")
         heeds = self._is_heeded()
@@ -364,22 +374,22 @@ class CardsView:
         if self._newest is not None and self._newest[0] == stamp and self._newest[1] is held:
             return self._newest[2]
         facts = self._facts(card)
-        account = settle_card(facts, self._not_counted(facts))
+        account = compute_account(facts, self._not_counted(facts))
         if heeds:
-            account = without_lone_words(account, self._is_revoked)
+            account = exclude_uncorroborated(account, self._is_revoked)
         if card in self._claims:
-            account = bear(account, [claim for claim in self._claims[card] if self._stands(claim)])
+            account = apply_reimbursements(account, [claim for claim in self._claims[card] if self._stands(claim)])
         self._newest = stamp, held, account
         return account
 
     def _is_heeded(self) -> bool:
         """Whether what revoked devices say alone gives way: the event's rules say so, and there is such a device."""
-        return bool(self.trust.revocations) and self.rules() >= LONE_WORDS
+        return bool(self.trust.revocations) and self.rules() >= RULES_CORROBORATION
 
     def _is_revoked(self, log: int) -> bool:
         return self.trust.is_revoked(self._logs[log].log_id)
 
-    def _facts(self, card: bytes) -> list[TapFact]:
+    def _facts(self, card: bytes) -> list[Transaction]:
         facts = [self._fact(values) for values in PACKED.iter_unpack(self._cards.get(card, b""))]
         if self._voided:
             facts = [
@@ -392,11 +402,11 @@ class CardsView:
         """Why a card is held, as far as one record shows it; what else does, :meth:`standing` says."""
         return tuple(one for one in self._conflicts(card, self.account(card)) if one.consumed)
 
-    def _conflicts(self, card: bytes, account: CardAccount) -> tuple[Conflict, ...]:
+    def _conflicts(self, card: bytes, account: WristbandAccount) -> tuple[Conflict, ...]:
         """Its own, and those of every account that came here and went elsewhere too: one of them is too many."""
         own = [self._conflict(card, branches) for branches in account.conflicts]
         if card in self._replaces:
-            moved = moved_twice(card, self.account, self._replaces, self._after)
+            moved = find_duplicate_reissues(card, self.account, self._replaces, self._after)
             own += [self._conflict(old, branches) for old, branches in moved]
         return tuple(own)
 
@@ -404,28 +414,28 @@ class CardsView:
         """Every conflict at the venue, by card."""
         return [conflict for card in sorted(self._collided) for conflict in self.conflicts(card)]
 
-    def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> CardStanding:
+    def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
         """What speaks against a card that shows the record with this hash and parent.
 
         `tap_id` is the caller's own open intent: what that wrote does not speak against the card.
         """
         account = self.account(card)
         shown = record_hash[:16]
-        words = lone_words(account.counted, self._is_revoked) if self._is_heeded() else ()
+        words = uncorroborated_revoked_taps(account.counted, self._is_revoked) if self._is_heeded() else ()
         others = [fact for fact in account.counted if fact.tap_id != tap_id and fact not in words]
         consumed_by = next((fact for fact in others if fact.consumed == shown), None)
         sibling = next((fact for fact in others if is_parent(parent, fact.consumed) and fact.written != shown), None)
         moved = next((fact for fact in others if fact.operation == MOVED_AWAY), None)
         conflicts = self._conflicts(card, account)
-        return CardStanding(
-            status=CardStatus.HELD if conflicts else CardStatus.OPEN,
+        return WristbandStanding(
+            status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,
             conflicts=conflicts,
             consumed_by=None if consumed_by is None else self.ref(card, consumed_by),
             sibling=None if sibling is None else self.ref(card, sibling),
             replaced_by=None if moved is None else self.ref(card, moved),
         )
 
-    def refused(self) -> dict[tuple[bytes, int], Refusal]:
+    def refused(self) -> dict[tuple[bytes, int], TapRejection]:
         """Money entries that count for nothing, by log and seq, and why."""
         return {(self._logs[number].log_id, seq): why for (number, seq), why in self._refused.items()}
 
@@ -448,42 +458,42 @@ class CardsView:
         places = self._given_up.get(written, ())
         return frozenset(self._logs[place.log].author.log_key for place in places if not self._is_contested(place))
 
-    def counted(self) -> set[TapFact]:
+    def counted(self) -> set[Transaction]:
         """Every tap that counts now, of all cards: to say what a ruling changes."""
         return {fact for card in self._cards for fact in self.account(card).counted}
 
-    def _fact(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes]) -> TapFact:
+    def _fact(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes]) -> Transaction:
         consumed, tap_id, entry_id, log, seq, amount, operation, written = packed
         written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
         author = self._logs[log].author.key_id
-        return TapFact(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
+        return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
 
-    def _not_counted(self, facts: Sequence[TapFact]) -> frozenset[bytes]:
+    def _not_counted(self, facts: Sequence[Transaction]) -> frozenset[bytes]:
         """Facts that are contested, or that their own device aborted later."""
         return frozenset(f.entry_id for f in facts if self._is_contested(f) or self._is_aborted(f))
 
-    def _is_contested(self, place: TapFact | Claim | _AbortPlace) -> bool:
+    def _is_contested(self, place: Transaction | ReimbursementClaim | _AbortRef) -> bool:
         return not self.trust.counts(self._logs[place.log].log_id, place.seq, place.entry_id)
 
-    def _is_aborted(self, fact: TapFact) -> bool:
+    def _is_aborted(self, fact: Transaction) -> bool:
         return self._is_undone(fact.tap_id, fact)
 
-    def _stands(self, claim: Claim) -> bool:
+    def _stands(self, claim: ReimbursementClaim) -> bool:
         """A till gives it up under the id of the entry itself."""
         return not self._is_contested(claim) and not self._is_undone(claim.entry_id, claim)
 
-    def _is_undone(self, tap_id: bytes, place: TapFact | Claim) -> bool:
+    def _is_undone(self, tap_id: bytes, place: Transaction | ReimbursementClaim) -> bool:
         log = self._logs[place.log]
         return any(
-            undoes(self._logs[abort.log], abort.seq, log, place.seq) and not self._is_contested(abort)
+            abort_applies(self._logs[abort.log], abort.seq, log, place.seq) and not self._is_contested(abort)
             for abort in self._aborts.get(tap_id, ())
         )
 
-    def _conflict(self, card: bytes, branches: Branches) -> Conflict:
+    def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:
         taps = tuple(self.ref(card, fact) for fact in branches.facts)
         return Conflict(card, branches.consumed, taps, branches.at_risk_minor)
 
-    def ref(self, card: bytes, fact: TapFact) -> TapRef:
+    def ref(self, card: bytes, fact: Transaction) -> TapRef:
         """Where a fact of a card is to be found."""
         return TapRef(
             self._logs[fact.log].log_id,

@@ -11,17 +11,17 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.fiscal_trial.canonical import NotCanonical, canonical
-from gateway.fiscal_trial.clock import moved
-from gateway.fiscal_trial.faults import Kind, Trouble, parse_trouble
-from gateway.fiscal_trial.initial_state import Key, begin, set_up_venue
-from gateway.fiscal_trial.journal import in_words, report
+from gateway.fiscal_trial.canonical import NotCanonical, canonical_json
+from gateway.fiscal_trial.clock import parse_clock_offset
+from gateway.fiscal_trial.faults import ApiFault, ApiFaultKind, parse_fault
+from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_venue
+from gateway.fiscal_trial.journal import format_report, report
 from gateway.fiscal_trial.replay_hash import replay_hash
 from gateway.fiscal_trial.request_validation import VERSION
-from gateway.fiscal_trial.rules import Around, answer
-from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash, Settings
-from gateway.fiscal_trial.state import Book, Record
-from gateway.fiscal_trial.wire import Answer, Request
+from gateway.fiscal_trial.rules import TrialContext, handle_request
+from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash, TrialSettings
+from gateway.fiscal_trial.state import RecordChain, TrialRecord
+from gateway.fiscal_trial.wire import TrialRequest, TrialResponse
 
 # The worked example of the published rules: a buffer of three records in canonical form, and its hashes by reading.
 SYSTEM: Final = "019b3a00-0000-7000-8000-000000000001"
@@ -101,15 +101,15 @@ class Office:
 
     def __init__(self, **settings: str) -> None:
         self.now = NOON
-        state, self.group = begin(bytes(32), self.now)
+        state, self.group = create_state(bytes(32), self.now)
         for name, value in settings.items():
-            state = replace(state, settings=state.settings.with_one(name, value))
+            state = replace(state, settings=state.settings.with_value(name, value))
         self.state, self.key, (self.system,) = set_up_venue(state, self.group, 1, self.now)
         self.keys = 0
         self.bearer = ""
         self.sign_in(self.key)
 
-    def sign_in(self, key: Key) -> None:
+    def sign_in(self, key: TrialKey) -> None:
         content = {"type": "API_KEY", "key": key.key, "secret": key.secret}
         self.bearer = self.ok("POST", "/tokens", content)["authentication"]["bearer"]
 
@@ -119,21 +119,21 @@ class Office:
 
     def send(
         self, method: str, path: str, content: Any = None, *, is_running: bool = False, **headers: str | None
-    ) -> Answer:
+    ) -> TrialResponse:
         """Send it with the headers that are right, but for those that are given; None leaves one out."""
         sent: dict[str, str | None] = {"x-api-version": VERSION, "authorization": f"Bearer {self.bearer}"}
         if method != "GET":
             sent["x-idempotency-key"] = self.new_key()
         sent |= {name.replace("_", "-"): value for name, value in headers.items()}
         path, _, query = path.partition("?")
-        request = Request(
+        request = TrialRequest(
             method,
             path,
             {name: value for name, value in sent.items() if value is not None},
             b"" if content is None else json.dumps({"content": content}).encode(),
             dict(field.split("=") for field in query.split("&") if field),
         )
-        given, self.state = answer(self.state, request, Around(self.now, is_running))
+        given, self.state = handle_request(self.state, request, TrialContext(self.now, is_running))
         return given
 
     def ok(self, method: str, path: str, content: Any = None, **headers: str | None) -> Json:
@@ -175,7 +175,7 @@ def changed(path: str, value: Any) -> Json:
     return receipt
 
 
-def says(given: Answer, status: int, words: str) -> bool:
+def says(given: TrialResponse, status: int, words: str) -> bool:
     """Whether it is a refusal as all have it, which names the rule in these words."""
     content = given.body["content"]
     assert (given.status, content["status"]) == (status, status), content
@@ -199,14 +199,14 @@ def test_every_reading_hashes_the_example_as_published(reading: ReplayHash) -> N
 
 
 def test_canonical_form_is_that_of_the_example() -> None:
-    assert [canonical(json.loads(text)).decode() for text in SENT] == list(SENT)
-    assert canonical({"€": "\u001f\n", "\U0001f600": True, "\ufb33": None}).decode() == (
+    assert [canonical_json(json.loads(text)).decode() for text in SENT] == list(SENT)
+    assert canonical_json({"€": "\u001f\n", "\U0001f600": True, "\ufb33": None}).decode() == (
         '{"€":"\\u001f\\n","\U0001f600":true,"\ufb33":null}'
     )
     with pytest.raises(NotCanonical):
-        canonical({"amount": 13.0})
+        canonical_json({"amount": 13.0})
     with pytest.raises(NotCanonical):
-        canonical("\ud800")
+        canonical_json("\ud800")
 
 
 def office_of_the_example(**settings: str) -> Office:
@@ -214,10 +214,10 @@ def office_of_the_example(**settings: str) -> Office:
     office = Office(**settings)
     system = replace(office.state.resources[office.system], id=SYSTEM)
     event = {"type": "INTENTION", "system": {"id": SYSTEM}, "operation": {"type": "EVENT"}}
-    anchor = Record(ANCHOR, event, {}, NOON, "", SIGNATURE, 1)
-    book = Book({ANCHOR: anchor}, ANCHOR, (ANCHOR,))
+    anchor = TrialRecord(ANCHOR, event, {}, NOON, "", SIGNATURE, 1)
+    book = RecordChain({ANCHOR: anchor}, ANCHOR, (ANCHOR,))
     office.state = replace(
-        office.state, resources={**office.state.resources, SYSTEM: system}, books={**office.state.books, SYSTEM: book}
+        office.state, resources={**office.state.resources, SYSTEM: system}, chains={**office.state.chains, SYSTEM: book}
     )
     return office
 
@@ -279,7 +279,7 @@ def test_path_or_method_that_there_is_not(method: str, path: str, status: int, w
 )
 def test_body_that_is_no_request_is_refused(body: bytes) -> None:
     headers = {"x-api-version": VERSION, "x-idempotency-key": Office().new_key()}
-    given, _ = answer(Office().state, Request("POST", "/records", headers, body), Around(NOON))
+    given, _ = handle_request(Office().state, TrialRequest("POST", "/records", headers, body), TrialContext(NOON))
     assert given.status == 400
 
 
@@ -357,7 +357,7 @@ def test_venue_is_set_up_in_one_order_only() -> None:
     assert says(office.send("POST", "/subjects", {"name": "Bar 7"}, x_scope_identifier=unit), 400, "lower case")
     subject = office.ok("POST", "/subjects", {"name": "bar-7"}, x_scope_identifier=unit)
     assert "credentials" not in office.ok("GET", f"/subjects/{subject['id']}")
-    office.sign_in(Key(**subject["credentials"]))
+    office.sign_in(TrialKey(**subject["credentials"]))
     assert says(office.send("POST", "/locations", place), 422, "none of /taxpayers yet")
     assert office.send("GET", "/locations").body == {"results": []}, "another unit's are not shown"
 
@@ -516,15 +516,15 @@ def test_journal_names_duplicates_gaps_and_a_broken_chain() -> None:
         office.sell(number)
     office.begin_sale()
     (system,) = report(office.state)
-    assert system["is_unbroken"] and "every chain is unbroken" in in_words(office.state)
+    assert system["is_unbroken"] and "every chain is unbroken" in format_report(office.state)
     assert [system[name] for name in ("sales", "duplicates", "gaps", "open_intentions")] == [3, 1, 2, 1]
     assert (system["duplicate_numbers"], system["gaps_after"]) == (["B07-0008"], ["B07-0008"])
-    book = office.state.books[office.system]
+    book = office.state.chains[office.system]
     second = list(book.records.values())[1]
     forged = replace(second, content={**second.content, "operation": numbered("B07-0009")})
     broken = replace(book, records={**book.records, second.id: forged})
-    office.state = replace(office.state, books={office.system: broken})
-    assert not report(office.state)[0]["is_unbroken"] and "A CHAIN IS BROKEN" in in_words(office.state)
+    office.state = replace(office.state, chains={office.system: broken})
+    assert not report(office.state)[0]["is_unbroken"] and "A CHAIN IS BROKEN" in format_report(office.state)
 
 
 # --- Replay -------------------------------------------------------------------------------------------------------
@@ -541,7 +541,7 @@ class Outage:
     def hang_on_to(self, online: Json) -> None:
         self.anchor, self.seed = online["id"], online["journal"]["signature"]
 
-    def replay(self, content: Json, remaining: int, *, hash_: str | None = None, **operation: Any) -> Answer:
+    def replay(self, content: Json, remaining: int, *, hash_: str | None = None, **operation: Any) -> TrialResponse:
         operation = {
             "type": "REPLAY",
             "recorded_at": OFFLINE[0],
@@ -603,7 +603,7 @@ def test_outage_begins_with_a_record_made_online() -> None:
     assert says(outage.replay(office.intention(), 1, seed=HASHES["operation"][0]), 422, "journal signature of the last")
     office.begin_sale()
     assert says(outage.replay(office.intention(), 1), 422, "must be the last record made online")
-    office.state = replace(office.state, settings=Settings().with_one("first_anchor", "or_before"))
+    office.state = replace(office.state, settings=TrialSettings().with_value("first_anchor", "or_before"))
     assert outage.replay(office.intention(), 1).status == 200
     assert says(office.send("POST", "/records", event(office)), 422, "1 records of the outage are still to be replayed")
 
@@ -657,40 +657,40 @@ def test_open_questions_are_settings() -> None:
     assert says(outage.replay(wrong, 0), 422, "what the replayed record became")
     assert outage.replay(transaction(began, RECEIPT, offset="0"), 0).status == 200
     for place in ("record", "replayed_by"):
-        office.state = replace(office.state, settings=office.state.settings.with_one("resolved_id", place))
+        office.state = replace(office.state, settings=office.state.settings.with_value("resolved_id", place))
         content = outage.replay(office.intention(), 0).body["content"]
         assert says(office.send("POST", "/records", transaction(content["id"], RECEIPT)), 404, "there is no record")
         office.ok("GET", f"/records/{content['id']}")
         office.ok("POST", "/records", transaction(content[place]["id"], RECEIPT))
     with pytest.raises(ValueError, match="one of anchor, resolved"):
-        Settings().with_one("replay_record", "both")
+        TrialSettings().with_value("replay_record", "both")
     with pytest.raises(ValueError, match="there is no setting"):
-        Settings().with_one("colour", "red")
+        TrialSettings().with_value("colour", "red")
     with pytest.raises(ValueError, match="whole number"):
-        Settings().with_one("tokens_per_minute", "many")
+        TrialSettings().with_value("tokens_per_minute", "many")
 
 
 # --- What is typed ------------------------------------------------------------------------------------------------
 
 
 def test_trouble_is_typed_for_one_request_or_for_all() -> None:
-    assert parse_trouble("always refuse 422") == Trouble(Kind.REFUSE, 422, is_for_all=True)
-    assert parse_trouble("drop 0") == Trouble(Kind.DROP, 0)
-    assert parse_trouble("down") == Trouble(Kind.DOWN, 1)
-    assert [parse_trouble(line) for line in ("refuse", "refuse 200", "stall 3", "fall", "busy x", "")] == [None] * 6
+    assert parse_fault("always refuse 422") == ApiFault(ApiFaultKind.REFUSE, 422, is_persistent=True)
+    assert parse_fault("drop 0") == ApiFault(ApiFaultKind.DROP, 0)
+    assert parse_fault("down") == ApiFault(ApiFaultKind.DOWN, 1)
+    assert [parse_fault(line) for line in ("refuse", "refuse 200", "stall 3", "fall", "busy x", "")] == [None] * 6
 
 
 def test_clock_is_moved_by_a_step_or_to_a_time() -> None:
     hour = timedelta(hours=1)
-    assert moved("+23h", NOON, hour) == 24 * hour
-    assert moved("-30m", NOON, hour) == hour / 2
-    assert moved("2026-07-04T21:12:00+02:00", NOON, hour) == timedelta()
-    assert moved("now", NOON, hour) == timedelta()
+    assert parse_clock_offset("+23h", NOON, hour) == 24 * hour
+    assert parse_clock_offset("-30m", NOON, hour) == hour / 2
+    assert parse_clock_offset("2026-07-04T21:12:00+02:00", NOON, hour) == timedelta()
+    assert parse_clock_offset("now", NOON, hour) == timedelta()
     for typed in ("", "soon", "2026-07-04T21:12:00", "+9999999d"):
         with pytest.raises(ValueError, match="type clock and"):
-            moved(typed, NOON, hour)
+            parse_clock_offset(typed, NOON, hour)
 
 
 def test_two_servers_give_different_secrets() -> None:
-    keys: set[Mapping[str, str] | str] = {begin(bytes([nonce] * 32), NOON)[1].secret for nonce in (1, 2)}
+    keys: set[Mapping[str, str] | str] = {create_state(bytes([nonce] * 32), NOON)[1].secret for nonce in (1, 2)}
     assert len(keys) == 2

@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.forward import Batch, Forwarder, LocalHead, Missing, Pace, Sent
-from gateway.forwarding.acknowledgements import ReceiptsToPublish
-from gateway.settlement_api import HeadsAnswer, LogHeads, OfferedRun, Outcome, OutcomeCode, encode_runs
-from mesh.core.acknowledgement import sign_receipt, verify_receipt
+from gateway.forward import Forwarder, LocalHead, MissingRange, SentBatch, Upload, UploadPacer
+from gateway.forwarding.acknowledgements import AcknowledgementQueue
+from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, LogHeads, OfferedBatch, encode_upload
+from mesh.core.acknowledgement import sign_acknowledgement, verify_acknowledgement
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
-from mesh.limits import RECEIPT_PATIENCE_S, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_RETRY_S_MAX
+from mesh.limits import ACK_DELAY_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_RETRY_S_MAX
 from tests.factory import LogWriter, Venue
 from tests.unit.mesh.core.test_receipt import receipt_about
 
@@ -34,9 +34,9 @@ class Chain:
     def head(self) -> LocalHead:
         return LocalHead(self.log_id, self.branch, Position(len(self.ids) - 1, self.ids[-1]))
 
-    def send(self, missing: Missing) -> Sent:
+    def send(self, missing: MissingRange) -> SentBatch:
         count = min(RUN_ENTRIES, missing.entries)
-        return Sent(missing.target, missing.first_seq, OfferedRun(self.log_id, count, bytes(100)))
+        return SentBatch(missing.target, missing.first_seq, OfferedBatch(self.log_id, count, bytes(100)))
 
 
 def chain(name: str, length: int, *, branch: int = 0, shared: Chain | None = None, shared_length: int = 0) -> Chain:
@@ -55,31 +55,31 @@ class Service:
     refuses: set[bytes] = field(default_factory=set)
     taken: int = 0
 
-    def heads(self) -> HeadsAnswer:
+    def heads(self) -> HeadsResponse:
         logs = []
         for log_id, entries in self.stored.items():
             followed = {prev for _, prev in entries.values()}
             heads = tuple(Position(seq, i) for i, (seq, _) in entries.items() if i not in followed)
             logs.append(LogHeads(log_id, heads))
-        return HeadsAnswer(self.epoch, tuple(logs))
+        return HeadsResponse(self.epoch, tuple(logs))
 
-    def take(self, chain: Chain, sent: Sent) -> Outcome:
+    def take(self, chain: Chain, sent: SentBatch) -> BatchResult:
         self.taken += sent.run.count
         if chain.log_id in self.refuses:
-            return Outcome(OutcomeCode.REFUSED, sentence="its last signature does not verify")
+            return BatchResult(BatchStatus.REFUSED, sentence="its last signature does not verify")
         entries = self.stored.setdefault(chain.log_id, {})
         first = sent.first_seq
         if first and chain.ids[first - 1] not in entries:
             highest = max((seq for seq, _ in entries.values()), default=-1)
             if not entries:
                 del self.stored[chain.log_id]
-            return Outcome(OutcomeCode.NEED, need_from=highest + 1 if highest < first - 1 else first // 2)
+            return BatchResult(BatchStatus.NEED, need_from=highest + 1 if highest < first - 1 else first // 2)
         new = 0
         for seq in range(first, first + sent.run.count):
             if chain.ids[seq] not in entries:
                 entries[chain.ids[seq]] = (seq, chain.ids[seq - 1] if seq else None)
                 new += 1
-        return Outcome(OutcomeCode.ACCEPTED, stored=new, known=sent.run.count - new)
+        return BatchResult(BatchStatus.ACCEPTED, stored=new, known=sent.run.count - new)
 
 
 def forward_all(forwarder: Forwarder, service: Service, chains: list[Chain], now: float = 0.0) -> int:
@@ -90,7 +90,7 @@ def forward_all(forwarder: Forwarder, service: Service, chains: list[Chain], now
         missing = forwarder.missing([one.head for one in chains], now)
         if not missing:
             return stored
-        batch = Batch()
+        batch = Upload()
         for one in missing[:4]:
             batch.add(by_branch[one.target.log_id, one.target.branch].send(one))
         outcomes = [service.take(by_branch[s.target.log_id, s.target.branch], s) for s in batch.sent]
@@ -208,7 +208,7 @@ def test_a_service_that_asks_for_more_than_there_is_does_not_trap_the_gateway() 
     forwarder = Forwarder(Random(1))
     one = chain("a", 5)
     (missing,) = forwarder.missing([one.head], 0.0)
-    progress = forwarder.answered([one.send(missing)], [Outcome(OutcomeCode.NEED)], 0.0)
+    progress = forwarder.answered([one.send(missing)], [BatchResult(BatchStatus.NEED)], 0.0)
     assert [log_id for log_id, _ in progress.refused] == [one.log_id]
     assert forwarder.missing([one.head], 0.0) == []
 
@@ -234,11 +234,11 @@ def test_pauses_grow_have_jitter_and_start_over_after_a_success() -> None:
 
 
 def test_a_batch_never_passes_the_services_bound() -> None:
-    batch = Batch()
+    batch = Upload()
     one = chain("a", 1)
     while batch.room_bytes >= 250_000:
-        batch.add(Sent(one.head, 0, OfferedRun(one.log_id, 1, bytes(250_000))))
-    size = len(encode_runs([sent.run for sent in batch.sent]))
+        batch.add(SentBatch(one.head, 0, OfferedBatch(one.log_id, 1, bytes(250_000))))
+    size = len(encode_upload([sent.run for sent in batch.sent]))
     assert UPSTREAM_BATCH_BYTES_MAX - 300_000 < size <= UPSTREAM_BATCH_BYTES_MAX
 
 
@@ -246,7 +246,7 @@ def test_a_batch_never_passes_the_services_bound() -> None:
     ("bytes_a_second", "in_the_end"), [(125_000, 1024), (12_500, 64), (4000, 32), (50_000_000, 8192)]
 )
 def test_batches_become_as_large_as_the_line_carries_within_seconds(bytes_a_second: int, in_the_end: int) -> None:
-    pace = Pace()
+    pace = UploadPacer()
     for _ in range(10):
         pace.took(pace.bytes_wanted, pace.bytes_wanted / bytes_a_second)
     assert pace.bytes_wanted == in_the_end * 1024
@@ -266,16 +266,16 @@ def test_receipts_are_published_when_they_advance_and_never_for_control_logs() -
     venue = Venue()
     settlement = venue.device("settlement", Role.SETTLEMENT)
     log = LogWriter(venue.device("bar A", Role.READER))
-    data = sign_receipt(settlement.sign, receipt_about(log, settlement))
-    verified = verify_receipt(data, venue.root)
-    receipts = ReceiptsToPublish()
+    data = sign_acknowledgement(settlement.sign, receipt_about(log, settlement))
+    verified = verify_acknowledgement(data, venue.root)
+    receipts = AcknowledgementQueue()
     receipts.offer(verified, Lane.CONTROL, 0.0)
     receipts.offer(verified, None, 0.0)
-    assert receipts.due(0.0) == []
+    assert receipts.pop_due(0.0) == []
     receipts.offer(verified, Lane.MONEY, 0.0)
-    assert receipts.due(0.0) == [data]
+    assert receipts.pop_due(0.0) == [data]
     receipts.offer(verified, Lane.MONEY, 1.0)
-    assert receipts.due(100.0) == []
+    assert receipts.pop_due(100.0) == []
 
 
 def test_a_receipt_waits_for_its_signatures_but_not_for_ever() -> None:
@@ -283,8 +283,8 @@ def test_a_receipt_waits_for_its_signatures_but_not_for_ever() -> None:
     settlement = venue.device("settlement", Role.SETTLEMENT)
     log = LogWriter(venue.device("bar A", Role.READER))
     early = replace(receipt_about(log, settlement), verified_up_to=0)
-    verified = verify_receipt(sign_receipt(settlement.sign, early), venue.root)
-    receipts = ReceiptsToPublish()
+    verified = verify_acknowledgement(sign_acknowledgement(settlement.sign, early), venue.root)
+    receipts = AcknowledgementQueue()
     receipts.offer(verified, Lane.MONEY, 10.0)
-    assert receipts.due(10.0) == []
-    assert receipts.due(10.0 + RECEIPT_PATIENCE_S) == [verified.data]
+    assert receipts.pop_due(10.0) == []
+    assert receipts.pop_due(10.0 + ACK_DELAY_S_MAX) == [verified.data]

@@ -10,62 +10,69 @@ from pathlib import Path
 
 import pytest
 
-from gateway.selftest.preconditions import Books, NoLedger, NotPrepared, RealEvent, find_books, find_register
-from gateway.selftest.prompts import Action, Do, People
-from gateway.selftest.scenarios import Course, NoSales, Outcome, Result
-from gateway.selftest.snapshot import Seen, Sold
-from gateway.selftest.web_shop import WebShop
+from gateway.selftest.preconditions import (
+    LedgerNotFound,
+    NotPrepared,
+    RealEvent,
+    SelftestLedger,
+    find_ledger,
+    find_register,
+)
+from gateway.selftest.prompts import OperatorAction, OperatorActionKind, OperatorPrompts
+from gateway.selftest.scenarios import NoSales, SelftestResult, SelftestRunner, SelftestVerdict
+from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
+from gateway.selftest.web_shop import ShopClient
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock import Shelf
+from gateway.settlement.stock import ProductStock
 from mesh.core.currency import currency_of
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import SaleBody, Tender, TenderKind
+from mesh.entries.sale import PaymentMethod, SaleBody, Tender
 from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import read_stock
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.factory import Venue
 from tests.stocked import Office, Register, cash_sale, offered
 
 EUR = currency_of("EUR")
-SHELF = Shelf("Bar A", "Beer", 3, ())
+SHELF = ProductStock("Bar A", "Beer", 3, ())
 
 
 @dataclass
-class Script(People):
+class Script(OperatorPrompts):
     """Somebody at the register, whose sales arrive unless the cable is out; whatever is wrong is done by `also`."""
 
-    also: Callable[[Script, Action], bool] = lambda script, action: False
+    also: Callable[[Script, OperatorAction], bool] = lambda script, action: False
     """Whether it has dealt with the action."""
-    here: list[Sold] = field(default_factory=list)
-    there: list[Sold] = field(default_factory=list)
-    shelf: Shelf = SHELF
+    here: list[ReceivedSale] = field(default_factory=list)
+    there: list[ReceivedSale] = field(default_factory=list)
+    shelf: ProductStock = SHELF
     orders: tuple[tuple[str, int], ...] = ()
     closed: frozenset[bytes] = frozenset()
     log: bytes = b"first"
     is_out: bool = False
 
-    def do(self, actions: Sequence[Action]) -> bool:
+    def confirm(self, actions: Sequence[OperatorAction]) -> bool:
         for action in actions:
             if not self.also(self, action):
                 self.carry_out(action)
         return True
 
-    def begin(self, actions: Sequence[Action]) -> None:
-        self.do(actions)
+    def instruct(self, actions: Sequence[OperatorAction]) -> None:
+        self.confirm(actions)
 
-    def gave_up(self, seconds: float) -> bool:
+    def wait_for_skip(self, seconds: float) -> bool:
         return True
 
-    def tell(self, event: str, text: str) -> None:
+    def inform(self, event: str, text: str) -> None:
         pass
 
-    def carry_out(self, action: Action) -> None:
-        match action.do:
-            case Do.PAY | Do.SELL:
-                self.sell(action.way)
-            case Do.CABLE_OUT | Do.CABLE_IN:
-                self.is_out = action.do is Do.CABLE_OUT
-            case Do.POWER_CUT:
+    def carry_out(self, action: OperatorAction) -> None:
+        match action.kind:
+            case OperatorActionKind.PAY | OperatorActionKind.SELL:
+                self.sell(action.method)
+            case OperatorActionKind.CABLE_OUT | OperatorActionKind.CABLE_IN:
+                self.is_out = action.kind is OperatorActionKind.CABLE_OUT
+            case OperatorActionKind.POWER_CUT:
                 self.log = b"second"
             case _:
                 pass
@@ -73,89 +80,101 @@ class Script(People):
             self.here += self.there
             self.there.clear()
 
-    def sell(self, way: TenderKind) -> None:
+    def sell(self, way: PaymentMethod) -> None:
         body = cash_sale("Bar A", len(self.here) + len(self.there) + 1, {1: 1})
-        self.there.append(Sold(self.log, replace(body, tenders=(Tender(way, 650, b""),)), 0))
+        self.there.append(ReceivedSale(self.log, replace(body, tenders=(Tender(way, 650, b""),)), 0))
 
-    def look(self) -> Seen:
+    def look(self) -> RegisterSnapshot:
         line = tuple((one.sale.number, 1) for one in self.here) + self.orders
-        return Seen(tuple(self.here), self.closed, (replace(self.shelf, line=line),))
+        return RegisterSnapshot(tuple(self.here), self.closed, (replace(self.shelf, line=line),))
 
 
-class Shop(WebShop):
+class Shop(ShopClient):
     """One that gets what it wants."""
 
     def __init__(self, script: Script) -> None:
         self.script = script
 
-    def take(self, bar: str, product: str, number: int) -> tuple[str, bool]:
+    def place_order(self, bar: str, product: str, number: int) -> tuple[str, bool]:
         self.script.orders = (("selftest-1", number),)
         return "selftest-1", True
 
-    def give_back(self, order: str) -> None:
+    def cancel_order(self, order: str) -> None:
         self.script.orders = ()
 
 
-def course(script: Script) -> Course:
-    return Course(script, script.look, Shop(script), "Bar A", "Beer", set(TenderKind), 0.0, EUR)
+def course(script: Script) -> SelftestRunner:
+    return SelftestRunner(script, script.look, Shop(script), "Bar A", "Beer", set(PaymentMethod), 0.0, EUR)
 
 
-def played(number: int, also: Callable[[Script, Action], bool] = lambda script, action: False) -> Result:
+def played(
+    number: int, also: Callable[[Script, OperatorAction], bool] = lambda script, action: False
+) -> SelftestResult:
     return course(Script(also)).run(number)
 
 
-def lost(script: Script, action: Action) -> bool:
+def lost(script: Script, action: OperatorAction) -> bool:
     """What was sold first is not there any more when the cable is back."""
-    if action.do is Do.CABLE_IN:
+    if action.kind is OperatorActionKind.CABLE_IN:
         script.there.pop(0)
     return False
 
 
-def twice(script: Script, action: Action) -> bool:
-    if action.do is Do.CABLE_IN:
+def twice(script: Script, action: OperatorAction) -> bool:
+    if action.kind is OperatorActionKind.CABLE_IN:
         script.there.append(script.there[0])
     return False
 
 
-def closed_in_order(script: Script, action: Action) -> bool:
-    if action.do is Do.POWER_CUT:
+def closed_in_order(script: Script, action: OperatorAction) -> bool:
+    if action.kind is OperatorActionKind.POWER_CUT:
         script.closed = frozenset({script.log})
     return False
 
 
-def unnamed(script: Script, action: Action) -> bool:
+def unnamed(script: Script, action: OperatorAction) -> bool:
     """The stock forgets who ordered."""
-    if action.do is Do.CABLE_IN:
+    if action.kind is OperatorActionKind.CABLE_IN:
         script.orders = ()
     return False
 
 
 @pytest.mark.parametrize("number", [1, 2, 3, 4])
 def test_each_test_holds_where_everything_goes_as_it_should(number: int) -> None:
-    assert played(number).outcome is Outcome.HELD
+    assert played(number).outcome is SelftestVerdict.PASSED
 
 
 @pytest.mark.parametrize("number", [1, 2, 3, 4])
 def test_cable_that_was_not_pulled_proves_nothing(number: int) -> None:
-    result = played(number, lambda _, action: action.do is Do.CABLE_OUT)
-    assert (result.outcome, "another way here" in result.text) == (Outcome.NOT_DONE, True)
+    result = played(number, lambda _, action: action.kind is OperatorActionKind.CABLE_OUT)
+    assert (result.outcome, "another way here" in result.text) == (SelftestVerdict.NOT_DONE, True)
 
 
 @pytest.mark.parametrize(
     ("number", "also", "outcome", "said"),
     [
-        (2, lost, Outcome.WRONG, "receipt 1 has not arrived"),
-        (4, lost, Outcome.WRONG, "the bar is not paid it"),
-        (1, twice, Outcome.WRONG, "receipt 1 is there 2 times: EUR 6.50 more than was sold"),
-        (2, lambda _, action: action.way is TenderKind.CARD, Outcome.WRONG, "1 paid by card did not arrive"),
-        (3, unnamed, Outcome.WRONG, "nobody tells them"),
-        (3, lambda _, action: action.do is Do.SELL, Outcome.WRONG, "1 paid in cash did not arrive"),
-        (4, lambda _, action: action.do is Do.POWER_CUT, Outcome.NOT_DONE, "did not restart"),
-        (4, closed_in_order, Outcome.NOT_DONE, "in good order"),
+        (2, lost, SelftestVerdict.FAILED, "receipt 1 has not arrived"),
+        (4, lost, SelftestVerdict.FAILED, "the bar is not paid it"),
+        (1, twice, SelftestVerdict.FAILED, "receipt 1 is there 2 times: EUR 6.50 more than was sold"),
+        (
+            2,
+            lambda _, action: action.method is PaymentMethod.CARD,
+            SelftestVerdict.FAILED,
+            "1 paid by card did not arrive",
+        ),
+        (3, unnamed, SelftestVerdict.FAILED, "nobody tells them"),
+        (
+            3,
+            lambda _, action: action.do is OperatorActionKind.SELL,
+            SelftestVerdict.FAILED,
+            "1 paid in cash did not arrive",
+        ),
+        (4, lambda _, action: action.do is OperatorActionKind.POWER_CUT, SelftestVerdict.NOT_DONE, "did not restart"),
+        (4, closed_in_order, SelftestVerdict.NOT_DONE, "in good order"),
     ],
 )
 def test_what_was_wrong_is_said_with_what_it_means(
-    number: int, also: Callable[[Script, Action], bool], outcome: Outcome, said: str
+    number: int, also: Callable[[Script, OperatorAction], bool], outcome: SelftestVerdict, said: str
 ) -> None:
     result = played(number, also)
     assert (result.outcome, said in result.text) == (outcome, True), result.text
@@ -163,13 +182,15 @@ def test_what_was_wrong_is_said_with_what_it_means(
 
 def test_no_test_begins_where_sales_do_not_arrive_with_the_cable_in() -> None:
     with pytest.raises(NoSales, match="its money is safe there"):
-        course(Script(lambda _, action: action.do is Do.SELL)).try_line()
+        course(Script(lambda _, action: action.kind is OperatorActionKind.SELL)).check_connection()
 
 
 def test_wristband_that_is_booked_otherwise_is_named() -> None:
-    seen = Seen((Sold(b"", SaleBody(1, b"", cash_sale("A", 1, {1: 1}).order, ()), -650),), frozenset(), ())
-    assert list(seen.amiss(0, EUR.format)) == ["receipt 1: the ledger is EUR 6.50 away from what the wristband paid"]
-    assert not list(seen.amiss(1, EUR.format)), "what was before the tests is not theirs"
+    seen = RegisterSnapshot(
+        (ReceivedSale(b"", SaleBody(1, b"", cash_sale("A", 1, {1: 1}).order, ()), -650),), frozenset(), ()
+    )
+    assert list(seen.problems(0, EUR.format)) == ["receipt 1: the ledger is EUR 6.50 away from what the wristband paid"]
+    assert not list(seen.problems(1, EUR.format)), "what was before the tests is not theirs"
 
 
 # -- Where it may run ----------------------------------------------------------------------------------------------
@@ -178,14 +199,14 @@ def test_wristband_that_is_booked_otherwise_is_named() -> None:
 def test_device_of_a_real_event_is_refused_and_so_is_a_directory_without_a_ledger(tmp_path: Path) -> None:
     real = Venue().device("Bar A", Role.READER).write_directory(tmp_path / "bar")
     with pytest.raises(RealEvent, match=r"no test was begun.*--test-event"):
-        find_books(real)
-    with pytest.raises(NoLedger, match="on the machine where that runs"):
-        find_books(tmp_path)
+        find_ledger(real)
+    with pytest.raises(LedgerNotFound, match="on the machine where that runs"):
+        find_ledger(tmp_path)
 
 
 def test_what_is_missing_is_said_with_commands_that_make_it(tmp_path: Path) -> None:
     venue = Venue()
-    office, bar, books = Office(venue), Register(venue, "Bar 'À'"), Books(tmp_path / "books.db", venue.root)
+    office, bar, books = Office(venue), Register(venue, "Bar 'À'"), SelftestLedger(tmp_path / "books.db", venue.root)
 
     def arrives(*logs: Office | Register) -> None:
         held = [log for one in logs for log in (one.logs if isinstance(one, Register) else [one.log])]
@@ -204,8 +225,8 @@ def test_what_is_missing_is_said_with_commands_that_make_it(tmp_path: Path) -> N
     prices, delivery = missing()
     products = {product.name: number for number, product in enumerate(read_prices(prices, EUR), 1)}
     assert read_stock(delivery, products, [bar.name]) == {(bar.name, products["Lemonade"]): 1}
-    fields = DocumentFields("Trial", "EUR", 2, ("north",), 5000, bytes(4), bytes(16))
-    office.log.append(Kind.VENUE_CHANGE, first_document(office.log.log_id, fields))
+    fields = ConfigFields("Trial", "EUR", 2, ("north",), 5000, bytes(4), bytes(16))
+    office.log.append(Kind.VENUE_CHANGE, make_initial_change(office.log.log_id, fields))
     arrives(office)
     (delivery,) = missing()
     assert read_stock(delivery, {"Beer": 1}, [bar.name]) == {(bar.name, 1): 1}

@@ -5,7 +5,7 @@ import json
 import pytest
 from click.testing import CliRunner
 
-from gateway.backends.postgres import PostgresTable
+from gateway.backends.postgres import PostgresBackend
 from gateway.upstreams.addresses import PostgresAddress, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream
 from mesh.cli import main
@@ -47,9 +47,9 @@ def test_address_is_shown_or_rejected_without_its_password(form):
 @pytest.mark.parametrize("password", ["Made7%Zq9", "Made7%ffZq9", "Made7&Zq9", "Made7&Zq9=1", "Made7 Zq9"])
 async def test_libpq_errors_do_not_quote_the_password(tmp_path, password):
     for form in ("postgresql://taps:{}@/shop?host={}", "postgresql:///shop?password={}&host={}"):
-        answer = await tell(PostgresTable(PostgresAddress(form.format(password, tmp_path))))
-        assert "/shop" in answer.sentence
-        assert_hidden(answer.sentence.replace(str(tmp_path), ""))
+        answer = await tell(PostgresBackend(PostgresAddress(form.format(password, tmp_path))))
+        assert "/shop" in answer.message
+        assert_hidden(answer.message.replace(str(tmp_path), ""))
 
 
 def test_settings_and_usage_errors_hide_the_password(tmp_path):

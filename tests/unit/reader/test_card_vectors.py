@@ -10,9 +10,9 @@ import pytest
 from nacl.signing import SigningKey
 
 from mesh.core.signing import Domain, encode_statement
-from mesh.entries.packed_record import card_key, card_password, expand, pack
-from mesh.entries.wristband_record import CardRecord, decode_record, is_writer, key_id, record_hash
-from reader.card import Blank, Disagreeing, Shown, SlotState, Unreadable, card_id, open_slot, read_card, seal
+from mesh.entries.packed_record import derive_chip_password, derive_wristband_key, expand, pack
+from mesh.entries.wristband_record import WristbandRecord, decode_record, is_writer, key_id, record_hash
+from reader import card
 
 VECTORS: dict[str, Any] = json.loads((Path(__file__).parents[2] / "vectors" / "card.json").read_text())
 DEVICES: dict[str, Any] = {device["name"]: device for device in VECTORS["devices"]}
@@ -43,7 +43,7 @@ class SeedSigner:
 
 def test_a_card_id_is_the_keyed_hash_of_chip_and_applet() -> None:
     case = VECTORS["card_id"]
-    made = card_id(*(bytes.fromhex(case[name]) for name in ("card_id_key", "uid", "serial")))
+    made = card.card_id(*(bytes.fromhex(case[name]) for name in ("card_id_key", "uid", "serial")))
     assert made.hex() == case["card"]
 
 
@@ -52,26 +52,26 @@ def test_a_record_encodes_hashes_and_seals_to_these_bytes(case: dict[str, Any]) 
     fields: dict[str, Any] = {
         name: bytes.fromhex(value) if isinstance(value, str) else value for name, value in case["fields"].items()
     }
-    record = CardRecord(**fields)
+    record = WristbandRecord(**fields)
     signer = SeedSigner(DEVICES[case["writer"]]["seed"])
     assert record.encode().hex() == case["encoded"] and decode_record(record.encode()) == record
     assert record_hash(record.encode()).hex() == case["hash"]
     assert record.reader == key_id(signer.public_key)
-    assert seal(record, signer).hex() == case["sealed"]
+    assert card.seal(record, signer).hex() == case["sealed"]
 
 
 @named(VECTORS["two_slots"])
 def test_two_slots_show_this_card(case: dict[str, Any]) -> None:
     first, second = (bytes.fromhex(slot) for slot in case["slots"])
-    match read_card((first, second), keys_by_id):
-        case Blank(idle=idle):
+    match card.read_card((first, second), keys_by_id):
+        case card.BlankWristband(idle=idle):
             assert (case["view"], case["idle"]) == ("blank", idle)
-        case Shown(record=record, idle=idle, previous=previous):
+        case card.ValidWristband(record=record, idle=idle, previous=previous):
             assert (case["view"], case["idle"], case["record"]) == ("shown", idle, record.encode().hex())
             assert case["previous"] == (previous.encode().hex() if previous else None)
-        case Disagreeing():
+        case card.InconsistentWristband():
             assert case["view"] == "disagreeing"
-        case Unreadable(unproven=unproven):
+        case card.UnreadableWristband(unproven=unproven):
             assert (case["view"], case["unproven"]) == (
                 "unreadable",
                 unproven.encode().hex() if unproven else None,
@@ -81,8 +81,8 @@ def test_two_slots_show_this_card(case: dict[str, Any]) -> None:
 @pytest.mark.proves("S1.21")
 @named(VECTORS["must_reject"])
 def test_a_slot_that_must_be_rejected_is(case: dict[str, Any]) -> None:
-    state = open_slot(bytes.fromhex(case["slot"]), keys_by_id).state
-    assert state is not SlotState.VALID and state.value == case["state"]
+    state = card.open_slot(bytes.fromhex(case["slot"]), keys_by_id).state
+    assert state is not card.SlotState.VALID and state.value == case["state"]
 
 
 PACKED: dict[str, Any] = VECTORS["packed"]
@@ -90,8 +90,8 @@ MAC_KEY, CARD, EVENT = (bytes.fromhex(PACKED[name]) for name in ("card_mac_key",
 
 
 def test_keys_of_a_small_chip_are_these() -> None:
-    assert card_key(MAC_KEY, CARD).hex() == PACKED["card_key"]
-    secret, answer = card_password(MAC_KEY, CARD)
+    assert derive_wristband_key(MAC_KEY, CARD).hex() == PACKED["card_key"]
+    secret, answer = derive_chip_password(MAC_KEY, CARD)
     assert (secret.hex(), answer.hex()) == (PACKED["password"], PACKED["password_answer"])
 
 
@@ -102,11 +102,11 @@ def test_a_packed_record_expands_to_these_bytes_and_back(case: dict[str, Any]) -
     assert sealed.hex() == case["encoded"] + case["mac"] and pack(sealed) == slot
     assert record_hash(sealed).hex() == case["hash"]
     assert is_writer(sealed, bytes.fromhex(DEVICES[PACKED["writer"]]["key_id"]))
-    assert open_slot(sealed, keys_by_id, MAC_KEY).state is SlotState.VALID
+    assert card.open_slot(sealed, keys_by_id, MAC_KEY).state is card.SlotState.VALID
 
 
 @pytest.mark.proves("S1.21")
 @named(PACKED["must_reject"])
 def test_a_packed_slot_that_must_be_rejected_is(case: dict[str, Any]) -> None:
     slot = expand(bytes.fromhex(case["slot"]), CARD, EVENT)
-    assert open_slot(slot, keys_by_id, MAC_KEY).state is SlotState.BROKEN
+    assert card.open_slot(slot, keys_by_id, MAC_KEY).state is card.SlotState.BROKEN

@@ -5,10 +5,17 @@ from random import Random
 import pytest
 
 from gateway.backends.dead_letters import read_dead_letters
-from gateway.backends.delivery import EVENTS_FIRST, Answer, DeadLetterSchedule, Delivery, Kind, Step
-from gateway.backends.local_ledger import BOOKS_FILE
-from gateway.backends.webhook import Webhook
-from gateway.backends.worker import BackendWarning, Recovered, TapRefused, Told, Waiting
+from gateway.backends.delivery import (
+    EVENTS_INITIAL,
+    BackendResponse,
+    DeadLetterSchedule,
+    DeliveryPolicy,
+    DeliveryStatus,
+    DeliveryStep,
+)
+from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.webhook import WebhookBackend
+from gateway.backends.worker import BackendRecovered, BackendUnavailable, BackendWarning, TapRefused, TapsDelivered
 from gateway.upstreams.addresses import parse_upstreams
 from mesh.web.http import Response
 from tests.unit.gateway.backends.test_telling import UNANSWERED, Shop, scene
@@ -36,16 +43,16 @@ class Receiver(Shop):
 async def test_bad_taps_are_listed_while_the_rest_arrive_and_are_retried_after_a_restart(tmp_path, status, positions):
     receiver = Receiver(lambda taps: status if taps & bad else 204)
     async with scene(tmp_path, receiver, sales=10) as here:
-        queue = (await here.keeper.use(lambda books: books.untold("shop", 10))).events
+        queue = (await here.keeper.use(lambda books: books.next_page("shop", 10))).events
         bad = {queue[position].tap for position in positions}
         await here.until_told()
         assert receiver.stored == {event.tap for event in queue} - bad
-        assert min(notice.remaining for notice in here.said if isinstance(notice, Told)) >= len(bad)
-    assert {letter.tap for letter in read_dead_letters(tmp_path / BOOKS_FILE)} == bad
+        assert min(notice.remaining for notice in here.said if isinstance(notice, TapsDelivered)) >= len(bad)
+    assert {letter.tap for letter in read_dead_letters(tmp_path / LOCAL_LEDGER_FILE)} == bad
     async with scene(tmp_path, Receiver(), sales=10) as here:
-        assert [await here.teller.round() for _ in bad] == [0.0] * len(bad)
-        assert (here.shop.stored, here.said[-1]) == (bad, Told(1, remaining=0))
-    assert read_dead_letters(tmp_path / BOOKS_FILE) == []
+        assert [await here.teller.run_round() for _ in bad] == [0.0] * len(bad)
+        assert (here.shop.stored, here.said[-1]) == (bad, TapsDelivered(1, remaining=0))
+    assert read_dead_letters(tmp_path / LOCAL_LEDGER_FILE) == []
 
 
 @pytest.mark.parametrize("status", [404, 500, UNANSWERED])
@@ -53,37 +60,41 @@ async def test_outage_makes_no_dead_letter_whenever_it_ends(tmp_path, status):
     async with scene(tmp_path, Shop(), sales=5) as here:
         for requests in range(10, 0, -1):
             here.shop.answers = [status] * requests
-            await here.teller.tell_again()
+            await here.teller.resend()
             await here.until_told()
         assert not [notice for notice in here.said if isinstance(notice, TapRefused)]
 
 
 def test_batch_size_settles_on_a_slow_link():
-    delivery, timeouts = Delivery(Random(1), lambda: 0.0), 0
+    delivery, timeouts = DeliveryPolicy(Random(1), lambda: 0.0), 0
     for _ in range(50):
-        took_s = 40.0 * delivery.events_wanted / EVENTS_FIRST
-        step = delivery.answered(delivery.events_wanted, Answer(Kind.SLOW if took_s > 30 else Kind.TAKEN), took_s)
-        timeouts += step is not Step.MOVE
-    assert (timeouts, delivery.events_wanted) == (1, EVENTS_FIRST // 2)
+        took_s = 40.0 * delivery.batch_size / EVENTS_INITIAL
+        step = delivery.on_response(
+            delivery.batch_size,
+            BackendResponse(DeliveryStatus.TIMED_OUT if took_s > 30 else DeliveryStatus.ACCEPTED),
+            took_s,
+        )
+        timeouts += step is not DeliveryStep.ADVANCE
+    assert (timeouts, delivery.batch_size) == (1, EVENTS_INITIAL // 2)
 
 
 def test_dead_letter_that_hangs_leaves_most_of_the_time_to_new_taps():
     schedule = DeadLetterSchedule()
-    schedule.retried(7, Answer(Kind.SLOW), started_s=0.0, now_s=30.0)
+    schedule.record_attempt(7, BackendResponse(DeliveryStatus.TIMED_OUT), started_s=0.0, now_s=30.0)
     assert (schedule.after, schedule.due_s) == (7, 330.0)
 
 
 @pytest.mark.parametrize("empty_batch", [204, 422, 500])
 async def test_idle_backend_raises_an_alarm_only_while_it_is_down(tmp_path, monkeypatch, empty_batch):
-    monkeypatch.setattr(Webhook, "probe_s", 0.0)
+    monkeypatch.setattr(WebhookBackend, "probe_s", 0.0)
     async with scene(tmp_path, Shop(), sales=5) as here:
         await here.until_told()
     async with scene(tmp_path, Receiver(), sales=5) as here:
         for is_up in (True, False, True):
             here.shop.rule = (lambda taps: 204 if taps else empty_batch) if is_up else (lambda taps: 502)
-            await here.teller.round()
+            await here.teller.run_round()
             assert here.teller.reached is is_up
-        assert [type(notice) for notice in here.said] == [Waiting, Recovered]
+        assert [type(notice) for notice in here.said] == [BackendUnavailable, BackendRecovered]
 
 
 async def test_web_page_with_status_200_is_reported_once(tmp_path):
@@ -95,7 +106,7 @@ async def test_web_page_with_status_200_is_reported_once(tmp_path):
 
 @pytest.mark.parametrize("status", [302, 404])
 def test_token_that_the_backend_quotes_is_hidden(tmp_path, status):
-    webhook = Webhook(*parse_upstreams(["json+http://127.0.0.1/taps?code=hunter2"]), tmp_path)
+    webhook = WebhookBackend(*parse_upstreams(["json+http://127.0.0.1/taps?code=hunter2"]), tmp_path)
     response = Response(status, "text/plain", b"unknown code hunter2", headers={"location": "/taps/?code=hunter2"})
-    text = webhook._answer(response).sentence
+    text = webhook._classify_response(response).message
     assert "unknown code ***" in text and "hunter2" not in text

@@ -17,14 +17,14 @@ import h11
 import pytest
 import trio
 
-from gateway.backends.delivery import ASKED_S_MAX, DEAD_LETTER_S_MAX, RETRY_S_MAX, Delivery
-from gateway.backends.ledger_updater import SLICE_ENTRIES, Keeper, keeping
-from gateway.backends.local_ledger import BOOKS_FILE
-from gateway.backends.outbox import tell_again
-from gateway.backends.secret import SECRET_FILE, read_secrets, shown, signatures
-from gateway.backends.webhook import Webhook
-from gateway.backends.worker import BackendNotice, TapRefused, Teller, Told, Waiting
-from gateway.settlement_api import OfferedRun, OutcomeCode
+from gateway.backends.delivery import DEAD_LETTER_S_MAX, RETRY_AFTER_S_MAX, RETRY_S_MAX, DeliveryPolicy
+from gateway.backends.ledger_updater import SLICE_ENTRIES, LedgerUpdater, open_ledger_updater
+from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
+from gateway.backends.outbox import rewind_cursors
+from gateway.backends.secret import SECRET_FILE, format_secret, read_secrets, signature_header
+from gateway.backends.webhook import WebhookBackend
+from gateway.backends.worker import BackendNotice, BackendUnavailable, DeliveryWorker, TapRefused, TapsDelivered
+from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.addresses import WebAddress, parse_upstreams
 from mesh.core.kinds import Role
 from tests.factory import LogWriter, Venue, Wristband
@@ -123,20 +123,20 @@ class Scene:
     """One teller, its backend, and what people were told."""
 
     shop: Shop
-    teller: Teller
-    keeper: Keeper
+    teller: DeliveryWorker
+    keeper: LedgerUpdater
     said: list[BackendNotice]
 
     async def until_told(self, rounds: int = 60) -> None:
         """Go on without any pause until nothing is left."""
         for _ in range(rounds):
-            await self.teller.round()
+            await self.teller.run_round()
             if not await self.teller.remaining():
                 return
         raise AssertionError(f"still {await self.teller.remaining()} to go: {self.said}")
 
     def told(self) -> int:
-        return sum(notice.taps for notice in self.said if isinstance(notice, Told))
+        return sum(notice.taps for notice in self.said if isinstance(notice, TapsDelivered))
 
 
 @asynccontextmanager
@@ -159,11 +159,11 @@ async def scene(
         nursery.start_soon(trio.serve_listeners, shop.serve, listeners)
         (address,) = parse_upstreams([f"json+http://127.0.0.1:{listeners[0].socket.getsockname()[1]}/taps"])
         assert isinstance(address, WebAddress)
-        async with keeping(directory / BOOKS_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
-            answer = await keeper.post_runs([OfferedRun(*run) for log in logs for run in log.runs()])
-            assert all(outcome.code is OutcomeCode.ACCEPTED for outcome in answer.outcomes)
-            backend = Webhook(address, directory)
-            teller = Teller("shop", backend, keeper, Delivery(random.Random(1), now_s), said.append)
+        async with open_ledger_updater(directory / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
+            answer = await keeper.post_runs([OfferedBatch(*run) for log in logs for run in log.runs()])
+            assert all(outcome.code is BatchStatus.ACCEPTED for outcome in answer.outcomes)
+            backend = WebhookBackend(address, directory)
+            teller = DeliveryWorker("shop", backend, keeper, DeliveryPolicy(random.Random(1), now_s), said.append)
             yield Scene(shop, teller, keeper, said)
             await backend.close()
         nursery.cancel_scope.cancel()
@@ -179,12 +179,12 @@ async def test_batches_grow_while_all_goes_well_and_every_tap_is_told_once(tmp_p
 @pytest.mark.parametrize("status", [500, 503, 429])
 async def test_failure_is_followed_by_the_same_request_after_growing_pauses(tmp_path: Path, status: int) -> None:
     async with scene(tmp_path, Shop([status] * 1000)) as here:
-        pauses = [await here.teller.round() for _ in range(12)]
+        pauses = [await here.teller.run_round() for _ in range(12)]
         here.shop.answers.clear()
         assert len(set(here.shop.ids[:3])) == 1
         assert all(0.5 * 2**number <= pause <= 2**number for number, pause in enumerate(pauses[:8]))
         assert RETRY_S_MAX / 2 <= pauses[-1] <= RETRY_S_MAX
-        assert [type(notice) for notice in here.said] == [Waiting]
+        assert [type(notice) for notice in here.said] == [BackendUnavailable]
         await here.until_told()
         assert here.told() == SALES
 
@@ -196,16 +196,21 @@ async def test_batch_whose_answer_was_lost_is_told_again_as_the_same_bytes(tmp_p
         assert len(set(here.shop.ids[2:])) == 1
         assert here.told() == SALES
         # A kept connection that ends says nothing about the backend, and one that was new does.
-        assert [type(notice) for notice in here.said] == [Waiting, Told, Waiting, Told]
+        assert [type(notice) for notice in here.said] == [
+            BackendUnavailable,
+            TapsDelivered,
+            BackendUnavailable,
+            TapsDelivered,
+        ]
 
 
 async def test_what_is_sold_meanwhile_makes_no_other_request_of_one_that_was_not_answered(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([500]), sales=6) as here:
-        await here.teller.round()
+        await here.teller.run_round()
         venue = Venue("Telling")
         band, other = Wristband(venue, 99), LogWriter(venue.device("other till", Role.TILL))
         band.issue(other, 100)
-        await here.keeper.post_runs([OfferedRun(*run) for run in other.runs()])
+        await here.keeper.post_runs([OfferedBatch(*run) for run in other.runs()])
         await here.until_told()
         assert here.shop.ids[0] == here.shop.ids[1]
         assert here.shop.sizes == [6, 6, 1]
@@ -214,7 +219,7 @@ async def test_what_is_sold_meanwhile_makes_no_other_request_of_one_that_was_not
 async def test_after_three_failures_the_same_taps_go_as_another_request(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([500] * 4), sales=6) as here:
         for _ in range(5):
-            await here.teller.round()
+            await here.teller.run_round()
         assert here.shop.ids[0] == here.shop.ids[2] != here.shop.ids[3]
         assert here.shop.taps(0) == here.shop.taps(3) == here.shop.taps(-1)
         assert here.shop.sizes == [6, 6, 6, 6, 1, 6]  # The single tap is the control request.
@@ -222,33 +227,33 @@ async def test_after_three_failures_the_same_taps_go_as_another_request(tmp_path
 
 @pytest.mark.parametrize(
     ("after", "pause_s"),
-    [("7", 7.0), ("99999", ASKED_S_MAX), (formatdate(NOW_S + 60, usegmt=True), 60.0), ("soon", 0.0)],
+    [("7", 7.0), ("99999", RETRY_AFTER_S_MAX), (formatdate(NOW_S + 60, usegmt=True), 60.0), ("soon", 0.0)],
 )
 async def test_backend_says_when_it_wants_to_be_asked_again(tmp_path: Path, after: str, pause_s: float) -> None:
     answer = (503, {"retry-after": after, "date": formatdate(NOW_S, usegmt=True)})
     async with scene(tmp_path, Shop([answer])) as here:
-        assert await here.teller.round() == pytest.approx(pause_s, abs=1.0)
+        assert await here.teller.run_round() == pytest.approx(pause_s, abs=1.0)
 
 
 async def test_board_without_a_clock_signs_by_the_backends_time(tmp_path: Path) -> None:
     clocks = iter([0.0])
     refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
     async with scene(tmp_path, Shop([refused]), now_s=lambda: next(clocks, 5.0)) as here:
-        assert await here.teller.round() == 0.0
+        assert await here.teller.run_round() == 0.0
         await here.until_told()
         times = [int(headers["webhook-timestamp"]) for headers, _ in here.shop.requests]
         assert times[0] == 0
         assert times[1] == pytest.approx(NOW_S, abs=5)
-        assert not [notice for notice in here.said if isinstance(notice, Waiting)]
+        assert not [notice for notice in here.said if isinstance(notice, BackendUnavailable)]
 
 
 async def test_secret_that_the_backend_does_not_know_is_told_to_people(tmp_path: Path) -> None:
     refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
     async with scene(tmp_path, Shop([refused] * 3)) as here:
         for _ in range(3):
-            await here.teller.round()
+            await here.teller.run_round()
         (told,) = here.said
-        assert isinstance(told, Waiting) and "tapmesh gateway secret" in told.sentence
+        assert isinstance(told, BackendUnavailable) and "tapmesh gateway secret" in told.message
         await here.until_told()
 
 
@@ -261,29 +266,29 @@ async def test_batch_that_is_too_large_is_halved_and_stays_so(tmp_path: Path) ->
 
 async def test_the_one_tap_that_is_refused_is_named_and_tried_again_while_the_others_go_on(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        page = await here.keeper.use(lambda books: books.untold("", SALES))
+        page = await here.keeper.use(lambda books: books.next_page("", SALES))
         here.shop.poison = page.events[60].tap
         await here.until_told()
         assert here.told() == SALES - 1
         assert [notice.event.tap for notice in here.said if isinstance(notice, TapRefused)] == [here.shop.poison]
-        assert await here.teller.refused() == [here.shop.poison]
+        assert await here.teller.dead_letter_ids() == [here.shop.poison]
         # The backend is fixed, and the next pass over the dead letters is due.
         here.shop.poison = "nobody"
         here.teller._dead_letters.due_s -= DEAD_LETTER_S_MAX
-        await here.teller.round()
-        assert await here.teller.refused() == []
+        await here.teller.run_round()
+        assert await here.teller.dead_letter_ids() == []
         assert here.told() == SALES
 
 
 async def test_backend_that_refuses_everything_loses_no_tap_to_that(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([404] * 1000)) as here:
-        pauses = [await here.teller.round() for _ in range(40)]
-        assert await here.teller.refused() == []
+        pauses = [await here.teller.run_round() for _ in range(40)]
+        assert await here.teller.dead_letter_ids() == []
         here.shop.answers.clear()
         assert pauses[-1] > RETRY_S_MAX / 3
         await here.until_told()
-        await here.teller.round()
-        assert await here.teller.refused() == []
+        await here.teller.run_round()
+        assert await here.teller.dead_letter_ids() == []
         assert here.told() == SALES
 
 
@@ -294,9 +299,9 @@ async def test_backend_that_points_elsewhere_is_not_followed_and_not_given_up(
     answer = (status, {"location": "https://elsewhere.example"})
     async with scene(tmp_path, Shop([answer] * 3)) as here:
         for _ in range(3):
-            await here.teller.round()
+            await here.teller.run_round()
         (told,) = here.said
-        assert isinstance(told, Waiting) and said in told.sentence
+        assert isinstance(told, BackendUnavailable) and said in told.message
         await here.until_told()
         assert here.told() == SALES
 
@@ -304,7 +309,7 @@ async def test_backend_that_points_elsewhere_is_not_followed_and_not_given_up(
 async def test_silence_halves_the_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with scene(tmp_path, Shop()) as here:
         monkeypatch.setattr("gateway.upstreams.connection.exchange", too_slow)
-        await here.teller.round()
+        await here.teller.run_round()
         monkeypatch.undo()
         await here.until_told()
         assert here.shop.sizes[0] == 50
@@ -317,23 +322,23 @@ async def too_slow(*_: object, **__: object) -> None:
 async def test_while_a_secret_is_changed_there_are_two_signatures(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
         old, new = here.shop.secret, bytes(range(32))
-        (tmp_path / SECRET_FILE).write_text(f"{shown(old)}\n{shown(new)}\n", encoding="utf-8")
-        await here.teller.round()
+        (tmp_path / SECRET_FILE).write_text(f"{format_secret(old)}\n{format_secret(new)}\n", encoding="utf-8")
+        await here.teller.run_round()
         here.shop.secret = new
-        await here.teller.round()
+        await here.teller.run_round()
         assert [len(headers["webhook-signature"].split()) for headers, _ in here.shop.requests] == [2, 2]
         (tmp_path / SECRET_FILE).write_text("hunter2\n", encoding="utf-8")
-        await here.teller.tell_again()
-        await here.teller.round()
-        assert isinstance(here.said[-1], Waiting) and "is no secret" in here.said[-1].sentence
+        await here.teller.resend()
+        await here.teller.run_round()
+        assert isinstance(here.said[-1], BackendUnavailable) and "is no secret" in here.said[-1].message
 
 
 async def test_batch_that_was_under_way_moves_no_cursor_that_was_set_back_meanwhile(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        await here.teller.round()
-        page = await here.keeper.use(lambda books: books.untold("shop", SALES))
-        await here.teller.tell_again()
-        await here.keeper.use(lambda books: books.taken("shop", page))
+        await here.teller.run_round()
+        page = await here.keeper.use(lambda books: books.next_page("shop", SALES))
+        await here.teller.resend()
+        await here.keeper.use(lambda books: books.mark_delivered("shop", page))
         assert await here.teller.remaining() == SALES
 
 
@@ -343,15 +348,15 @@ async def test_backend_that_was_restored_is_told_again_what_it_had_heard_since_i
     async with scene(tmp_path, Shop()) as here:
         for now_s in (1000.0, 5000.0):
             monkeypatch.setattr("gateway.backends.outbox.time.time", lambda now_s=now_s: now_s)
-            await here.teller.round()
+            await here.teller.run_round()
         for since_s, taps in ((900.0, SALES), (4000.0, SALES - 100), (6000.0, 0)):
-            assert tell_again(tmp_path / BOOKS_FILE, (), since_s) == ["shop"]
+            assert rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, (), since_s) == ["shop"]
             assert await here.teller.remaining() == taps
 
 
 async def test_program_that_was_killed_goes_on_from_what_the_backend_has(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        await here.teller.round()
+        await here.teller.run_round()
     async with scene(tmp_path, Shop()) as here:
         await here.until_told()
         assert here.told() == SALES - 100
@@ -365,12 +370,12 @@ async def test_log_with_a_bad_signature_in_it_is_booked_to_its_end(tmp_path: Pat
     bar.append_forged(999, b"")
     for _ in range(SLICE_ENTRIES):
         bar.append(999, b"")
-    async with keeping(tmp_path / BOOKS_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
-        (outcome,) = (await keeper.post_runs([OfferedRun(*run) for run in bar.runs()])).outcomes
-        assert (outcome.code, outcome.stored) == (OutcomeCode.ACCEPTED, len(bar.entries))
+    async with open_ledger_updater(tmp_path / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
+        (outcome,) = (await keeper.post_runs([OfferedBatch(*run) for run in bar.runs()])).outcomes
+        assert (outcome.code, outcome.stored) == (BatchStatus.ACCEPTED, len(bar.entries))
 
 
 def test_signature_is_one_that_a_library_of_standard_webhooks_accepts() -> None:
     secret = b64decode("AAECAwQFBgcICQoLDA0ODxAREhMUFRYX")
-    signed = signatures([secret], "cf0a2594615bb7e5001c5363195f76d3", 1814649310, ACCEPTED)
+    signed = signature_header([secret], "cf0a2594615bb7e5001c5363195f76d3", 1814649310, ACCEPTED)
     assert signed == "v1,J5awQdUNMbgtbqomyso8fmTN5ylBSocEpAdDbNx72Y8="

@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from gateway.backends.delivery import Answer, Kind
-from gateway.backends.webhook import Webhook
+from gateway.backends.delivery import BackendResponse, DeliveryStatus
+from gateway.backends.webhook import WebhookBackend
 from gateway.upstreams.addresses import WebAddress, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream
 from mesh.core.currency import currency_of
-from mesh.views.config.document import VenueDocument
+from mesh.views.config.document import VenueConfig
 
 YEAR = timedelta(days=365)
 
@@ -47,7 +47,7 @@ def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta 
     path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM) + secret)
 
 
-async def tell(certificate: Path, directory: Path) -> Answer:
+async def tell(certificate: Path, directory: Path) -> BackendResponse:
     """What comes of telling a backend that shows this certificate."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(certificate)
@@ -61,7 +61,7 @@ async def tell(certificate: Path, directory: Path) -> Answer:
             pass  # as it should where the certificate is not accepted
         await trio.aclose_forcefully(stream)
 
-    document = VenueDocument.__new__(VenueDocument)
+    document = VenueConfig.__new__(VenueConfig)
     object.__setattr__(document, "name", "Riverside")
     object.__setattr__(document, "currency", currency_of("EUR"))
     async with trio.open_nursery() as nursery:
@@ -69,8 +69,8 @@ async def tell(certificate: Path, directory: Path) -> Answer:
         nursery.start_soon(trio.serve_listeners, serve, listeners)
         (address,) = parse_upstreams([f"json+https://127.0.0.1:{listeners[0].socket.getsockname()[1]}"])
         assert isinstance(address, WebAddress)
-        backend = Webhook(address, directory)
-        answer = await backend.tell(document, [], 0, 0.0)
+        backend = WebhookBackend(address, directory)
+        answer = await backend.deliver(document, [], 0, 0.0)
         await backend.close()
         nursery.cancel_scope.cancel()
     return answer
@@ -80,7 +80,7 @@ async def test_certificate_that_the_system_trusts_is_accepted(tmp_path: Path, mo
     certificate = tmp_path / "shop.pem"
     write_certificate(certificate)
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
-    assert (await tell(certificate, tmp_path)).kind is Kind.TAKEN
+    assert (await tell(certificate, tmp_path)).kind is DeliveryStatus.ACCEPTED
 
 
 @pytest.mark.parametrize(
@@ -100,8 +100,8 @@ async def test_certificate_that_is_not_accepted_is_explained(
     if is_trusted:
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     answer = await tell(certificate, tmp_path)
-    assert answer.kind is Kind.LOST
-    assert "its certificate is not accepted here" in answer.sentence and said in answer.sentence
+    assert answer.kind is DeliveryStatus.DISCONNECTED
+    assert "its certificate is not accepted here" in answer.message and said in answer.message
 
 
 @pytest.mark.parametrize(

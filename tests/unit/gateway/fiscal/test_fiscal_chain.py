@@ -9,38 +9,20 @@ from typing import Any, Final
 
 import pytest
 
+from gateway.fiscal import phases
 from gateway.fiscal.chain import HOUR_MS, step
-from gateway.fiscal.phases import (
-    Accepted,
-    Closing,
-    Connected,
-    Corrected,
-    Due,
-    Event,
-    Live,
-    New,
-    NoAnswer,
-    NotFound,
-    NotSent,
-    Online,
-    Outage,
-    Refused,
-    Replaying,
-    Stopped,
-    Why,
-)
-from gateway.fiscal.records import FiscalRecord, Place, Step
+from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep
 from gateway.fiscal.requests import idempotency_key
-from gateway.fiscal.responses import ReadRecord, SendAgain, read_answer
+from gateway.fiscal.responses import PollRecord, RetryRequest, classify_response
 from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.settings import ReplayRecord, Settings
-from gateway.fiscal.state import Chain, OutOfPlace
+from gateway.fiscal.state import Chain, InvalidChainEvent
 from mesh.errors import StorageError
 from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, SOLD_MS, records, sold
 
 SYSTEM: Final = "019b3a00-0000-7000-8000-000000000001"
-LAST: Final = Online("anchor", "first-seed")
-LIVE: Final = Chain(SYSTEM, Live(LAST))
+LAST: Final = phases.Online("anchor", "first-seed")
+LIVE: Final = Chain(SYSTEM, phases.Live(LAST))
 
 
 class Played:
@@ -57,16 +39,16 @@ class Played:
     def sells(self, sales: int) -> None:
         for _ in range(sales):
             log = len(self.waiting).to_bytes(16, "big")
-            self.waiting += [replace(one, place=replace(one.place, log_id=log)) for one in records(sold(*BEERS))]
+            self.waiting += [replace(one, source=replace(one.source, log_id=log)) for one in records(sold(*BEERS))]
 
-    def says(self, *events: Event) -> None:
+    def says(self, *events: phases.Event) -> None:
         for event in events:
             self.chain = step(self.chain, event, self.declared)
             assert decode_chain(encode_chain(self.chain)) == self.chain
 
     def due(self) -> None:
         first = self.waiting[0] if self.waiting else None
-        self.says(Due(self.now_ms, self.now_ms, first, max(0, len(self.waiting) - 1)))
+        self.says(phases.Due(self.now_ms, self.now_ms, first, max(0, len(self.waiting) - 1)))
 
     def asks(self) -> dict[str, Any]:
         """The content of the next request."""
@@ -82,15 +64,15 @@ class Played:
 
     def accepted(self) -> None:
         assert self.chain.sending is not None
-        is_record = self.chain.sending.place.step is not Step.EVENT
+        is_record = self.chain.sending.source.step is not RecordStep.EVENT
         self.answers += 1
-        self.says(Accepted(f"id{self.answers}", f"signature{self.answers}"))
+        self.says(phases.RecordAccepted(f"id{self.answers}", f"signature{self.answers}"))
         if is_record:
             self.waiting.pop(0)
 
     def loses_the_network(self) -> None:
         self.due()
-        self.says(NotSent())
+        self.says(phases.NotSent())
 
 
 def test_a_sale_is_sent_as_it_comes() -> None:
@@ -102,7 +84,7 @@ def test_a_sale_is_sent_as_it_comes() -> None:
     assert (receipt["type"], receipt["record"]) == ("TRANSACTION", {"id": "id1"})
     till.accepted()
     till.due()
-    assert till.chain.request is None and till.chain.phase == Live(Online("id2", "signature2"))
+    assert till.chain.request is None and till.chain.phase == phases.Live(phases.Online("id2", "signature2"))
 
 
 @pytest.mark.proves("S4.4", "S4.5", "S4.7", "S4.9")
@@ -111,7 +93,7 @@ def test_an_outage_is_replayed_by_index_and_seed_and_ends_with_an_event() -> Non
     till.loses_the_network()
     till.due()
     assert till.chain.request is None
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     seed = "first-seed"
     for index in range(4):
         replay = till.asks()["operation"]
@@ -124,17 +106,17 @@ def test_an_outage_is_replayed_by_index_and_seed_and_ends_with_an_event() -> Non
     event = till.asks()["operation"]
     assert event["details"]["properties"]["offline_mode_timestamp_start"] == "2026-07-04T21:10:05+02:00"
     assert len(event["code"]) <= 32 and len(event["description"]) <= 128
-    assert isinstance(till.chain.phase, Closing) and "X-Replay-Hash" not in till.headers
+    assert isinstance(till.chain.phase, phases.Closing) and "X-Replay-Hash" not in till.headers
     till.accepted()
-    assert till.chain.phase == Live(Online("id5", "signature5"))
+    assert till.chain.phase == phases.Live(phases.Online("id5", "signature5"))
 
 
 def test_a_replayed_transaction_can_name_the_id_that_its_intention_got() -> None:
     till = Played(1, settings=Settings(replay_record=ReplayRecord.RESOLVED))
     till.loses_the_network()
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     till.due()
-    till.says(Accepted("id", "signature", "resolved"))
+    till.says(phases.RecordAccepted("id", "signature", "resolved"))
     till.waiting.pop(0)
     assert till.asks()["operation"]["content"]["record"] == {"id": "resolved", "offset": "0"}
 
@@ -143,34 +125,34 @@ def test_a_replayed_transaction_can_name_the_id_that_its_intention_got() -> None
 def test_a_replay_that_breaks_off_goes_on_where_it_was() -> None:
     till = Played(2)
     till.loses_the_network()
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     till.due()
     till.accepted()
     till.due()
     lost = till.chain.request
-    till.says(NoAnswer())
+    till.says(phases.ResponseLost())
     till.sells(1)
     assert till.chain.request is None
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     till.due()
     assert till.chain.request == lost, "the same key and the same body"
     till.accepted()
     replay = till.asks()["operation"]
     assert replay["record"] == {"id": "anchor"}
     assert till.headers["X-Replay-Remaining"] == "1", "sales of the meantime are not counted"
-    assert isinstance(till.chain.phase, Replaying) and till.chain.phase.buffer.index == 2
+    assert isinstance(till.chain.phase, phases.Replaying) and till.chain.phase.buffer.index == 2
 
 
 def test_an_answer_that_was_lost_online_is_asked_for_again_before_anything_is_replayed() -> None:
     till = Played(2)
     till.due()
     lost = till.chain.request
-    till.says(NoAnswer(), Connected())
+    till.says(phases.ResponseLost(), phases.ApiReachable())
     till.due()
     assert till.chain.request == lost
-    till.says(NotSent())
+    till.says(phases.NotSent())
     assert till.chain.sending is not None, "the first time, it may have arrived"
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     till.accepted()
     assert till.asks()["record"] == {"id": "id1"}, "its transaction is online too"
     till.accepted()
@@ -183,10 +165,10 @@ def test_a_lost_answer_alone_is_no_outage() -> None:
     till.due()
     till.accepted()
     till.due()
-    till.says(NoAnswer(), Connected())
+    till.says(phases.ResponseLost(), phases.ApiReachable())
     till.accepted()
     till.due()
-    assert till.chain.phase == Live(Online("id2", "signature2")) and till.chain.request is None
+    assert till.chain.phase == phases.Live(phases.Online("id2", "signature2")) and till.chain.request is None
 
 
 @pytest.mark.proves("S4.11")
@@ -194,9 +176,9 @@ def test_a_last_intention_is_named_online_by_the_id_that_the_server_gave_it() ->
     till = Played(1)
     transaction = till.waiting.pop()
     till.loses_the_network()
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     till.due()
-    till.says(Accepted("id", "signature", "resolved"))
+    till.says(phases.RecordAccepted("id", "signature", "resolved"))
     till.waiting.clear()
     assert till.asks()["operation"]["type"] == "EVENT"
     till.accepted()
@@ -208,26 +190,26 @@ def test_a_last_intention_is_named_online_by_the_id_that_the_server_gave_it() ->
 def test_an_outage_is_closed_before_what_was_sold_during_its_replay() -> None:
     till = Played(1)
     till.loses_the_network()
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     for _ in range(2):
         till.due()
         till.accepted()
     till.due()
-    assert isinstance(till.chain.phase, Closing)
-    till.says(NotSent())
+    assert isinstance(till.chain.phase, phases.Closing)
+    till.says(phases.NotSent())
     till.sells(1)
-    till.says(Connected())
+    till.says(phases.ApiReachable())
     assert till.asks()["operation"]["type"] == "EVENT"
     till.accepted()
-    assert isinstance(till.chain.phase, Live)
+    assert isinstance(till.chain.phase, phases.Live)
 
 
 def test_a_sale_that_comes_late_is_replayed_though_the_api_answers() -> None:
     till = Played(1)
     till.now_ms = SOLD_MS + 61_000
     till.due()
-    assert isinstance(till.chain.phase, Outage)
-    till.says(Connected())
+    assert isinstance(till.chain.phase, phases.Outage)
+    till.says(phases.ApiReachable())
     assert till.asks()["operation"]["recorded_at"] == "2026-07-04T21:10:05+02:00"
 
 
@@ -244,10 +226,10 @@ def test_a_new_system_gets_its_first_signature_by_an_event() -> None:
     till = Played(1, Chain(SYSTEM))
     event = till.asks()["operation"]
     assert event["type"] == "EVENT" and len(event["code"]) <= 32 and len(event["description"]) <= 128
-    till.says(NoAnswer())
-    assert till.chain.phase == New() and till.chain.request is not None
+    till.says(phases.ResponseLost())
+    assert till.chain.phase == phases.New() and till.chain.request is not None
     till.accepted()
-    assert till.chain.phase == Live(Online("id1", "signature1"))
+    assert till.chain.phase == phases.Live(phases.Online("id1", "signature1"))
 
 
 # --- Stopped ----------------------------------------------------------------------------------------------------
@@ -257,10 +239,13 @@ def test_a_refusal_stops_until_its_cause_is_corrected_and_then_the_key_is_new() 
     till = Played(1)
     till.due()
     refused = till.headers["X-Idempotency-Key"]
-    till.says(Refused("400"))
+    till.says(phases.RecordRejected("400"))
     till.due()
-    assert till.chain.phase == Stopped(Why.REFUSED, Live(LAST), "400") and till.chain.request is None
-    till.says(Corrected())
+    assert (
+        till.chain.phase == phases.Stopped(phases.StopReason.REFUSED, phases.Live(LAST), "400")
+        and till.chain.request is None
+    )
+    till.says(phases.RejectionCorrected())
     till.due()
     assert till.headers["X-Idempotency-Key"] != refused
 
@@ -271,43 +256,51 @@ def test_a_day_without_the_api_ends_a_system() -> None:
     till.now_ms = SOLD_MS + 24 * HOUR_MS
     till.due()
     till.due()
-    assert isinstance(till.chain.phase, Stopped) and till.chain.phase.why is Why.TOO_OLD
-    with pytest.raises(OutOfPlace):
-        till.says(Corrected())
+    assert isinstance(till.chain.phase, phases.Stopped) and till.chain.phase.reason is phases.StopReason.TOO_OLD
+    with pytest.raises(InvalidChainEvent):
+        till.says(phases.RejectionCorrected())
 
 
 def test_the_day_is_counted_by_the_clock_of_the_register() -> None:
     till = Played(1)
     two_days_ahead = till.now_ms + 48 * HOUR_MS
-    till.says(Due(two_days_ahead, till.now_ms, till.waiting[0], 1))
-    assert isinstance(till.chain.phase, Outage)
+    till.says(phases.Due(two_days_ahead, till.now_ms, till.waiting[0], 1))
+    assert isinstance(till.chain.phase, phases.Outage)
 
 
 @pytest.mark.parametrize("is_found", [True, False])
 def test_what_was_lost_for_a_day_is_looked_for_and_not_repeated(is_found: bool) -> None:
     till = Played(1)
     till.due()
-    till.says(NoAnswer(), Connected())
-    till.says(Due(till.now_ms + 23 * HOUR_MS, till.now_ms, till.waiting[0], 1))
-    assert isinstance(till.chain.phase, Stopped) and till.chain.request is None
+    till.says(phases.ResponseLost(), phases.ApiReachable())
+    till.says(phases.Due(till.now_ms + 23 * HOUR_MS, till.now_ms, till.waiting[0], 1))
+    assert isinstance(till.chain.phase, phases.Stopped) and till.chain.request is None
     if is_found:
         till.accepted()
         assert till.asks()["record"] == {"id": "id1"}
     else:
-        till.says(NotFound())
+        till.says(phases.RecordNotFound())
         assert till.asks()["operation"]["type"] == "REPLAY"
 
 
-@pytest.mark.parametrize("event", [Accepted("id", "signature"), Connected(), NotFound(), Corrected()])
-def test_what_cannot_happen_is_refused(event: Event) -> None:
-    with pytest.raises(OutOfPlace):
+@pytest.mark.parametrize(
+    "event",
+    [
+        phases.RecordAccepted("id", "signature"),
+        phases.ApiReachable(),
+        phases.RecordNotFound(),
+        phases.RejectionCorrected(),
+    ],
+)
+def test_what_cannot_happen_is_refused(event: phases.Event) -> None:
+    with pytest.raises(InvalidChainEvent):
         step(LIVE, event, DECLARED)
 
 
 def test_records_out_of_their_order_are_refused() -> None:
     till = Played(1)
     till.waiting.pop(0)
-    with pytest.raises(OutOfPlace, match="without its intention"):
+    with pytest.raises(InvalidChainEvent, match="without its intention"):
         till.due()
 
 
@@ -315,8 +308,8 @@ def test_a_sale_that_is_taken_back_needs_the_id_of_its_record() -> None:
     till = Played(1)
     till.due()
     till.accepted()
-    till.waiting[0] = replace(till.waiting[0], about=b"earlier")
-    with pytest.raises(OutOfPlace, match="say the id"):
+    till.waiting[0] = replace(till.waiting[0], original_nonce=b"earlier")
+    with pytest.raises(InvalidChainEvent, match="say the id"):
         till.due()
 
 
@@ -330,8 +323,13 @@ def test_what_is_damaged_on_the_disk_is_said() -> None:
 
 
 def test_a_key_is_a_uuid_of_version_4_that_says_entry_step_and_attempt() -> None:
-    place = Place(bytes(16), 7, Step.INTENTION)
-    places = (place, replace(place, seq=8), replace(place, step=Step.TRANSACTION), replace(place, log_id=b"\1" * 16))
+    place = RecordSource(bytes(16), 7, RecordStep.INTENTION)
+    places = (
+        place,
+        replace(place, seq=8),
+        replace(place, step=RecordStep.TRANSACTION),
+        replace(place, log_id=b"\1" * 16),
+    )
     keys = {idempotency_key(one, attempt) for one in places for attempt in (0, 1)}
     assert len(keys) == 8 and idempotency_key(place, 0) in keys
     assert all(
@@ -342,18 +340,18 @@ def test_a_key_is_a_uuid_of_version_4_that_says_entry_step_and_attempt() -> None
 @pytest.mark.parametrize(
     ("status", "content", "meaning"),
     [
-        (200, {"id": "a", "state": "ACCEPTED", "journal": {"signature": "s"}}, Accepted("a", "s")),
-        (200, {"id": "a", "state": "ACCEPTED", "mode": "PROCESSING"}, ReadRecord("a")),
-        (200, {"id": "a", "state": "REJECTED", "logs": [{"message": "no"}]}, Refused("REJECTED: no")),
-        (400, {"code": "E_BAD_REQUEST", "message": "wrong"}, Refused("400 E_BAD_REQUEST: wrong")),
-        (422, None, Refused("422 : no reason was given")),
-        (401, None, SendAgain()),
-        (409, None, SendAgain()),
-        (429, None, SendAgain()),
-        (500, None, NoAnswer()),
-        (503, None, NoAnswer()),
-        (200, None, NoAnswer()),
+        (200, {"id": "a", "state": "ACCEPTED", "journal": {"signature": "s"}}, phases.RecordAccepted("a", "s")),
+        (200, {"id": "a", "state": "ACCEPTED", "mode": "PROCESSING"}, PollRecord("a")),
+        (200, {"id": "a", "state": "REJECTED", "logs": [{"message": "no"}]}, phases.RecordRejected("REJECTED: no")),
+        (400, {"code": "E_BAD_REQUEST", "message": "wrong"}, phases.RecordRejected("400 E_BAD_REQUEST: wrong")),
+        (422, None, phases.RecordRejected("422 : no reason was given")),
+        (401, None, RetryRequest()),
+        (409, None, RetryRequest()),
+        (429, None, RetryRequest()),
+        (500, None, phases.ResponseLost()),
+        (503, None, phases.ResponseLost()),
+        (200, None, phases.ResponseLost()),
     ],
 )
 def test_answers_are_read_by_status_and_state(status: int, content: object, meaning: object) -> None:
-    assert read_answer(status, {"content": content}) == meaning
+    assert classify_response(status, {"content": content}) == meaning

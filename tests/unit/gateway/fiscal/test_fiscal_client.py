@@ -10,7 +10,7 @@ from typing import Any
 import trio
 from trio.testing import MockClock
 
-from gateway.fiscal.client import Answer, ApiKey, Client, Lost, Pace, Tokens
+from gateway.fiscal.client import Answer, ApiKey, ApiThrottle, FiscalClient, RequestFailure, TokenCache
 from mesh.web.http import JSON, Request, Response
 
 TOKEN = {
@@ -27,10 +27,10 @@ TOKEN = {
 class Api:
     """Answers with what is next in its list, else well; remembers when it was asked what."""
 
-    next: list[Response | Lost] = field(default_factory=list)
+    next: list[Response | RequestFailure] = field(default_factory=list)
     asked: list[tuple[float, str]] = field(default_factory=list)
 
-    async def send(self, request: Request) -> Response | Lost:
+    async def send(self, request: Request) -> Response | RequestFailure:
         self.asked.append((trio.current_time(), request.path))
         if request.path == "/tokens":
             return said(200, TOKEN)
@@ -44,11 +44,11 @@ def said(status: int, content: Any, **headers: str) -> Response:
     return Response(status, JSON, json.dumps({"content": content}).encode(), headers=named)
 
 
-def clients(api: Api, count: int, clock: MockClock) -> list[Client]:
+def clients(api: Api, count: int, clock: MockClock) -> list[FiscalClient]:
     clock.autojump_threshold = 0
-    pace = Pace(lambda low, high: high, lambda: 0)
-    tokens = Tokens(ApiKey("key", "secret"), api, pace)
-    return [Client(api, tokens, pace) for _ in range(count)]
+    pace = ApiThrottle(lambda low, high: high, lambda: 0)
+    tokens = TokenCache(ApiKey("key", "secret"), api, pace)
+    return [FiscalClient(api, tokens, pace) for _ in range(count)]
 
 
 async def test_systems_share_a_token_and_renew_it_before_its_end(mock_clock: MockClock) -> None:
@@ -93,4 +93,4 @@ async def test_pause_grows_where_the_api_names_none(mock_clock: MockClock) -> No
 async def test_secret_is_in_no_text(mock_clock: MockClock) -> None:
     assert "secret" not in repr(ApiKey("key", "secret")).replace("secret=", "")
     answer = Answer(422, {"content": {"code": "E", "message": "m" * 5_000}}, "trace-1")
-    assert "trace-1" in answer.words and len(answer.words) < 400
+    assert "trace-1" in answer.message and len(answer.message) < 400

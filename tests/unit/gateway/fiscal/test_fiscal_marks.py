@@ -10,24 +10,24 @@ from typing import Any
 
 import pytest
 
-from gateway.forwarding.fiscal_marks import Marks
-from gateway.forwarding.sender import Marked
-from gateway.settlement.fiscal_marks import MARKS_FILE, FiscalMarks, GoesBack
+from gateway.forwarding.fiscal_marks import FiscalAckRelay
+from gateway.forwarding.sender import FiscalAcksPublished
+from gateway.settlement.fiscal_marks import FISCAL_ACKS_FILE, FiscalAckRegression, FiscalAckStore
 from gateway.settlement.service import SettlementService
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import ReceiptsAnswer, decode_receipts
+from gateway.settlement_api import StatementPage, decode_statement_page
 from mesh.core.fiscal_mark import BadMark, FiscalState, sign_mark, verify_mark
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
-from mesh.limits import FISCAL_PATIENCE_S
+from mesh.limits import FISCAL_MARK_DELAY_S_MAX
 from mesh.shell.devices.device import open_device
-from mesh.views.config.automerge_document import NO_FISCAL, DocumentFields, Edit, first_document, make_change
+from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.web.http import Request
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.stocked import offered
 from tests.vectors.fiscal_marks import mark_about
 
-FIELDS = DocumentFields("Champs", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
+FIELDS = ConfigFields("Champs", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
 
 
 @pytest.fixture
@@ -36,33 +36,33 @@ def venue() -> Venue:
 
 
 @pytest.fixture
-def bar(venue: Venue) -> VenueDevice:
+def bar(venue: Venue) -> EnrolledDevice:
     return venue.device("bar A", Role.READER)
 
 
 @pytest.fixture
-def books(venue: Venue) -> VenueDevice:
+def books(venue: Venue) -> EnrolledDevice:
     return venue.device("books", Role.SETTLEMENT)
 
 
 def test_agent_finds_again_what_it_put_and_a_mark_never_goes_back(
-    tmp_path: Path, venue: Venue, bar: VenueDevice
+    tmp_path: Path, venue: Venue, bar: EnrolledDevice
 ) -> None:
-    marks, mark = FiscalMarks(tmp_path, venue.root), mark_about(bar)
-    assert marks.newest() == {} and not (tmp_path / MARKS_FILE).exists()
+    marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
+    assert marks.newest() == {} and not (tmp_path / FISCAL_ACKS_FILE).exists()
     marks.put(mark)
     marks.put(mark)
     outage = replace(mark, state=FiscalState.OUTAGE)
     marks.put(outage)
-    with pytest.raises(GoesBack, match="up to 412"):
+    with pytest.raises(FiscalAckRegression, match="up to 412"):
         marks.put(replace(mark, receipt=411))
     with pytest.raises(BadMark):
         marks.put(replace(mark, log_id=b""))
-    assert FiscalMarks(tmp_path, venue.root).newest() == {mark.register: replace(outage, turn=1)}
+    assert FiscalAckStore(tmp_path, venue.root).newest() == {mark.register: replace(outage, turn=1)}
 
 
 def test_new_machine_goes_on_from_the_marks_in_the_mesh(
-    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
     mark, gateway = mark_about(bar), LogWriter(venue.device("gate", Role.GATEWAY), Lane.CONTROL)
     for one in (replace(mark, turn=2), mark, replace(mark, receipt=9)):
@@ -70,24 +70,24 @@ def test_new_machine_goes_on_from_the_marks_in_the_mesh(
     gateway.append(Kind.FISCAL_MARK, sign_mark(bar.sign, replace(mark, receipt=999), bar.certificate.der))
     with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
         ledger.accept(offered([gateway]))
-    marks = FiscalMarks(tmp_path, venue.root)
+    marks = FiscalAckStore(tmp_path, venue.root)
     assert marks.newest() == {mark.register: replace(mark, turn=2)}
     marks.put(replace(mark, state=FiscalState.STOPPED))
     assert marks.newest()[mark.register].turn == 3
 
 
 async def test_service_signs_what_changed_since(
-    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
-    marks, mark = FiscalMarks(tmp_path, venue.root), mark_about(bar)
+    marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
     with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
         service = SettlementService(ledger, books.certificate, books, marks=marks)
 
-        async def page(since: int) -> ReceiptsAnswer:
+        async def page(since: int) -> StatementPage:
             request = Request("GET", "/v1/marks", {"since": str(since)}, b"", {})
             response = await service.handle(request, bar.certificate)
             assert response.status == HTTPStatus.OK
-            return decode_receipts(response.body)
+            return decode_statement_page(response.body)
 
         assert (await page(0)).receipts == ()
         marks.put(mark)
@@ -96,7 +96,7 @@ async def test_service_signs_what_changed_since(
         assert (await page(first.next_since)).receipts == ()
         marks.put(replace(mark, receipt=413))
         assert len((await page(first.next_since)).receipts) == 1
-        (tmp_path / MARKS_FILE).write_bytes(b"no database" * 100)
+        (tmp_path / FISCAL_ACKS_FILE).write_bytes(b"no database" * 100)
         with pytest.raises(StorageError, match="move it away"):
             marks.newest()
         refused = await service.handle(Request("GET", "/v1/marks", {}, b"", {}), bar.certificate)
@@ -109,25 +109,25 @@ class Service:
     def __init__(self, mark: bytes) -> None:
         self.mark, self.epoch, self.asked = mark, b"1" * 16, list[int]()
 
-    async def marks(self, since: int) -> ReceiptsAnswer:
+    async def marks(self, since: int) -> StatementPage:
         self.asked.append(since)
-        return ReceiptsAnswer(self.epoch, 5, more=False, receipts=() if since else (self.mark,))
+        return StatementPage(self.epoch, 5, more=False, receipts=() if since else (self.mark,))
 
 
 async def test_of_marks_that_say_little_one_in_a_while_is_enough(
-    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
-    mark, now_s, told = mark_about(bar), 0.0, list[Marked]()
+    mark, now_s, told = mark_about(bar), 0.0, list[FiscalAcksPublished]()
     service = Service(b"")
     async with open_device(venue.device("gate", Role.GATEWAY).write_directory(tmp_path / "gate")) as device:
-        marks = Marks(device, service, told.append, lambda: now_s)
+        marks = FiscalAckRelay(device, service, told.append, lambda: now_s)
 
         async def brings(**changes: Any) -> bool:
             """Whether it is published when the service says that."""
             nonlocal mark
             mark, before = replace(mark, **changes), len(told)
             service.mark, service.epoch = sign_mark(books.sign, mark, books.certificate.der), str(mark).encode()
-            await marks.bring()
+            await marks.poll()
             return len(told) > before
 
         assert await brings()
@@ -135,22 +135,22 @@ async def test_of_marks_that_say_little_one_in_a_while_is_enough(
         assert await brings(state=FiscalState.OUTAGE, turn=1)
         assert await brings(receipt=500, acknowledged_ms=mark.acknowledged_ms + 3_600_000)
         assert not await brings(receipt=501)
-        now_s += FISCAL_PATIENCE_S
+        now_s += FISCAL_MARK_DELAY_S_MAX
         assert await brings(receipt=502)
         assert device.views.fiscal_marks.newest(mark.register) == mark
 
 
 async def test_gateway_asks_only_where_the_venue_says_so_and_publishes_each_mark_once(
-    tmp_path: Path, venue: Venue, bar: VenueDevice, books: VenueDevice
+    tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
     manager = venue.device("office", Role.MANAGER, Role.GATEWAY)
-    service, told = Service(sign_mark(books.sign, mark_about(bar), books.certificate.der)), list[Marked]()
+    service, told = Service(sign_mark(books.sign, mark_about(bar), books.certificate.der)), list[FiscalAcksPublished]()
     async with open_device(manager.write_directory(tmp_path / "gate")) as device:
 
-        async def edit(change: Edit | None) -> None:
+        async def edit(change: ConfigEdit | None) -> None:
             log_id = await device.open_lane(Lane.CONTROL)
             body = (
-                first_document(log_id, FIELDS)
+                make_initial_change(log_id, FIELDS)
                 if change is None
                 else make_change(device.venue.changes(), log_id, change)
             )
@@ -158,24 +158,24 @@ async def test_gateway_asks_only_where_the_venue_says_so_and_publishes_each_mark
 
         async def looks() -> None:
             """Soon after its start: it does not ask again before it is time."""
-            await Marks(device, service, told.append).look()
+            await FiscalAckRelay(device, service, told.append).poll_if_due()
 
         await looks()
         await edit(None)
         await looks()
         assert not service.asked and not told
-        await edit(Edit(fiscal="fr"))
-        held, marks = device.entries_held, Marks(device, service, told.append)
-        await marks.look()
-        await marks.look()
-        assert (service.asked, told, device.entries_held) == ([0], [Marked(1)], held + 1)
-        await marks.bring()
+        await edit(ConfigEdit(fiscal="fr"))
+        held, marks = device.entries_held, FiscalAckRelay(device, service, told.append)
+        await marks.poll_if_due()
+        await marks.poll_if_due()
+        assert (service.asked, told, device.entries_held) == ([0], [FiscalAcksPublished(1)], held + 1)
+        await marks.poll()
         service.epoch = b"2" * 16
-        await marks.bring()
+        await marks.poll()
         assert (service.asked[1:], device.entries_held) == ([5, 5, 0], held + 1), "another file of marks, and no news"
-        await edit(Edit(fiscal=NO_FISCAL))
+        await edit(ConfigEdit(fiscal=NO_FISCAL))
         await looks()
         assert len(service.asked) == 4
-        await edit(Edit(fiscal="a later country"))
+        await edit(ConfigEdit(fiscal="a later country"))
         document = device.venue.document()
         assert document is not None and document.fiscal is None

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from gateway.fiscal.order import MoneyLog, in_order
+from gateway.fiscal.ordering import MoneyLog, order_sales
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
-from mesh.entries.till import TillBody, What
+from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.till import TillAction, TillBody
 from tests.factory import LogWriter, Venue
 
 VENUE: Final = Venue()
@@ -21,7 +21,7 @@ BAR: Final = VENUE.device("B07", Role.READER)
 
 def sell(log: LogWriter, *numbers: int) -> None:
     for number in numbers:
-        order, tender = Order(b"", 0, 0, 0, (open_line(650),)), Tender(TenderKind.CASH, 650, b"")
+        order, tender = Order(b"", 0, 0, 0, (open_amount_line(650),)), Tender(PaymentMethod.CASH, 650, b"")
         log.append(Kind.SALE, SaleBody(number, number.to_bytes(16, "big"), order, (tender,)).encode())
 
 
@@ -31,7 +31,7 @@ def held(log: LogWriter, without: Sequence[int] = ()) -> MoneyLog:
 
 
 def numbers(*logs: MoneyLog, given_up: Sequence[bytes] = ()) -> list[int]:
-    return [sale.number for _, sale in in_order(logs, given_up).sales]
+    return [sale.number for _, sale in order_sales(logs, given_up).sales]
 
 
 def three_starts() -> tuple[LogWriter, LogWriter, LogWriter]:
@@ -52,7 +52,7 @@ def test_logs_follow_each_other_whatever_came_first() -> None:
 
 def test_a_log_whose_middle_is_missing_holds_back_what_stands_behind_it() -> None:
     first, second, third = three_starts()
-    found = in_order([held(third), held(second, without=[1]), held(first)])
+    found = order_sales([held(third), held(second, without=[1]), held(first)])
     assert [sale.number for _, sale in found.sales] == [1, 2]
     assert found.missing == {second.log_id}
 
@@ -64,12 +64,12 @@ def test_a_log_whose_end_is_missing_holds_back_the_next_one() -> None:
 
 def test_the_newest_log_may_end_anywhere() -> None:
     first, second, _ = three_starts()
-    assert in_order([held(first), held(second, without=[2])]).missing == frozenset()
+    assert order_sales([held(first), held(second, without=[2])]).missing == frozenset()
 
 
 def test_a_log_that_is_not_here_at_all_holds_back_the_next_one() -> None:
     first, second, third = three_starts()
-    found = in_order([held(third), held(first)])
+    found = order_sales([held(third), held(first)])
     assert [sale.number for _, sale in found.sales] == [1, 2]
     assert found.missing == {second.log_id}
 
@@ -86,7 +86,7 @@ def test_logs_without_sales_need_not_be_here() -> None:
 def test_other_entries_stand_between_sales() -> None:
     log = LogWriter(BAR)
     sell(log, 1)
-    log.append(Kind.TILL, TillBody(What.SIGN_IN, 1).encode())
+    log.append(Kind.TILL, TillBody(TillAction.SIGN_IN, 1).encode())
     log.append(Kind.SALE, b"no sale")
     sell(log, 2)
     assert numbers(held(log)) == [1, 2]
@@ -104,7 +104,7 @@ def test_what_was_accepted_need_not_be_read_again() -> None:
     first, second, third = three_starts()
     done = MoneyLog(held(first).genesis, (), declared_seq=2)
     begun = replace(held(second, without=[1]), declared_seq=1)
-    found = in_order([held(third), begun, done], last_receipt=3)
+    found = order_sales([held(third), begun, done], last_receipt=3)
     assert [sale.number for _, sale in found.sales] == [4, 5, 6] and not found.missing
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.fiscal.address import BadApiAddress, parse_api
+from gateway.fiscal.address import BadApiAddress, parse_api_address
 from gateway.fiscal.company import EXAMPLE, BadCompany, read_company
 from gateway.fiscal.prices import french_mistakes
-from gateway.fiscal.settings import BadSetting, Settings, read_settings
+from gateway.fiscal.settings import BadFiscalSetting, Settings, read_settings
 from mesh.core.currency import Currency
 from mesh.spreadsheets.prices import BadPrices, read_prices
 
@@ -37,7 +37,7 @@ def test_list_that_it_cannot_take_is_refused_by_the_line(before: str, after: str
 def test_example_of_a_company_is_a_good_one() -> None:
     company = read_company(EXAMPLE.encode())
     assert company.locations[0].registers == ("Bar A",)
-    assert read_settings(company.settings.as_texts()) == company.settings == Settings()
+    assert read_settings(company.settings.as_strings()) == company.settings == Settings()
 
 
 @pytest.mark.parametrize(
@@ -58,14 +58,14 @@ def test_mistake_in_the_companys_file_is_named(before: str, after: str, said: st
 
 
 def test_keys_never_travel_in_the_open() -> None:
-    assert parse_api("https://fiscal.example").is_tls
-    assert parse_api("http://127.0.0.1:8890").port == 8890
+    assert parse_api_address("https://fiscal.example").is_tls
+    assert parse_api_address("http://127.0.0.1:8890").port == 8890
     for text in ("http://fiscal.example", "fiscal.example", "https://a@b", "https://b/path", "ftp://b", "https://b:x"):
         with pytest.raises(BadApiAddress):
-            parse_api(text)
+            parse_api_address(text)
 
 
 def test_settings_that_there_are_not_are_refused() -> None:
     for name, value in (("colour", "red"), ("replay_hash", "red"), ("system_of", "bar"), ("late_after_s", "soon")):
-        with pytest.raises(BadSetting):
-            Settings().with_one(name, value)
+        with pytest.raises(BadFiscalSetting):
+            Settings().with_value(name, value)

@@ -7,17 +7,17 @@ from itertools import product
 
 import pytest
 
-from gateway.fiscal.canonical import Base64, JsonObject
-from gateway.fiscal.probe import probe
-from gateway.fiscal.probe_requests import Said
-from gateway.fiscal.replay_hash import Reading, replay_hash
+from gateway.fiscal.canonical import Base64Alphabet, JsonObject
+from gateway.fiscal.probe import run_probes
+from gateway.fiscal.probe_requests import ProbeResponse
+from gateway.fiscal.replay_hash import HashVariant, replay_hash
 from gateway.fiscal.settings import Settings
 
 
 class Api:
     """It knows one reading of the hash and one alphabet."""
 
-    def __init__(self, reading: Reading, alphabet: Base64) -> None:
+    def __init__(self, reading: HashVariant, alphabet: Base64Alphabet) -> None:
         self.reads, self.settings, self.anchors = (reading, alphabet), Settings(), 0
 
     def intention(self, operation: JsonObject) -> JsonObject:
@@ -26,17 +26,17 @@ class Api:
     async def event(self, question: str) -> None:
         self.anchors += 1
 
-    async def replay(self, question: str, inner: JsonObject, *, wrong: str = "") -> tuple[Said, str]:
+    async def replay(self, question: str, inner: JsonObject, *, wrong: str = "") -> tuple[ProbeResponse, str]:
         content = self.intention({"type": "REPLAY", "seed": f"{self.anchors}", "content": inner})
         made = replay_hash(content, self.settings.replay_hash, self.settings.replay_base64)
-        return Said((wrong or made) == replay_hash(content, *self.reads), "said"), made
+        return ProbeResponse((wrong or made) == replay_hash(content, *self.reads), "said"), made
 
 
-@pytest.mark.parametrize(("reading", "alphabet"), list(product(Reading, Base64)), ids=str)
+@pytest.mark.parametrize(("reading", "alphabet"), list(product(HashVariant, Base64Alphabet)), ids=str)
 async def test_alphabet_of_hashes_is_found_whatever_letters_they_happen_to_have(
-    reading: Reading, alphabet: Base64
+    reading: HashVariant, alphabet: Base64Alphabet
 ) -> None:
     for _ in range(20):
-        async with aclosing(probe(Api(reading, alphabet))) as findings:
+        async with aclosing(run_probes(Api(reading, alphabet))) as findings:
             first = await anext(findings)
         assert first.setting == f"replay_hash={reading.value} replay_base64={alphabet.value}"

@@ -9,25 +9,34 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from gateway.fiscal.canonical import canonical
-from gateway.fiscal.formats import amount, document_number, stamp
-from gateway.fiscal.payments import PAYMENTS_MAX, payments
+from gateway.fiscal.canonical import canonical_json
+from gateway.fiscal.formats import document_number, format_euros, format_timestamp
+from gateway.fiscal.payments import PAYMENTS_MAX, build_payments
 from gateway.fiscal.receipt import NoVatCode, VatCodes, vat_codes
 from gateway.fiscal.records import (
     TEXT_CHARS_MAX,
     Declared,
     FiscalRecord,
     NoPriceList,
-    What,
+    RecordOperation,
     records_of,
 )
 from gateway.fiscal.settings import Settings, WristbandPayment
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind, open_line
+from mesh.entries.sale import (
+    DiscountReason,
+    LineKind,
+    Order,
+    OrderLine,
+    PaymentMethod,
+    SaleBody,
+    Tender,
+    open_amount_line,
+)
 from mesh.limits import AMOUNT_MINOR_MAX, PRODUCT_NAME_CHARS_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX
-from mesh.views.register.vat import nets
+from mesh.views.register.vat import net_amounts
 
 PARIS: Final = ZoneInfo("Europe/Paris")
 SOLD_MS: Final = 1_783_192_221_000
@@ -58,18 +67,27 @@ AT: Final = "2026-07-04T21:10:21+02:00"
 
 def sold(
     *lines: tuple[LineKind, int, int, int, int | None],
-    by: dict[TenderKind, int] | None = None,
+    by: dict[PaymentMethod, int] | None = None,
     discount: int = 0,
     about: bytes = b"",
 ) -> SaleBody:
     """Lines are kind, product, quantity, unit price, rate; the discount is on the first."""
     gross = [quantity * unit - (discount if not at else 0) for at, (_, _, quantity, unit, _) in enumerate(lines)]
-    net = nets([(one, line[4]) for one, line in zip(gross, lines, strict=True)])
+    net = net_amounts([(one, line[4]) for one, line in zip(gross, lines, strict=True)])
     found = tuple(
-        Line(kind, product, quantity, unit, discount if not at else 0, Reason.STAFF if discount else 0, rate, *sums)
+        OrderLine(
+            kind,
+            product,
+            quantity,
+            unit,
+            discount if not at else 0,
+            DiscountReason.STAFF if discount else 0,
+            rate,
+            *sums,
+        )
         for at, ((kind, product, quantity, unit, rate), *sums) in enumerate(zip(lines, gross, net, strict=True))
     )
-    tenders = tuple(Tender(kind, minor, b"") for kind, minor in (by or {TenderKind.CASH: sum(gross)}).items())
+    tenders = tuple(Tender(kind, minor, b"") for kind, minor in (by or {PaymentMethod.CASH: sum(gross)}).items())
     return SaleBody(412, bytes(16), Order(PRICES.digest, 1, 0, SOLD_MS - 16_000, found), tenders, about)
 
 
@@ -79,7 +97,7 @@ def records(sale: SaleBody, original: SaleBody | None = None) -> tuple[FiscalRec
 
 
 def golden(record: FiscalRecord, about_id: str = "") -> str:
-    return canonical(record.operation(AT, about_id)).decode()
+    return canonical_json(record.operation(AT, about_id)).decode()
 
 
 BEERS: Final = ((LineKind.GOODS, 1, 2, 650, 2000), (LineKind.CUP_OUT, 3, 2, 100, None))
@@ -97,7 +115,7 @@ CUP: Final = (
 
 
 def test_a_sale_is_an_intention_and_a_receipt() -> None:
-    begins, receipt = records(sold(*BEERS, by={TenderKind.WRISTBAND: 1500}))
+    begins, receipt = records(sold(*BEERS, by={PaymentMethod.WRISTBAND: 1500}))
     assert (begins.time_ms, receipt.time_ms) == (SOLD_MS - 16_000, SOLD_MS)
     assert golden(begins) == (
         '{"details":{"creators":[{"label":"C1","type":"PERSON"}]},"properties":{"begun_at":"2026-07-04T21:10:05+02:00",'
@@ -131,14 +149,14 @@ def taken_back(sale: SaleBody, lines: int) -> SaleBody:
     ]
     total = sum(line.gross_minor for line in back)
     order = replace(sale.order, lines=tuple(back))
-    return SaleBody(413, b"\1" * 16, order, (Tender(TenderKind.CASH, total, b""),), sale.nonce)
+    return SaleBody(413, b"\1" * 16, order, (Tender(PaymentMethod.CASH, total, b""),), sale.nonce)
 
 
 def test_a_sale_that_is_taken_back_whole_is_cancelled() -> None:
     sale = sold(*BEERS)
     begins, cancels = records(taken_back(sale, 2), sale)
     assert begins.time_ms == SOLD_MS, "its order repeats when the first sale was begun"
-    assert cancels.about == sale.nonce
+    assert cancels.original_nonce == sale.nonce
     assert golden(cancels, "id-of-412") == '{"reason":"Annulation","record":{"id":"id-of-412"},"type":"CANCELLATION"}'
 
 
@@ -157,13 +175,13 @@ def test_a_line_that_is_taken_back_corrects_the_receipt_by_the_number_of_that_li
 
 def test_what_takes_back_a_sale_that_was_never_declared_is_a_receipt_of_its_own() -> None:
     _, receipt = records(taken_back(sold(*BEERS), 2))
-    assert (receipt.what, receipt.about) == (What.RECEIPT, b"")
+    assert (receipt.kind, receipt.original_nonce) == (RecordOperation.RECEIPT, b"")
 
 
 def entry_of(sale: SaleBody, at: int = 0) -> str:
     body = records(sale)[1].body["entries"]
     assert isinstance(body, list)
-    return canonical(body[at]).decode()
+    return canonical_json(body[at]).decode()
 
 
 def test_gifts_staff_prices_and_tips_say_what_they_are() -> None:
@@ -177,7 +195,8 @@ def test_gifts_staff_prices_and_tips_say_what_they_are() -> None:
 def test_cups_that_come_back_are_returns_and_lower_the_sums() -> None:
     _, receipt = records(sold((LineKind.GOODS, 1, 1, 650, 2000), (LineKind.CUP_BACK, 3, -3, 100, None)))
     assert (
-        '"quantity":"3"' in canonical(receipt.body).decode() and '"type":"RETURN"' in canonical(receipt.body).decode()
+        '"quantity":"3"' in canonical_json(receipt.body).decode()
+        and '"type":"RETURN"' in canonical_json(receipt.body).decode()
     )
     assert receipt.body["totals"] == {"vat": {"amount": "1.08", "exclusive": "2.42", "inclusive": "3.50"}}
 
@@ -207,7 +226,9 @@ def test_a_name_is_cleaned_and_never_refused() -> None:
 
 
 def test_an_amount_that_was_typed_is_the_open_product() -> None:
-    sale = SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_line(650),)), (Tender(TenderKind.CASH, 650, b""),))
+    sale = SaleBody(
+        1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(650),)), (Tender(PaymentMethod.CASH, 650, b""),)
+    )
     entry = Entry(bytes(16), 1, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
     begins, receipt = records_of(entry, sale, DECLARED, PRICES)
     assert begins.time_ms == SOLD_MS and '"label":"STAFF"' in golden(begins)
@@ -225,8 +246,8 @@ def test_a_sale_waits_for_the_price_list_that_it_names() -> None:
 
 def test_a_rate_that_france_does_not_have_shows_before_anything_is_sold() -> None:
     german = Catalogue((Product(1, "Bier", "", 500, 1900), Product(2, "Brot", "", 500, 550, away_rate=700)))
-    assert [product.number for product in CODES.unknown(german)] == [1, 2]
-    assert CODES.unknown(PRICES) == ()
+    assert [product.number for product in CODES.unsupported_products(german)] == [1, 2]
+    assert CODES.unsupported_products(PRICES) == ()
     with pytest.raises(NoVatCode, match="no VAT of 19 %"):
         records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
 
@@ -237,42 +258,42 @@ def test_a_rate_that_france_does_not_have_shows_before_anything_is_sold() -> Non
 @pytest.mark.parametrize(
     ("tender", "payment"),
     [
-        (Tender(TenderKind.WRISTBAND, 650, bytes(16)), {"type": "OTHER", "name": "Cashless"}),
-        (Tender(TenderKind.CASH, 650, b""), {"type": "CASH"}),
-        (Tender(TenderKind.CARD, 650, b""), {"type": "OTHER", "name": "Card"}),
+        (Tender(PaymentMethod.WRISTBAND, 650, bytes(16)), {"type": "OTHER", "name": "Cashless"}),
+        (Tender(PaymentMethod.CASH, 650, b""), {"type": "CASH"}),
+        (Tender(PaymentMethod.CARD, 650, b""), {"type": "OTHER", "name": "Card"}),
         (
-            Tender(TenderKind.CARD, 650, b"************1234 A1B2"),
+            Tender(PaymentMethod.CARD, 650, b"************1234 A1B2"),
             {"type": "CARD", "number": "************1234", "kind": "DEBIT"},
         ),
         (
-            Tender(TenderKind.CARD, 650, b"4970101234561234 "),
+            Tender(PaymentMethod.CARD, 650, b"4970101234561234 "),
             {"type": "CARD", "number": "************1234", "kind": "DEBIT"},
         ),
-        (Tender(TenderKind.VOUCHER, 650, b"V17"), {"type": "VOUCHER", "number": "V17", "kind": "SINGLE"}),
-        (Tender(TenderKind.GIVEN, 650, b""), {"type": "OTHER", "name": "Free"}),
+        (Tender(PaymentMethod.VOUCHER, 650, b"V17"), {"type": "VOUCHER", "number": "V17", "kind": "SINGLE"}),
+        (Tender(PaymentMethod.GIVEN, 650, b""), {"type": "OTHER", "name": "Free"}),
     ],
 )
 def test_each_tender_is_a_payment(tender: Tender, payment: dict[str, str]) -> None:
     details = {"amount": "6.50", "currency": "EUR"}
-    assert payments([tender], WristbandPayment.OTHER) == [{**payment, "details": details}]
+    assert build_payments([tender], WristbandPayment.OTHER) == [{**payment, "details": details}]
 
 
 def test_a_wristband_can_be_declared_as_a_card_or_a_voucher() -> None:
-    paid = [Tender(TenderKind.WRISTBAND, 650, bytes(16))]
-    (card,), (voucher,) = payments(paid, WristbandPayment.PREPAID), payments(paid, WristbandPayment.VOUCHER)
+    paid = [Tender(PaymentMethod.WRISTBAND, 650, bytes(16))]
+    (card,), (voucher,) = build_payments(paid, WristbandPayment.PREPAID), build_payments(paid, WristbandPayment.VOUCHER)
     assert (card["type"], card["number"], card["kind"]) == ("CARD", "****", "PREPAID")
     assert (voucher["type"], voucher["number"], voucher["kind"]) == ("VOUCHER", "WRISTBAND", "MULTIPLE")
 
 
 def test_a_free_drink_has_a_payment_too() -> None:
-    assert payments([], WristbandPayment.OTHER) == [
+    assert build_payments([], WristbandPayment.OTHER) == [
         {"type": "OTHER", "name": "Free", "details": {"amount": "0.00", "currency": "EUR"}}
     ]
 
 
 def test_more_tenders_than_the_api_takes_are_added_up() -> None:
-    cards = [Tender(TenderKind.CARD, 100, b"************%04d " % at) for at in range(SALE_TENDERS_MAX - 1)]
-    found = payments([*cards, Tender(TenderKind.CASH, 50, b"")], WristbandPayment.OTHER)
+    cards = [Tender(PaymentMethod.CARD, 100, b"************%04d " % at) for at in range(SALE_TENDERS_MAX - 1)]
+    found = build_payments([*cards, Tender(PaymentMethod.CASH, 50, b"")], WristbandPayment.OTHER)
     assert [one["details"] for one in found] == [
         {"amount": "15.00", "currency": "EUR"},
         {"amount": "0.50", "currency": "EUR"},
@@ -285,9 +306,9 @@ def test_more_tenders_than_the_api_takes_are_added_up() -> None:
 def test_our_own_limits_are_narrower_than_those_of_the_api() -> None:
     assert SALE_LINES_MAX <= 1000
     assert PRODUCT_NAME_CHARS_MAX <= TEXT_CHARS_MAX
-    assert len(TenderKind) <= PAYMENTS_MAX, "added up by kind, they always fit"
+    assert len(PaymentMethod) <= PAYMENTS_MAX, "added up by kind, they always fit"
     largest = -AMOUNT_MINOR_MAX * max(SALE_LINES_MAX, SALE_TENDERS_MAX)
-    assert re.fullmatch(r"(-)?\d{1,12}(\.\d{1,8})?", amount(2 * largest))
+    assert re.fullmatch(r"(-)?\d{1,12}(\.\d{1,8})?", format_euros(2 * largest))
 
 
 NUMBER: Final = re.compile(r"[0-9A-Z_/\-.]{1,20}")
@@ -305,12 +326,12 @@ def test_a_register_that_counts_from_one_again_repeats_no_number() -> None:
 
 def test_times_have_25_characters_also_when_clocks_go_back() -> None:
     half_past_two = 1_792_888_200_000
-    assert [stamp(half_past_two + hour * 3_600_000, PARIS) for hour in (0, 1)] == [
+    assert [format_timestamp(half_past_two + hour * 3_600_000, PARIS) for hour in (0, 1)] == [
         "2026-10-25T02:30:00+02:00",
         "2026-10-25T02:30:00+01:00",
     ]
-    assert {len(stamp(time_ms, PARIS)) for time_ms in (0, SOLD_MS, 2**53)} == {25}
+    assert {len(format_timestamp(time_ms, PARIS)) for time_ms in (0, SOLD_MS, 2**53)} == {25}
 
 
 def test_what_is_exempt_needs_no_code_of_a_rate() -> None:
-    assert VatCodes({}, "EXEMPT").of(None) is VatCodes({}, "EXEMPT").of(0) is None
+    assert VatCodes({}, "EXEMPT").code_for(None) is VatCodes({}, "EXEMPT").code_for(0) is None

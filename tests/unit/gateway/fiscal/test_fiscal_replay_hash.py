@@ -6,8 +6,8 @@ from typing import Final
 
 import pytest
 
-from gateway.fiscal.canonical import Base64, Json, JsonObject, canonical, clean, in_base64
-from gateway.fiscal.replay_hash import Reading, replay_hash
+from gateway.fiscal.canonical import Base64Alphabet, Json, JsonObject, canonical_json, encode_base64, sanitise_text
+from gateway.fiscal.replay_hash import HashVariant, replay_hash
 
 SYSTEM: Final = {"id": "019b3a00-0000-7000-8000-000000000001"}
 ANCHOR: Final = "019b3a10-0000-7000-8000-00000000000a"
@@ -49,32 +49,32 @@ BUFFER: Final = (
 )
 
 HASHES: Final = {
-    Reading.WHOLE_CONTENT: (
+    HashVariant.WHOLE_CONTENT: (
         "S6tdQnFn+4P32Qjsv/B0MUXDYmMtfde0NYBWVtwhnlM=",
         "YBL1J3z+skJ5/P4dk/zad2udxIze1jeG+48YBWetqDg=",
         "OINTd6e9ZtFp1ESG6WbKayA4pvMDygrv9e67+HAExE8=",
     ),
-    Reading.OPERATION: (
+    HashVariant.OPERATION: (
         "JgS54r6zQSkk2v9JwG9CWkiLK65oBX1N+I9iaMczmqY=",
         "GaZUaeM5edSauC9PvPKurEHvUEBJbvFRj5g6YIswJvc=",
         "jkowCGcTqPWtBvrIEw+9rrmaCATgm458tV8AjgGuRKc=",
     ),
-    Reading.SEED_THEN_RECORD: (
+    HashVariant.SEED_THEN_RECORD: (
         "SLCiZ2+Af7lwFX9BPJl6jnoRh54wsFE08fhVif0EqGI=",
         "ydfcKYBJLsbKei6LDUyKUoOsGUd4dTBiDlt1G+3QSeI=",
         "Yw8pY9QUMIkG2sh5ATiwt8dbKsOxldOugn/MqYB07wM=",
     ),
-    Reading.RECORD_THEN_SEED: (
+    HashVariant.RECORD_THEN_SEED: (
         "RKBSpWkT1TGHNhoJXEmL+k0+u3EBYTWE1Pbx3HdwweQ=",
         "nmSFccjo1Y3fjaf60Y1DNFZwFORKSmPoe5RDBOBDO3M=",
         "Z8jqa7JP4FLx2NXDS7O62ZFGSvSxzYDjaZ3nNwO1HgU=",
     ),
-    Reading.RECORD_ALONE: (
+    HashVariant.RECORD_ALONE: (
         "jthJeEQtbeUTuwU0I+MItjzeQR6Im2jLcY5el5SfeSM=",
         "7NQKFVPn4zGqPgoVUmNt/3J9g+W63BQbJ7eXtYS91Zg=",
         "jthJeEQtbeUTuwU0I+MItjzeQR6Im2jLcY5el5SfeSM=",
     ),
-    Reading.BODY_WITHOUT_METADATA: (
+    HashVariant.BODY_WITHOUT_METADATA: (
         "/zQ8VZPQyLrpSNaa4i9HvAtoyiuDOwpQZEqENv3aWJM=",
         "XQQMG9cAMWmntVLBbJOCdyuEje3VamshEHwcR0OS6tc=",
         "Wr053hc7ZgW3KBhyMuzp4xCD6wmsW8Nq9Hr29IwSHI4=",
@@ -93,11 +93,11 @@ def replayed(recorded_at: str, record: Json, seed: str) -> JsonObject:
     return {"type": "INTENTION", "system": SYSTEM, "operation": operation}
 
 
-@pytest.mark.parametrize("reading", Reading)
-def test_three_records_are_hashed_as_in_the_worked_example(reading: Reading) -> None:
+@pytest.mark.parametrize("reading", HashVariant)
+def test_three_records_are_hashed_as_in_the_worked_example(reading: HashVariant) -> None:
     seed, found = SIGNATURE, []
     for recorded_at, record in BUFFER:
-        seed = replay_hash(replayed(recorded_at, record, seed), reading, Base64.STANDARD)
+        seed = replay_hash(replayed(recorded_at, record, seed), reading, Base64Alphabet.STANDARD)
         found.append(seed)
     assert tuple(found) == HASHES[reading]
 
@@ -105,8 +105,8 @@ def test_three_records_are_hashed_as_in_the_worked_example(reading: Reading) -> 
 @pytest.mark.proves("S4.6")
 def test_what_is_sent_has_the_bytes_of_the_worked_example() -> None:
     recorded_at, record = BUFFER[1]
-    seed = HASHES[Reading.WHOLE_CONTENT][0]
-    assert canonical(replayed(recorded_at, record, seed)).decode() == (
+    seed = HASHES[HashVariant.WHOLE_CONTENT][0]
+    assert canonical_json(replayed(recorded_at, record, seed)).decode() == (
         '{"operation":{"content":{"operation":{"breakdown":[{"amount":"2.17","code":"STANDARD","exclusive":"1'
         '0.83","inclusive":"13.00","percentage":"20","type":"VAT_RATE"}],"document":{"number":"B07-000412"},"'
         'entries":[{"data":{"text":"Bière 50 cl","type":"ITEM","unit":{"price":{"exclusive":"5.42","inclusive'
@@ -122,8 +122,8 @@ def test_what_is_sent_has_the_bytes_of_the_worked_example() -> None:
 
 
 def test_a_hash_can_be_written_for_addresses() -> None:
-    assert in_base64(b"\xfb\xff\xfe", Base64.STANDARD) == "+//+"
-    assert in_base64(b"\xfb\xff\xfe", Base64.URL) == "-__-"
+    assert encode_base64(b"\xfb\xff\xfe", Base64Alphabet.STANDARD) == "+//+"
+    assert encode_base64(b"\xfb\xff\xfe", Base64Alphabet.URL) == "-__-"
 
 
 @pytest.mark.parametrize(
@@ -140,4 +140,4 @@ def test_a_hash_can_be_written_for_addresses() -> None:
     ],
 )
 def test_a_text_has_only_characters_that_every_program_writes_alike(text: str, cleaned: str) -> None:
-    assert clean(text, 256) == cleaned
+    assert sanitise_text(text, 256) == cleaned

@@ -9,13 +9,13 @@ from typing import Final
 
 import pytest
 
-from gateway.fiscal.outbox import Sent
-from gateway.fiscal.sales_source import Sold
+from gateway.fiscal.outbox import ProcessedSale
+from gateway.fiscal.sales_source import LedgerSalesSource
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
+from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.sale import Tender, TenderKind, open_line
+from mesh.entries.sale import PaymentMethod, Tender, open_amount_line
 from tests.factory import LogWriter, Venue
 from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, PRICES, sold
 
@@ -27,15 +27,15 @@ class Ledger:
 
     def __init__(self, directory: Path) -> None:
         self.venue, self.directory, self.now_ms = Venue(), directory, 1_000
-        self.sold = Sold(directory, self.venue.root, lambda: self.now_ms)
+        self.sold = LedgerSalesSource(directory, self.venue.root, lambda: self.now_ms)
 
     def arrives(self, *logs: LogWriter) -> set[str]:
         with closing(SqliteLedger(self.directory / DATABASE_FILE, self.venue.root)) as ledger:
             for log in logs:
-                ledger.accept([OfferedRun(*one) for one in log.runs()])
-        return self.sold.look()
+                ledger.accept([OfferedBatch(*one) for one in log.runs()])
+        return self.sold.refresh()
 
-    def numbers(self, sent: dict[bytes, Sent] | None = None) -> list[int]:
+    def numbers(self, sent: dict[bytes, ProcessedSale] | None = None) -> list[int]:
         return [one.body.number for one in self.sold.waiting(BAR, sent or {}).sales]
 
 
@@ -50,21 +50,23 @@ def ledger(tmp_path: Path) -> Ledger:
 
 
 def test_sales_are_read_as_they_arrive(ledger: Ledger) -> None:
-    assert ledger.sold.look() == set(), "there is no ledger yet"
+    assert ledger.sold.refresh() == set(), "there is no ledger yet"
     log = LogWriter(ledger.venue.device(BAR, Role.READER))
     sells(log, 1, 2)
     assert ledger.arrives(log) == {BAR}
-    assert ledger.sold.look() == set()
+    assert ledger.sold.refresh() == set()
     first, second = ledger.sold.waiting(BAR, {}).sales
     sent = {
-        one.body.nonce: Sent(one.body.nonce, one.serial, log.log_id, one.entry.seq, one.body.number, "s", "r", 0)
+        one.body.nonce: ProcessedSale(
+            one.body.nonce, one.serial, log.log_id, one.entry.seq, one.body.number, "s", "r", 0
+        )
         for one in (first, second)
     }
     assert ledger.sold.sale(sent[second.body.nonce]) == second.body
-    assert ledger.numbers(sent) == [] and not ledger.sold.has_news(BAR)
+    assert ledger.numbers(sent) == [] and not ledger.sold.has_new_entries(BAR)
     sells(log, 3)
     ledger.arrives(log)
-    assert ledger.sold.has_news(BAR) and ledger.numbers(sent) == [3]
+    assert ledger.sold.has_new_entries(BAR) and ledger.numbers(sent) == [3]
 
 
 def test_fork_hides_no_sale_of_its_other_branch(ledger: Ledger) -> None:
@@ -75,7 +77,9 @@ def test_fork_hides_no_sale_of_its_other_branch(ledger: Ledger) -> None:
     ledger.arrives(log)
     (first, second) = ledger.sold.waiting(BAR, {}).sales
     sent = {
-        one.body.nonce: Sent(one.body.nonce, one.serial, log.log_id, one.entry.seq, one.body.number, "s", "r", 0)
+        one.body.nonce: ProcessedSale(
+            one.body.nonce, one.serial, log.log_id, one.entry.seq, one.body.number, "s", "r", 0
+        )
         for one in (first, second)
     }
     ledger.numbers(sent)
@@ -96,8 +100,10 @@ def test_register_that_was_enrolled_anew_counts_from_one_again(ledger: Ledger) -
 def test_typed_amount_takes_the_list_that_held_then_and_has_vat_for_it(ledger: Ledger) -> None:
     office = LogWriter(ledger.venue.device("office", Role.MANAGER), Lane.CONTROL)
     log = LogWriter(ledger.venue.device(BAR, Role.READER))
-    typed = replace(sold(*BEERS), number=1, order=replace(sold(*BEERS).order, catalogue=b"", lines=(open_line(500),)))
-    log.append(Kind.SALE, replace(typed, tenders=(Tender(TenderKind.CASH, 500, b""),)).encode())
+    typed = replace(
+        sold(*BEERS), number=1, order=replace(sold(*BEERS).order, catalogue=b"", lines=(open_amount_line(500),))
+    )
+    log.append(Kind.SALE, replace(typed, tenders=(Tender(PaymentMethod.CASH, 500, b""),)).encode())
     ledger.arrives(log)
     (sale,) = ledger.sold.waiting(BAR, {}).sales
     assert ledger.sold.prices(sale) is None

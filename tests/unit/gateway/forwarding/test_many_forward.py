@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.forwarding.settlement import DeviceLogs
-from mesh.core.acknowledgement import sign_receipt
+from mesh.core.acknowledgement import sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.devices.device import open_device
 from tests.factory import LogWriter, Venue
@@ -26,10 +26,10 @@ async def test_device_that_sells_publishes_no_receipt_that_the_mesh_has(
     later = receipt_about(bar, settlement)
     async with open_device(venue.device("forwards", role).write_directory(tmp_path / "device")) as device:
         logs = DeviceLogs(device)
-        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_receipt(settlement.sign, first))
+        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_acknowledgement(settlement.sign, first))
         before = device.entries_held
-        await logs.publish(sign_receipt(settlement.sign, replace(first, sum_minor=1)))
-        await logs.publish(sign_receipt(settlement.sign, later))
+        await logs.publish(sign_acknowledgement(settlement.sign, replace(first, sum_minor=1)))
+        await logs.publish(sign_acknowledgement(settlement.sign, later))
         assert device.entries_held - before == published
 
 
@@ -41,6 +41,6 @@ async def test_restarted_gateway_does_not_publish_its_receipts_again(tmp_path):
     for _ in range(2):
         async with open_device(directory) as device:
             before = device.entries_held
-            await DeviceLogs(device).publish(sign_receipt(settlement.sign, receipt_about(bar, settlement)))
+            await DeviceLogs(device).publish(sign_acknowledgement(settlement.sign, receipt_about(bar, settlement)))
             added.append(device.entries_held - before)
     assert added == [2, 0]  # A genesis and the receipt, then nothing.

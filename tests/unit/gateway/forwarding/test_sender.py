@@ -7,8 +7,8 @@ from itertools import pairwise
 from random import Random
 
 from gateway.forward import LocalHead
-from gateway.forwarding.sender import Sender, SenderNotice, SentAgain
-from gateway.settlement_api import HeadsAnswer, OfferedRun, Outcome, OutcomeCode, ReceiptsAnswer, RunsAnswer
+from gateway.forwarding.sender import ResendFinished, Sender, SenderNotice
+from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from tests.factory import Venue
@@ -33,17 +33,17 @@ class Logs:
     def lane(self, log_id: bytes) -> Lane:
         return LANES[log_id[:1]]
 
-    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedRun:
+    async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedBatch:
         count = min(500, last_seq + 1 - first_seq)
-        return OfferedRun(target.log_id, count, bytes(400 * count))
+        return OfferedBatch(target.log_id, count, bytes(400 * count))
 
     async def publish(self, receipt: bytes) -> None:
         raise AssertionError("there is no receipt")
 
-    def holds_answer(self, answer: bytes) -> bool:
+    def has_check_response(self, answer: bytes) -> bool:
         raise AssertionError("there is no answer")
 
-    async def publish_answer(self, answer: bytes) -> None:
+    async def publish_check_response(self, answer: bytes) -> None:
         raise AssertionError("there is no answer")
 
 
@@ -58,23 +58,23 @@ class Line:
     asked: list[str] = field(default_factory=list)
     now: float = 0.0
 
-    async def heads(self) -> HeadsAnswer:
-        return HeadsAnswer(EPOCH, ())
+    async def heads(self) -> HeadsResponse:
+        return HeadsResponse(EPOCH, ())
 
-    async def post_runs(self, runs: list[OfferedRun]) -> RunsAnswer:
+    async def post_runs(self, runs: list[OfferedBatch]) -> UploadResponse:
         self.now += sum(len(run.blob) for run in runs) / self.bytes_a_second + self.books_for_s
         self.asked.append(" ".join(dict.fromkeys(run.log_id.decode().strip() for run in runs)))
         self.logs.entries |= self.comes_after_a_batch
-        outcomes = tuple(Outcome(OutcomeCode.ACCEPTED, stored=run.count) for run in runs)
-        return RunsAnswer(EPOCH, outcomes, (), self.books_for_s)
+        outcomes = tuple(BatchResult(BatchStatus.ACCEPTED, stored=run.count) for run in runs)
+        return UploadResponse(EPOCH, outcomes, (), self.books_for_s)
 
-    async def receipts(self, since: int) -> ReceiptsAnswer:
+    async def receipts(self, since: int) -> StatementPage:
         self.asked.append("receipts")
-        return ReceiptsAnswer(EPOCH, since, more=False, receipts=())
+        return StatementPage(EPOCH, since, more=False, receipts=())
 
-    async def checks(self, since: int) -> ReceiptsAnswer:
+    async def checks(self, since: int) -> StatementPage:
         self.asked.append("checks")
-        return ReceiptsAnswer(EPOCH, since, more=False, receipts=())
+        return StatementPage(EPOCH, since, more=False, receipts=())
 
 
 def sender(line: Line) -> Sender:
@@ -83,27 +83,27 @@ def sender(line: Line) -> Sender:
 
 async def test_question_of_a_reader_waits_for_one_batch_and_not_for_the_backlog() -> None:
     line = Line(Logs({"Money": 3000}), bytes_a_second=125_000, comes_after_a_batch={"Control": 2})
-    await sender(line).round()
+    await sender(line).run_round()
     assert line.asked[:4] == ["Money", "checks", "Control", "checks"]
     assert line.asked[-3:] == ["Money", "checks", "receipts"]
 
 
 async def test_service_that_books_slowly_gets_large_batches_all_the_same() -> None:
     line = Line(Logs({"Money": 30_000}), bytes_a_second=50_000_000, books_for_s=20.0)
-    await sender(line).round()
+    await sender(line).run_round()
     assert line.asked.count("Money") == 1 + 6  # The first batch only measures the line.
 
 
 async def test_control_logs_go_first_then_money_then_telemetry() -> None:
     line = Line(Logs({"Samples": 700, "Money": 700, "Control": 1}), bytes_a_second=125_000)
-    await sender(line).round()
+    await sender(line).run_round()
     batches = [asked for asked in line.asked if asked != "checks"]
     assert batches == ["Control", "Money", "Money Samples", "Samples", "receipts"]
 
 
 async def test_what_an_evening_brings_in_a_second_goes_in_one_batch() -> None:
     line = Line(Logs({"Samples": 3, "Money": 5, "Control": 1}), bytes_a_second=125_000)
-    await sender(line).round()
+    await sender(line).run_round()
     assert line.asked == ["Control Money Samples", "checks", "receipts"]
 
 
@@ -112,15 +112,15 @@ async def test_what_comes_while_everything_is_sent_again_is_new_and_not_changed(
     told: list[SenderNotice] = []
     gateway = Sender(line.logs, line, Venue().root, Random(1), told.append, lambda: line.now)
     gateway.resend()
-    await gateway.round()
-    assert [notice.resent for notice in told if isinstance(notice, SentAgain)] == [5]
+    await gateway.run_round()
+    assert [notice.resent for notice in told if isinstance(notice, ResendFinished)] == [5]
 
 
 async def test_batches_take_seconds_at_32_kbit_s():
     line = Line(Logs({"Money": 2000}), bytes_a_second=4000)
     times = [0.0]
     gateway = Sender(line.logs, line, Venue().root, Random(1), lambda _: times.append(line.now), lambda: line.now)
-    await gateway.round()
+    await gateway.run_round()
     assert gateway.remaining() == 0
     assert max(after - before for before, after in pairwise(times)) < 10
 
@@ -132,5 +132,5 @@ async def test_steady_flow_of_control_entries_does_not_starve_a_backlog_of_sales
         line.logs.entries["Control"] += 1
         assert len(line.asked) < 200
 
-    await Sender(line.logs, line, Venue().root, Random(1), grow, lambda: line.now).round()
+    await Sender(line.logs, line, Venue().root, Random(1), grow, lambda: line.now).run_round()
     assert line.asked[-3:] == ["Control Money", "checks", "receipts"]

@@ -11,15 +11,15 @@ import apsw
 import pytest
 
 from gateway.settlement.audit import audit
-from gateway.settlement.backups import Found, back_up, look_at
+from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.report import ledger_report
 from gateway.settlement.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
+from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Role
 from mesh.limits import UPSTREAM_BATCH_BYTES_MAX
-from mesh.shell.system.files import AlreadyThere
+from mesh.shell.system.files import AlreadyExists
 from tests.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue("Copies")
@@ -45,7 +45,7 @@ class Service:
             band = Wristband(VENUE, 10 * self._bars + number)
             band.issue(till, 2000)
             band.sell(bar, 650)
-        self.ledger.accept([OfferedRun(*run) for log in (till, bar) for run in log.runs()])
+        self.ledger.accept([OfferedBatch(*run) for log in (till, bar) for run in log.runs()])
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def test_backup_of_a_running_service_is_whole_and_each_restore_of_it_is_another_
         restored = tmp_path / name / DATABASE_FILE
         restored.parent.mkdir()
         shutil.copy(backup, restored)
-        assert look_at(restored) is Found.WHOLE
+        assert inspect_ledger_file(restored) is LedgerFileState.COMPLETE
         with closing(SqliteLedger(restored, VENUE.root)) as ledger:
             epochs.add(ledger.epoch)
         assert (audit(restored.parent, VENUE.root).entries, audit(restored.parent, VENUE.root).differences) == (6, ())
@@ -85,7 +85,7 @@ def test_backup_of_a_running_service_is_whole_and_each_restore_of_it_is_another_
 def test_backup_replaces_no_file(service: Service, tmp_path: Path) -> None:
     earlier = tmp_path / "backup.db"
     earlier.write_bytes(b"the backup of Friday")
-    with pytest.raises(AlreadyThere):
+    with pytest.raises(AlreadyExists):
         back_up(service.path, VENUE.root.venue_id, earlier)
     assert earlier.read_bytes() == b"the backup of Friday"
 
@@ -103,20 +103,20 @@ def test_damaged_ledger_is_told_and_makes_no_backup(service: Service, tmp_path: 
 
 def test_copy_of_the_file_alone_is_told_from_a_ledger(service: Service, tmp_path: Path) -> None:
     copy = tmp_path / "copy.db"
-    assert look_at(copy) is Found.NOTHING
+    assert inspect_ledger_file(copy) is LedgerFileState.ABSENT
     shutil.copy(service.path, copy)
     with pytest.raises(LedgerDamaged, match="there is no ledger in it"):
-        look_at(copy)
+        inspect_ledger_file(copy)
     service.ledger.close()
-    assert look_at(service.path) is Found.WHOLE
+    assert inspect_ledger_file(service.path) is LedgerFileState.COMPLETE
     service.start()
     service.hear_of_another_bar()
     shutil.copy(service.path, copy)
-    assert look_at(service.path) is Found.WHOLE
-    assert look_at(copy) is Found.WITHOUT_ITS_LOG
+    assert inspect_ledger_file(service.path) is LedgerFileState.COMPLETE
+    assert inspect_ledger_file(copy) is LedgerFileState.WAL_MISSING
     copy.write_bytes(b"")
     with pytest.raises(LedgerDamaged, match="there is no ledger in it"):
-        look_at(copy)
+        inspect_ledger_file(copy)
 
 
 def test_backup_beside_the_log_of_the_ledger_that_it_replaces_is_not_opened(service: Service, tmp_path: Path) -> None:
@@ -126,7 +126,7 @@ def test_backup_beside_the_log_of_the_ledger_that_it_replaces_is_not_opened(serv
     shutil.copy(f"{service.path}-wal", f"{cut_off}-wal")
     shutil.copy(tmp_path / "backup.db", cut_off)
     with pytest.raises(LedgerDamaged, match="belongs to another ledger"):
-        look_at(cut_off)
+        inspect_ledger_file(cut_off)
 
 
 def test_start_says_who_reads_the_file_that_it_cannot_write_out(

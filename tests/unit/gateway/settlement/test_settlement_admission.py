@@ -3,13 +3,13 @@
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
-from gateway.settlement.admission import SETTLEMENT_UPLOADS_MAX, SETTLEMENT_UPLOADS_PER_DEVICE_MAX, Admission
-from gateway.settlement.service import refusal
+from gateway.settlement.admission import SETTLEMENT_UPLOADS_MAX, SETTLEMENT_UPLOADS_PER_DEVICE_MAX, RequestAdmission
+from gateway.settlement.service import error_response
 from mesh.web.http import Response, serve_connection
 
 
 async def test_flood_from_one_device_delays_another_by_one_request(autojump_clock):
-    admission, ledger, answered = Admission(), trio.Lock(), []
+    admission, ledger, answered = RequestAdmission(), trio.Lock(), []
 
     async def request(serial):
         async with admission.turn(serial), ledger:
@@ -25,7 +25,7 @@ async def test_flood_from_one_device_delays_another_by_one_request(autojump_cloc
 
 
 async def test_stalled_uploads_are_bounded_and_do_not_delay_polls(nursery, mock_clock):
-    admission = Admission()
+    admission = RequestAdmission()
 
     async def handle(request):
         return Response(200, "text/plain", b"")
@@ -34,7 +34,11 @@ async def test_stalled_uploads_are_bounded_and_do_not_delay_polls(nursery, mock_
         client, server = memory_stream_pair()
         nursery.start_soon(
             lambda: serve_connection(
-                server, handle, refusal, body_bytes_max=10**6, reserve=lambda size: admission.reserve_body(serial, size)
+                server,
+                handle,
+                error_response,
+                body_bytes_max=10**6,
+                reserve=lambda size: admission.reserve_body(serial, size),
             )
         )
         await client.send_all(b"POST / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n%s\r\n\r\n" % headers)

@@ -13,27 +13,27 @@ from gateway.settlement.audit import audit
 from gateway.settlement.ledger import Account
 from gateway.settlement.products import cashier_names
 from gateway.settlement.report import ledger_report
-from gateway.settlement.show import shown
+from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.takings import Report, takings, total
-from gateway.settlement.takings_report import cash_lines, product_lines, product_rows, rows, wristband_rows
-from gateway.settlement_api import OfferedRun
+from gateway.settlement.takings import TakingsReport, compute_takings, sum_takings
+from gateway.settlement.takings_report import payment_lines, product_lines, product_rows, takings_rows, wristband_rows
+from gateway.settlement_api import OfferedBatch
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import Limit, StatedLimits
-from mesh.core.online_check import CheckRequest, Verdict
+from mesh.core.offline_limits import ConfiguredLimits, Limit
+from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.end import EndBody
-from mesh.entries.reimbursement import BorneBody
-from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
-from mesh.entries.staff import Cashier, Staff
+from mesh.entries.reimbursement import ReimbursementBody
+from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.staff import Cashier, StaffList
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import record_hash
-from mesh.views.config.automerge_document import DocumentFields, first_document
-from mesh.views.register.sales import TYPED
-from mesh.views.wristbands.number import number_of
-from reader.orders.order import Part, Rung
-from reader.orders.pricing import Priced
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.views.register.sales import OPEN_AMOUNT_LABEL
+from mesh.views.wristbands.number import wristband_number
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.orders.pricing import PricedOrder
 from tests.factory import NOON_MS, LogWriter, Venue, Wristband
 
 NOW_MS: Final = NOON_MS + 7_200_000
@@ -51,19 +51,19 @@ class Night:
         self.office = LogWriter(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
         self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
 
-    def decide(self, limits: StatedLimits) -> None:
-        fields = DocumentFields("Night", "EUR", 2, ("Main",), 5000, self.venue.root.venue_id[:4], bytes(16), limits)
-        self.office.append(Kind.VENUE_CHANGE, first_document(self.office.log_id, fields))
+    def decide(self, limits: ConfiguredLimits) -> None:
+        fields = ConfigFields("Night", "EUR", 2, ("Main",), 5000, self.venue.root.venue_id[:4], bytes(16), limits)
+        self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def settle(self) -> list[str]:
         """What is shown once everything has come."""
         logs = [*self.tills, *self.bars, self.control, self.office]
-        self.ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+        self.ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
         assert self.ledger.totals().balanced
         return self.shown()
 
     def shown(self) -> list[str]:
-        return list(shown(self.ledger, NOW_MS))
+        return list(format_ledger(self.ledger, NOW_MS))
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def night(tmp_path: Path) -> Iterator[Night]:
 
 
 def test_cash_is_shown_for_each_box_in_the_currency_of_the_event_and_comes_to_the_account(night: Night) -> None:
-    night.decide(StatedLimits())
+    night.decide(ConfiguredLimits())
     bands = [Wristband(night.venue, number) for number in range(2)]
     for till, band in zip(night.tills, bands, strict=True):
         band.issue(till, 2000)
@@ -96,7 +96,7 @@ def test_bars_that_did_not_close_are_named_and_a_device_that_runs_twice(night: N
     copies = [LogWriter(night.bars[1].device, number=number) for number in (1, 2)]
     for copy in copies:
         copy.abort(bytes(16), b"")
-    night.ledger.accept([OfferedRun(*run) for copy in copies for run in copy.runs()])
+    night.ledger.accept([OfferedBatch(*run) for copy in copies for run in copy.runs()])
     lines = night.settle()
     assert not any("Bar 1" in line for line in lines), "it closed"
     assert lines[lines.index("  Bar 3, last heard of: never") - 1].startswith("not closed")
@@ -112,7 +112,7 @@ def test_a_till_that_signed_more_than_its_caps_is_named(night: Night) -> None:
     Wristband(night.venue, 1).issue(night.tills[0], 1000)
     Wristband(night.venue, 2).issue(night.tills[1], 1_000_000)
     assert not any(line.startswith("look at") for line in night.settle()), "no caps are known here yet"
-    night.decide(StatedLimits(top_up_cap_minor=1000, till_top_ups_cap_minor=2000))
+    night.decide(ConfiguredLimits(top_up_cap_minor=1000, till_top_ups_cap_minor=2000))
     (first, second) = [line for line in night.settle() if line.startswith("look at")]
     assert first.startswith("look at Till 2: it put EUR 10000.00 on a wristband in one tap")
     assert "tapmesh venue revoke 'Till 2'" in second
@@ -124,20 +124,20 @@ def test_no_till_of_an_earlier_version_is_allowed_to_pay_out_what_a_stolen_one_m
     asked = record_hash(band.sealed)
     night.control.append(Kind.CHECK_REQUEST, CheckRequest(band.card, asked, Limit.CEILING).encode())
     night.settle()
-    assert answer(night) == (Verdict.ALLOWED, 1_000_000), "no caps are known here yet"
-    night.decide(StatedLimits(payout_cap_minor=8000))
+    assert answer(night) == (CheckVerdict.ALLOWED, 1_000_000), "no caps are known here yet"
+    night.decide(ConfiguredLimits(payout_cap_minor=8000))
     night.settle()
-    assert answer(night) == (Verdict.ALLOWED, 8000)
+    assert answer(night) == (CheckVerdict.ALLOWED, 8000)
 
 
-def answer(night: Night) -> tuple[Verdict, int]:
+def answer(night: Night) -> tuple[CheckVerdict, int]:
     (question,) = night.ledger.answered(0, 9).questions
     assert question.judgement is not None
     return question.judgement.verdict, question.judgement.allowed_minor
 
 
 def test_what_wristbands_show_of_a_dead_till_and_a_dead_bar_is_named_and_not_booked(night: Night) -> None:
-    night.decide(StatedLimits())
+    night.decide(ConfiguredLimits())
     dead_till, dead_bar = LogWriter(night.tills[1].device, number=1), LogWriter(night.bars[1].device, number=1)
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1000)
@@ -157,19 +157,19 @@ def test_what_wristbands_show_of_a_dead_till_and_a_dead_bar_is_named_and_not_boo
             ("Till 2", "1 tap whose entries have not come here, EUR 0.00 spent and EUR 5.00"),
         )
     ]
-    night.ledger.accept([OfferedRun(*run) for log in (dead_till, dead_bar) for run in log.runs()])
+    night.ledger.accept([OfferedBatch(*run) for log in (dead_till, dead_bar) for run in log.runs()])
     assert not any(line.startswith("not in the books") for line in night.shown())
 
 
 def test_what_the_venue_bears_is_booked_and_named_with_wristband_till_and_purchase(night: Night) -> None:
-    night.decide(StatedLimits(copy_cap_minor=200))
+    night.decide(ConfiguredLimits(copy_cap_minor=200))
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1000)
     consumed, copy = record_hash(band.sealed)[:16], band.clone()
     band.sell(night.bars[0], 300)
     theirs = copy.sell(night.bars[1], 400)
     night.settle()
-    night.tills[0].append(Kind.BORNE, BorneBody(band.card, consumed, theirs.tap_id, 400).encode())
+    night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, theirs.tap_id, 400).encode())
     Wristband(night.venue, 2).reissue(night.tills[0], band, 700)
     lines, accounts = night.settle(), night.ledger.totals().accounts
     assert (accounts[Account.BORNE_BY_VENUE], accounts[Account.CARD_LIABILITY], accounts[Account.LOSS]) == (
@@ -177,7 +177,7 @@ def test_what_the_venue_bears_is_booked_and_named_with_wristband_till_and_purcha
         -700,
         0,
     )
-    number = number_of(band.card)
+    number = wristband_number(band.card)
     bought = "a copy of it bought for EUR 4.00 at Bar 2"
     assert f"borne by the venue: EUR 4.00 for wristband {number}, by Till 1: {bought}" in lines
     assert any(line.startswith(f"look at Till 1: the venue bears EUR 4.00 for wristband {number}") for line in lines)
@@ -195,13 +195,13 @@ def test_a_tap_id_that_another_bar_repeats_does_not_make_it_the_place_where_a_co
         band.sell(night.bars[0], 100)
         theirs = copy.sell(night.bars[1], 400)
         band.tap(night.bars[0], Operation.SALE, 200, tap_id=theirs.tap_id)
-        night.tills[0].append(Kind.BORNE, BorneBody(band.card, consumed, theirs.tap_id, 400).encode())
+        night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, theirs.tap_id, 400).encode())
     night.settle()
     assert {(one.bar, one.bought_minor) for one in night.ledger.borne_by_venue(9)} == {("Bar 2", 400)}
 
 
 def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(night: Night) -> None:
-    night.decide(StatedLimits())
+    night.decide(ConfiguredLimits())
     first, second = Wristband(night.venue, 1), Wristband(night.venue, 2)
     first.issue(night.tills[0], 2000)
     second.issue(night.tills[1], 1000)
@@ -216,53 +216,57 @@ def test_each_bar_is_paid_for_what_it_sold_whatever_became_of_the_wristbands(nig
     assert "  Bar 2: EUR 7.77 (EUR 9.77 sold, EUR 2.00 given back)" in lines
     report: dict[str, Any] = ledger_report(night.ledger)
     assert sum(one["owed_minor"] for one in report["sold"]) == report["sales_minor"] == 1432
-    assert report["left"][0] == {"card": second.card.hex(), "wristband": number_of(second.card), "left_minor": 900}
+    assert report["left"][0] == {
+        "card": second.card.hex(),
+        "wristband": wristband_number(second.card),
+        "left_minor": 900,
+    }
 
-    hours = takings(night.ledger, lambda time_ms: time_ms - time_ms % 3_600_000)
-    took = {device.name: (one.sales, one.owed_minor, one.put_on_minor) for device, one in hours.by_device()}
+    hours = compute_takings(night.ledger, lambda time_ms: time_ms - time_ms % 3_600_000)
+    took = {device.name: (one.sales, one.owed_minor, one.topped_up_minor) for device, one in hours.by_device()}
     assert took == {"Bar 1": (2, 655, 0), "Bar 2": (2, 777, 0), "Till 1": (0, 0, 2000), "Till 2": (0, 0, 1000)}
     assert len({began_ms for _, began_ms in hours.hours}) == 2
-    assert total(hours.hours.values()).owed_minor == report["sales_minor"]
+    assert sum_takings(hours.hours.values()).owed_minor == report["sales_minor"]
 
 
 def test_takings_go_into_a_spreadsheet_as_text_and_amounts() -> None:
     bar = Venue().device("=HYPERLINK(1)", Role.READER).certificate
-    report = Report({bar.serial: bar})
+    report = TakingsReport({bar.serial: bar})
     report.hours[bar.serial, 0].sold_minor = 650
     report.left_minor[bytes(8)] = 1350
-    euros, table = Currency("EUR", 2), [*rows(report, Currency("EUR", 2), str)]
+    euros, table = Currency("EUR", 2), [*takings_rows(report, Currency("EUR", 2), str)]
     assert table[1] == ["'=HYPERLINK(1)", "0", 0, "6.50", "0.00", "6.50", "0.00", "0.00", *["0.00"] * 3]
-    assert [*wristband_rows(report, euros)][1] == (number_of(bytes(8)), "13.50")
+    assert [*wristband_rows(report, euros)][1] == (wristband_number(bytes(8)), "13.50")
 
 
 def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Night) -> None:
-    night.decide(StatedLimits())
+    night.decide(ConfiguredLimits())
     beer, fries = Product(1, "Beer", "", 350, 2000), Product(2, "Fries", "", 435, 1000)
     catalogue = Catalogue((beer, fries)).encode()
     night.office.append(Kind.CATALOGUE, catalogue)
     digest, band, bar = decode_catalogue(catalogue).digest, Wristband(night.venue, 1), night.bars[0]
     band.issue(night.tills[0], 5000)
 
-    def sell(*items: tuple[Product, int]) -> tuple[TapBody, Rung]:
-        order = Priced(digest, items)
+    def sell(*items: tuple[Product, int]) -> tuple[TapBody, CheckoutOrder]:
+        order = PricedOrder(digest, items)
         tap = band.sell(bar, order.total_minor)
-        rung = Rung(tap.tap_id, order.order(0))
-        tender = Tender(TenderKind.WRISTBAND, order.total_minor, tap.tap_id)
-        bar.append(Kind.SALE, SaleBody(len(bar.entries), rung.nonce, rung.order, (tender,)).encode())
+        rung = CheckoutOrder(tap.tap_id, order.to_order(0))
+        tender = Tender(PaymentMethod.WRISTBAND, order.total_minor, tap.tap_id)
+        bar.append(Kind.SALE, SaleBody(len(bar.entries), rung.nonce, rung.content, (tender,)).encode())
         return tap, rung
 
     sell((beer, 3))
     tap, rung = sell((beer, 1), (fries, 2))
     void = band.void(bar, tap)
-    given_back = Part(TenderKind.WRISTBAND, -void.amount_minor, void.tap_id)
-    bar.append(Kind.SALE, rung.taken_back(void.tap_id).with_part(given_back).sold(99))
+    given_back = OrderPayment(PaymentMethod.WRISTBAND, -void.amount_minor, void.tap_id)
+    bar.append(Kind.SALE, rung.refund(void.tap_id).with_payment(given_back).sale_body(99))
     band.sell(bar, 200)  # an amount that was typed
     night.settle()
-    sold = takings(night.ledger, lambda time_ms: 0).products
+    sold = compute_takings(night.ledger, lambda time_ms: 0).products
     assert {name: (one.quantity, one.gross_minor) for name, one in sold.by_name.items()} == {
         "Beer": (3, 1050),
         "Fries": (0, 0),
-        TYPED: (0, 200),
+        OPEN_AMOUNT_LABEL: (0, 200),
     }
     assert (sold.by_rate[2000].gross_minor, sold.by_rate[2000].net_minor) == (1050, 875)
     assert sum(one.gross_minor for one in sold.by_rate.values()) == ledger_report(night.ledger)["sales_minor"]
@@ -271,38 +275,38 @@ def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Nig
 
 
 def test_what_was_paid_in_cash_and_by_card_is_named_by_bar_and_cashier(night: Night) -> None:
-    night.decide(StatedLimits())
+    night.decide(ConfiguredLimits())
     band, bar = Wristband(night.venue, 1), night.bars[0]
     band.issue(night.tills[0], 5000)
-    night.office.append(Kind.STAFF, Staff(bytes(16), (Cashier(1, "Anna", bytes(16)),)).encode())
+    night.office.append(Kind.STAFF, StaffList(bytes(16), (Cashier(1, "Anna", bytes(16)),)).encode())
     tap = band.sell(bar, 300)
     for number, (cashier, *tenders) in enumerate(
         (
-            (1, Tender(TenderKind.WRISTBAND, 300, tap.tap_id), Tender(TenderKind.CASH, 700, b"")),
-            (0, Tender(TenderKind.CARD, 450, b"")),
-            (1, Tender(TenderKind.CASH, -200, b"")),
+            (1, Tender(PaymentMethod.WRISTBAND, 300, tap.tap_id), Tender(PaymentMethod.CASH, 700, b"")),
+            (0, Tender(PaymentMethod.CARD, 450, b"")),
+            (1, Tender(PaymentMethod.CASH, -200, b"")),
         ),
         1,
     ):
-        order = Order(b"", cashier, 0, 0, (open_line(sum(tender.amount_minor for tender in tenders)),))
+        order = Order(b"", cashier, 0, 0, (open_amount_line(sum(tender.amount_minor for tender in tenders)),))
         bar.append(Kind.SALE, SaleBody(number, bytes([number]) * 16, order, tuple(tenders)).encode())
     night.settle()
-    report = takings(night.ledger, lambda time_ms: 0)
-    took = total(report.hours.values())
+    report = compute_takings(night.ledger, lambda time_ms: 0)
+    took = sum_takings(report.hours.values())
     assert (took.owed_minor, took.sales) == (300, 2), "the bar has the rest already"
     names = cashier_names(night.ledger)
-    said = [*cash_lines(report, Currency("EUR", 2), lambda number: names.get(number, ""))]
+    said = [*payment_lines(report, Currency("EUR", 2), lambda number: names.get(number, ""))]
     assert [line.split()[-3:] for line in said[:2]] == [["cash", "card", "voucher"], ["5.00", "4.50", "0.00"]]
     assert [(line.split()[0], line.split()[-1]) for line in said[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
 
 
 def test_a_voucher_that_two_bars_took_is_named_with_both_and_what_went_back_is_not(night: Night) -> None:
-    night.decide(StatedLimits())
+    night.decide(ConfiguredLimits())
 
     def pays(bar: LogWriter, number: bytes, amount_minor: int, nonce: int, about: bytes = b"") -> None:
         order, tender = (
-            Order(b"", 0, 0, 0, (open_line(amount_minor),)),
-            Tender(TenderKind.VOUCHER, amount_minor, number),
+            Order(b"", 0, 0, 0, (open_amount_line(amount_minor),)),
+            Tender(PaymentMethod.VOUCHER, amount_minor, number),
         )
         bar.append(Kind.SALE, SaleBody(nonce, bytes([nonce]) * 16, order, (tender,), about).encode())
 
@@ -317,5 +321,5 @@ def test_a_voucher_that_two_bars_took_is_named_with_both_and_what_went_back_is_n
     assert "EUR 6.50 at Bar 1, receipt 1" in named and "EUR 10.00 at Bar 2, receipt 2" in named
     [said] = ledger_report(night.ledger)["vouchers_used_twice"]
     assert sorted(sale["amount_minor"] for sale in said["sales"]) == [650, 1000]
-    report = takings(night.ledger, lambda time_ms: 0)
-    assert total(report.hours.values()).other_ways[TenderKind.VOUCHER] == 650 + 1000 + 500
+    report = compute_takings(night.ledger, lambda time_ms: 0)
+    assert sum_takings(report.hours.values()).by_method[PaymentMethod.VOUCHER] == 650 + 1000 + 500

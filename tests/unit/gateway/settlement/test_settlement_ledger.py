@@ -11,9 +11,9 @@ from gateway.settlement.audit import audit
 from gateway.settlement.database import WrongVenue
 from gateway.settlement.ledger import Account
 from gateway.settlement.rows import LedgerDamaged
-from gateway.settlement.service import bad_signatures
+from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun, Outcome, OutcomeCode
+from gateway.settlement_api import BatchResult, BatchStatus, OfferedBatch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
@@ -33,14 +33,14 @@ class Books:
         self.band = Wristband(self.venue, 1)
         self.band.issue(self.till, 2000)
 
-    def settle(self, *logs: LogWriter, first_seq: int = 0) -> list[Outcome]:
-        outcomes = self.store.accept([OfferedRun(*run) for log in logs for run in log.runs(first_seq)])
+    def settle(self, *logs: LogWriter, first_seq: int = 0) -> list[BatchResult]:
+        outcomes = self.store.accept([OfferedBatch(*run) for log in logs for run in log.runs(first_seq)])
         assert sum(self.accounts.values()) == 0
         return outcomes
 
     def verify_signatures(self) -> None:
         while work := self.store.next_unverified(512):
-            self.store.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+            self.store.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
 
     @property
     def accounts(self) -> dict[Account, int]:
@@ -122,7 +122,7 @@ def test_replaying_everything_twice_changes_nothing(books: Books) -> None:
     before, changes = books.accounts, books.store.changes(0, 100)
     for _ in range(2):
         outcomes = books.settle(books.till, books.bar_a)
-        assert [(o.code, o.stored, o.known) for o in outcomes] == [(OutcomeCode.ACCEPTED, 0, 2)] * 2
+        assert [(o.code, o.stored, o.known) for o in outcomes] == [(BatchStatus.ACCEPTED, 0, 2)] * 2
     assert (books.accounts, books.store.changes(0, 100)) == (before, changes)
 
 
@@ -273,7 +273,7 @@ def test_branch_too_many_is_refused_and_contests_its_log_all_the_same(books: Boo
     for number, branch in enumerate(branches):
         branch.append(998, bytes([number]))
     outcomes = books.settle(books.till, books.bar_a, *branches)
-    assert [outcome.code for outcome in outcomes[-2:]] == [OutcomeCode.ACCEPTED, OutcomeCode.REFUSED]
+    assert [outcome.code for outcome in outcomes[-2:]] == [BatchStatus.ACCEPTED, BatchStatus.REFUSED]
     (contested,) = books.store.contested_logs(10)
     assert (contested.from_seq, contested.heads) == (31 - len(branches) + 1, BRANCHES_PER_LOG_MAX)
     books.verify_signatures()
@@ -349,7 +349,7 @@ def test_run_whose_last_signature_is_bad_is_refused_and_the_others_are_not(books
     books.bar_a.append_forged(999, b"")
     books.band.sell(books.bar_b, 650)
     _, refused, accepted = books.settle(books.till, books.bar_a, books.bar_b)
-    assert refused.code is OutcomeCode.REFUSED
+    assert refused.code is BatchStatus.REFUSED
     assert "signature" in refused.sentence
     assert accepted.stored == 2
 
@@ -357,7 +357,7 @@ def test_run_whose_last_signature_is_bad_is_refused_and_the_others_are_not(books
 def test_log_of_another_venue_is_refused(books: Books) -> None:
     stranger = LogWriter(Venue("Another venue").device("bar A", Role.READER))
     (outcome,) = books.settle(stranger)
-    assert outcome.code is OutcomeCode.REFUSED
+    assert outcome.code is BatchStatus.REFUSED
     assert books.store.totals().logs == 0
 
 
@@ -365,19 +365,23 @@ def test_run_without_its_beginning_is_asked_for_from_where_it_is_missing(books: 
     for _ in range(9):
         books.bar_a.append(999, b"")
     (outcome,) = books.settle(books.bar_a, first_seq=5)
-    assert (outcome.code, outcome.need_from, outcome.stored) == (OutcomeCode.NEED, 0, 0)
-    books.store.accept([OfferedRun(*books.bar_a.runs(entries_max=3)[0])])
+    assert (outcome.code, outcome.need_from, outcome.stored) == (BatchStatus.NEED, 0, 0)
+    books.store.accept([OfferedBatch(*books.bar_a.runs(entries_max=3)[0])])
     (outcome,) = books.settle(books.bar_a, first_seq=5)
-    assert (outcome.code, outcome.need_from) == (OutcomeCode.NEED, 3)
+    assert (outcome.code, outcome.need_from) == (BatchStatus.NEED, 3)
     (outcome,) = books.settle(books.bar_a, first_seq=2)
-    assert (outcome.code, outcome.known, outcome.stored) == (OutcomeCode.ACCEPTED, 1, 7)
+    assert (outcome.code, outcome.known, outcome.stored) == (BatchStatus.ACCEPTED, 1, 7)
 
 
 def test_garbage_runs_are_refused_one_by_one(books: Books) -> None:
-    good = OfferedRun(*books.till.runs()[0])
-    garbage = [OfferedRun(bytes(16), 1, b"\xff"), OfferedRun(bytes(16), 0, b""), OfferedRun(bytes(16), 2, good.blob)]
+    good = OfferedBatch(*books.till.runs()[0])
+    garbage = [
+        OfferedBatch(bytes(16), 1, b"\xff"),
+        OfferedBatch(bytes(16), 0, b""),
+        OfferedBatch(bytes(16), 2, good.blob),
+    ]
     outcomes = books.store.accept([*garbage, good])
-    assert [outcome.code for outcome in outcomes] == [OutcomeCode.REFUSED] * 3 + [OutcomeCode.ACCEPTED]
+    assert [outcome.code for outcome in outcomes] == [BatchStatus.REFUSED] * 3 + [BatchStatus.ACCEPTED]
 
 
 def test_changes_are_given_out_in_pages_without_a_gap(books: Books) -> None:

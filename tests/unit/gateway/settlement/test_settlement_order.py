@@ -17,17 +17,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.settlement.ledger import CardBooks
+from gateway.settlement.ledger import WristbandPostings
 from gateway.settlement.report import ledger_report
-from gateway.settlement.service import bad_signatures
+from gateway.settlement.service import find_bad_signatures
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement_api import OfferedRun
-from mesh.core.chain import encode_run
+from gateway.settlement_api import OfferedBatch
+from mesh.core.chain import encode_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckRequest, Verdict
-from mesh.entries.reimbursement import BorneBody
+from mesh.core.online_check import CheckRequest, CheckVerdict
+from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.wristband_record import record_hash
 from tests.factory import LogWriter, Venue, Wristband
 from tests.memory_rows import MemoryRows
@@ -46,7 +46,7 @@ def night() -> tuple[Venue, tuple[LogWriter, ...]]:
     clone, spent_twice = bands[0].clone(), record_hash(bands[0].sealed)[:16]
     bands[0].sell(bar_a, 700)
     theirs = clone.sell(bar_b, 800)
-    till.append(Kind.BORNE, BorneBody(clone.card, spent_twice, theirs.tap_id, 300).encode())
+    till.append(Kind.BORNE, ReimbursementBody(clone.card, spent_twice, theirs.tap_id, 300).encode())
     taken_back = bands[1].sell(bar_a, 100)
     bands[1].top_up(bar_b, 5000)
     bar_a.append(Kind.TAP, b"poison")
@@ -106,21 +106,21 @@ def one_thing_each(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWr
     return overdrawn, [bar, later, other_till]
 
 
-def pieces() -> list[OfferedRun]:
+def pieces() -> list[OfferedBatch]:
     """Every log cut before each entry whose predecessor's signature is good, so that each piece may be sent alone."""
     _, logs = night()
     found = []
     for log in logs:
         start = 0
         for end in range(1, len(log.entries) + 1):
-            if not bad_signatures(0, log.entries[end - 1 : end], log.device.public_key):
+            if not find_bad_signatures(0, log.entries[end - 1 : end], log.device.public_key):
                 run = log.entries[start:end]
-                found.append(OfferedRun(log.log_id, len(run), encode_run(run)))
+                found.append(OfferedBatch(log.log_id, len(run), encode_batch(run)))
                 start = end
     return found
 
 
-def books_in_sqlite(batches: Sequence[Sequence[OfferedRun]], verify_after: frozenset[int]) -> dict[str, object]:
+def books_in_sqlite(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
     with (
         tempfile.TemporaryDirectory() as directory,
         closing(SqliteLedger(Path(directory) / "settlement.db", night()[0].root)) as ledger,
@@ -128,7 +128,7 @@ def books_in_sqlite(batches: Sequence[Sequence[OfferedRun]], verify_after: froze
         return books_after(batches, verify_after, lambda: ledger)
 
 
-def books_in_memory(batches: Sequence[Sequence[OfferedRun]], verify_after: frozenset[int]) -> dict[str, object]:
+def books_in_memory(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
     """The service starts again before each batch: what it held in memory has to be among the rows."""
     rows, root = MemoryRows(), night()[0].root
     VenueLedger(rows, root).book_anew()
@@ -136,7 +136,7 @@ def books_in_memory(batches: Sequence[Sequence[OfferedRun]], verify_after: froze
 
 
 def books_after(
-    batches: Sequence[Sequence[OfferedRun]], verify_after: frozenset[int], opened: Callable[[], VenueLedger]
+    batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int], opened: Callable[[], VenueLedger]
 ) -> dict[str, object]:
     """The ledger after these batches, what was missing sent again until nothing is; signatures checked now and then."""
     for number, batch in enumerate(batches):
@@ -159,14 +159,14 @@ def books_after(
 
 def verify(store: VenueLedger) -> None:
     while work := store.next_unverified(3):
-        store.mark_verified(work, bad_signatures(work.first_seq, work.entries, work.log_key))
+        store.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
 
 
 @cache
 def expected() -> dict[str, object]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("gateway.settlement.accounts.stands_alone", lambda *_: False)
-        patch.setattr(CardBooks, "is_plain", False)
+        patch.setattr("gateway.settlement.accounts.is_independent", lambda *_: False)
+        patch.setattr(WristbandPostings, "is_plain", False)
         return books_in_sqlite([], frozenset())
 
 
@@ -180,7 +180,7 @@ def test_the_night_has_in_it_what_makes_order_matter() -> None:
     assert {name for name, amount in accounts.items() if amount == 0} == {"moved"}
     answers = books["answers"]
     assert isinstance(answers, dict)
-    assert {one.verdict for one in answers.values()} == {Verdict.HELD, Verdict.OVERDRAWN}
+    assert {one.verdict for one in answers.values()} == {CheckVerdict.HELD, CheckVerdict.OVERDRAWN}
 
 
 @pytest.mark.proves("S1.12")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway.settlement.service import SettlementService
-from gateway.settlement.shop import SECRET_FILE, BadShopSecret, Shop, read_shop_secrets
+from gateway.settlement.shop import SECRET_FILE, BadShopSecret, ShopApi, read_shop_secrets
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.kinds import Role
 from mesh.shell.system.files import KeyFileExposed
@@ -23,18 +23,20 @@ BEER = {"bar": "Bar A", "product": "Beer", "number": 1}
 
 
 @pytest.fixture
-async def shop(tmp_path: Path) -> AsyncIterator[Shop]:
+async def shop(tmp_path: Path) -> AsyncIterator[ShopApi]:
     venue = Venue()
     office, settlement = Office(venue), venue.device("settlement", Role.SETTLEMENT)
     office.deliver({("Bar A", 1): 3})
     with closing(SqliteLedger(tmp_path / "settlement.db", venue.root)) as ledger:
         ledger.accept(offered([office.log]))
-        yield Shop(SettlementService(ledger, settlement.certificate, settlement), SECRETS)
+        yield ShopApi(SettlementService(ledger, settlement.certificate, settlement), SECRETS)
 
 
-async def ask(shop: Shop, method: str, path: str, body: object = None, shown: str = "Bearer the new one") -> Response:
+async def ask(
+    shop: ShopApi, method: str, path: str, body: object = None, shown: str = "Bearer the new one"
+) -> Response:
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
-    return await shop.answer(Request(method, path, {}, data, {"authorization": shown} if shown else {}))
+    return await shop.handle(Request(method, path, {}, data, {"authorization": shown} if shown else {}))
 
 
 @pytest.mark.parametrize(
@@ -49,7 +51,7 @@ async def ask(shop: Shop, method: str, path: str, body: object = None, shown: st
         ("Basic the new one", 401),
     ],
 )
-async def test_only_who_shows_a_secret_is_let_in(shop: Shop, shown: str, status: int) -> None:
+async def test_only_who_shows_a_secret_is_let_in(shop: ShopApi, shown: str, status: int) -> None:
     answer = await ask(shop, "PUT", "/v1/orders/1", BEER, shown)
     assert answer.status == status
     assert ("www-authenticate" in answer.headers) == (status == 401)
@@ -73,7 +75,7 @@ async def test_only_who_shows_a_secret_is_let_in(shop: Shop, shown: str, status:
     ],
 )
 async def test_shop_is_told_what_is_wrong_and_nothing_is_taken(
-    shop: Shop, method: str, path: str, body: object, status: int, said: str
+    shop: ShopApi, method: str, path: str, body: object, status: int, said: str
 ) -> None:
     answer = await ask(shop, method, path, body)
     assert answer.status == status
@@ -81,7 +83,7 @@ async def test_shop_is_told_what_is_wrong_and_nothing_is_taken(
     assert json.loads((await ask(shop, "PUT", "/v1/orders/all", {**BEER, "number": 3})).body)["taken"]
 
 
-async def test_same_id_for_something_else_is_an_error_and_the_order_stays(shop: Shop) -> None:
+async def test_same_id_for_something_else_is_an_error_and_the_order_stays(shop: ShopApi) -> None:
     first = await ask(shop, "PUT", "/v1/orders/1", BEER)
     assert (await ask(shop, "PUT", "/v1/orders/1", {**BEER, "number": 2})).status == 422
     assert await ask(shop, "PUT", "/v1/orders/1", BEER) == first

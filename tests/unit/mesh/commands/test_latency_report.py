@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from mesh.commands.latency import Report, WhichReader, reader_lines, report_lines
+from mesh.commands.latency import LatencyReport, ReaderLookupError, reader_lines, report_lines
 from mesh.core.kinds import Role
-from mesh.entries.latency_body import Measure, TapTimes, summed_up
+from mesh.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.views.monitoring.latency import LatencyView
 from tests.factory import Venue
 from tests.unit.mesh.views.monitoring.test_latency import everything, told
@@ -15,13 +15,13 @@ GREEN: dict[int, int] = {Measure.READ: 20_000, Measure.COMMIT: 5_000, Measure.TO
 TORN: dict[int, int] = {Measure.READ: 30_000, Measure.UNFINISHED: 41_000}
 
 
-def report(*names: str) -> Report:
+def report(*names: str) -> LatencyReport:
     """At each reader two taps were paid, and one was torn."""
     venue, view = Venue(), LatencyView()
     taps = [TapTimes(bytes(16), durations) for durations in (GREEN, GREEN, TORN)]
     for name in names:
-        told(view, venue.device(name, Role.READER), [summed_up(taps).encode()])
-    return Report(view.venue(everything), view.readers(everything))
+        told(view, venue.device(name, Role.READER), [summarise_taps(taps).encode()])
+    return LatencyReport(view.venue(everything), view.readers(everything))
 
 
 def row(lines: list[str], name: str) -> list[str]:
@@ -43,16 +43,16 @@ def test_unfinished_taps_are_counted_and_whole_taps_mean_finished_ones() -> None
 @pytest.mark.proves("S2.12")
 def test_one_reader_is_shown_by_stage() -> None:
     said = report("Bar A", "Bar B")
-    one = said.reader("bar a")
+    one = said.find_reader("bar a")
     lines = reader_lines(one)
     assert lines[0] == f"Bar A, {one.device.fingerprint}"
     assert (row(lines, "whole tap")[0], row(lines, "read")[0], row(lines, "unfinished taps")[0]) == ("2", "3", "1")
-    assert said.reader(one.device.fingerprint[:9]) is one
-    assert said.reader(one.device.fingerprint.replace(" ", "").upper()) is one
+    assert said.find_reader(one.device.fingerprint[:9]) is one
+    assert said.find_reader(one.device.fingerprint.replace(" ", "").upper()) is one
 
 
 def test_a_reader_that_nobody_or_several_are_called_is_asked_for_again() -> None:
-    with pytest.raises(WhichReader, match="measured were those of 'Bar A', 'Bar B'"):
-        report("Bar A", "Bar B").reader("Bar C")
-    with pytest.raises(WhichReader, match="say the fingerprint of one"):
-        report("Bar A", "bar a").reader("Bar A")
+    with pytest.raises(ReaderLookupError, match="measured were those of 'Bar A', 'Bar B'"):
+        report("Bar A", "Bar B").find_reader("Bar C")
+    with pytest.raises(ReaderLookupError, match="say the fingerprint of one"):
+        report("Bar A", "bar a").find_reader("Bar A")

@@ -14,12 +14,12 @@ from click.testing import CliRunner, Result
 from rich.console import Console
 
 from mesh.commands.plan import plan
-from mesh.planning.draft import Written, parse_courier, parse_outage
-from mesh.planning.outcome import find_out, warnings
-from mesh.planning.plan import GOSSIP_S, MEETING_S, Courier, Outage, Plan
+from mesh.planning.analysis import analyse_plan, warnings
+from mesh.planning.draft import PlanDraft, parse_courier, parse_outage
+from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePattern, VenuePlan
 from mesh.planning.plan_file import EXAMPLE, read_plan
 from mesh.planning.plot import terminal_plot
-from mesh.planning.report import in_words, show
+from mesh.planning.report import explain, show
 
 TREE: Final = Path(__file__).resolve().parents[4]
 PAGE: Final = TREE / "docs" / "PLANNING.md"
@@ -45,8 +45,8 @@ def example(tmp_path: Path) -> Path:
     return path
 
 
-def example_plan() -> Plan:
-    return read_plan("example", EXAMPLE.encode()).written.plan()
+def example_plan() -> VenuePlan:
+    return read_plan("example", EXAMPLE.encode()).draft.plan()
 
 
 def test_example_runs_and_shows_table_plot_and_words(example: Path) -> None:
@@ -129,14 +129,14 @@ def test_curves_have_letters_and_on_a_terminal_with_colours_also_those(
 ) -> None:
     monkeypatch.setenv("FORCE_COLOR", force)
     monkeypatch.delenv("NO_COLOR", raising=False)
-    drawn = terminal_plot(find_out(example_plan(), 1, 20), 80, colours=has)
+    drawn = terminal_plot(analyse_plan(example_plan(), 1, 20), 80, colours=has)
     assert ("\x1b[36m" in drawn) is has
     assert all(f"{letter} " in drawn for letter in "beg")
 
 
 def test_plot_is_left_out_where_the_encoding_has_no_dots() -> None:
     written = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
-    show(find_out(example_plan(), 1, 20), Console(file=written, width=80))
+    show(analyse_plan(example_plan(), 1, 20), Console(file=written, width=80))
     written.seek(0)
     assert "--plot FILE.svg writes one" in " ".join(written.read().split())
 
@@ -231,7 +231,7 @@ def test_mistake_of_an_option_is_said_although_the_file_has_another_one(tmp_path
 
 
 def test_what_an_operator_may_not_have_meant_is_said() -> None:
-    alone = Written(zones=example_plan().zones, networks=(("food", "main"),)).plan()
+    alone = PlanDraft(zones=example_plan().zones, networks=(("food", "main"),)).plan()
     said = " ".join(warnings(alone))
     assert "The network food,main has no gateway" in said
     assert "Nothing leads to forest, gate" in said
@@ -239,10 +239,10 @@ def test_what_an_operator_may_not_have_meant_is_said() -> None:
 
 
 def test_rounds_and_outages_are_read_with_their_times() -> None:
-    assert parse_courier("main,gate:20m") == Courier(("main", "gate"), 1200.0, 60.0)
-    assert parse_courier("main, gate:20m/90s") == Courier(("main", "gate"), 1200.0, 90.0)
-    assert parse_courier("any:5m/1m") == Courier((), 300.0, 60.0)
-    assert parse_outage("6m / 40m") == Outage(360.0, 2400.0)
+    assert parse_courier("main,gate:20m") == CourierRoute(("main", "gate"), 1200.0, 60.0)
+    assert parse_courier("main, gate:20m/90s") == CourierRoute(("main", "gate"), 1200.0, 90.0)
+    assert parse_courier("any:5m/1m") == CourierRoute((), 300.0, 60.0)
+    assert parse_outage("6m / 40m") == OutagePattern(360.0, 2400.0)
 
 
 def test_who_wanders_is_written_alike_in_the_file_and_as_an_option(tmp_path: Path) -> None:
@@ -261,7 +261,7 @@ def test_who_wanders_is_written_alike_in_the_file_and_as_an_option(tmp_path: Pat
 def test_page_states_the_constants_of_the_model() -> None:
     text = " ".join(PAGE.read_text(encoding="utf-8").split())
     assert f"{GOSSIP_S:g} s for each step" in text
-    assert f"{MEETING_S:g} s from being in reach" in text
+    assert f"{CONTACT_SETUP_S:g} s from being in reach" in text
 
 
 @pytest.mark.full
@@ -280,6 +280,6 @@ def _lines(text: str) -> list[str]:
 
 
 def test_every_paragraph_of_words_ends_as_a_sentence() -> None:
-    words = in_words(find_out(example_plan(), 3, 50))
+    words = explain(analyse_plan(example_plan(), 3, 50))
     assert len(words) >= 4
     assert all(paragraph.endswith((".", ".)")) for paragraph in words)

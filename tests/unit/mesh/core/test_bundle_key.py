@@ -13,26 +13,15 @@ from hypothesis import strategies as st
 from nacl.public import SealedBox
 from nacl.signing import SigningKey, VerifyKey
 
-from mesh.core.bundle_key import (
-    BadBundleKey,
-    BoxDoesNotOpen,
-    KeyName,
-    NoBoxForIt,
-    decode_sealed_keys,
-    encode_sealed_keys,
-    key_id,
-    may_hold_bundle_key,
-    open_box,
-    seal_for,
-)
+from mesh.core import bundle_key
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import Statement, parse_statement
+from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import PeerError
 from mesh.limits import BUNDLE_BOXES_PER_ENTRY_MAX, BUNDLE_GENERATION_MAX, ENTRY_BODY_BYTES_MAX
 from mesh.views.membership.bundle_keys import BundleKeysView
 from mesh.views.membership.trust import TrustView
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.harness import runs_of
 
 VENUE: Final = Venue("Bundles")
@@ -42,7 +31,7 @@ PHONE: Final = VENUE.device("phone", Role.COURIER)
 EVERYONE: Final = (OFFICE, SECOND, *BARS, PHONE)
 
 
-def seed_of(device: VenueDevice) -> bytes:
+def seed_of(device: EnrolledDevice) -> bytes:
     return device.link_key.private_bytes_raw()
 
 
@@ -50,17 +39,19 @@ def key_of(label: str) -> bytes:
     return hashlib.sha256(label.encode()).digest()
 
 
-def sealed(key: bytes, generation: int, *devices: VenueDevice) -> bytes:
+def sealed(key: bytes, generation: int, *devices: EnrolledDevice) -> bytes:
     boxes = {
-        d.certificate.serial: seal_for(key, d.certificate.link_key, key_of(f"{generation} {d.certificate.serial}"))
+        d.certificate.serial: bundle_key.seal_for(
+            key, d.certificate.link_key, key_of(f"{generation} {d.certificate.serial}")
+        )
         for d in devices
     }
-    return encode_sealed_keys(KeyName(generation, key_id(key)), boxes)
+    return bundle_key.encode_sealed_keys(bundle_key.KeyName(generation, bundle_key.key_id(key)), boxes)
 
 
-def opened(view: BundleKeysView, device: VenueDevice) -> dict[KeyName, bytes]:
+def opened(view: BundleKeysView, device: EnrolledDevice) -> dict[bundle_key.KeyName, bytes]:
     boxes = view.boxes_for(device.certificate.serial)
-    return {name: open_box(name, box, seed_of(device)) for name, box in boxes}
+    return {name: bundle_key.open_box(name, box, seed_of(device)) for name, box in boxes}
 
 
 # -- Boxes ---------------------------------------------------------------------------------------------------------
@@ -68,43 +59,46 @@ def opened(view: BundleKeysView, device: VenueDevice) -> dict[KeyName, bytes]:
 
 def test_box_is_libsodiums_sealed_box() -> None:
     key, bar = key_of("a"), BARS[0]
-    box = seal_for(key, bar.certificate.link_key, key_of("seed"))
+    box = bundle_key.seal_for(key, bar.certificate.link_key, key_of("seed"))
     private = SigningKey(seed_of(bar)).to_curve25519_private_key()
     assert SealedBox(private).decrypt(box) == key
     made_by_libsodium = SealedBox(VerifyKey(bar.certificate.link_key).to_curve25519_public_key()).encrypt(key)
-    assert open_box(KeyName(1, key_id(key)), made_by_libsodium, seed_of(bar)) == key
+    assert bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(key)), made_by_libsodium, seed_of(bar)) == key
 
 
 @pytest.mark.proves("B3")
 def test_box_opens_for_its_device_alone_and_only_unchanged() -> None:
     key, bar = key_of("a"), BARS[0]
-    name, box = KeyName(1, key_id(key)), seal_for(key, bar.certificate.link_key, key_of("seed"))
+    name, box = (
+        bundle_key.KeyName(1, bundle_key.key_id(key)),
+        bundle_key.seal_for(key, bar.certificate.link_key, key_of("seed")),
+    )
     for other in EVERYONE:
         if other is not bar:
-            with pytest.raises(BoxDoesNotOpen):
-                open_box(name, box, seed_of(other))
+            with pytest.raises(bundle_key.BoxDoesNotOpen):
+                bundle_key.open_box(name, box, seed_of(other))
     for at in range(len(box)):
-        with pytest.raises(BoxDoesNotOpen):
-            open_box(name, box[:at] + bytes([box[at] ^ 1]) + box[at + 1 :], seed_of(bar))
+        with pytest.raises(bundle_key.BoxDoesNotOpen):
+            bundle_key.open_box(name, box[:at] + bytes([box[at] ^ 1]) + box[at + 1 :], seed_of(bar))
 
 
 def test_box_that_holds_another_key_than_its_entry_says_is_refused() -> None:
-    box = seal_for(key_of("another"), BARS[0].certificate.link_key, key_of("seed"))
-    with pytest.raises(BoxDoesNotOpen):
-        open_box(KeyName(1, key_id(key_of("a"))), box, seed_of(BARS[0]))
+    box = bundle_key.seal_for(key_of("another"), BARS[0].certificate.link_key, key_of("seed"))
+    with pytest.raises(bundle_key.BoxDoesNotOpen):
+        bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(key_of("a"))), box, seed_of(BARS[0]))
 
 
 def test_link_key_that_is_no_point_gets_no_box() -> None:
-    with pytest.raises(NoBoxForIt):
-        seal_for(key_of("a"), bytes(32), key_of("seed"))
+    with pytest.raises(bundle_key.UnusableLinkKey):
+        bundle_key.seal_for(key_of("a"), bytes(32), key_of("seed"))
 
 
 @pytest.mark.proves("B3")
 def test_courier_holds_no_bundle_key_whatever_else_it_is() -> None:
-    assert not may_hold_bundle_key(frozenset({Role.COURIER}))
-    assert not may_hold_bundle_key(frozenset({Role.COURIER, Role.READER}))
-    assert not may_hold_bundle_key(frozenset())
-    assert all(may_hold_bundle_key(frozenset({role})) for role in Role if role is not Role.COURIER)
+    assert not bundle_key.may_hold_bundle_key(frozenset({Role.COURIER}))
+    assert not bundle_key.may_hold_bundle_key(frozenset({Role.COURIER, Role.READER}))
+    assert not bundle_key.may_hold_bundle_key(frozenset())
+    assert all(bundle_key.may_hold_bundle_key(frozenset({role})) for role in Role if role is not Role.COURIER)
 
 
 # -- The entry -----------------------------------------------------------------------------------------------------
@@ -112,12 +106,12 @@ def test_courier_holds_no_bundle_key_whatever_else_it_is() -> None:
 
 def test_entry_says_again_what_was_sealed_and_the_largest_fits() -> None:
     boxes = {2**159 - 1 - number: bytes(80) for number in range(BUNDLE_BOXES_PER_ENTRY_MAX)}
-    name = KeyName(BUNDLE_GENERATION_MAX, bytes(16))
-    body = encode_sealed_keys(name, boxes)
+    name = bundle_key.KeyName(BUNDLE_GENERATION_MAX, bytes(16))
+    body = bundle_key.encode_sealed_keys(name, boxes)
     assert len(body) <= ENTRY_BODY_BYTES_MAX
-    assert (decode_sealed_keys(body).name, decode_sealed_keys(body).boxes) == (name, boxes)
-    with pytest.raises(BadBundleKey):
-        decode_sealed_keys(encode_sealed_keys(name, boxes | {5: bytes(80)}))
+    assert (bundle_key.decode_sealed_keys(body).name, bundle_key.decode_sealed_keys(body).boxes) == (name, boxes)
+    with pytest.raises(bundle_key.BadBundleKey):
+        bundle_key.decode_sealed_keys(bundle_key.encode_sealed_keys(name, boxes | {5: bytes(80)}))
 
 
 BOX: Final = [b"\x05", bytes(80)]
@@ -142,17 +136,17 @@ BOX: Final = [b"\x05", bytes(80)]
 )
 def test_entry_that_breaks_a_rule_is_refused(shape: list[object]) -> None:
     with pytest.raises(PeerError):
-        decode_sealed_keys(encode(shape))  # type: ignore[arg-type]
+        bundle_key.decode_sealed_keys(encode(shape))  # type: ignore[arg-type]
 
 
 # -- Which key is used ---------------------------------------------------------------------------------------------
 
 
-def view_of(pieces: Sequence[LogWriter | Statement]) -> BundleKeysView:
+def view_of(pieces: Sequence[LogWriter | RevocationStatement]) -> BundleKeysView:
     trust = TrustView()
     view = BundleKeysView(trust)
     for piece in pieces:
-        if isinstance(piece, Statement):
+        if isinstance(piece, RevocationStatement):
             trust.revoke(piece)
             continue
         certificate = piece.device.certificate
@@ -165,19 +159,19 @@ def view_of(pieces: Sequence[LogWriter | Statement]) -> BundleKeysView:
     return view
 
 
-def orders(*pieces: LogWriter | Statement) -> Iterable[tuple[LogWriter | Statement, ...]]:
+def orders(*pieces: LogWriter | RevocationStatement) -> Iterable[tuple[LogWriter | RevocationStatement, ...]]:
     return permutations(pieces)
 
 
-def control(device: VenueDevice, *bodies: bytes, number: int = 0) -> LogWriter:
+def control(device: EnrolledDevice, *bodies: bytes, number: int = 0) -> LogWriter:
     log = LogWriter(device, Lane.CONTROL, number=number)
     for body in bodies:
         log.append(Kind.BUNDLE_KEY, body)
     return log
 
 
-def revoked(device: VenueDevice, *cut: tuple[LogWriter, int]) -> Statement:
-    return parse_statement(VENUE.revocation(device, *cut), VENUE.root)
+def revoked(device: EnrolledDevice, *cut: tuple[LogWriter, int]) -> RevocationStatement:
+    return parse_revocation(VENUE.revocation(device, *cut), VENUE.root)
 
 
 @pytest.mark.proves("B3")
@@ -186,7 +180,7 @@ def test_revoked_device_cannot_open_the_new_generation_and_the_others_still_open
     first, second = key_of("1"), key_of("2")
     log = control(OFFICE, sealed(first, 1, OFFICE, *BARS), sealed(second, 2, OFFICE, *BARS[1:]))
     view = view_of([log, revoked(BARS[0])])
-    assert view.current() == KeyName(2, key_id(second))
+    assert view.current() == bundle_key.KeyName(2, bundle_key.key_id(second))
     assert set(opened(view, BARS[0]).values()) == {first}
     assert set(opened(view, BARS[1]).values()) == {first, second}
     assert opened(view, PHONE) == {}
@@ -196,16 +190,16 @@ def test_revoked_device_cannot_open_the_new_generation_and_the_others_still_open
 def test_key_that_a_revoked_device_has_is_not_used_for_anything_new() -> None:
     log = control(OFFICE, sealed(key_of("1"), 1, OFFICE, BARS[1]), sealed(key_of("2"), 2, OFFICE, *BARS))
     for order in orders(log, revoked(BARS[0])):
-        assert view_of(order).current() == KeyName(1, key_id(key_of("1")))
+        assert view_of(order).current() == bundle_key.KeyName(1, bundle_key.key_id(key_of("1")))
     for order in orders(log, revoked(BARS[0]), revoked(BARS[1])):
         assert view_of(order).current() is None
 
 
 def test_two_managers_that_rotate_at_once_end_with_the_same_key_everywhere() -> None:
     one, other = control(OFFICE, sealed(key_of("1"), 4, *BARS)), control(SECOND, sealed(key_of("2"), 4, *BARS))
-    smaller = min(key_id(key_of("1")), key_id(key_of("2")))
+    smaller = min(bundle_key.key_id(key_of("1")), bundle_key.key_id(key_of("2")))
     for order in orders(one, other):
-        assert view_of(order).current() == KeyName(4, smaller)
+        assert view_of(order).current() == bundle_key.KeyName(4, smaller)
         assert set(opened(view_of(order), BARS[0]).values()) == {key_of("1"), key_of("2")}
 
 
@@ -214,13 +208,13 @@ def test_of_two_rotations_at_once_the_one_that_knew_of_a_revocation_is_used() ->
         unaware = control(OFFICE, sealed(key_of("unaware"), 4, *BARS))
         aware = control(SECOND, sealed(key_of(label), 4, *BARS[1:]))
         for order in orders(unaware, aware, revoked(BARS[0])):
-            assert view_of(order).current() == KeyName(4, key_id(key_of(label)))
+            assert view_of(order).current() == bundle_key.KeyName(4, bundle_key.key_id(key_of(label)))
 
 
 def test_manager_that_was_revoked_cannot_use_up_the_generations() -> None:
     stolen = control(SECOND, sealed(key_of("1"), 1, *BARS), sealed(key_of("2"), BUNDLE_GENERATION_MAX, *BARS))
     view = view_of([stolen, revoked(SECOND, (stolen, 1))])
-    assert (view.current(), view.generation()) == (KeyName(1, key_id(key_of("1"))), 1)
+    assert (view.current(), view.generation()) == (bundle_key.KeyName(1, bundle_key.key_id(key_of("1"))), 1)
 
 
 def test_nobody_but_a_manager_gives_the_venue_a_key() -> None:
@@ -230,7 +224,7 @@ def test_nobody_but_a_manager_gives_the_venue_a_key() -> None:
 def test_device_enrolled_later_lacks_a_box_until_an_entry_of_its_own_brings_it() -> None:
     key = key_of("1")
     log = control(OFFICE, sealed(key, 1, *BARS[:2]))
-    name = KeyName(1, key_id(key))
+    name = bundle_key.KeyName(1, bundle_key.key_id(key))
     certificates = [device.certificate for device in (*BARS, PHONE)]
     assert view_of([log]).without_box(name, certificates) == [BARS[2].certificate]
     log.append(Kind.BUNDLE_KEY, sealed(key, 1, BARS[2]))
@@ -248,12 +242,12 @@ def test_order_of_entries_and_revocations_does_not_matter(data: st.DataObject) -
         key, generation = key_of(str(data.draw(st.integers(0, 4)))), data.draw(st.integers(1, 3))
         drawn.append((control(author, sealed(key, generation, *holders), number=number), key, generation, holders))
     gone = data.draw(st.lists(st.sampled_from((*BARS, SECOND)), unique=True, max_size=3))
-    pieces: list[LogWriter | Statement] = [log for log, *_ in drawn]
+    pieces: list[LogWriter | RevocationStatement] = [log for log, *_ in drawn]
     pieces += [revoked(device) for device in gone]
     again = data.draw(st.lists(st.sampled_from(pieces), max_size=3))
     view = view_of(data.draw(st.permutations([*pieces, *again])))
     counted = [(key, generation, holders) for log, key, generation, holders in drawn if log.device not in gone]
     names = {(generation, key) for key, generation, _ in counted}
     exposed = {(g, k) for g, k in names for key, gen, h in counted if (gen, key) == (g, k) and set(h) & set(gone)}
-    safe = sorted(((-generation, key_id(key)) for generation, key in names - exposed))
-    assert view.current() == (KeyName(-safe[0][0], safe[0][1]) if safe else None)
+    safe = sorted(((-generation, bundle_key.key_id(key)) for generation, key in names - exposed))
+    assert view.current() == (bundle_key.KeyName(-safe[0][0], safe[0][1]) if safe else None)

@@ -13,25 +13,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from mesh.core.certificate import (
-    BINDING_OID,
-    SERIAL_BITS_MAX,
-    BadBinding,
-    BadCertificate,
-    BadSerial,
-    BadSubject,
-    CertificateTooLarge,
-    DeviceCertificate,
-    ForeignVenue,
-    IsAuthority,
-    NotEd25519,
-    NotRoot,
-    decode_binding,
-    encode_binding,
-    keys_fingerprint,
-    parse_device_certificate,
-    parse_venue_root,
-)
+from mesh.core import certificate
 from mesh.core.codec import NotCanonical, Value, encode
 from mesh.core.issuance import NOT_AFTER, NOT_BEFORE, issue_device, issue_root
 from mesh.core.kinds import Role
@@ -54,9 +36,9 @@ def common_name(text: str) -> x509.Name:
 
 
 AUTHORITY: Final = key_of("authority")
-ROOT: Final = parse_venue_root(issue_root(AUTHORITY, venue="Riverside", serial=77))
+ROOT: Final = certificate.parse_venue_root(issue_root(AUTHORITY, venue="Riverside", serial=77))
 P256: Final = ec.derive_private_key(9, ec.SECP256R1())
-BINDING: Final = encode_binding(public_of("log"), frozenset({Role.READER}))
+BINDING: Final = certificate.encode_binding(public_of("log"), frozenset({Role.READER}))
 PLAIN: Final = x509.BasicConstraints(False, None)
 UNKNOWN_OID: Final = x509.ObjectIdentifier("2.25.1234")
 Extensions = list[tuple[x509.ExtensionType, bool]]
@@ -92,14 +74,14 @@ def forged(
 
 
 def bound(value: bytes = BINDING, *, critical: bool = False) -> tuple[x509.ExtensionType, bool]:
-    return x509.UnrecognizedExtension(BINDING_OID, value), critical
+    return x509.UnrecognizedExtension(certificate.BINDING_OID, value), critical
 
 
 GOOD: Final[Extensions] = [(PLAIN, True), (usage(), True), bound()]
 
 
-def read(der: bytes) -> DeviceCertificate:
-    return parse_device_certificate(der, ROOT)
+def read(der: bytes) -> certificate.DeviceCertificate:
+    return certificate.parse_device_certificate(der, ROOT)
 
 
 # -- What is read ------------------------------------------------------------------------------------------------------
@@ -107,7 +89,7 @@ def read(der: bytes) -> DeviceCertificate:
 
 def test_device_is_read_field_by_field() -> None:
     der = forged(GOOD, serial=4711)
-    assert read(der) == DeviceCertificate(
+    assert read(der) == certificate.DeviceCertificate(
         der, 4711, "Bar A", frozenset({Role.READER}), public_of("link"), public_of("log")
     )
 
@@ -117,8 +99,10 @@ def test_node_name_and_fingerprint_are_digests_that_anybody_can_work_out() -> No
     assert device.node == hashlib.sha256(public_of("link")).hexdigest()[:16]
     digits = hashlib.sha256(public_of("link") + public_of("log")).hexdigest()
     assert device.fingerprint == " ".join((digits[:4], digits[4:8], digits[8:12], digits[12:16]))
-    assert keys_fingerprint(bytes(32), bytes([1] * 32)) == "5c85 955f 7092 83ec"
-    assert keys_fingerprint(bytes(32), bytes([1] * 32)) != keys_fingerprint(bytes([1] * 32), bytes(32))
+    assert certificate.keys_fingerprint(bytes(32), bytes([1] * 32)) == "5c85 955f 7092 83ec"
+    assert certificate.keys_fingerprint(bytes(32), bytes([1] * 32)) != certificate.keys_fingerprint(
+        bytes([1] * 32), bytes(32)
+    )
 
 
 def test_root_is_read_field_by_field() -> None:
@@ -130,27 +114,27 @@ def test_root_is_read_field_by_field() -> None:
 
 
 def test_binding_is_these_bytes_with_its_roles_sorted() -> None:
-    data = encode_binding(bytes(32), frozenset({Role.TILL, Role.MANAGER, Role.READER}))
+    data = certificate.encode_binding(bytes(32), frozenset({Role.TILL, Role.MANAGER, Role.READER}))
     assert data == encode([1, bytes(32), ["manager", "reader", "till"]])
-    assert decode_binding(data) == (bytes(32), frozenset({Role.TILL, Role.MANAGER, Role.READER}))
-    assert decode_binding(encode_binding(bytes(32), frozenset())) == (bytes(32), frozenset())
+    assert certificate.decode_binding(data) == (bytes(32), frozenset({Role.TILL, Role.MANAGER, Role.READER}))
+    assert certificate.decode_binding(certificate.encode_binding(bytes(32), frozenset())) == (bytes(32), frozenset())
 
 
 # -- One flaw at a time ------------------------------------------------------------------------------------------------
 
 
 def test_certificate_of_the_largest_size_is_looked_at_and_one_byte_more_is_not() -> None:
-    with pytest.raises(BadCertificate) as looked_at:
+    with pytest.raises(certificate.BadCertificate) as looked_at:
         read(b"\x30" * CERTIFICATE_BYTES_MAX)
-    assert looked_at.type is BadCertificate
-    with pytest.raises(CertificateTooLarge):
+    assert looked_at.type is certificate.BadCertificate
+    with pytest.raises(certificate.CertificateTooLarge):
         read(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))
-    with pytest.raises(CertificateTooLarge):
-        parse_venue_root(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))
+    with pytest.raises(certificate.CertificateTooLarge):
+        certificate.parse_venue_root(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))
 
 
 def test_serial_number_of_159_bits_is_the_largest_that_a_revocation_can_name() -> None:
-    assert read(forged(GOOD, serial=2**SERIAL_BITS_MAX - 1)).serial == 2**159 - 1
+    assert read(forged(GOOD, serial=2**certificate.SERIAL_BITS_MAX - 1)).serial == 2**159 - 1
     assert read(forged(GOOD, serial=1)).serial == 1
 
 
@@ -166,7 +150,7 @@ def test_serial_number_of_159_bits_is_the_largest_that_a_revocation_can_name() -
     ids=["no constraints", "no usage", "an authority", "signs certificates", "signs revocation lists"],
 )
 def test_certificate_that_could_issue_others_is_no_device(extensions: Extensions) -> None:
-    with pytest.raises(IsAuthority):
+    with pytest.raises(certificate.IsAuthority):
         read(forged(extensions))
 
 
@@ -175,14 +159,14 @@ def test_unknown_extension_closes_the_door_only_if_it_is_critical() -> None:
     both_ends = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
     assert read(forged([*GOOD, (unknown, False)])).name == "Bar A"
     assert read(forged([*GOOD, (both_ends, True)])).name == "Bar A"
-    with pytest.raises(BadCertificate, match="critical"):
+    with pytest.raises(certificate.BadCertificate, match="critical"):
         read(forged([*GOOD, (unknown, True)]))
-    with pytest.raises(BadCertificate, match="critical"):
+    with pytest.raises(certificate.BadCertificate, match="critical"):
         read(forged([(PLAIN, True), (usage(), True), bound(critical=True)]))
 
 
 def test_certificate_without_a_binding_is_none_of_ours() -> None:
-    with pytest.raises(BadBinding, match="binds no log key"):
+    with pytest.raises(certificate.BadBinding, match="binds no log key"):
         read(forged([(PLAIN, True), (usage(), True)]))
 
 
@@ -200,51 +184,51 @@ def test_certificate_without_a_binding_is_none_of_ours() -> None:
     ],
 )
 def test_subject_that_is_not_one_good_name_is_refused(subject: x509.Name) -> None:
-    with pytest.raises(BadSubject):
+    with pytest.raises(certificate.BadSubject):
         read(forged(GOOD, subject=subject))
 
 
 @pytest.mark.parametrize(
     ("shape", "error"),
     [
-        ([1, bytes(31), []], BadBinding),
-        ([1, bytes(33), []], BadBinding),
-        ([2, bytes(32), []], BadBinding),
-        ([0, bytes(32), []], BadBinding),
-        ([True, bytes(32), []], BadBinding),
-        ([1, bytes(32)], BadBinding),
-        ([1, bytes(32), [], 0], BadBinding),
-        (["1", bytes(32), []], BadBinding),
-        ([1, "x" * 32, []], BadBinding),
-        ([1, bytes(32), "reader"], BadBinding),
-        ([1, bytes(32), [None]], BadBinding),
-        ([1, bytes(32), ["reader", b"till"]], BadBinding),
-        ([1, bytes(32), ["Reader"]], BadBinding),
-        ([1, bytes(32), [""]], BadBinding),
-        ([1, bytes(32), ["reader "]], BadBinding),
-        ([1, bytes(32), ["till", "reader"]], BadBinding),
-        ([1, bytes(32), ["reader", "reader"]], BadBinding),
-        (7, BadBinding),
+        ([1, bytes(31), []], certificate.BadBinding),
+        ([1, bytes(33), []], certificate.BadBinding),
+        ([2, bytes(32), []], certificate.BadBinding),
+        ([0, bytes(32), []], certificate.BadBinding),
+        ([True, bytes(32), []], certificate.BadBinding),
+        ([1, bytes(32)], certificate.BadBinding),
+        ([1, bytes(32), [], 0], certificate.BadBinding),
+        (["1", bytes(32), []], certificate.BadBinding),
+        ([1, "x" * 32, []], certificate.BadBinding),
+        ([1, bytes(32), "reader"], certificate.BadBinding),
+        ([1, bytes(32), [None]], certificate.BadBinding),
+        ([1, bytes(32), ["reader", b"till"]], certificate.BadBinding),
+        ([1, bytes(32), ["Reader"]], certificate.BadBinding),
+        ([1, bytes(32), [""]], certificate.BadBinding),
+        ([1, bytes(32), ["reader "]], certificate.BadBinding),
+        ([1, bytes(32), ["till", "reader"]], certificate.BadBinding),
+        ([1, bytes(32), ["reader", "reader"]], certificate.BadBinding),
+        (7, certificate.BadBinding),
     ],
 )
 def test_binding_that_breaks_a_rule_is_refused(shape: Value, error: type[PeerError]) -> None:
     with pytest.raises(error):
-        decode_binding(encode(shape))
+        certificate.decode_binding(encode(shape))
 
 
 def test_binding_holds_so_many_roles_and_not_one_more() -> None:
     names: list[Value] = [f"r{number:02}" for number in range(CERTIFICATE_ROLES_MAX - 1)]
     most: list[Value] = [*names, "till"]
-    assert decode_binding(encode([1, bytes(32), most])) == (bytes(32), frozenset({Role.TILL}))
-    with pytest.raises(BadBinding, match=f"more than {CERTIFICATE_ROLES_MAX}"):
-        decode_binding(encode([1, bytes(32), [*names, "s", "till"]]))
+    assert certificate.decode_binding(encode([1, bytes(32), most])) == (bytes(32), frozenset({Role.TILL}))
+    with pytest.raises(certificate.BadBinding, match=f"more than {CERTIFICATE_ROLES_MAX}"):
+        certificate.decode_binding(encode([1, bytes(32), [*names, "s", "till"]]))
 
 
 def test_binding_that_is_longer_than_a_certificate_or_not_canonical_is_refused() -> None:
     with pytest.raises(PeerError):
-        decode_binding(bytes(CERTIFICATE_BYTES_MAX + 1))
+        certificate.decode_binding(bytes(CERTIFICATE_BYTES_MAX + 1))
     with pytest.raises(NotCanonical):
-        decode_binding(BINDING + b"\x00")
+        certificate.decode_binding(BINDING + b"\x00")
 
 
 # -- Whose signature ---------------------------------------------------------------------------------------------------
@@ -252,7 +236,7 @@ def test_binding_that_is_longer_than_a_certificate_or_not_canonical_is_refused()
 
 def test_what_the_venues_authority_did_not_sign_is_of_another_venue() -> None:
     for der in (forged(GOOD, signer=key_of("thief")), forged(GOOD, issuer="Lakeside")):
-        with pytest.raises(ForeignVenue):
+        with pytest.raises(certificate.ForeignVenue):
             read(der)
 
 
@@ -275,7 +259,7 @@ ED448_OID: Final = bytes.fromhex("06032b6571")
 def test_signature_must_say_that_it_is_ed25519_though_it_verifies() -> None:
     der = forged(GOOD, subject=common_name("Bar A with a name that makes this certificate long enough"))
     assert read(changed(der, b"", b"")).name.startswith("Bar A with")
-    with pytest.raises(NotEd25519, match="signature"):
+    with pytest.raises(certificate.NotEd25519, match="signature"):
         read(changed(der, ED25519_OID, ED448_OID, algorithm=ED448_OID))
 
 
@@ -283,12 +267,12 @@ def test_signature_must_say_that_it_is_ed25519_though_it_verifies() -> None:
 @pytest.mark.filterwarnings("ignore::UserWarning")
 def test_serial_number_that_no_revocation_could_name_is_refused_though_the_authority_signed_it(serial: str) -> None:
     der = forged(GOOD, subject=common_name("Bar A with a name that makes this certificate long enough"), serial=5)
-    with pytest.raises(BadSerial):
+    with pytest.raises(certificate.BadSerial):
         read(changed(der, bytes.fromhex("020105"), bytes.fromhex(serial)))
 
 
 def test_link_key_of_another_kind_is_refused_by_name() -> None:
-    with pytest.raises(NotEd25519, match="link key"):
+    with pytest.raises(certificate.NotEd25519, match="link key"):
         read(forged(GOOD, key=P256.public_key()))
 
 
@@ -304,17 +288,17 @@ def forged_root(extensions: Extensions = AS_ROOT, *, issuer: str = "Bar A", sign
 
 
 def test_root_is_self_issued_self_signed_and_an_authority() -> None:
-    assert parse_venue_root(forged_root()).subject == common_name("Bar A").public_bytes()
-    with pytest.raises(NotRoot, match="device's certificate"):
-        parse_venue_root(forged_root(issuer="Riverside"))
-    with pytest.raises(NotRoot, match="device's certificate"):
-        parse_venue_root(forged_root([(PLAIN, True)]))
-    with pytest.raises(NotRoot, match="does not say"):
-        parse_venue_root(forged_root([]))
-    with pytest.raises(NotEd25519, match="root"):
-        parse_venue_root(forged_root(signer=P256))
-    with pytest.raises(ForeignVenue):
-        parse_venue_root(forged(AS_ROOT, issuer="Bar A", signer=key_of("thief")))
+    assert certificate.parse_venue_root(forged_root()).subject == common_name("Bar A").public_bytes()
+    with pytest.raises(certificate.NotRoot, match="device's certificate"):
+        certificate.parse_venue_root(forged_root(issuer="Riverside"))
+    with pytest.raises(certificate.NotRoot, match="device's certificate"):
+        certificate.parse_venue_root(forged_root([(PLAIN, True)]))
+    with pytest.raises(certificate.NotRoot, match="does not say"):
+        certificate.parse_venue_root(forged_root([]))
+    with pytest.raises(certificate.NotEd25519, match="root"):
+        certificate.parse_venue_root(forged_root(signer=P256))
+    with pytest.raises(certificate.ForeignVenue):
+        certificate.parse_venue_root(forged(AS_ROOT, issuer="Bar A", signer=key_of("thief")))
 
 
 def test_device_issued_here_passes_its_own_rules() -> None:

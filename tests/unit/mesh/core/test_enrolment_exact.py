@@ -7,27 +7,14 @@ from typing import Final
 import pytest
 from nacl.signing import VerifyKey
 
+from mesh.core import enrolment
 from mesh.core.certificate import BadCertificate, ForeignVenue, keys_fingerprint
 from mesh.core.codec import NotCanonical, TooLarge, Value, encode
-from mesh.core.enrolment import (
-    Answer,
-    AnswerForAnotherDevice,
-    BadAnswer,
-    BadRequest,
-    NoPossession,
-    Request,
-    make_answer,
-    make_request,
-    make_starter,
-    parse_answer,
-    parse_request,
-    parse_starter,
-)
 from mesh.core.kinds import Role
 from mesh.core.signing import Domain, encode_statement
 from mesh.errors import PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX, NAME_CHARS_MAX, REQUEST_BYTES_MAX
-from tests.factory import Venue, VenueDevice
+from tests.factory import EnrolledDevice, Venue
 
 VENUE: Final = Venue("Enrolment")
 BAR: Final = VENUE.device("Bar A", Role.READER)
@@ -36,7 +23,7 @@ LINK, LOG = BAR.certificate.link_key, BAR.certificate.log_key
 DOMAIN: Final = b"tapmesh/request/1"
 
 
-def link_signs(device: VenueDevice, message: bytes) -> bytes:
+def link_signs(device: EnrolledDevice, message: bytes) -> bytes:
     return device.link_key.sign(message)
 
 
@@ -47,7 +34,7 @@ def sign_link(domain: Domain, message: bytes) -> bytes:
 def requested(fields: list[Value], *, proven: list[Value] | None = None) -> bytes:
     """A request with these fields, and both of BAR's keys' signatures over them (or over other ones)."""
     message = DOMAIN + encode(fields if proven is None else proven)
-    return encode([*fields, link_signs(BAR, message), BAR.sign_anything(message)])
+    return encode([*fields, link_signs(BAR, message), BAR.sign_raw(message)])
 
 
 FIELDS: Final[list[Value]] = [1, "Bar A", LINK, LOG]
@@ -57,7 +44,7 @@ FIELDS: Final[list[Value]] = [1, "Bar A", LINK, LOG]
 
 
 def test_request_is_these_bytes_with_both_keys_signatures_in_their_places() -> None:
-    data = make_request("Bar A", LINK, LOG, sign_link=sign_link, sign_log=BAR.sign)
+    data = enrolment.make_request("Bar A", LINK, LOG, sign_link=sign_link, sign_log=BAR.sign)
     assert data == requested(FIELDS)
     message = DOMAIN + encode(FIELDS)
     VerifyKey(LINK).verify(message, data[-130:-66])
@@ -65,20 +52,20 @@ def test_request_is_these_bytes_with_both_keys_signatures_in_their_places() -> N
 
 
 def test_request_is_read_back_with_the_fingerprint_that_people_compare() -> None:
-    request = parse_request(requested(FIELDS))
-    assert request == Request("Bar A", LINK, LOG)
+    request = enrolment.parse_request(requested(FIELDS))
+    assert request == enrolment.EnrolmentRequest("Bar A", LINK, LOG)
     assert request.fingerprint == keys_fingerprint(LINK, LOG) == BAR.certificate.fingerprint
 
 
 def test_whoever_lacks_one_of_the_two_keys_is_told_which() -> None:
     message = DOMAIN + encode(FIELDS)
-    by_link, by_log = link_signs(BAR, message), BAR.sign_anything(message)
+    by_link, by_log = link_signs(BAR, message), BAR.sign_raw(message)
     for proofs, which in (((by_log, by_log), "link"), ((by_link, by_link), "log"), ((by_log, by_link), "link")):
-        with pytest.raises(NoPossession, match=f"not signed by the {which} key"):
-            parse_request(encode([*FIELDS, *proofs]))
+        with pytest.raises(enrolment.NoPossession, match=f"not signed by the {which} key"):
+            enrolment.parse_request(encode([*FIELDS, *proofs]))
     thief_link = link_signs(TILL, message)
-    with pytest.raises(NoPossession, match="link key"):
-        parse_request(encode([*FIELDS, thief_link, by_log]))
+    with pytest.raises(enrolment.NoPossession, match="link key"):
+        enrolment.parse_request(encode([*FIELDS, thief_link, by_log]))
 
 
 @pytest.mark.parametrize(
@@ -92,15 +79,15 @@ def test_whoever_lacks_one_of_the_two_keys_is_told_which() -> None:
     ],
 )
 def test_proof_for_another_name_or_another_key_is_none_for_this_request(proven: list[Value]) -> None:
-    with pytest.raises(NoPossession):
-        parse_request(requested(FIELDS, proven=proven))
+    with pytest.raises(enrolment.NoPossession):
+        enrolment.parse_request(requested(FIELDS, proven=proven))
 
 
 def test_proof_of_another_domain_is_none() -> None:
     for begin in (b"", b"tapmesh/card/1", b"tapmesh/entry/1"):
         message = begin + encode(FIELDS)
-        with pytest.raises(NoPossession):
-            parse_request(encode([*FIELDS, link_signs(BAR, message), BAR.sign_anything(message)]))
+        with pytest.raises(enrolment.NoPossession):
+            enrolment.parse_request(encode([*FIELDS, link_signs(BAR, message), BAR.sign_raw(message)]))
 
 
 @pytest.mark.parametrize(
@@ -123,28 +110,28 @@ def test_proof_of_another_domain_is_none() -> None:
     ],
 )
 def test_request_of_another_shape_is_refused_though_its_proofs_are_good(fields: list[Value], said: str) -> None:
-    with pytest.raises(BadRequest, match=said):
-        parse_request(requested(fields))
+    with pytest.raises(enrolment.BadRequest, match=said):
+        enrolment.parse_request(requested(fields))
 
 
 @pytest.mark.parametrize(("link_bytes", "log_bytes"), [(63, 64), (65, 64), (64, 63), (64, 65), (0, 0)])
 def test_proof_has_64_bytes(link_bytes: int, log_bytes: int) -> None:
-    with pytest.raises(BadRequest, match="proofs 64"):
-        parse_request(encode([*FIELDS, bytes(link_bytes), bytes(log_bytes)]))
+    with pytest.raises(enrolment.BadRequest, match="proofs 64"):
+        enrolment.parse_request(encode([*FIELDS, bytes(link_bytes), bytes(log_bytes)]))
 
 
 def test_request_with_the_longest_name_is_read() -> None:
     name = "x" * NAME_CHARS_MAX
-    assert parse_request(requested([1, name, LINK, LOG])).name == name
+    assert enrolment.parse_request(requested([1, name, LINK, LOG])).name == name
 
 
 def test_request_that_is_too_long_or_not_canonical_is_refused() -> None:
     with pytest.raises(NotCanonical):
-        parse_request(b"\x00" * REQUEST_BYTES_MAX)
+        enrolment.parse_request(b"\x00" * REQUEST_BYTES_MAX)
     with pytest.raises(TooLarge):
-        parse_request(b"\x00" * (REQUEST_BYTES_MAX + 1))
+        enrolment.parse_request(b"\x00" * (REQUEST_BYTES_MAX + 1))
     with pytest.raises(NotCanonical):
-        parse_request(requested(FIELDS) + b"\x00")
+        enrolment.parse_request(requested(FIELDS) + b"\x00")
 
 
 # -- Answers -----------------------------------------------------------------------------------------------------------
@@ -157,31 +144,31 @@ def answered(*, root: Value = VENUE.root.der, device: Value = BAR.certificate.de
 
 
 def test_answer_is_these_bytes_and_is_read_back_field_by_field() -> None:
-    data = make_answer(VENUE.root, BAR.certificate, RUNS)
+    data = enrolment.make_response(VENUE.root, BAR.certificate, RUNS)
     assert data == answered()
-    assert parse_answer(data, LINK, LOG) == Answer(VENUE.root, BAR.certificate, RUNS)
-    assert parse_answer(make_answer(VENUE.root, BAR.certificate, ()), LINK, LOG).starter == ()
+    assert enrolment.parse_response(data, LINK, LOG) == enrolment.EnrolmentResponse(VENUE.root, BAR.certificate, RUNS)
+    assert enrolment.parse_response(enrolment.make_response(VENUE.root, BAR.certificate, ()), LINK, LOG).starter == ()
 
 
 def test_answer_is_only_for_the_device_that_holds_both_keys() -> None:
-    data = make_answer(VENUE.root, BAR.certificate, RUNS)
+    data = enrolment.make_response(VENUE.root, BAR.certificate, RUNS)
     for link_key, log_key in (
         (TILL.certificate.link_key, TILL.certificate.log_key),
         (LINK, TILL.certificate.log_key),
         (TILL.certificate.link_key, LOG),
         (LOG, LINK),
     ):
-        with pytest.raises(AnswerForAnotherDevice, match="Bar A") as refused:
-            parse_answer(data, link_key, log_key)
+        with pytest.raises(enrolment.ResponseForAnotherDevice, match="Bar A") as refused:
+            enrolment.parse_response(data, link_key, log_key)
         assert BAR.certificate.fingerprint in str(refused.value)
 
 
 @pytest.mark.parametrize("starter", [[b"run", "text"], [None], [b"run", [b"run"]], [1]])
 def test_starter_run_that_is_no_byte_string_spoils_the_answer(starter: list[Value]) -> None:
-    with pytest.raises(BadAnswer, match="byte strings"):
-        parse_answer(answered(starter=starter), LINK, LOG)
-    with pytest.raises(BadAnswer, match="byte strings"):
-        parse_starter(encode([1, starter]))
+    with pytest.raises(enrolment.BadEnrolmentResponse, match="byte strings"):
+        enrolment.parse_response(answered(starter=starter), LINK, LOG)
+    with pytest.raises(enrolment.BadEnrolmentResponse, match="byte strings"):
+        enrolment.parse_bootstrap_bundle(encode([1, starter]))
 
 
 @pytest.mark.parametrize(
@@ -198,37 +185,37 @@ def test_starter_run_that_is_no_byte_string_spoils_the_answer(starter: list[Valu
     ],
 )
 def test_answer_of_another_shape_is_refused(fields: list[Value], said: str) -> None:
-    with pytest.raises(BadAnswer, match=said):
-        parse_answer(encode(fields), LINK, LOG)
+    with pytest.raises(enrolment.BadEnrolmentResponse, match=said):
+        enrolment.parse_response(encode(fields), LINK, LOG)
 
 
 def test_answer_with_certificates_that_do_not_fit_each_other_is_refused() -> None:
     elsewhere = Venue("Elsewhere")
     with pytest.raises(ForeignVenue):
-        parse_answer(answered(root=elsewhere.root.der), LINK, LOG)
+        enrolment.parse_response(answered(root=elsewhere.root.der), LINK, LOG)
     with pytest.raises(BadCertificate):
-        parse_answer(answered(root=BAR.certificate.der), LINK, LOG)
+        enrolment.parse_response(answered(root=BAR.certificate.der), LINK, LOG)
     with pytest.raises(PeerError):
-        parse_answer(answered(device=VENUE.root.der), LINK, LOG)
+        enrolment.parse_response(answered(device=VENUE.root.der), LINK, LOG)
     with pytest.raises(BadCertificate):
-        parse_answer(answered(device=b""), LINK, LOG)
+        enrolment.parse_response(answered(device=b""), LINK, LOG)
 
 
 def test_starter_is_these_bytes_and_is_read_back_in_order() -> None:
-    assert make_starter(RUNS) == encode([1, list(RUNS)])
-    assert parse_starter(make_starter(RUNS)) == RUNS
-    assert parse_starter(make_starter(())) == ()
+    assert enrolment.encode_bootstrap_bundle(RUNS) == encode([1, list(RUNS)])
+    assert enrolment.parse_bootstrap_bundle(enrolment.encode_bootstrap_bundle(RUNS)) == RUNS
+    assert enrolment.parse_bootstrap_bundle(enrolment.encode_bootstrap_bundle(())) == ()
 
 
 @pytest.mark.parametrize("fields", [[2, []], [0, []], [True, []], [1], [1, None], [1, [], 0], ["1", []], []])
 def test_starter_of_another_shape_is_refused(fields: list[Value]) -> None:
-    with pytest.raises(BadAnswer, match="a starter file is"):
-        parse_starter(encode(fields))
+    with pytest.raises(enrolment.BadEnrolmentResponse, match="a starter file is"):
+        enrolment.parse_bootstrap_bundle(encode(fields))
 
 
 def test_answer_or_starter_beyond_its_bound_is_not_decoded() -> None:
     too_long = bytes(ENROLMENT_BYTES_MAX + 1)
     with pytest.raises(TooLarge):
-        parse_answer(too_long, LINK, LOG)
+        enrolment.parse_response(too_long, LINK, LOG)
     with pytest.raises(TooLarge):
-        parse_starter(too_long)
+        enrolment.parse_bootstrap_bundle(too_long)

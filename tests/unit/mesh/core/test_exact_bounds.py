@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from mesh.core.chain import KnownHead, check_run, encode_genesis, encode_run, parse_genesis, split_run
+from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import NotCanonical, TooLarge, array_header, decode, encode
 from mesh.core.entry import SIGNATURE_DOMAIN, Position, decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import (
+    BATCH_BYTES_MAX,
     BRANCHES_PER_LOG_MAX,
     ENTRY_BYTES_MAX,
     ENTRY_SEQ_MAX,
     FRONTIER_LOGS_PER_FRAME_MAX,
-    RUN_BYTES_MAX,
     ZONE_CHARS_MAX,
 )
-from mesh.replication.frontier import Island, LogSummary
+from mesh.replication.frontier import DetachedSegment, LogSummary
 from mesh.replication.messages import BadMessage, FrontierPart, Hello, decode_message, encode_message
 from tests.factory import LogWriter, Venue
 
@@ -41,27 +41,27 @@ def test_entry_of_a_run_whose_array_head_is_not_its_shortest_is_refused() -> Non
     payload = decode_entry(log.append(Kind.ABORT, b"x")).data[:-64]
     longer = b"\x98\x07" + payload[1:]
     with pytest.raises(NotCanonical):
-        check_run(log.log_id, [longer + BAR.sign_anything(SIGNATURE_DOMAIN + longer)])
+        validate_batch(log.log_id, [longer + BAR.sign_raw(SIGNATURE_DOMAIN + longer)])
 
 
 def test_run_of_exactly_its_bytes_is_split_and_one_byte_more_is_not() -> None:
-    one, other = bytes(RUN_BYTES_MAX // 2 - 5), bytes(RUN_BYTES_MAX // 2 - 5)
-    blob = encode_run([one, other])
-    assert len(blob) == RUN_BYTES_MAX
-    assert split_run(2, blob) == [one, other]
+    one, other = bytes(BATCH_BYTES_MAX // 2 - 5), bytes(BATCH_BYTES_MAX // 2 - 5)
+    blob = encode_batch([one, other])
+    assert len(blob) == BATCH_BYTES_MAX
+    assert split_batch(2, blob) == [one, other]
     with pytest.raises(TooLarge):
-        split_run(2, encode_run([one, other + b"\x00"]))
+        split_batch(2, encode_batch([one, other + b"\x00"]))
 
 
 def test_single_entry_may_be_as_long_as_an_entry_and_no_longer() -> None:
-    assert split_run(1, encode_run([bytes(ENTRY_BYTES_MAX)])) == [bytes(ENTRY_BYTES_MAX)]
+    assert split_batch(1, encode_batch([bytes(ENTRY_BYTES_MAX)])) == [bytes(ENTRY_BYTES_MAX)]
     with pytest.raises(TooLarge):
-        split_run(1, encode_run([bytes(ENTRY_BYTES_MAX + 8)]))
+        split_batch(1, encode_batch([bytes(ENTRY_BYTES_MAX + 8)]))
 
 
 def test_run_that_is_one_string_is_no_run() -> None:
     with pytest.raises(NotCanonical):
-        split_run(1, encode("text"))
+        split_batch(1, encode("text"))
 
 
 def test_genesis_names_its_nonce_and_heads_up_to_the_last_seq_there_is() -> None:
@@ -91,8 +91,8 @@ def test_frontier_of_exactly_its_bound_is_heard() -> None:
 def test_heads_and_islands_of_a_log_are_bounded_together() -> None:
     place = Position(1, bytes(32))
     half = BRANCHES_PER_LOG_MAX // 2
-    full = FrontierPart((LogSummary(b"l" * 16, (place,) * half, (Island(0, place),) * half),))
+    full = FrontierPart((LogSummary(b"l" * 16, (place,) * half, (DetachedSegment(0, place),) * half),))
     assert decode_message(encode_message(full)[4:]) == full
-    over = FrontierPart((LogSummary(b"l" * 16, (place,) * (half + 1), (Island(0, place),) * half),))
+    over = FrontierPart((LogSummary(b"l" * 16, (place,) * (half + 1), (DetachedSegment(0, place),) * half),))
     with pytest.raises(BadMessage):
         decode_message(encode_message(over)[4:])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from mesh.core.join_guard import Guard, Verdict
+from mesh.core.join_guard import GuardAction, JoinGuard
 from mesh.limits import (
     JOIN_ANSWERS_PER_DEVICE_MAX,
     JOIN_CONNECTIONS_MAX,
@@ -17,7 +17,7 @@ BAD, GOOD = "192.0.2.66", "192.0.2.7"
 
 
 def test_address_is_admitted_so_often_and_again_once_one_has_left() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     assert [guard.admit(BAD) for _ in range(JOIN_CONNECTIONS_PER_ADDRESS_MAX + 1)] == [
         *[True] * JOIN_CONNECTIONS_PER_ADDRESS_MAX,
         False,
@@ -28,7 +28,7 @@ def test_address_is_admitted_so_often_and_again_once_one_has_left() -> None:
 
 
 def test_one_that_left_makes_room_for_exactly_one() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     everybody = [f"192.0.2.{number}" for number in range(JOIN_CONNECTIONS_MAX)]
     assert all(guard.admit(address) for address in everybody)
     assert guard.admit("198.51.100.1") is False
@@ -38,7 +38,7 @@ def test_one_that_left_makes_room_for_exactly_one() -> None:
 
 
 def test_refused_connection_is_not_counted() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     for _ in range(JOIN_CONNECTIONS_PER_ADDRESS_MAX + 10):
         guard.admit(BAD)
     others = [guard.admit(f"198.51.100.{number}") for number in range(JOIN_CONNECTIONS_MAX)]
@@ -46,7 +46,7 @@ def test_refused_connection_is_not_counted() -> None:
 
 
 def test_nobody_leaves_who_was_not_there() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     with pytest.raises(AssertionError):
         guard.leave(GOOD)
     guard.admit(GOOD)
@@ -58,36 +58,36 @@ def test_nobody_leaves_who_was_not_there() -> None:
 
 
 def test_address_is_shut_out_at_its_last_wrong_code_and_told_once() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     verdicts = [guard.wrong_code(BAD) for _ in range(JOIN_WRONG_CODES_PER_ADDRESS_MAX + 2)]
     assert verdicts == [
-        *[Verdict.GO_ON] * (JOIN_WRONG_CODES_PER_ADDRESS_MAX - 1),
-        Verdict.SHUT_OUT,
-        Verdict.GO_ON,
-        Verdict.GO_ON,
+        *[GuardAction.GO_ON] * (JOIN_WRONG_CODES_PER_ADDRESS_MAX - 1),
+        GuardAction.SHUT_OUT,
+        GuardAction.GO_ON,
+        GuardAction.GO_ON,
     ]
     assert guard.wrong == JOIN_WRONG_CODES_PER_ADDRESS_MAX + 2
     assert guard.admit(BAD) is False
-    assert guard.wrong_code(GOOD) is Verdict.GO_ON
+    assert guard.wrong_code(GOOD) is GuardAction.GO_ON
     assert guard.admit(GOOD) is True
 
 
 def test_address_one_wrong_code_short_of_its_bound_is_still_served() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     for _ in range(JOIN_WRONG_CODES_PER_ADDRESS_MAX - 1):
         guard.wrong_code(BAD)
     assert guard.admit(BAD) is True
 
 
 def test_office_closes_at_its_last_wrong_code_and_stays_closed() -> None:
-    guard = Guard(wrong=JOIN_WRONG_CODES_MAX - 2)
+    guard = JoinGuard(wrong=JOIN_WRONG_CODES_MAX - 2)
     verdicts = [guard.wrong_code(GOOD), guard.wrong_code(GOOD), guard.wrong_code(BAD)]
-    assert verdicts == [Verdict.GO_ON, Verdict.CLOSE, Verdict.CLOSE]
+    assert verdicts == [GuardAction.GO_ON, GuardAction.CLOSE, GuardAction.CLOSE]
     assert guard.wrong == JOIN_WRONG_CODES_MAX + 1
 
 
 def test_each_device_is_answered_so_often() -> None:
-    guard = Guard()
+    guard = JoinGuard()
     answered = [guard.may_answer(b"one") for _ in range(JOIN_ANSWERS_PER_DEVICE_MAX + 2)]
     assert answered == [*[True] * JOIN_ANSWERS_PER_DEVICE_MAX, False, False]
     assert guard.may_answer(b"other") is True
@@ -95,7 +95,7 @@ def test_each_device_is_answered_so_often() -> None:
 
 
 def test_guards_count_each_for_itself() -> None:
-    first, second = Guard(), Guard()
+    first, second = JoinGuard(), JoinGuard()
     for _ in range(JOIN_WRONG_CODES_PER_ADDRESS_MAX):
         first.wrong_code(BAD)
     assert (first.admit(BAD), second.admit(BAD), second.wrong) == (False, True, 0)

@@ -6,14 +6,14 @@ from random import Random
 import apsw
 import pytest
 
-from gateway.forward import Forwarder, LocalHead, Sent
-from gateway.forwarding.acknowledgement_budget import ReceiptBudget
+from gateway.forward import Forwarder, LocalHead, SentBatch
+from gateway.forwarding.acknowledgement_budget import AcknowledgementBudget
 from gateway.settlement.audit import audit
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.report import ledger_report
-from gateway.settlement.show import shown
+from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import HeadsAnswer, OfferedRun, OutcomeCode, decode_heads, encode_heads
+from gateway.settlement_api import BatchStatus, HeadsResponse, OfferedBatch, decode_heads, encode_heads
 from mesh import limits
 from mesh.core.kinds import Kind, Lane
 from mesh.core.offline_limits import Limit
@@ -24,11 +24,11 @@ from mesh.entries.wristband_record import record_hash
 from mesh.replication.anti_entropy import bucket_logs
 from mesh.replication.frontier import Frontier
 from mesh.replication.messages import FrontierPart, Want, encode_message
-from mesh.shell.devices.device import QuotaUsedUp, open_device
-from mesh.shell.office.revoke import Place, revoke
+from mesh.shell.devices.device import QuotaExhausted, open_device
+from mesh.shell.office.revoke import CutoffPosition, revoke
 from mesh.shell.service.status import status_on_disk
-from mesh.views.config.causal_closure import Why, closed_set
-from reader.program.shutdown import announce_opening, say_end
+from mesh.views.config.causal_closure import ExclusionReason, causal_closure
+from reader.program.shutdown import announce_closing, announce_opening
 from tests.factory import LogWriter, Wristband
 from tests.harness import Puppet, World, messages_in
 from tests.office import write_office
@@ -43,7 +43,7 @@ def ledger(tmp_path):
 
 
 def test_ledger_reports_a_crash_loop_and_books_the_next_sale(ledger):
-    assert offer(ledger, *flood(limits.QUOTA_MONEY_LOGS_MAX + 2, 1))[-1].code is OutcomeCode.REFUSED
+    assert offer(ledger, *flood(limits.QUOTA_MONEY_LOGS_MAX + 2, 1))[-1].code is BatchStatus.REFUSED
     for number, device in enumerate((BAR, FAULTY)):
         log = LogWriter(device)
         Wristband(VENUE, number).issue(log, 2000)
@@ -52,7 +52,7 @@ def test_ledger_reports_a_crash_loop_and_books_the_next_sale(ledger):
     assert [(one["device"], one["entries_refused"]) for one in ledger_report(ledger)["over_quota"]] == [
         ("faulty", False)
     ]
-    assert any(line.startswith("quota: faulty is over") for line in shown(ledger, 0))
+    assert any(line.startswith("quota: faulty is over") for line in format_ledger(ledger, 0))
 
 
 @pytest.mark.parametrize("sql", ["SELECT 1", "DROP TABLE log_size", "UPDATE log_size SET entries = 1, size_bytes = 0"])
@@ -117,7 +117,7 @@ def test_forks_do_not_crowd_out_the_branch_of_a_cutoff(ledger, tmp_path, length,
     logs = [*forks, honest.fork(2), revocation((honest, 8)), honest]
     offer(ledger, *logs, length=length)
     assert ledger.revoked_logs(1)[0].counted_to == 8
-    assert decode_heads(encode_heads(HeadsAnswer(ledger.epoch, tuple(ledger.heads()))))
+    assert decode_heads(encode_heads(HeadsResponse(ledger.epoch, tuple(ledger.heads()))))
     assert audit(tmp_path, VENUE.root).differences == ()
     one, other = world.join(BAR), world.join(OTHER)
     bring(one, *logs, length=length)
@@ -128,7 +128,7 @@ def test_forks_do_not_crowd_out_the_branch_of_a_cutoff(ledger, tmp_path, length,
 
 
 def test_raised_cutoff_is_fetched_from_a_peer_whose_head_is_beyond_it(monkeypatch):
-    monkeypatch.setattr("mesh.replication.ingest.ASIDE_BYTES_PER_LOG_MAX", 100)
+    monkeypatch.setattr("mesh.replication.ingest.UNTRUSTED_BYTES_PER_LOG_MAX", 100)
     world, log = World(), filled(FAULTY, 20)
     one, other = world.join(BAR), world.join(OTHER)
     bring(one, log)
@@ -159,13 +159,13 @@ def test_full_heads_response_omits_logs_of_the_largest_device(ledger, monkeypatc
     honest = [LogWriter(BAR, number=number) for number in range(3)]
     offer(ledger, *flood(30), *honest)
     assert {log.log_id for log in honest} < {log.log_id for log in ledger.heads()}
-    assert len(encode_heads(HeadsAnswer(ledger.epoch, tuple(ledger.heads())))) <= 500
+    assert len(encode_heads(HeadsResponse(ledger.epoch, tuple(ledger.heads())))) <= 500
 
 
 def test_gateway_retries_refused_logs_after_all_others(ledger, monkeypatch):
     shrink_quotas(monkeypatch)
     logs, sale, forwarder = flood(9, lane=Lane.CONTROL), filled(BAR, 2), Forwarder(Random(0))
-    sent = [Sent(LocalHead(log.log_id, 0, at(log, 1)), 0, OfferedRun(*log.runs()[0])) for log in (*logs, sale)]
+    sent = [SentBatch(LocalHead(log.log_id, 0, at(log, 1)), 0, OfferedBatch(*log.runs()[0])) for log in (*logs, sale)]
     forwarder.answered(sent[:-1], offer(ledger, *logs), 0)
     lanes = {log.log_id: genesis_of(log).lane for log in (*logs, sale)}
     first, *retries = forwarder.next_to_send(forwarder.missing([one.target for one in sent], 60), lanes.get)
@@ -184,8 +184,8 @@ def test_online_authorisations_are_limited_per_device(ledger, monkeypatch):
 
 
 def test_acknowledgements_are_rate_limited_per_device():
-    budget = ReceiptBudget()
-    assert budget.spend(1, limits.RECEIPT_BURST_BYTES_MAX, 0)
+    budget = AcknowledgementBudget()
+    assert budget.spend(1, limits.ACK_BURST_BYTES_MAX, 0)
     assert not budget.spend(1, 700, 0) and budget.spend(2, 700, 0)
     assert all(budget.spend(1, 700, second) for second in range(1, 100))
 
@@ -193,7 +193,7 @@ def test_acknowledgements_are_rate_limited_per_device():
 def test_one_manager_cannot_fill_the_venue_document():
     sizes = {b"a": limits.DOCUMENT_OPERATIONS_MAX, b"b": 1, b"c": 1}
     changes = {name: Change(name, name, 1, 1, size, (), b"") for name, size in sizes.items()}
-    assert closed_set(changes, device_of={b"a": 1, b"b": 1, b"c": 2}.get).stranded == {b"b": Why.FULL}
+    assert causal_closure(changes, device_of={b"a": 1, b"b": 1, b"c": 2}.get).stranded == {b"b": ExclusionReason.FULL}
 
 
 @pytest.mark.full
@@ -205,7 +205,7 @@ async def test_one_revocation_names_every_money_log_of_a_flooding_device(tmp_pat
     outcome = await revoke(tmp_path, "faulty", None)
     assert {log.log_id for log in money} <= outcome.statement.cut.keys() and not outcome.left_out
     late = filled(FAULTY, 2)
-    outcome = await revoke(tmp_path, "faulty", [Place(late.log_id.hex(), 1, late.head_id.hex())])
+    outcome = await revoke(tmp_path, "faulty", [CutoffPosition(late.log_id.hex(), 1, late.head_id.hex())])
     assert {log.log_id for log in (*money, late)} <= outcome.statement.cut.keys() and not outcome.left_out
 
 
@@ -214,7 +214,7 @@ async def test_office_reserves_the_end_of_its_quota_for_revocations(tmp_path, mo
     write_office(VENUE, tmp_path, FAULTY)
     async with open_device(tmp_path / "manager") as device:
         await device.append(Lane.CONTROL, FILLER, bytes(28_500))
-        with pytest.raises(QuotaUsedUp, match="nothing was changed"):
+        with pytest.raises(QuotaExhausted, match="nothing was changed"):
             await device.append(Lane.CONTROL, Kind.STOCK, b"")
     assert (await revoke(tmp_path, "faulty", None)).is_new
 
@@ -227,7 +227,7 @@ async def test_clean_restarts_without_sales_stop_opening_logs(tmp_path, monkeypa
         async with open_device(tmp_path / "bar") as device:
             await announce_opening(device)
             is_open = not device.views.ends.ended(device.trust.counts)
-            await say_end(device, ())
+            await announce_closing(device, ())
             seen.append((is_open, len(device.own_logs)))
     assert seen == [(True, 1), (True, 2), (False, 2), (False, 2)]
 

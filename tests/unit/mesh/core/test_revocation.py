@@ -17,15 +17,15 @@ from mesh.core.revocation import (
     NotTheAuthority,
     Revocations,
     encode_serial,
-    parse_statement,
-    sign_statement,
+    parse_revocation,
+    sign_revocation,
 )
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
-from mesh.replication.messages import Announce, Bye, RunMessage
+from mesh.replication.messages import Announce, BatchMessage, Bye
 from mesh.views.membership.trust import TrustView
-from mesh.views.wristbands.view import CardsView
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from mesh.views.wristbands.view import WristbandsView
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.harness import Mote, Puppet, World, runs_of
 
 VENUE: Final = Venue("Revocation")
@@ -36,7 +36,7 @@ TILL: Final = VENUE.device("till", Role.TILL)
 FILLER: Final = 999
 
 
-def filled(device: VenueDevice, entries: int, number: int = 0) -> LogWriter:
+def filled(device: EnrolledDevice, entries: int, number: int = 0) -> LogWriter:
     log = LogWriter(device, number=number)
     for _ in range(entries - 1):
         log.append(FILLER, b"")
@@ -56,7 +56,7 @@ def counted(trust: TrustView, log: LogWriter) -> list[int]:
     return [seq for seq, identifier in enumerate(log.ids) if trust.counts(log.log_id, seq, identifier)]
 
 
-def raw(device: VenueDevice) -> Callable[[bytes], bytes]:
+def raw(device: EnrolledDevice) -> Callable[[bytes], bytes]:
     """What somebody who has a device's log key can sign with it."""
     return lambda message: device.log_key.sign(message).signature
 
@@ -66,7 +66,7 @@ def raw(device: VenueDevice) -> Callable[[bytes], bytes]:
 
 def test_statement_says_again_what_was_signed() -> None:
     log = filled(BAR, 5)
-    statement = parse_statement(VENUE.revocation(BAR, (log, 3), number=7), VENUE.root)
+    statement = parse_revocation(VENUE.revocation(BAR, (log, 3), number=7), VENUE.root)
     assert (statement.serial, statement.number) == (BAR.certificate.serial, 7)
     assert statement.cut == {log.log_id: Position(3, log.ids[3])}
 
@@ -75,22 +75,22 @@ def test_largest_cut_fits_into_one_entry_and_one_place_more_is_refused() -> None
     for count, fits in ((REVOCATION_CUT_LOGS_MAX, True), (REVOCATION_CUT_LOGS_MAX + 1, False)):
         cut = {number.to_bytes(16, "big"): Position(2**32 - 1, bytes(32)) for number in range(count)}
         serial = 2**159 - 1
-        body = sign_statement(VENUE._key.sign, serial=serial, number=REVOCATION_NUMBER_MAX, cut=cut)
+        body = sign_revocation(VENUE._key.sign, serial=serial, number=REVOCATION_NUMBER_MAX, cut=cut)
         assert len(body) <= ENTRY_BODY_BYTES_MAX
         if fits:
-            assert parse_statement(body, VENUE.root).cut == cut
+            assert parse_revocation(body, VENUE.root).cut == cut
         else:
             with pytest.raises(BadStatement):
-                parse_statement(body, VENUE.root)
+                parse_revocation(body, VENUE.root)
 
 
 @pytest.mark.proves("M7")
 def test_nobody_but_the_authority_revokes() -> None:
     elsewhere = Venue("Elsewhere")
     for sign in (raw(BAR), raw(OFFICE), elsewhere._key.sign):
-        body = sign_statement(sign, serial=BAR.certificate.serial, number=1, cut={})
+        body = sign_revocation(sign, serial=BAR.certificate.serial, number=1, cut={})
         with pytest.raises(NotTheAuthority):
-            parse_statement(body, VENUE.root)
+            parse_revocation(body, VENUE.root)
 
 
 @pytest.mark.proves("M7")
@@ -98,7 +98,7 @@ def test_no_byte_of_a_statement_can_be_changed() -> None:
     body = VENUE.revocation(BAR, (filled(BAR, 3), 2))
     for at in range(len(body)):
         with pytest.raises(PeerError):
-            parse_statement(body[:at] + bytes([body[at] ^ 1]) + body[at + 1 :], VENUE.root)
+            parse_revocation(body[:at] + bytes([body[at] ^ 1]) + body[at + 1 :], VENUE.root)
 
 
 PLACE: Final = [bytes(16), 1, bytes(32)]
@@ -131,16 +131,16 @@ def test_statement_that_breaks_a_rule_is_refused_though_the_authority_signed_it(
 ) -> None:
     signature = VENUE._key.sign(b"tapmesh/revocation/1" + encode(shape))  # type: ignore[arg-type]
     with pytest.raises(error):
-        parse_statement(encode([*shape, signature]), VENUE.root)  # type: ignore[list-item]
+        parse_revocation(encode([*shape, signature]), VENUE.root)  # type: ignore[list-item]
 
 
 def test_bytes_that_are_not_the_one_encoding_are_refused() -> None:
     body = VENUE.revocation(BAR)
     for data in (body + b"\x00", b"", b"\x98\x05" + body[1:]):
         with pytest.raises(NotCanonical):
-            parse_statement(data, VENUE.root)
+            parse_revocation(data, VENUE.root)
     with pytest.raises(TooLarge):
-        parse_statement(bytes(ENTRY_BODY_BYTES_MAX + 1), VENUE.root)
+        parse_revocation(bytes(ENTRY_BODY_BYTES_MAX + 1), VENUE.root)
 
 
 def test_certificate_signed_by_the_root_is_never_a_statement() -> None:
@@ -155,8 +155,8 @@ def test_certificate_signed_by_the_root_is_never_a_statement() -> None:
 @pytest.mark.proves("M7")
 def test_highest_number_holds_whether_it_raises_or_lowers_the_cut() -> None:
     log = filled(BAR, 6)
-    said = [parse_statement(VENUE.revocation(BAR, (log, seq), number=n), VENUE.root) for n, seq in ((1, 2), (2, 4))]
-    said.append(parse_statement(VENUE.revocation(BAR, (log, 1), number=3), VENUE.root))
+    said = [parse_revocation(VENUE.revocation(BAR, (log, seq), number=n), VENUE.root) for n, seq in ((1, 2), (2, 4))]
+    said.append(parse_revocation(VENUE.revocation(BAR, (log, 1), number=3), VENUE.root))
     for count, expected in ((1, [0, 1, 2]), (2, [0, 1, 2, 3, 4]), (3, [0, 1])):
         for order in permutations(said[:count]):
             trust = trust_of(log)
@@ -168,9 +168,9 @@ def test_highest_number_holds_whether_it_raises_or_lowers_the_cut() -> None:
 @pytest.mark.proves("M7")
 def test_where_the_authority_contradicts_itself_only_what_both_let_count_counts() -> None:
     log, second = filled(BAR, 6), filled(BAR, 3, 1)
-    one = parse_statement(VENUE.revocation(BAR, (log, 4), (second, 2)), VENUE.root)
-    other = parse_statement(VENUE.revocation(BAR, (log, 2)), VENUE.root)
-    settled = parse_statement(VENUE.revocation(BAR, (log, 5), number=2), VENUE.root)
+    one = parse_revocation(VENUE.revocation(BAR, (log, 4), (second, 2)), VENUE.root)
+    other = parse_revocation(VENUE.revocation(BAR, (log, 2)), VENUE.root)
+    settled = parse_revocation(VENUE.revocation(BAR, (log, 5), number=2), VENUE.root)
     for order in permutations((one, other)):
         trust = trust_of(log, second)
         for statement in order:
@@ -182,10 +182,10 @@ def test_where_the_authority_contradicts_itself_only_what_both_let_count_counts(
 
 
 def test_revoked_serial_stays_revoked_and_nobody_else_is() -> None:
-    revocations = Revocations([parse_statement(VENUE.revocation(BAR), VENUE.root)])
+    revocations = Revocations([parse_revocation(VENUE.revocation(BAR), VENUE.root)])
     assert BAR.certificate.serial in revocations
     assert OTHER.certificate.serial not in revocations
-    assert not revocations.add(parse_statement(VENUE.revocation(BAR), VENUE.root))
+    assert not revocations.add(parse_revocation(VENUE.revocation(BAR), VENUE.root))
 
 
 # -- What a cut lets count -----------------------------------------------------------------------------------------
@@ -201,7 +201,7 @@ def test_cut_names_an_entry_and_not_a_height() -> None:
     for order in permutations((log, forged)):
         trust = trust_of(*order)
         trust.contest(log.log_id, 2)
-        trust.revoke(parse_statement(VENUE.revocation(BAR, (log, 4)), VENUE.root))
+        trust.revoke(parse_revocation(VENUE.revocation(BAR, (log, 4)), VENUE.root))
         assert (counted(trust, log), counted(trust, forged)) == ([0, 1, 2, 3, 4], [0, 1])
 
 
@@ -231,7 +231,7 @@ def test_entries_count_once_the_entry_of_the_cut_is_here_and_what_lies_between()
     log = filled(BAR, 7)
     trust = TrustView()
     trust.open_log(log.log_id, BAR.certificate.serial)
-    trust.revoke(parse_statement(VENUE.revocation(BAR, (log, 5)), VENUE.root))
+    trust.revoke(parse_revocation(VENUE.revocation(BAR, (log, 5)), VENUE.root))
     seen = []
     for first, last in ((0, 1), (4, 6), (2, 3)):
         version = trust.version
@@ -244,7 +244,7 @@ def test_entries_count_once_the_entry_of_the_cut_is_here_and_what_lies_between()
 def test_log_that_the_cut_does_not_name_counts_nothing_not_even_one_begun_later() -> None:
     named, unnamed = filled(BAR, 3), filled(BAR, 3, 1)
     trust = trust_of(named)
-    trust.revoke(parse_statement(VENUE.revocation(BAR, (named, 2)), VENUE.root))
+    trust.revoke(parse_revocation(VENUE.revocation(BAR, (named, 2)), VENUE.root))
     trust.open_log(unnamed.log_id, BAR.certificate.serial)
     trust.fold(runs_of(unnamed)[0])
     assert (counted(trust, named), counted(trust, unnamed)) == ([0, 1, 2], [])
@@ -253,7 +253,7 @@ def test_log_that_the_cut_does_not_name_counts_nothing_not_even_one_begun_later(
 def test_cut_that_names_a_log_of_another_device_says_nothing_about_it() -> None:
     mine, theirs = filled(BAR, 3), filled(OTHER, 3)
     trust = trust_of(mine, theirs)
-    trust.revoke(parse_statement(VENUE.revocation(BAR, (theirs, 1)), VENUE.root))
+    trust.revoke(parse_revocation(VENUE.revocation(BAR, (theirs, 1)), VENUE.root))
     assert (counted(trust, mine), counted(trust, theirs)) == ([], [0, 1, 2])
 
 
@@ -265,13 +265,13 @@ def test_clone_that_a_raised_cut_brings_to_light_is_reported_then() -> None:
     clone = band.clone()
     band.sell(bar, 650)
     clone.sell(other, 700)
-    view = CardsView()
-    view.revoke(parse_statement(VENUE.revocation(BAR, (bar, 0)), VENUE.root))
+    view = WristbandsView()
+    view.revoke(parse_revocation(VENUE.revocation(BAR, (bar, 0)), VENUE.root))
     for log in (till, bar, other):
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
         assert [view.fold(run) for run in runs_of(log)] == [[]]
     assert view.conflicts(band.card) == ()
-    assert view.revoke(parse_statement(VENUE.revocation(BAR, (bar, 1), number=2), VENUE.root)) == [band.card]
+    assert view.revoke(parse_revocation(VENUE.revocation(BAR, (bar, 1), number=2), VENUE.root)) == [band.card]
     assert len(view.conflicts(band.card)) == 1
 
 
@@ -320,7 +320,7 @@ def test_revoked_device_is_served_nothing_of_what_arrived_with_its_revocation() 
     statement = VENUE.revocation(BAR)
     mote.append(control, Kind.REVOCATION, statement)
     assert not bar.connected
-    told = [[m.blob for m in peer.heard() if isinstance(m, RunMessage)] for peer in (bar, till)]
+    told = [[m.blob for m in peer.heard() if isinstance(m, BatchMessage)] for peer in (bar, till)]
     assert [any(statement in blob for blob in blobs) for blobs in told] == [False, True]
 
 
@@ -338,7 +338,7 @@ def test_entries_of_a_revoked_device_are_welcome_from_anybody_else() -> None:
 def test_forged_revocation_is_named_and_revokes_nobody_and_its_relay_is_blameless() -> None:
     mote = World().join(OTHER)
     bar = Puppet(mote, BAR)
-    hear(mote, sign_statement(raw(BAR), serial=TILL.certificate.serial, number=1, cut={}))
+    hear(mote, sign_revocation(raw(BAR), serial=TILL.certificate.serial, number=1, cut={}))
     assert bar.connected
     assert mote.node.revocations.serials() == []
     assert "revokes nobody" in mote.notes[-1]

@@ -14,10 +14,10 @@ from mesh.core.revocation import (
     BadStatement,
     NotTheAuthority,
     Revocations,
-    Statement,
+    RevocationStatement,
     encode_serial,
-    parse_statement,
-    sign_statement,
+    parse_revocation,
+    sign_revocation,
 )
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 from tests.factory import Venue
@@ -33,13 +33,13 @@ def signed(*fields: Value) -> bytes:
     return encode([*fields, SIGN(DOMAIN + encode(fields))])
 
 
-def read(*fields: Value) -> Statement:
-    return parse_statement(signed(*fields), VENUE.root)
+def read(*fields: Value) -> RevocationStatement:
+    return parse_revocation(signed(*fields), VENUE.root)
 
 
-def said(serial: int, number: int, *places: tuple[bytes, int, bytes]) -> Statement:
+def said(serial: int, number: int, *places: tuple[bytes, int, bytes]) -> RevocationStatement:
     cut = {log_id: Position(seq, entry_id) for log_id, seq, entry_id in places}
-    return parse_statement(sign_statement(SIGN, serial=serial, number=number, cut=cut), VENUE.root)
+    return parse_revocation(sign_revocation(SIGN, serial=serial, number=number, cut=cut), VENUE.root)
 
 
 # -- The statement -----------------------------------------------------------------------------------------------------
@@ -47,7 +47,7 @@ def said(serial: int, number: int, *places: tuple[bytes, int, bytes]) -> Stateme
 
 def test_statement_is_these_bytes_with_its_places_in_order() -> None:
     cut = {TWO: Position(7, SECOND_ID), ONE: Position(0, FIRST_ID)}
-    body = sign_statement(SIGN, serial=0x1234, number=5, cut=cut)
+    body = sign_revocation(SIGN, serial=0x1234, number=5, cut=cut)
     fields: list[Value] = [1, b"\x12\x34", 5, [[ONE, 0, FIRST_ID], [TWO, 7, SECOND_ID]]]
     assert body == signed(*fields)
     VerifyKey(VENUE.root.public_key).verify(DOMAIN + encode(fields), body[-64:])
@@ -55,8 +55,8 @@ def test_statement_is_these_bytes_with_its_places_in_order() -> None:
 
 def test_statement_is_read_back_field_by_field_with_its_own_bytes() -> None:
     body = signed(1, b"\x12\x34", 5, [[ONE, 0, FIRST_ID], [TWO, 7, SECOND_ID]])
-    statement = parse_statement(body, VENUE.root)
-    assert statement == Statement(0x1234, 5, {ONE: Position(0, FIRST_ID), TWO: Position(7, SECOND_ID)}, body)
+    statement = parse_revocation(body, VENUE.root)
+    assert statement == RevocationStatement(0x1234, 5, {ONE: Position(0, FIRST_ID), TWO: Position(7, SECOND_ID)}, body)
     assert list(statement.cut) == [ONE, TWO]
 
 
@@ -170,21 +170,21 @@ def test_fields_of_another_shape_are_no_statement(fields: list[Value]) -> None:
 def test_signature_is_64_bytes_by_the_root_over_this_domain_and_nothing_else() -> None:
     fields: list[Value] = [1, b"\x05", 1, []]
     good = SIGN(DOMAIN + encode(fields))
-    assert parse_statement(encode([*fields, good]), VENUE.root).serial == 5
+    assert parse_revocation(encode([*fields, good]), VENUE.root).serial == 5
     for signature in (good[:63], good + b"\x00", b""):
         with pytest.raises(BadStatement, match="64 bytes"):
-            parse_statement(encode([*fields, signature]), VENUE.root)
+            parse_revocation(encode([*fields, signature]), VENUE.root)
     for signature in (SIGN(encode(fields)), SIGN(b"tapmesh/request/1" + encode(fields)), bytes(64)):
         with pytest.raises(NotTheAuthority):
-            parse_statement(encode([*fields, signature]), VENUE.root)
+            parse_revocation(encode([*fields, signature]), VENUE.root)
     thief = SigningKey(bytes(32)).sign(DOMAIN + encode(fields)).signature
     with pytest.raises(NotTheAuthority):
-        parse_statement(encode([*fields, thief]), VENUE.root)
+        parse_revocation(encode([*fields, thief]), VENUE.root)
 
 
 def test_bytes_longer_than_an_entrys_body_are_not_decoded() -> None:
     with pytest.raises(TooLarge):
-        parse_statement(bytes(ENTRY_BODY_BYTES_MAX + 1), VENUE.root)
+        parse_revocation(bytes(ENTRY_BODY_BYTES_MAX + 1), VENUE.root)
 
 
 # -- The fold ----------------------------------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from mesh.core.entry import BadField, encode_payload
 from mesh.core.kinds import Kind
 from mesh.core.signing import (
     Domain,
-    EntryMemory,
+    EquivocationGuard,
     NoGenesis,
     NotAStatement,
     NotOurLog,
@@ -19,7 +19,7 @@ from mesh.core.signing import (
     RefusedToSign,
     SeqAlreadySigned,
     SeqSkipped,
-    TooManyLogs,
+    TooManyOpenLogs,
     encode_statement,
 )
 from mesh.errors import LocalError
@@ -53,7 +53,7 @@ class Signer:
 
     def __init__(self) -> None:
         self.key = Key()
-        self.memory = EntryMemory()
+        self.memory = EquivocationGuard()
 
     def sign(self, **fields: Any) -> bytes:
         asked: dict[str, Any] = {"log_id": b"", "seq": 0, "prev": NO_PREV, "time_ms": 1, "kind": SALE, "body": b""}
@@ -176,7 +176,7 @@ def test_entry_that_could_not_exist_is_refused_and_changes_nothing(signer: Signe
 def test_one_program_opens_so_many_logs_and_not_one_more(signer: Signer) -> None:
     opened = [signer.open(number.to_bytes(2, "big")) for number in range(LOGS_PER_SIGNER_MAX)]
     assert len({log_id for log_id, _ in opened}) == LOGS_PER_SIGNER_MAX
-    signer.refuses(TooManyLogs, str(LOGS_PER_SIGNER_MAX), kind=GENESIS, body=b"one more")
+    signer.refuses(TooManyOpenLogs, str(LOGS_PER_SIGNER_MAX), kind=GENESIS, body=b"one more")
     last_id, last_genesis = opened[-1]
     signer.sign(log_id=last_id, seq=1, prev=last_genesis)
 

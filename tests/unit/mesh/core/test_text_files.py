@@ -11,7 +11,7 @@ import pytest
 
 from mesh.planning.plan_file import EXAMPLE, read_plan
 from mesh.shell.service.settings import SETTINGS_FILE, read_settings
-from mesh.testing.command.packaged import packaged_text
+from mesh.testing.command.packaged import read_packaged
 from mesh.testing.scenario import load_scenario, parse_scenario
 
 SAVED: Final[dict[str, Callable[[str], bytes]]] = {
@@ -27,7 +27,7 @@ def test_settings_plans_and_scenarios_are_read_as_editors_save_them(
 ) -> None:
     (tmp_path / SETTINGS_FILE).write_bytes(saved('zone = "north"\n'))
     assert read_settings(tmp_path).text("zone") == "north"
-    assert read_plan("plan.toml", saved(EXAMPLE)).written == read_plan("plan.toml", EXAMPLE.encode()).written
-    scenario = packaged_text("two-zones")
+    assert read_plan("plan.toml", saved(EXAMPLE)).draft == read_plan("plan.toml", EXAMPLE.encode()).draft
+    scenario = read_packaged("two-zones")
     (tmp_path / "mine.toml").write_bytes(saved(scenario))
     assert load_scenario(tmp_path / "mine.toml") == parse_scenario(scenario)

@@ -2,12 +2,12 @@
 
 import pytest
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import capacity
-from mesh.courier.parcels import Name
+from mesh.courier.parcels import ChunkName
 from mesh.limits import PARCELS_PER_PHONE_MAX as LIMIT
-from mesh.replication.events import Brought
+from mesh.replication.events import BatchImported
 from mesh.replication.node import Node
 from tests.couriers import Office, Phone
 from tests.factory import LogWriter, Venue
@@ -19,17 +19,19 @@ def test_authors_share_a_full_phone_and_a_revoked_one_gets_what_is_left():
     node = Node(venue.device("gate", Role.GATEWAY).certificate, venue.root, "main")
 
     def pieces(log, count):
-        node.handle(Brought(parse_genesis(log.entries[0], venue.root), check_run(log.log_id, log.entries)), 0)
-        return [Name(log.log_id, 512 * at, 512 * at + 511, bytes(8)) for at in range(count)]
+        node.handle(
+            BatchImported(parse_genesis(log.entries[0], venue.root), validate_batch(log.log_id, log.entries)), 0
+        )
+        return [ChunkName(log.log_id, 512 * at, 512 * at + 511, bytes(8)) for at in range(count)]
 
     flood, many, few = pieces(LogWriter(flooder), 6000), pieces(LogWriter(busy), 3000), pieces(LogWriter(quiet), 10)
     names, is_safe, share = {*flood, *many, *few}, set(many[:100]).__contains__, (LIMIT - 10) // 2
-    assert capacity.select_pieces(names, (), node, is_safe) == {*few, *flood[:share], *many[100 : 100 + share]}
+    assert capacity.select_chunks(names, (), node, is_safe) == {*few, *flood[:share], *many[100 : 100 + share]}
 
     office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
     office.append(Kind.REVOCATION, venue.revoke(flooder, {}))
     urgent = set(pieces(office, 1))
-    assert capacity.select_pieces(names | urgent, urgent, node, is_safe) == {
+    assert capacity.select_chunks(names | urgent, urgent, node, is_safe) == {
         *urgent,
         *few,
         *many,

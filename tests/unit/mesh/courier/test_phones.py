@@ -14,8 +14,8 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.courier.server import NAMES_PER_REQUEST_MAX, Phones
-from mesh.limits import PARCELS_PER_PHONE_MAX, PHONES_ASK_BYTES_MAX
+from mesh.courier.server import NAMES_PER_REQUEST_MAX, PhoneServer
+from mesh.limits import PARCELS_PER_PHONE_MAX, PHONES_INVENTORY_BYTES_MAX
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.service.program import Program
 from tests.browser import ask
@@ -31,7 +31,7 @@ class Place:
     """A device with its page, on a port of this machine."""
 
     device: Device
-    phones: Phones
+    phones: PhoneServer
     port: int
     said: list[str]
 
@@ -52,9 +52,9 @@ async def place(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Place]:
     async with open_device(bar.directory) as device:
         said: list[str] = []
         emit = cast(Callable[..., None], lambda event, text, **fields: said.append(event))
-        phones = Phones(cast(Program, SimpleNamespace(device=device, emit=emit)))
+        phones = PhoneServer(cast(Program, SimpleNamespace(device=device, emit=emit)))
         (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        nursery.start_soon(trio.serve_listeners, phones.connection, [listener])
+        nursery.start_soon(trio.serve_listeners, phones.handle_connection, [listener])
         yield Place(device, phones, listener.socket.getsockname()[1], said)
         nursery.cancel_scope.cancel()
 
@@ -110,7 +110,7 @@ async def test_overfull_phone_is_told_to_drop_the_surplus(place):
 
 
 async def test_bounds_are_kept_and_nothing_else_is_served(place: Place) -> None:
-    assert (await place.asks("POST", "/carry", bytes(PHONES_ASK_BYTES_MAX + 1)))[0] == 413
+    assert (await place.asks("POST", "/carry", bytes(PHONES_INVENTORY_BYTES_MAX + 1)))[0] == 413
     assert (await place.asks("DELETE", "/carry"))[0] == 405
     for path in ("/own.db", "/parcel/", f"/parcel/{0:032}.0.1.{0:016}"):
         assert (await place.asks("GET", path))[0] in {400, 404}
@@ -122,13 +122,13 @@ async def test_device_says_in_its_log_what_a_phone_took_along(place: Place, nurs
     await place.device.append(Lane.MONEY, Kind.TAP, band.tap(log, Operation.SALE, 0).encode())
     answer = await place.carries()
     assert answer == {"want": [], "take": [], "drop": [], "safe": []}, "without a key there is nothing to take"
-    (held,) = {str(piece.name) for piece in place.phones.library.shelf.pieces() if piece.money.taps}
+    (held,) = {str(piece.name) for piece in place.phones.chunks.index.chunks() if piece.money.taps}
     invented = held.replace(".1.", ".9.")
     assert (await place.carries(invented))["want"] == [invented], "and nobody is said to have it"
     assert (await place.carries(held))["want"] == []
     for other in range(9):
         await place.carries(held, phone=f"{other:016x}")
-    nursery.start_soon(place.phones.say_who_carries)
+    nursery.start_soon(place.phones.log_pickups)
     while "carried" not in place.said:
         await trio.testing.wait_all_tasks_blocked()
     (carrying,) = place.device.views.carried.carrying(place.device.views.receipts.covers)

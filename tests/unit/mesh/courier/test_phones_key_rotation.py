@@ -11,13 +11,13 @@ from mesh.core.codec import encode
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier.envelopes import ENVELOPE_RECIPIENTS_MAX, EnvelopeKey, is_envelope, make_envelope_key, unwrap
-from mesh.courier.parcels import parse_name
+from mesh.courier.parcels import parse_chunk_name
 from mesh.errors import PeerError
-from mesh.limits import PARCEL_BYTES_MAX, RUN_ENTRIES_MAX
-from mesh.shell.devices.key_distribution import complete, rotate
-from mesh.shell.devices.sealed_keys import open_keys
+from mesh.limits import BATCH_ENTRIES_MAX, PARCEL_BYTES_MAX
+from mesh.shell.devices.key_distribution import distribute_missing_keys, rotate
+from mesh.shell.devices.sealed_keys import decrypt_keys
 from mesh.shell.office.authority import open_authority
-from mesh.shell.service.status import Reporter
+from mesh.shell.service.status import StatusReporter
 from tests.couriers import CASH_SALE, Office, Phone
 from tests.factory import Venue
 from tests.tiers import first_is_quick
@@ -44,7 +44,7 @@ async def assert_unreadable(office, name, phone, sales):
         for sale in sales:
             assert not thief.has(sale)
             assert {phone.refused[name] for name in phone.names_of(sale[0])} == {409}
-        return {name.generation for name in open_keys(thief.device.identity, thief.device.bundle_keys)}
+        return {name.generation for name in decrypt_keys(thief.device.identity, thief.device.bundle_keys)}
 
 
 @pytest.mark.proves("B3")
@@ -152,7 +152,7 @@ async def test_bar_that_a_restored_office_forgot_keeps_exchanging_until_the_key_
         await assert_unreadable(office, "stolen", phone, await assert_sales_cross(phone, late, near))
         async with office.running("copy/manager") as manager:
             await phone.visit(manager)
-            await complete(manager.device)
+            await distribute_missing_keys(manager.device)
             await phone.visit(manager)
         before = set(phone.parcels)
         await assert_sales_cross(phone, near, late)
@@ -180,7 +180,7 @@ async def test_phone_can_neither_read_nor_change_nor_rename_parcels(office):
     async with office.running("near") as near, office.running("far") as far:
         log_id, _ = await near.sell()
         await phone.visit(near)
-        secrets = [CASH_SALE, b"office", *open_keys(near.device.identity, near.device.bundle_keys).values()]
+        secrets = [CASH_SALE, b"office", *decrypt_keys(near.device.identity, near.device.bundle_keys).values()]
         assert not any(secret in parcel for secret in secrets for parcel in phone.parcels.values())
         (name,) = phone.names_of(log_id)
         assert (phone.offers[name]["open"], phone.offers[name]["minor"]) == (True, 500)
@@ -195,22 +195,22 @@ async def test_phone_can_neither_read_nor_change_nor_rename_parcels(office):
 
 @pytest.mark.full
 @pytest.mark.proves("B3")
-@pytest.mark.parametrize("withheld", [0, RUN_ENTRIES_MAX])
+@pytest.mark.parametrize("withheld", [0, BATCH_ENTRIES_MAX])
 async def test_withheld_piece_shows_as_a_gap_until_it_is_delivered(office, withheld):
     phone = Phone()
     async with office.running("near") as near:
-        for _ in range(2 * RUN_ENTRIES_MAX):
+        for _ in range(2 * BATCH_ENTRIES_MAX):
             sale = await near.sell()
         await phone.visit(near)
-    (name,) = (name for name in phone.names_of(sale[0]) if parse_name(name).first_seq == withheld)
+    (name,) = (name for name in phone.names_of(sale[0]) if parse_chunk_name(name).first_seq == withheld)
     parcel = phone.parcels.pop(name)
     async with office.running("far") as far:
         await phone.visit(far)
         assert not far.has(sale)
-        (gap,) = (await Reporter(far.device).report())["missing"]["named"]
-        assert (gap["device"], gap["known_seq"]) == ("near", parse_name(name).last_seq)
+        (gap,) = (await StatusReporter(far.device).report())["missing"]["named"]
+        assert (gap["device"], gap["known_seq"]) == ("near", parse_chunk_name(name).last_seq)
     phone.parcels[name] = parcel
     async with office.running("far") as far:
         await phone.visit(far)
         assert far.has(sale)
-        assert not (await Reporter(far.device).report())["missing"]["named"]
+        assert not (await StatusReporter(far.device).report())["missing"]["named"]

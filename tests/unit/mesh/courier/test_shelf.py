@@ -9,9 +9,9 @@ import pytest
 
 from mesh.core.entry import entry_id
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.courier.chunk_index import Chain, Piece, outdated, to_take
-from mesh.courier.parcels import TIP_BYTES, Name
-from mesh.limits import ENTRY_BODY_BYTES_MAX, RUN_BYTES_MAX, RUN_ENTRIES_MAX
+from mesh.courier.chunk_index import Chunk, ChunkedChain, chunks_to_offer, superseded_chunks
+from mesh.courier.parcels import TIP_BYTES, ChunkName
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX
 from tests.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue()
@@ -19,10 +19,10 @@ BAR_A, BAR_B = VENUE.device("bar A", Role.READER), VENUE.device("bar B", Role.RE
 TILL = VENUE.device("till", Role.TILL)
 
 
-def cut(log: LogWriter, lane: Lane = Lane.MONEY, *, upto: int | None = None) -> list[Piece]:
-    chain = Chain(log.log_id, lane)
+def cut(log: LogWriter, lane: Lane = Lane.MONEY, *, upto: int | None = None) -> list[Chunk]:
+    chain = ChunkedChain(log.log_id, lane)
     chain.extend(log.entries[:upto])
-    return chain.pieces
+    return chain.chunks
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -31,14 +31,14 @@ def test_chain_is_cut_at_the_same_places_however_it_came(seed: int) -> None:
     log = LogWriter(BAR_A, Lane.CONTROL)
     for _ in range(1400):
         log.append(999, bytes(chance.choice((10, 10, 10, 500, ENTRY_BODY_BYTES_MAX // 8))))
-    whole, chain = cut(log, Lane.CONTROL), Chain(log.log_id, Lane.CONTROL)
+    whole, chain = cut(log, Lane.CONTROL), ChunkedChain(log.log_id, Lane.CONTROL)
     while chain.next_seq < len(log.entries):
         chain.extend(log.entries[chain.next_seq : chain.next_seq + chance.randint(1, 700)])
-    assert chain.pieces == whole
+    assert chain.chunks == whole
     assert len(whole) > 2
     for piece in whole:
         first, last = piece.name.first_seq, piece.name.last_seq
-        assert last - first < RUN_ENTRIES_MAX and piece.size_bytes <= RUN_BYTES_MAX
+        assert last - first < BATCH_ENTRIES_MAX and piece.size_bytes <= BATCH_BYTES_MAX
         assert piece.name.tip == entry_id(log.entries[last])[:TIP_BYTES]
     assert all(after.name.first_seq == before.name.last_seq + 1 for before, after in pairwise(whole))
 
@@ -52,7 +52,7 @@ def test_most_money_that_nobody_else_has_goes_first_and_latency_last() -> None:
     control, latency = LogWriter(BAR_A, Lane.CONTROL), LogWriter(BAR_A, Lane.TELEMETRY)
     control.append(Kind.RECEIPT, b"")
     pieces = [*cut(latency, Lane.TELEMETRY), *cut(safe), *cut(few), *cut(control, Lane.CONTROL), *cut(much), *cut(till)]
-    taken = to_take(pieces, set(), set(), lambda name: name.log_id == safe.log_id)
+    taken = chunks_to_offer(pieces, set(), set(), lambda name: name.log_id == safe.log_id)
     assert [piece.name.log_id for piece in taken] == [log.log_id for log in (till, much, few, control, safe, latency)]
 
 
@@ -61,27 +61,27 @@ def test_phone_that_has_more_of_a_log_is_offered_none_of_it_unless_it_forked() -
     for _ in range(5):
         log.append(999, b"")
     short, long = cut(log, upto=3), cut(log)
-    assert to_take(short, {long[0].name}, set(), lambda name: False) == []
-    assert to_take(short, {long[0].name}, {log.log_id}, lambda name: False) == short
-    assert to_take(long, {short[0].name}, set(), lambda name: False) == long
+    assert chunks_to_offer(short, {long[0].name}, set(), lambda name: False) == []
+    assert chunks_to_offer(short, {long[0].name}, {log.log_id}, lambda name: False) == short
+    assert chunks_to_offer(long, {short[0].name}, set(), lambda name: False) == long
 
 
 def test_shorter_piece_is_dropped_only_where_the_longer_one_surely_has_all_of_it() -> None:
-    short, long = Name(bytes(16), 0, 3, bytes(8)), Name(bytes(16), 0, 9, bytes(8))
-    other = Name(bytes(16), 512, 600, bytes(8))
-    assert list(outdated([short, long, other], lambda name: True)) == [short]
-    assert list(outdated([short, long, other], lambda name: name != long)) == []
+    short, long = ChunkName(bytes(16), 0, 3, bytes(8)), ChunkName(bytes(16), 0, 9, bytes(8))
+    other = ChunkName(bytes(16), 512, 600, bytes(8))
+    assert list(superseded_chunks([short, long, other], lambda name: True)) == [short]
+    assert list(superseded_chunks([short, long, other], lambda name: name != long)) == []
 
 
 def test_key_pieces_of_a_long_log_cover_it_under_names_of_their_own():
     log = LogWriter(VENUE.device("office", Role.MANAGER), Lane.CONTROL)
     for _ in range(30):
         log.append(Kind.BUNDLE_KEY, bytes(27_000))
-    whole, stepwise = (Chain(log.log_id, Lane.CONTROL, is_manager_log=True) for _ in range(2))
+    whole, stepwise = (ChunkedChain(log.log_id, Lane.CONTROL, is_manager_log=True) for _ in range(2))
     whole.extend(log.entries)
     for entry in log.entries:
         stepwise.extend([entry])
     assert stepwise == whole
-    names = [piece.name for piece in whole.key_pieces]
+    names = [piece.name for piece in whole.key_chunks]
     assert {seq for name in names for seq in range(name.first_seq, name.last_seq + 1)} == set(range(1, 31))
-    assert {name.first_seq for name in names}.isdisjoint(piece.name.first_seq for piece in whole.pieces)
+    assert {name.first_seq for name in names}.isdisjoint(piece.name.first_seq for piece in whole.chunks)

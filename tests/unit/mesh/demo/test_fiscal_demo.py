@@ -13,26 +13,26 @@ import trio
 from click.testing import CliRunner
 
 from mesh.demo.cli import demo
-from mesh.demo.fiscal_acts import BURNS, Day
+from mesh.demo.fiscal_acts import BURNT_BAR, FiscalDemo
 from mesh.demo.fiscal_event import REGISTERS, FiscalEvent
-from mesh.demo.fiscal_play import DayOutcome, compare
-from mesh.demo.processes import Child, Children, Said
-from mesh.demo.stage import Silent, Stage
+from mesh.demo.fiscal_play import FiscalDemoResult, compare
+from mesh.demo.processes import ChildProcess, OutputLine, ProcessGroup
+from mesh.demo.stage import SilentStage, Stage
 
 SALES: Final = 3
 Journal = list[dict[str, Any]]
 
 
-def played() -> Day:
+def played() -> FiscalDemo:
     """A day on which each register made three sales of EUR 6.50."""
-    day = Day(FiscalEvent(Path(), random.Random(1)), Silent(), cast(Children, None))
+    day = FiscalDemo(FiscalEvent(Path(), random.Random(1)), SilentStage(), cast(ProcessGroup, None))
     for name in REGISTERS:
-        child = Child(name, cast(trio.Process, None), lambda _child, _said: None)
+        child = ChildProcess(name, cast(trio.Process, None), lambda _child, _said: None)
         fields = ({"event": "paid", "receipt": 1 + at, "amount_minor": 650} for at in range(SALES))
-        child.heard = [Said(0.0, one) for one in fields]
+        child.output = [OutputLine(0.0, one) for one in fields]
         day.registers[name] = child
-    day.copied, day.waited = SALES, 2
-    day.warned = day.reopened = set(REGISTERS) - {BURNS}
+    day.replicated, day.pending_at_kill = SALES, 2
+    day.warned = day.reopened = set(REGISTERS) - {BURNT_BAR}
     return day
 
 
@@ -76,8 +76,8 @@ def test_whatever_is_wrong_with_a_journal_is_said(spoil: Callable[[dict[str, Any
 
 @pytest.mark.parametrize(("holds", "code"), [(True, 0), (False, 1)])
 def test_exit_code_says_whether_every_check_held(monkeypatch: pytest.MonkeyPatch, code: int, *, holds: bool) -> None:
-    async def play(_seed: int, _stage: Stage) -> DayOutcome:
-        return DayOutcome({"ok": holds}, {"all is there": True, "in order": holds})
+    async def play(_seed: int, _stage: Stage) -> FiscalDemoResult:
+        return FiscalDemoResult({"ok": holds}, {"all is there": True, "in order": holds})
 
     monkeypatch.setattr("mesh.demo.cli.play_day", play)
     done = CliRunner().invoke(demo, ["--fiscal", "--json"])

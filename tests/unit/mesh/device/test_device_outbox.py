@@ -6,25 +6,25 @@ from typing import Final
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
-from mesh.device.outbox import TOGETHER_BYTES, Outbox
-from mesh.device.writing import write_runs
+from mesh.device.outbox import COALESCE_BYTES, Outbox
+from mesh.device.writing import write_batches
 from mesh.limits import OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.replication.events import Located, Serve
 from mesh.replication.frontier import Segment
-from mesh.replication.messages import Plan, RunMessage, encode_message
-from mesh.testing.virtual.store import MemoryStore, Pieces
+from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
+from mesh.testing.virtual.store import BatchPool, MemoryStore
 from tests.factory import Venue
 from tests.harness import messages_in, runs_of
 from tests.pieces import filled
 
 LOG: Final = filled(Venue().device("bar A", Role.READER), 10)
-FRAME: Final = encode_message(Plan(LOG.log_id, 1, 1))
+FRAME: Final = encode_message(TransferPlan(LOG.log_id, 1, 1))
 
 
 def store() -> MemoryStore:
     """Holds LOG, in stored runs of two entries."""
-    held = MemoryStore(Pieces())
-    held.transact(lambda writing: write_runs(writing, runs_of(LOG, length=2)))
+    held = MemoryStore(BatchPool())
+    held.transact(lambda writing: write_batches(writing, runs_of(LOG, length=2)))
     return held
 
 
@@ -37,7 +37,7 @@ def wanted(*locator: Position, lane: Lane = Lane.MONEY) -> Serve:
 
 
 def blobs(data: bytes) -> list[bytes]:
-    return [message.blob for message in messages_in(data) if isinstance(message, RunMessage)]
+    return [message.blob for message in messages_in(data) if isinstance(message, BatchMessage)]
 
 
 def test_what_is_pushed_at_one_moment_leaves_at_once_behind_the_frames_and_by_lane() -> None:
@@ -56,8 +56,8 @@ def test_what_is_pushed_at_one_moment_leaves_at_once_behind_the_frames_and_by_la
 def test_large_frames_leave_alone() -> None:
     outbox = Outbox()
     outbox.serve(pushed(4, b"money"))
-    outbox.send(bytes(TOGETHER_BYTES))
-    assert outbox.take()[0] == bytes(TOGETHER_BYTES)
+    outbox.send(bytes(COALESCE_BYTES))
+    assert outbox.take()[0] == bytes(COALESCE_BYTES)
     assert blobs(outbox.take()[0]) == [b"money"]
 
 
@@ -71,7 +71,7 @@ def test_answer_says_how_much_it_is_and_begins_behind_what_the_peer_holds() -> N
     located = job.read(held, LOG.device.certificate.log_key, 1)
     assert located == Located(1, LOG.log_id, (Position(3, LOG.ids[3]),), Position(3, LOG.ids[3]))
     data, parts = outbox.take()
-    assert messages_in(data)[0] == Plan(LOG.log_id, 6, sum(map(len, LOG.entries[4:])))
+    assert messages_in(data)[0] == TransferPlan(LOG.log_id, 6, sum(map(len, LOG.entries[4:])))
     assert [piece.next_seq for _, piece in parts] == [10, 11]
     assert blobs(data)[-1] == b"newer"
 

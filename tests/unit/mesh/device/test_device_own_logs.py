@@ -6,7 +6,7 @@ import pytest
 
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.device.own_logs import Draft, OpenLogs
+from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.identity.signers import LogSigner
@@ -15,7 +15,7 @@ from tests.factory import Venue
 NOW_MS = 1_780_000_000_000
 VENUE = Venue()
 BAR = VENUE.device("bar A", Role.READER)
-SALE = Draft(Lane.MONEY, Kind.TAP, b"sale")
+SALE = EntryDraft(Lane.MONEY, Kind.TAP, b"sale")
 
 
 class FlakyKey(FileKey):
@@ -39,7 +39,7 @@ def opened(key: FileKey | None = None) -> OpenLogs:
 
 def test_one_commit_has_a_run_for_each_lane_and_what_follows_continues_it() -> None:
     logs = opened()
-    runs = logs.sign([SALE, Draft(Lane.CONTROL, Kind.FORK_PROOF, b"proof"), SALE], NOW_MS, bytes)
+    runs = logs.sign([SALE, EntryDraft(Lane.CONTROL, Kind.FORK_PROOF, b"proof"), SALE], NOW_MS, bytes)
     assert {lane: run.last_seq for lane, run in runs.items()} == {Lane.MONEY: 2, Lane.CONTROL: 1}
     logs.committed(runs)
     (following,) = logs.sign([SALE], NOW_MS, bytes).values()
@@ -73,7 +73,7 @@ def test_device_whose_key_was_away_for_a_moment_goes_on_in_a_new_log() -> None:
 
 
 def test_lane_that_is_only_to_be_opened_is_opened_once() -> None:
-    logs, opening = opened(), Draft(Lane.MONEY, Kind.GENESIS, b"")
+    logs, opening = opened(), EntryDraft(Lane.MONEY, Kind.GENESIS, b"")
     runs = logs.sign([opening], NOW_MS, bytes)
     assert runs[Lane.MONEY].last_seq == 0
     logs.committed(runs)

@@ -6,10 +6,10 @@ from typing import Final
 
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.kinds import Role
-from mesh.device.proofs import Proofs, SignedTap, pick
-from mesh.limits import CASE_TAPS_MAX
+from mesh.device.proofs import DoubleSpendProofs, SignedTap, find_signed_tap
+from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.replication.events import SignatureFailed
-from mesh.views.wristbands.view import CardsView, Conflict, TapRef
+from mesh.views.wristbands.view import Conflict, TapRef, WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 from tests.pieces import genesis_of
@@ -17,14 +17,14 @@ from tests.pieces import genesis_of
 VENUE: Final = Venue("Proofs")
 BAND: Final = Wristband(VENUE, 1)
 BAND.issue(LogWriter(VENUE.device("till", Role.TILL)), 5000)
-LOGS: Final = [LogWriter(VENUE.device(f"bar {number}", Role.READER)) for number in range(CASE_TAPS_MAX + 1)]
+LOGS: Final = [LogWriter(VENUE.device(f"bar {number}", Role.READER)) for number in range(DOUBLE_SPEND_TAPS_MAX + 1)]
 for _number, _log in enumerate(LOGS):
     BAND.clone().sell(_log, 100 + _number)
 
 
 def conflict_of(logs: list[LogWriter]) -> Conflict:
     """What the view says of a wristband that was sold to once in each of these logs, from one record."""
-    cards = CardsView()
+    cards = WristbandsView()
     for log in logs:
         cards.open_log(log.log_id, genesis_of(log))
         cards.fold(runs_of(log)[0])
@@ -39,31 +39,31 @@ def read(taps: list[TapRef], *forged: TapRef) -> dict[TapRef, SignedTap]:
         log = next(log for log in LOGS if log.log_id == tap.log_id)
         entry = log.entries[tap.seq]
         entry = entry[:-SIGNATURE_BYTES] + bytes(SIGNATURE_BYTES) if tap in forged else entry
-        found[tap] = pick(tap, log.entries[0], [log.entries[0], entry])
+        found[tap] = find_signed_tap(tap, log.entries[0], [log.entries[0], entry])
     return found
 
 
 def test_what_a_kept_case_rests_on_is_never_read_again() -> None:
-    proofs, conflict = Proofs(VENUE.root), conflict_of(LOGS[:2])
+    proofs, conflict = DoubleSpendProofs(VENUE.root), conflict_of(LOGS[:2])
     case, forged = proofs.prove(conflict, read(proofs.to_read([conflict])))
     assert case is not None and forged == []
-    ((_, new),) = proofs.new([case, case]).items()
-    proofs.keep(new)
-    assert proofs.new([case]) == {}
+    ((_, new),) = proofs.unstored([case, case]).items()
+    proofs.remember(new)
+    assert proofs.unstored([case]) == {}
     assert proofs.prove(conflict, {}) == (case, [])
     assert {tap.log_id for tap in proofs.to_read([conflict_of(LOGS[:3])])} == {LOGS[2].log_id}
 
 
 def test_record_that_was_spent_at_more_bars_than_a_case_has_room_for_is_proven_by_some() -> None:
-    proofs, conflict = Proofs(VENUE.root), conflict_of(LOGS)
+    proofs, conflict = DoubleSpendProofs(VENUE.root), conflict_of(LOGS)
     taps = proofs.to_read([conflict])
-    assert len(taps) == CASE_TAPS_MAX < len(conflict.taps)
+    assert len(taps) == DOUBLE_SPEND_TAPS_MAX < len(conflict.taps)
     case, _ = proofs.prove(conflict, read(taps))
     assert case is not None
 
 
 def test_tap_that_nobody_signed_is_named_and_the_others_prove_what_they_can() -> None:
-    proofs, three, two = Proofs(VENUE.root), conflict_of(LOGS[:3]), conflict_of(LOGS[:2])
+    proofs, three, two = DoubleSpendProofs(VENUE.root), conflict_of(LOGS[:3]), conflict_of(LOGS[:2])
     first = three.taps[0]
     case, forged = proofs.prove(three, read(list(three.taps), first))
     assert case is not None and len(case.taps) == 2

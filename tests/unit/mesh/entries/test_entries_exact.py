@@ -7,16 +7,16 @@ from typing import Final
 
 import pytest
 
-from mesh.core.acknowledgement import Receipt, sign_receipt
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.bundle_key import BOX_BYTES, KeyName, encode_sealed_keys
 from mesh.core.entry import decode_entry, entry_id
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.definition import Shown
-from mesh.entries.reimbursement import BorneBody
+from mesh.entries.definition import DisplayValue
+from mesh.entries.reimbursement import ReimbursementBody
 from mesh.entries.table import body_fields, entry_fields, kind_name
 from mesh.entries.wristband_record import RECORD_BYTES, record_hash
-from mesh.views.config.automerge_document import DocumentFields, first_document
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.factory import NO_DOCUMENT, NOON_MS, LogWriter, Venue, Wristband
 
 VENUE: Final = Venue("Shown")
@@ -25,7 +25,7 @@ OFFICE: Final = VENUE.device("office", Role.MANAGER)
 SETTLEMENT: Final = VENUE.device("settlement", Role.SETTLEMENT)
 
 
-def shown(log: LogWriter, kind: int, body: bytes) -> dict[str, Shown]:
+def shown(log: LogWriter, kind: int, body: bytes) -> dict[str, DisplayValue]:
     return body_fields(decode_entry(log.append(kind, body)), VENUE.root)
 
 
@@ -66,7 +66,7 @@ def test_body_that_breaks_its_rules_says_so_in_the_words_of_the_rule() -> None:
     assert fields == {"malformed": "not an uncompressed Automerge change", "bytes": "feff"}
 
 
-def device_fields(roles: list[Shown]) -> dict[str, Shown]:
+def device_fields(roles: list[DisplayValue]) -> dict[str, DisplayValue]:
     certificate = BAR.certificate
     return {
         "device": "bar A",
@@ -91,14 +91,14 @@ def test_genesis_shows_the_device_its_lane_and_the_logs_it_knew_of() -> None:
 
 
 def test_what_the_venue_bears_shows_the_wristband_and_the_tap_that_is_not_its_owners() -> None:
-    body = BorneBody(b"c" * 8, b"r" * 16, b"t" * 16, 200).encode()
+    body = ReimbursementBody(b"c" * 8, b"r" * 16, b"t" * 16, 200).encode()
     assert shown(LogWriter(BAR), Kind.BORNE, body) == {
         "card": "63" * 8,
         "spent_twice": "72" * 16,
         "tap": "74" * 16,
         "amount_minor": 200,
     }
-    assert set(shown(LogWriter(BAR), Kind.BORNE, BorneBody(b"c" * 8, b"r" * 16, b"t" * 16, 0).encode())) == {
+    assert set(shown(LogWriter(BAR), Kind.BORNE, ReimbursementBody(b"c" * 8, b"r" * 16, b"t" * 16, 0).encode())) == {
         "malformed",
         "bytes",
     }
@@ -158,10 +158,10 @@ def test_abort_shows_the_tap_and_the_record_it_may_have_left() -> None:
 
 
 def test_receipt_shows_how_much_of_which_log_is_safe() -> None:
-    receipt = Receipt(
+    receipt = Acknowledgement(
         b"L" * 16, 7, b"h" * 32, 9, 650, 8, 2, (b"1" * 32, b"2" * 32), b"e" * 16, SETTLEMENT.certificate.der
     )
-    assert shown(LogWriter(SETTLEMENT), Kind.RECEIPT, sign_receipt(SETTLEMENT.sign, receipt)) == {
+    assert shown(LogWriter(SETTLEMENT), Kind.RECEIPT, sign_acknowledgement(SETTLEMENT.sign, receipt)) == {
         "log": (b"L" * 16).hex(),
         "head_seq": 7,
         "count": 9,
@@ -210,8 +210,8 @@ def test_bundle_key_shows_its_generation_and_for_whom_it_is_sealed() -> None:
 
 def test_venue_change_shows_its_hash_its_number_and_its_operations() -> None:
     log = LogWriter(OFFICE, Lane.CONTROL)
-    fields = DocumentFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
-    raw = first_document(log.log_id, fields)
+    fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
+    raw = make_initial_change(log.log_id, fields)
     assert shown(log, Kind.VENUE_CHANGE, raw) == {
         "change": hashlib.sha256(raw[8:]).hexdigest(),
         "change_seq": 1,

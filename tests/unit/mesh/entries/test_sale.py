@@ -11,21 +11,30 @@ import cbor2
 import pytest
 
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun, OutcomeCode
-from mesh.core.chain import encode_run, parse_genesis
+from gateway.settlement_api import BatchStatus, OfferedBatch
+from mesh.core.chain import encode_batch, parse_genesis
 from mesh.core.codec import decode, encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.device.own_logs import Draft
-from mesh.entries.sale import BadSale, Order, SaleBody, Tender, TenderKind, decode_sale, open_line, tap_id_of
-from mesh.entries.table import body_fields, broken_rule
+from mesh.device.own_logs import EntryDraft
+from mesh.entries.sale import (
+    BadSale,
+    Order,
+    PaymentMethod,
+    SaleBody,
+    Tender,
+    decode_sale,
+    derive_tap_id,
+    open_amount_line,
+)
+from mesh.entries.table import body_fields, validation_error
 from mesh.shell.devices.device import open_device
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 from tests.factory import LogWriter, Venue, Wristband
 
 NONCE = bytes(range(16))
-ORDER = Order(b"", 0, 0, 1_780_000_000_000, (open_line(650),))
-SALE = SaleBody(1, NONCE, ORDER, (Tender(TenderKind.WRISTBAND, 650, tap_id_of(NONCE, ORDER, 0)),))
+ORDER = Order(b"", 0, 0, 1_780_000_000_000, (open_amount_line(650),))
+SALE = SaleBody(1, NONCE, ORDER, (Tender(PaymentMethod.WRISTBAND, 650, derive_tap_id(NONCE, ORDER, 0)),))
 
 
 async def test_a_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_the_tap_alone(tmp_path: Path) -> None:
@@ -36,39 +45,39 @@ async def test_a_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_
     tap = replace(band.propose(bar, Operation.SALE, 650), tap_id=SALE.tenders[0].reference)
     async with open_device(bar.write_directory(tmp_path / "bar")) as device:
         with device.pen() as pen:
-            drafts = [Draft(Lane.MONEY, Kind.TAP, tap.encode()), Draft(Lane.MONEY, Kind.SALE, SALE.encode())]
+            drafts = [EntryDraft(Lane.MONEY, Kind.TAP, tap.encode()), EntryDraft(Lane.MONEY, Kind.SALE, SALE.encode())]
             (appended,) = pen.append_all(drafts)
     run, genesis = appended.run, parse_genesis(appended.run.entries[0], venue.root)
     sale = decode_entry(run.entries[-1])
-    assert broken_rule(sale, genesis, venue.root) is None
+    assert validation_error(sale, genesis, venue.root) is None
     lines = body_fields(sale, venue.root)["lines"]
     assert isinstance(lines, list) and [line["gross_minor"] for line in lines] == [650]
     (issue,) = till.runs()
     with closing(SqliteLedger(tmp_path / "books.db", venue.root)) as ledger:
-        sold = OfferedRun(run.log_id, len(run.entries), encode_run(run.entries))
-        outcomes = ledger.accept([OfferedRun(*issue), sold])
-        assert [(o.code, o.set_aside) for o in outcomes] == [(OutcomeCode.ACCEPTED, 0)] * 2
+        sold = OfferedBatch(run.log_id, len(run.entries), encode_batch(run.entries))
+        outcomes = ledger.accept([OfferedBatch(*issue), sold])
+        assert [(o.code, o.set_aside) for o in outcomes] == [(BatchStatus.ACCEPTED, 0)] * 2
         assert ledger.totals().taps == 2
-    views = Views(venue.root)
+    views = DeviceViews(venue.root)
     views.fold(run, genesis, None)
     assert [fact.delta_minor for fact in views.cards.counted()] == [-650]
 
 
 def test_lines_cannot_be_changed_without_changing_the_tap() -> None:
-    other = replace(ORDER, lines=(open_line(649),))
+    other = replace(ORDER, lines=(open_amount_line(649),))
     orders = ((NONCE, ORDER, 0), (NONCE, ORDER, 1), (NONCE, other, 0), (bytes(16), ORDER, 0))
-    assert len({tap_id_of(*order) for order in orders}) == 4
+    assert len({derive_tap_id(*order) for order in orders}) == 4
     line = [0, 0, 1, 650, 0, 0, None, 650, None]
     written = cbor2.dumps([NONCE, [b"", 0, 0, 1_780_000_000_000, [line]], 0])
-    assert tap_id_of(NONCE, ORDER, 0) == hashlib.sha256(b"tapmesh/order/1" + written).digest()[:16]
+    assert derive_tap_id(NONCE, ORDER, 0) == hashlib.sha256(b"tapmesh/order/1" + written).digest()[:16]
 
 
 def test_sale_whose_tenders_do_not_pay_its_lines_counts_for_nothing() -> None:
     venue = Venue()
     log = LogWriter(venue.device("bar", Role.READER))
-    short = replace(SALE, tenders=(Tender(TenderKind.CASH, 600, b""),))
+    short = replace(SALE, tenders=(Tender(PaymentMethod.CASH, 600, b""),))
     entry = decode_entry(log.append(Kind.SALE, short.encode()))
-    wrong = broken_rule(entry, parse_genesis(log.entries[0], venue.root), venue.root)
+    wrong = validation_error(entry, parse_genesis(log.entries[0], venue.root), venue.root)
     assert wrong == "its lines come to 650 and its tenders to 600"
 
 

@@ -16,8 +16,8 @@ from mesh.limits import (
     DOCUMENT_KEY_BYTES_MAX,
     ENTRY_BODY_BYTES_MAX,
 )
-from mesh.views.config.causal_closure import Why
-from mesh.views.config.document import RefusedChange, VenueDocumentView
+from mesh.views.config.causal_closure import ExclusionReason
+from mesh.views.config.document import RefusedChange, VenueConfigView
 
 ACTION, RAW_COLUMN, KEY_STRING, BOOLEAN, INTEGER = 0x42, 0x57, 0x15, 0x34, 0x56
 """Specifications of columns; the low three bits are the type, bit 3 says that it is compressed."""
@@ -99,13 +99,13 @@ def test_every_field_of_the_envelope_is_read() -> None:
 
 @pytest.mark.parametrize(("seq", "start_op"), [(0, 1), (1, 0), (0, 0)])
 def test_a_change_that_counts_from_nought_is_refused_for_good(seq: int, start_op: int) -> None:
-    view = VenueDocumentView()
+    view = VenueConfigView()
     view.fold(ACTOR, 3, b"id", frozenset({Role.MANAGER}), framed(content(seq=number(seq), start_op=number(start_op))))
     assert view.refused() == (RefusedChange(b"id", ACTOR, 3, "changes and operations are counted from one"),)
     assert view.stranded() == ()
-    later = VenueDocumentView()
+    later = VenueConfigView()
     later.fold(ACTOR, 3, b"id", frozenset({Role.MANAGER}), framed(content(seq=number(2))))
-    assert (later.refused(), [one.why for one in later.stranded()]) == ((), [Why.OUT_OF_ORDER])
+    assert (later.refused(), [one.why for one in later.stranded()]) == ((), [ExclusionReason.OUT_OF_ORDER])
 
 
 # -- The chunk -----------------------------------------------------------------------------------------------------

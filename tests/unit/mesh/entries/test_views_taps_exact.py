@@ -12,64 +12,58 @@ import pytest
 from mesh.core.chain import KnownHead
 from mesh.core.codec import NotCanonical, TooLarge, encode
 from mesh.core.kinds import Operation, Role
-from mesh.entries.tap_body import (
-    AbortBody,
-    BadTapBody,
-    TapBody,
-    TapValues,
-    check_tap_values,
-    decode_abort,
-    decode_tap,
-    decode_taps,
-)
+from mesh.entries import tap_body
 from mesh.entries.tap_validation import (
-    AboutAnother,
-    Author,
-    CountedTap,
-    Judged,
-    Refusal,
+    LogAuthor,
+    TapRejection,
+    TapValidation,
+    ValidTap,
+    VoidOrReissue,
+    abort_applies,
     allowed_operations,
     author_of,
-    consumed_by,
-    judge_taps,
+    consumed_hash,
     read_tap,
-    undoes,
+    validate_taps,
 )
-from mesh.entries.transaction import BLANK, CORRECTED, MOVED_AWAY, TapFact
-from mesh.entries.wristband_record import CardRecord, key_id
+from mesh.entries.transaction import BLANK, CORRECTED, MOVED_AWAY, Transaction
+from mesh.entries.wristband_record import WristbandRecord, key_id
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SLOT_BYTES_MAX, ENTRY_BODY_BYTES_MAX
 from tests.factory import Venue
 
 KEY: Final = b"bar1"
-AUTHOR: Final = Author(KEY, frozenset({Operation.ISSUE, Operation.TOP_UP, Operation.SALE}), bytes(32))
+AUTHOR: Final = LogAuthor(KEY, frozenset({Operation.ISSUE, Operation.TOP_UP, Operation.SALE}), bytes(32))
 CARD, EVENT, TAP_ID, DOCUMENT = b"wristbnd", b"2031", b"i" * 16, b"d" * 32
-ISSUED: Final = CardRecord(CARD, EVENT, 1, 2000, 300, 7, 1, b"till", bytes(8))
+ISSUED: Final = WristbandRecord(CARD, EVENT, 1, 2000, 300, 7, 1, b"till", bytes(8))
 """What a till wrote; the record that a sale reads."""
-SOLD: Final = CardRecord(CARD, EVENT, 2, 1350, 950, 7, 1, KEY, hashlib.sha256(ISSUED.encode()).digest()[:8])
-SALE: Final = TapBody(TAP_ID, Operation.SALE, 650, ISSUED.encode(), SOLD.encode(), DOCUMENT)
-FIRST: Final = CardRecord(CARD, EVENT, 1, 500, 0, 0, 0, KEY, bytes(8))
-ISSUE: Final = TapBody(TAP_ID, Operation.ISSUE, 500, b"", FIRST.encode(), DOCUMENT)
+SOLD: Final = WristbandRecord(CARD, EVENT, 2, 1350, 950, 7, 1, KEY, hashlib.sha256(ISSUED.encode()).digest()[:8])
+SALE: Final = tap_body.TapBody(TAP_ID, Operation.SALE, 650, ISSUED.encode(), SOLD.encode(), DOCUMENT)
+FIRST: Final = WristbandRecord(CARD, EVENT, 1, 500, 0, 0, 0, KEY, bytes(8))
+ISSUE: Final = tap_body.TapBody(TAP_ID, Operation.ISSUE, 500, b"", FIRST.encode(), DOCUMENT)
 SALE_COUNTS: Final = (CARD, hashlib.sha256(ISSUED.encode()).digest()[:16])
 ISSUE_COUNTS: Final = (CARD, bytes(16))
 
 
-def judged(tap: TapBody, author: Author = AUTHOR) -> Judged:
+def judged(tap: tap_body.TapBody, author: LogAuthor = AUTHOR) -> TapValidation:
     """What the rules say of one tap, between two good ones whose verdicts it must not touch."""
-    before, verdict, after = judge_taps(decode_taps([ISSUE.encode(), tap.encode(), SALE.encode()]), author)
+    before, verdict, after = validate_taps(tap_body.decode_taps([ISSUE.encode(), tap.encode(), SALE.encode()]), author)
     if author is AUTHOR:
         assert (before, after) == (ISSUE_COUNTS, SALE_COUNTS)
     return verdict
 
 
 def sale(
-    *, read: CardRecord = ISSUED, written: Callable[[CardRecord], CardRecord] = lambda record: record, amount: int = 650
-) -> TapBody:
+    *,
+    read: WristbandRecord = ISSUED,
+    written: Callable[[WristbandRecord], WristbandRecord] = lambda record: record,
+    amount: int = 650,
+) -> tap_body.TapBody:
     """The honest sale over the record `read`, with its written record changed."""
     honest = replace(
         SOLD, balance=max(0, read.balance - amount), parent=hashlib.sha256(read.encode()).digest()[:8], seq=read.seq + 1
     )
-    return TapBody(TAP_ID, Operation.SALE, amount, read.encode(), written(honest).encode(), DOCUMENT)
+    return tap_body.TapBody(TAP_ID, Operation.SALE, amount, read.encode(), written(honest).encode(), DOCUMENT)
 
 
 # -- What counts ---------------------------------------------------------------------------------------------------
@@ -83,8 +77,8 @@ def test_a_tap_that_counts_is_known_by_its_card_and_the_record_it_consumed() -> 
 def test_a_tap_that_counts_becomes_a_fact_with_everything_an_account_needs() -> None:
     found = read_tap(SALE.encode(), AUTHOR, entry_id=b"e" * 16 + b"f" * 16, log=3, seq=9)
     written = hashlib.sha256(SOLD.encode()).digest()[:16]
-    assert found == CountedTap(
-        CARD, TapFact(SALE_COUNTS[1], written, TAP_ID, b"e" * 16, 3, 9, 650, Operation.SALE, KEY)
+    assert found == ValidTap(
+        CARD, Transaction(SALE_COUNTS[1], written, TAP_ID, b"e" * 16, 3, 9, 650, Operation.SALE, KEY)
     )
 
 
@@ -92,21 +86,21 @@ def test_the_seal_is_no_part_of_what_a_tap_consumed_or_wrote() -> None:
     sealed = replace(SALE, witness=SALE.witness + b"s" * 64, written=SALE.written + b"t" * 64)
     bare, found = (read_tap(tap.encode(), AUTHOR, entry_id=bytes(32), log=0, seq=1) for tap in (SALE, sealed))
     assert found == bare
-    assert consumed_by(sealed.witness) == SALE_COUNTS[1] == consumed_by(SALE.witness)
-    assert consumed_by(b"") == BLANK
+    assert consumed_hash(sealed.witness) == SALE_COUNTS[1] == consumed_hash(SALE.witness)
+    assert consumed_hash(b"") == BLANK
 
 
 def test_a_tap_that_counts_for_nothing_says_why_where_one_is_read_alone() -> None:
-    assert read_tap(b"garbage", AUTHOR, entry_id=bytes(32), log=0, seq=1) is Refusal.MALFORMED
+    assert read_tap(b"garbage", AUTHOR, entry_id=bytes(32), log=0, seq=1) is TapRejection.MALFORMED
     greedy = replace(SALE, amount_minor=649)
-    assert read_tap(greedy.encode(), AUTHOR, entry_id=bytes(32), log=0, seq=1) is Refusal.WRONG_BALANCE
+    assert read_tap(greedy.encode(), AUTHOR, entry_id=bytes(32), log=0, seq=1) is TapRejection.WRONG_BALANCE
 
 
 def test_a_top_up_adds_and_a_sale_takes_away() -> None:
     up = replace(SOLD, balance=2650)
     assert judged(replace(SALE, operation=Operation.TOP_UP, written=up.encode())) == SALE_COUNTS
-    assert judged(replace(SALE, written=up.encode())) is Refusal.WRONG_BALANCE
-    assert judged(replace(SALE, operation=Operation.TOP_UP)) is Refusal.WRONG_BALANCE
+    assert judged(replace(SALE, written=up.encode())) is TapRejection.WRONG_BALANCE
+    assert judged(replace(SALE, operation=Operation.TOP_UP)) is TapRejection.WRONG_BALANCE
 
 
 # -- Who may -------------------------------------------------------------------------------------------------------
@@ -126,22 +120,22 @@ def test_tills_raise_balances_readers_sell_and_nobody_else_does_either(
 ) -> None:
     assert allowed_operations(frozenset(roles)) == expected
     device = Venue().device("device", *roles)
-    assert author_of(device.certificate) == Author(key_id(device.public_key), frozenset(expected), device.public_key)
+    assert author_of(device.certificate) == LogAuthor(key_id(device.public_key), frozenset(expected), device.public_key)
 
 
 @pytest.mark.proves("M7")
 def test_an_operation_of_another_role_counts_for_nothing() -> None:
-    nobody = Author(KEY, frozenset(), bytes(32))
+    nobody = LogAuthor(KEY, frozenset(), bytes(32))
     for tap in (SALE, ISSUE, VOID, REISSUE):
-        assert judged(tap, nobody) is Refusal.ROLE
-    seller = Author(KEY, allowed_operations(frozenset({Role.READER})), bytes(32))
-    assert judged(REISSUE, seller) is Refusal.ROLE
-    assert judged(replace(SALE, operation=Operation.REFUND), seller) is Refusal.ROLE
+        assert judged(tap, nobody) is TapRejection.ROLE
+    seller = LogAuthor(KEY, allowed_operations(frozenset({Role.READER})), bytes(32))
+    assert judged(REISSUE, seller) is TapRejection.ROLE
+    assert judged(replace(SALE, operation=Operation.REFUND), seller) is TapRejection.ROLE
 
 
 # -- What a tap is about -------------------------------------------------------------------------------------------
 
-ANYBODY: Final = Author(KEY, frozenset(Operation), bytes(32))
+ANYBODY: Final = LogAuthor(KEY, frozenset(Operation), bytes(32))
 RAISED: Final = replace(SOLD, balance=2650)
 VOID: Final = replace(SALE, operation=Operation.VOID, written=RAISED.encode(), about=b"v" * 16)
 LOST: Final = replace(ISSUED, card=b"lostband", balance=650)
@@ -149,16 +143,16 @@ REISSUE: Final = replace(VOID, operation=Operation.REISSUE, about=LOST.encode())
 
 
 def test_a_void_says_which_tap_it_takes_back() -> None:
-    assert judged(VOID, ANYBODY) == AboutAnother(*SALE_COUNTS, Operation.VOID, voided=b"v" * 16)
-    assert judged(replace(VOID, about=b""), ANYBODY) is Refusal.MALFORMED
-    assert judged(replace(VOID, amount_minor=1), ANYBODY) is Refusal.WRONG_BALANCE
+    assert judged(VOID, ANYBODY) == VoidOrReissue(*SALE_COUNTS, Operation.VOID, voided=b"v" * 16)
+    assert judged(replace(VOID, about=b""), ANYBODY) is TapRejection.MALFORMED
+    assert judged(replace(VOID, amount_minor=1), ANYBODY) is TapRejection.WRONG_BALANCE
 
 
 def test_a_reissue_consumes_a_record_of_each_wristband() -> None:
     consumed = hashlib.sha256(LOST.encode()).digest()[:16]
-    assert judged(REISSUE, ANYBODY) == AboutAnother(*SALE_COUNTS, Operation.REISSUE, replaced=(LOST.card, consumed))
+    assert judged(REISSUE, ANYBODY) == VoidOrReissue(*SALE_COUNTS, Operation.REISSUE, replaced=(LOST.card, consumed))
     found = read_tap(REISSUE.encode(), ANYBODY, entry_id=b"e" * 32, log=3, seq=9)
-    assert isinstance(found, CountedTap) and found.replaced is not None
+    assert isinstance(found, ValidTap) and found.replaced is not None
     assert (found.card, found.fact.operation, found.fact.delta_minor) == (CARD, Operation.REISSUE, 650)
     old = found.replaced
     assert (old.card, old.fact.consumed, old.fact.operation) == (LOST.card, consumed, MOVED_AWAY)
@@ -166,31 +160,31 @@ def test_a_reissue_consumes_a_record_of_each_wristband() -> None:
 
 
 def test_a_reissue_onto_the_same_wristband_is_a_correction_of_the_record_it_showed() -> None:
-    assert judged(replace(REISSUE, about=ISSUED.encode()), ANYBODY) == AboutAnother(*SALE_COUNTS, CORRECTED)
+    assert judged(replace(REISSUE, about=ISSUED.encode()), ANYBODY) == VoidOrReissue(*SALE_COUNTS, CORRECTED)
     other = replace(ISSUED, balance=1)
-    assert judged(replace(REISSUE, about=other.encode()), ANYBODY) is Refusal.BAD_REISSUE
+    assert judged(replace(REISSUE, about=other.encode()), ANYBODY) is TapRejection.BAD_REISSUE
 
 
 @pytest.mark.parametrize(
     ("lost", "why"),
     [
-        (replace(LOST, event=b"2030"), Refusal.BAD_REISSUE),
-        (replace(LOST, balance=AMOUNT_MINOR_MAX + 1), Refusal.MALFORMED),
-        (replace(LOST, offline_spent=AMOUNT_MINOR_MAX + 1), Refusal.MALFORMED),
+        (replace(LOST, event=b"2030"), TapRejection.BAD_REISSUE),
+        (replace(LOST, balance=AMOUNT_MINOR_MAX + 1), TapRejection.MALFORMED),
+        (replace(LOST, offline_spent=AMOUNT_MINOR_MAX + 1), TapRejection.MALFORMED),
     ],
 )
-def test_a_reissue_of_no_record_of_this_event_counts_for_nothing(lost: CardRecord, why: Refusal) -> None:
+def test_a_reissue_of_no_record_of_this_event_counts_for_nothing(lost: WristbandRecord, why: TapRejection) -> None:
     assert judged(replace(REISSUE, about=lost.encode()), ANYBODY) is why
-    assert judged(replace(REISSUE, about=b"\x02" + LOST.encode()[1:]), ANYBODY) is Refusal.MALFORMED
+    assert judged(replace(REISSUE, about=b"\x02" + LOST.encode()[1:]), ANYBODY) is TapRejection.MALFORMED
 
 
 @pytest.mark.parametrize(
     "tap", [replace(SALE, about=b"v" * 16), replace(VOID, about=b"v" * 42), replace(REISSUE, about=b"v" * 16)]
 )
-def test_only_a_void_and_a_reissue_have_a_seventh_value_each_of_one_length(tap: TapBody) -> None:
-    assert decode_taps([SALE.encode(), tap.encode(), VOID.encode()])[1] is None
-    with pytest.raises(BadTapBody):
-        decode_tap(tap.encode())
+def test_only_a_void_and_a_reissue_have_a_seventh_value_each_of_one_length(tap: tap_body.TapBody) -> None:
+    assert tap_body.decode_taps([SALE.encode(), tap.encode(), VOID.encode()])[1] is None
+    with pytest.raises(tap_body.BadTapBody):
+        tap_body.decode_tap(tap.encode())
 
 
 # -- Records -------------------------------------------------------------------------------------------------------
@@ -199,13 +193,13 @@ def test_only_a_void_and_a_reissue_have_a_seventh_value_each_of_one_length(tap: 
 @pytest.mark.parametrize("name", ["written", "witness"])
 def test_a_record_may_come_without_its_seal_but_not_one_byte_shorter(name: str) -> None:
     assert judged(SALE) == SALE_COUNTS
-    assert judged(replace(SALE, **{name: getattr(SALE, name)[:-1]})) is Refusal.MALFORMED
+    assert judged(replace(SALE, **{name: getattr(SALE, name)[:-1]})) is TapRejection.MALFORMED
 
 
 @pytest.mark.parametrize("version", [b"\x00", b"\x02"])
 @pytest.mark.parametrize("name", ["written", "witness"])
 def test_a_record_of_another_version_is_malformed(name: str, version: bytes) -> None:
-    assert judged(replace(SALE, **{name: version + getattr(SALE, name)[1:]})) is Refusal.MALFORMED
+    assert judged(replace(SALE, **{name: version + getattr(SALE, name)[1:]})) is TapRejection.MALFORMED
 
 
 @pytest.mark.parametrize("name", ["balance", "offline_spent"])
@@ -217,7 +211,7 @@ def test_amounts_of_the_written_record_end_at_the_largest_amount(name: str) -> N
     assert judged(fits) == ISSUE_COUNTS
     more: dict[str, Any] = {name: AMOUNT_MINOR_MAX + 1}
     over = replace(FIRST, **more)
-    assert judged(replace(fits, written=over.encode())) is Refusal.MALFORMED
+    assert judged(replace(fits, written=over.encode())) is TapRejection.MALFORMED
 
 
 @pytest.mark.parametrize("name", ["balance", "offline_spent"])
@@ -225,44 +219,44 @@ def test_amounts_of_the_record_read_end_at_the_largest_amount(name: str) -> None
     at_most: dict[str, Any] = {name: AMOUNT_MINOR_MAX}
     more: dict[str, Any] = {name: AMOUNT_MINOR_MAX + 1}
     assert isinstance(judged(sale(read=replace(ISSUED, **at_most))), tuple)
-    assert judged(sale(read=replace(ISSUED, **more))) is Refusal.MALFORMED
+    assert judged(sale(read=replace(ISSUED, **more))) is TapRejection.MALFORMED
 
 
 def test_a_record_that_names_another_writer_is_foreign() -> None:
-    assert judged(sale(written=lambda record: replace(record, reader=b"bar2"))) is Refusal.FOREIGN_RECORD
-    assert judged(replace(ISSUE, written=replace(FIRST, reader=b"bar2").encode())) is Refusal.FOREIGN_RECORD
+    assert judged(sale(written=lambda record: replace(record, reader=b"bar2"))) is TapRejection.FOREIGN_RECORD
+    assert judged(replace(ISSUE, written=replace(FIRST, reader=b"bar2").encode())) is TapRejection.FOREIGN_RECORD
 
 
 @pytest.mark.parametrize("change", [{"card": b"wristbnE"}, {"card": b"Wristbnd"}, {"event": b"2032"}])
 def test_a_record_of_another_card_or_event_than_the_one_read_is_foreign(change: dict[str, Any]) -> None:
-    assert judged(sale(read=replace(ISSUED, **change))) is Refusal.FOREIGN_RECORD
+    assert judged(sale(read=replace(ISSUED, **change))) is TapRejection.FOREIGN_RECORD
 
 
 @pytest.mark.parametrize("seq", [0, 1, 3])
 def test_a_record_whose_seq_is_not_the_next_is_no_child(seq: int) -> None:
-    assert judged(sale(written=lambda record: replace(record, seq=seq))) is Refusal.NOT_A_CHILD
+    assert judged(sale(written=lambda record: replace(record, seq=seq))) is TapRejection.NOT_A_CHILD
 
 
 def test_a_record_that_names_another_parent_is_no_child() -> None:
     flipped = SOLD.parent[:-1] + bytes([SOLD.parent[-1] ^ 1])
-    assert judged(sale(written=lambda record: replace(record, parent=flipped))) is Refusal.NOT_A_CHILD
-    assert judged(sale(written=lambda record: replace(record, parent=bytes(8)))) is Refusal.NOT_A_CHILD
+    assert judged(sale(written=lambda record: replace(record, parent=flipped))) is TapRejection.NOT_A_CHILD
+    assert judged(sale(written=lambda record: replace(record, parent=bytes(8)))) is TapRejection.NOT_A_CHILD
 
 
 @pytest.mark.parametrize("change", [{"seq": 0}, {"seq": 2}, {"parent": b"\x00" * 7 + b"\x01"}])
 def test_the_first_record_of_a_card_is_number_one_and_has_no_parent(change: dict[str, Any]) -> None:
-    assert judged(replace(ISSUE, written=replace(FIRST, **change).encode())) is Refusal.NOT_A_CHILD
+    assert judged(replace(ISSUE, written=replace(FIRST, **change).encode())) is TapRejection.NOT_A_CHILD
 
 
 @pytest.mark.parametrize("change", [-1, 1])
 def test_a_balance_one_cent_off_counts_for_nothing(change: int) -> None:
     off = sale(written=lambda record: replace(record, balance=record.balance + change))
-    assert judged(off) is Refusal.WRONG_BALANCE
-    assert judged(replace(ISSUE, written=replace(FIRST, balance=500 + change).encode())) is Refusal.WRONG_BALANCE
+    assert judged(off) is TapRejection.WRONG_BALANCE
+    assert judged(replace(ISSUE, written=replace(FIRST, balance=500 + change).encode())) is TapRejection.WRONG_BALANCE
 
 
 def test_a_first_record_that_begins_with_money_of_nowhere_counts_for_nothing() -> None:
-    assert judged(replace(ISSUE, amount_minor=499)) is Refusal.WRONG_BALANCE
+    assert judged(replace(ISSUE, amount_minor=499)) is TapRejection.WRONG_BALANCE
     empty = replace(FIRST, balance=0)
     assert judged(replace(ISSUE, amount_minor=0, written=empty.encode())) == ISSUE_COUNTS
 
@@ -275,10 +269,10 @@ def test_an_issue_over_a_record_counts_as_a_top_up_would() -> None:
 
 
 def test_a_body_that_cannot_be_read_is_malformed_and_the_next_is_judged_all_the_same() -> None:
-    assert judge_taps(decode_taps([b"\xff", SALE.encode(), b"", ISSUE.encode()]), AUTHOR) == [
-        Refusal.MALFORMED,
+    assert validate_taps(tap_body.decode_taps([b"\xff", SALE.encode(), b"", ISSUE.encode()]), AUTHOR) == [
+        TapRejection.MALFORMED,
         SALE_COUNTS,
-        Refusal.MALFORMED,
+        TapRejection.MALFORMED,
         ISSUE_COUNTS,
     ]
 
@@ -293,18 +287,21 @@ def changed(at: int, value: Any) -> bytes:
     return encode([*HONEST[:at], value, *HONEST[at + 1 :]])
 
 
-def both_readings(body: bytes) -> TapValues | None:
+def both_readings(body: bytes) -> tap_body.TapValues | None:
     """One body read alone, which must be what it is among others."""
-    alone = decode_taps([body])
-    assert decode_taps([SALE.encode(), body, ISSUE.encode()])[1:2] == alone
-    assert [values is not None for values in decode_taps([SALE.encode(), body, ISSUE.encode()])][::2] == [True, True]
+    alone = tap_body.decode_taps([body])
+    assert tap_body.decode_taps([SALE.encode(), body, ISSUE.encode()])[1:2] == alone
+    assert [values is not None for values in tap_body.decode_taps([SALE.encode(), body, ISSUE.encode()])][::2] == [
+        True,
+        True,
+    ]
     return alone[0]
 
 
 def test_a_tap_body_is_read_field_by_field() -> None:
-    assert decode_tap(encode(HONEST)) == SALE
+    assert tap_body.decode_tap(encode(HONEST)) == SALE
     assert SALE.encode() == encode(HONEST)
-    assert isinstance(decode_tap(SALE.encode()).operation, Operation)
+    assert isinstance(tap_body.decode_tap(SALE.encode()).operation, Operation)
     assert list(both_readings(SALE.encode()) or ()) == HONEST
 
 
@@ -325,7 +322,7 @@ def test_values_at_the_end_of_their_range_are_read(at: int, value: Any) -> None:
     values = both_readings(changed(at, value))
     assert values is not None
     assert values[at] == value
-    decode_tap(changed(at, value))
+    tap_body.decode_tap(changed(at, value))
 
 
 @pytest.mark.parametrize(
@@ -357,17 +354,17 @@ def test_values_at_the_end_of_their_range_are_read(at: int, value: Any) -> None:
 def test_values_of_another_type_or_out_of_range_are_no_tap(at: int, value: Any) -> None:
     body = changed(at, value)
     assert both_readings(body) is None
-    with pytest.raises(BadTapBody):
-        decode_tap(body)
+    with pytest.raises(tap_body.BadTapBody):
+        tap_body.decode_tap(body)
 
 
 @pytest.mark.parametrize("values", [HONEST[:-1], [*HONEST, 0], []])
 def test_a_tap_has_six_values(values: list[Any]) -> None:
     assert both_readings(encode(values)) is None
-    with pytest.raises(BadTapBody):
-        check_tap_values(values)
-    with pytest.raises(BadTapBody):
-        check_tap_values(tuple(HONEST))
+    with pytest.raises(tap_body.BadTapBody):
+        tap_body.check_tap_values(values)
+    with pytest.raises(tap_body.BadTapBody):
+        tap_body.check_tap_values(tuple(HONEST))
 
 
 def test_a_tap_that_is_not_in_its_one_encoding_is_none_and_its_neighbours_are_read() -> None:
@@ -375,21 +372,21 @@ def test_a_tap_that_is_not_in_its_one_encoding_is_none_and_its_neighbours_are_re
     for data in (body + b"\x00", b"\x98\x06" + body[1:], body[:-1], b"", b"\x80", b"\x01"):
         assert both_readings(data) is None
         with pytest.raises(PeerError):
-            decode_tap(data)
+            tap_body.decode_tap(data)
     with pytest.raises(NotCanonical):
-        decode_tap(body + b"\x00")
+        tap_body.decode_tap(body + b"\x00")
 
 
 def test_bodies_beyond_the_bound_of_an_entry_are_not_decoded() -> None:
-    for decode in (decode_tap, decode_abort):
+    for decode in (tap_body.decode_tap, tap_body.decode_abort):
         with pytest.raises(TooLarge):
             decode(bytes(ENTRY_BODY_BYTES_MAX + 1))
 
 
 def test_an_abort_body_names_the_tap_and_the_record_it_may_have_left() -> None:
-    abort = AbortBody(TAP_ID, b"w" * 32)
+    abort = tap_body.AbortBody(TAP_ID, b"w" * 32)
     assert abort.encode() == encode([TAP_ID, b"w" * 32])
-    assert decode_abort(abort.encode()) == abort
+    assert tap_body.decode_abort(abort.encode()) == abort
 
 
 @pytest.mark.parametrize(
@@ -406,8 +403,8 @@ def test_an_abort_body_names_the_tap_and_the_record_it_may_have_left() -> None:
     ],
 )
 def test_an_abort_of_another_shape_is_refused(values: list[Any]) -> None:
-    with pytest.raises(BadTapBody):
-        decode_abort(encode(values))
+    with pytest.raises(tap_body.BadTapBody):
+        tap_body.decode_abort(encode(values))
 
 
 @dataclass(frozen=True)
@@ -415,13 +412,13 @@ class Named:
     """A log as far as aborts look at it."""
 
     log_id: bytes
-    author: Author
+    author: LogAuthor
     known_heads: tuple[KnownHead, ...] = ()
 
 
 def test_key_whose_id_was_matched_undoes_no_tap_of_the_device_it_imitates() -> None:
-    imitator = Author(KEY, AUTHOR.operations, b"k" * 32)
+    imitator = LogAuthor(KEY, AUTHOR.operations, b"k" * 32)
     tap_log = Named(bytes(16), AUTHOR)
     known = (KnownHead(bytes(16), 9, bytes(32)),)
-    assert undoes(Named(b"l" * 16, AUTHOR, known), 1, tap_log, 9)
-    assert not undoes(Named(b"l" * 16, imitator, known), 1, tap_log, 9)
+    assert abort_applies(Named(b"l" * 16, AUTHOR, known), 1, tap_log, 9)
+    assert not abort_applies(Named(b"l" * 16, imitator, known), 1, tap_log, 9)

@@ -15,21 +15,21 @@ from hypothesis import strategies as st
 
 from mesh.commands.exposure import exposure
 from mesh.commands.limits import limits_command
-from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.offline_limits import OfflineLimits
-from mesh.planning.exposure import Lever, Threat, expose
+from mesh.planning.exposure import CloneThreat, ExposureFactor, compute_exposure
 from mesh.planning.plan import BadPlan
 from mesh.planning.plan_file import EXAMPLE
-from mesh.planning.profile import Profile, suggest
+from mesh.planning.profile import SpendingProfile, suggest
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.view import WristbandsView
 
 LIMITS: Final = OfflineLimits(
     ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0
 )
-THREAT: Final = Threat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
+THREAT: Final = CloneThreat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
 
 
 # -- By hand -------------------------------------------------------------------------------------------------------
@@ -37,10 +37,10 @@ THREAT: Final = Threat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed
 
 @pytest.mark.proves("S1.9")
 def test_three_copied_wristbands_at_five_lone_readers_spend_the_ceiling_at_four_of_them() -> None:
-    found = expose(THREAT, zones=2, readers=5)
+    found = compute_exposure(THREAT, zones=2, readers=5)
     assert [one.exposure_minor for one in found.situations] == [3 * 1 * 6000, 3 * 4 * 6000]
     assert found.dominant is not None
-    assert (found.dominant.lever, found.dominant.exposure_minor) == (Lever.CEILING, 3 * 4 * 3000)
+    assert (found.dominant.factor, found.dominant.exposure_minor) == (ExposureFactor.CEILING, 3 * 4 * 3000)
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_three_copied_wristbands_at_five_lone_readers_spend_the_ceiling_at_four_
         (replace(THREAT, per_tap_cap_minor=100, noticed_s=61.0), 2, 200),
     ],
 )
-def test_what_bounds_a_copy_in_one_part(threat: Threat, taps: int, spent_minor: int) -> None:
+def test_what_bounds_a_copy_in_one_part(threat: CloneThreat, taps: int, spent_minor: int) -> None:
     assert (threat.taps, threat.spent_minor) == (taps, spent_minor)
 
 
@@ -62,16 +62,24 @@ def test_unless_somebody_supposes_a_balance_only_limits_bound_a_copy() -> None:
     threat = replace(THREAT, balance_minor=None)
     assert threat.spent_minor == 6000
     assert replace(threat, limits=replace(LIMITS, ceiling_minor=90_000)).spent_minor == 20 * 2000
-    assert Lever.BALANCE not in {halving.lever for halving in expose(threat, zones=2, readers=5).halvings}
+    assert ExposureFactor.BALANCE not in {
+        halving.factor for halving in compute_exposure(threat, zones=2, readers=5).halvings
+    }
 
 
 def test_one_reader_that_hears_itself_exposes_nothing() -> None:
-    assert expose(THREAT, zones=1, readers=1).worst.exposure_minor == 0
+    assert compute_exposure(THREAT, zones=1, readers=1).worst.exposure_minor == 0
 
 
-@given(st.sampled_from(Lever), st.integers(1, 20_000), st.integers(1, 9000), st.integers(1, 40), st.integers(2, 300))
+@given(
+    st.sampled_from(ExposureFactor),
+    st.integers(1, 20_000),
+    st.integers(1, 9000),
+    st.integers(1, 40),
+    st.integers(2, 300),
+)
 def test_half_of_anything_never_makes_it_worse(
-    lever: Lever, balance: int, ceiling: int, taps: int, readers: int
+    lever: ExposureFactor, balance: int, ceiling: int, taps: int, readers: int
 ) -> None:
     limits = replace(LIMITS, ceiling_minor=ceiling, taps_max=taps)
     threat = replace(THREAT, balance_minor=balance, limits=limits)
@@ -99,14 +107,14 @@ card_cloned = 5
 
 def at_risk_minor(world: World) -> int:
     """What copies spent, found by laying the logs of devices that never met side by side."""
-    merged = CardsView()
+    merged = WristbandsView()
     for device in world.devices.values():
         own = device.storage.own
         for log_id in own.log_ids():
-            runs = [split_run(run.last_seq - run.first_seq + 1, run.blob) for run in own.stored_runs(log_id)]
+            runs = [split_batch(run.last_seq - run.first_seq + 1, run.blob) for run in own.stored_batches(log_id)]
             entries = [entry for run in runs for entry in run]
-            merged.open_log(log_id, parse_genesis(entries[0], world.venue.root))
-            merged.fold(check_run(log_id, entries))
+            merged.open_log(log_id, parse_genesis(entries[0], world.authority.root))
+            merged.fold(validate_batch(log_id, entries))
     return sum(conflict.at_risk_minor for conflict in merged.all_conflicts())
 
 
@@ -116,16 +124,16 @@ def test_simulated_thieves_in_a_venue_without_a_network_stay_below_the_bound() -
     stolen = []
 
     def look(world: World) -> None:
-        threat = Threat(
+        threat = CloneThreat(
             replace(LIMITS, ceiling_minor=2000, taps_max=30, velocity_taps_max=12),
             per_tap_cap_minor=1500,
             balance_minor=None,
-            wristbands=len(world.truth.copied_cards),
+            wristbands=len(world.truth.cloned_wristbands),
             noticed_s=world.scenario.duration_s,
             pace_s=1.0,
         )
         stolen.append(at_risk_minor(world))
-        assert stolen[-1] <= expose(threat, zones=4, readers=4).worst.exposure_minor
+        assert stolen[-1] <= compute_exposure(threat, zones=4, readers=4).worst.exposure_minor
 
     for seed in range(1, 5):
         play(parse_scenario(FALLEN_APART), seed, after=look)
@@ -218,7 +226,7 @@ def test_what_cannot_be_meant_gets_a_sentence(arguments: tuple[str, ...], said: 
 # -- Limits from a spend profile -----------------------------------------------------------------------------------
 
 HOUR_S: Final = 3600.0
-FESTIVAL: Final = Profile(spend_minor=3000, sale_minor=800, open_s=12 * HOUR_S, offline_s=HOUR_S)
+FESTIVAL: Final = SpendingProfile(spend_minor=3000, sale_minor=800, open_s=12 * HOUR_S, offline_s=HOUR_S)
 
 
 @pytest.mark.proves("S1.8")

@@ -11,39 +11,43 @@ from typing import Final
 import pytest
 
 from mesh.limits import PLAN_HORIZON_S
+from mesh.planning.analysis import analyse_plan
 from mesh.planning.changes import clones_to_compare
-from mesh.planning.clone import Sample, _Copy, clone_noticed, sample_seed
-from mesh.planning.contacts import Wandering, World, stream_of
-from mesh.planning.figures import Quantiles, clone_classes, draw, last_zones
-from mesh.planning.outcome import find_out
+from mesh.planning.clone import CloneSample, _CloneAttack, sample_seed, simulate_clone
+from mesh.planning.contacts import ContactGraph, RandomWalk, named_rng
+from mesh.planning.figures import Quantiles, draw_samples, group_clones, last_zones
 from mesh.planning.plan import (
+    CONTACT_SETUP_S,
     GOSSIP_S,
-    MEETING_S,
     BadPlan,
-    Courier,
-    Money,
-    Outage,
-    Plan,
-    Thief,
-    Zone,
+    CourierRoute,
+    OutagePattern,
+    PlannedZone,
+    SpendingModel,
+    ThiefModel,
+    VenuePlan,
     format_length,
     parse_length,
 )
 from mesh.planning.settle import money_figures
 
-MONEY: Final = Money(balance_minor=5000, sale_minor=800, sales_per_reader_minute=1.5, per_tap_cap_minor=2000)
-ACCOMPLICE: Final = Thief(pace_s=60.0, travel_s=0.0)
+MONEY: Final = SpendingModel(balance_minor=5000, sale_minor=800, sales_per_reader_minute=1.5, per_tap_cap_minor=2000)
+ACCOMPLICE: Final = ThiefModel(pace_s=60.0, travel_s=0.0)
 ROUND_S: Final = 1200.0
 STAY_S: Final = 60.0
 SAMPLES: Final = 1_000
 
-APART: Final = Plan(zones=(Zone("north", 1), Zone("south", 1)), networks=(), couriers=(), money=MONEY, thief=ACCOMPLICE)
-WALKED: Final = replace(APART, couriers=(Courier(("north", "south"), ROUND_S, STAY_S),))
-WIRED: Final = replace(APART, zones=(Zone("north", 2, gateway=True), Zone("south", 2)), networks=(("north", "south"),))
+APART: Final = VenuePlan(
+    zones=(PlannedZone("north", 1), PlannedZone("south", 1)), networks=(), couriers=(), money=MONEY, thief=ACCOMPLICE
+)
+WALKED: Final = replace(APART, couriers=(CourierRoute(("north", "south"), ROUND_S, STAY_S),))
+WIRED: Final = replace(
+    APART, zones=(PlannedZone("north", 2, gateway=True), PlannedZone("south", 2)), networks=(("north", "south"),)
+)
 
 
-def samples(plan: Plan, count: int = SAMPLES) -> list[Sample]:
-    return list(draw(plan, 1, count))
+def samples(plan: VenuePlan, count: int = SAMPLES) -> list[CloneSample]:
+    return list(draw_samples(plan, 1, count))
 
 
 def distance_from_uniform(values: list[float], low: float, high: float) -> float:
@@ -54,12 +58,12 @@ def distance_from_uniform(values: list[float], low: float, high: float) -> float
 
 
 def test_without_outages_news_takes_one_gossip_in_a_zone_and_two_across_a_network() -> None:
-    world = World(WIRED, 1)
-    assert world.spread("south", 10.0) == [10.0 + 2 * GOSSIP_S, 10.0 + GOSSIP_S]
-    found = samples(replace(WIRED, thief=Thief(60.0, 300.0)))
+    world = ContactGraph(WIRED, 1)
+    assert world.earliest_arrivals("south", 10.0) == [10.0 + 2 * GOSSIP_S, 10.0 + GOSSIP_S]
+    found = samples(replace(WIRED, thief=ThiefModel(60.0, 300.0)))
     assert all(sample.refused_at_once and sample.taps == 0 and sample.every_reader_s == 0 for sample in found)
     assert {sample.settled_s for sample in found} == {GOSSIP_S, 2 * GOSSIP_S}
-    assert {sample.alone_s for sample in found} == {GOSSIP_S}
+    assert {sample.unreplicated_s for sample in found} == {GOSSIP_S}
 
 
 def test_accomplice_at_another_bar_of_a_connected_venue_makes_one_tap() -> None:
@@ -72,13 +76,13 @@ def test_clone_in_two_zones_that_nothing_joins_is_never_noticed_and_spends_the_b
     for sample in samples(APART, 50):
         assert (sample.first_bar_s, sample.both_bars_s, sample.every_reader_s) == (inf, inf, inf)
         assert (sample.taps, sample.spent_minor) == (3, 5000)
-        assert (sample.settled_s, sample.alone_s) == (inf, inf)
+        assert (sample.settled_s, sample.unreplicated_s) == (inf, inf)
 
 
 def test_courier_between_two_zones_brings_word_to_the_first_bar_within_one_round() -> None:
     """The next stop but one is at most a round away; which one is next is uniform in half a round."""
     found = samples(WALKED)
-    earliest = ROUND_S / 2 + MEETING_S + 2 * GOSSIP_S - STAY_S
+    earliest = ROUND_S / 2 + CONTACT_SETUP_S + 2 * GOSSIP_S - STAY_S
     first = [sample.first_bar_s for sample in found]
     assert earliest <= min(first) and max(first) <= earliest + ROUND_S / 2 <= ROUND_S
     assert distance_from_uniform(first, earliest, earliest + ROUND_S / 2) < 1.63 / sqrt(len(found))
@@ -91,20 +95,24 @@ def test_courier_between_two_zones_brings_word_to_the_other_bar_half_a_round_lat
 
 
 def test_news_of_one_tap_reaches_the_other_zone_uniformly_over_a_whole_round() -> None:
-    arrivals = [World(WALKED, sample_seed(1, number)).spread("north", 0.0)[1] for number in range(SAMPLES)]
-    earliest = ROUND_S / 2 + MEETING_S + 2 * GOSSIP_S - STAY_S
+    arrivals = [
+        ContactGraph(WALKED, sample_seed(1, number)).earliest_arrivals("north", 0.0)[1] for number in range(SAMPLES)
+    ]
+    earliest = ROUND_S / 2 + CONTACT_SETUP_S + 2 * GOSSIP_S - STAY_S
     assert distance_from_uniform(arrivals, earliest, earliest + ROUND_S) < 1.63 / sqrt(SAMPLES)
 
 
 def test_who_wanders_between_two_zones_walks_a_round() -> None:
-    wandered = replace(WALKED, couriers=(Courier((), ROUND_S / 2, STAY_S),))
-    arrivals = [World(wandered, sample_seed(1, number)).spread("north", 0.0)[1] for number in range(SAMPLES)]
-    earliest = ROUND_S / 2 + MEETING_S + 2 * GOSSIP_S - STAY_S
+    wandered = replace(WALKED, couriers=(CourierRoute((), ROUND_S / 2, STAY_S),))
+    arrivals = [
+        ContactGraph(wandered, sample_seed(1, number)).earliest_arrivals("north", 0.0)[1] for number in range(SAMPLES)
+    ]
+    earliest = ROUND_S / 2 + CONTACT_SETUP_S + 2 * GOSSIP_S - STAY_S
     assert distance_from_uniform(arrivals, earliest, earliest + ROUND_S) < 1.63 / sqrt(SAMPLES)
 
 
 def test_who_wanders_comes_to_every_other_zone_alike_and_stays_in_none() -> None:
-    walk = Wandering(5, Courier((), 300.0, 60.0), stream_of(1, "somebody"))
+    walk = RandomWalk(5, CourierRoute((), 300.0, 60.0), named_rng(1, "somebody"))
     stays = []
     for zone in range(5):
         at_s = 0.0
@@ -121,67 +129,84 @@ def test_who_wanders_comes_to_every_other_zone_alike_and_stays_in_none() -> None
 
 def test_first_tap_waits_for_the_courier_as_the_only_copy() -> None:
     """The courier is the second device: at once where present, else at the next stay, a round at most."""
-    alone = [sample.alone_s for sample in samples(WALKED)]
-    assert max(alone) <= ROUND_S - STAY_S + MEETING_S + 2 * GOSSIP_S
+    alone = [sample.unreplicated_s for sample in samples(WALKED)]
+    assert max(alone) <= ROUND_S - STAY_S + CONTACT_SETUP_S + 2 * GOSSIP_S
     present = sum(delay == 2 * GOSSIP_S for delay in alone) / len(alone)
-    assert present == pytest.approx((STAY_S - MEETING_S) / ROUND_S, abs=0.02)
+    assert present == pytest.approx((STAY_S - CONTACT_SETUP_S) / ROUND_S, abs=0.02)
 
 
 def test_outages_delay_their_part_of_the_taps_by_their_mean_length() -> None:
     """At any moment the zone is cut off with probability 6/40, and for an exponential 6 minutes more."""
     plan = replace(
-        WIRED, zones=(Zone("hub", 0, gateway=True), Zone("bars", 2, Outage(360.0, 2400.0))), networks=(("hub", "bars"),)
+        WIRED,
+        zones=(PlannedZone("hub", 0, gateway=True), PlannedZone("bars", 2, OutagePattern(360.0, 2400.0))),
+        networks=(("hub", "bars"),),
     )
     found = [sample.settled_s for sample in samples(plan, 4_000)]
-    late = [delay for delay in found if delay > 2 * GOSSIP_S + MEETING_S]
+    late = [delay for delay in found if delay > 2 * GOSSIP_S + CONTACT_SETUP_S]
     assert len(late) / len(found) == pytest.approx(0.15, abs=0.01)
     assert sum(late) / len(late) == pytest.approx(360.0, rel=0.1)
 
 
 def test_zone_cut_off_for_ever_is_one_that_no_network_joins() -> None:
-    cut = replace(WIRED, zones=(Zone("north", 2, gateway=True), Zone("south", 2, Outage(600.0, 600.0))))
-    assert World(cut, 1).spread("south", 0.0) == [inf, GOSSIP_S]
+    cut = replace(
+        WIRED, zones=(PlannedZone("north", 2, gateway=True), PlannedZone("south", 2, OutagePattern(600.0, 600.0)))
+    )
+    assert ContactGraph(cut, 1).earliest_arrivals("south", 0.0) == [inf, GOSSIP_S]
 
 
 def test_gateway_that_is_cut_off_joins_nothing() -> None:
-    cut = replace(WIRED, zones=(Zone("north", 2, Outage(600.0, 600.0), gateway=True), Zone("south", 2)))
-    assert World(cut, 1).spread("south", 0.0) == [inf, GOSSIP_S]
+    cut = replace(
+        WIRED, zones=(PlannedZone("north", 2, OutagePattern(600.0, 600.0), gateway=True), PlannedZone("south", 2))
+    )
+    assert ContactGraph(cut, 1).earliest_arrivals("south", 0.0) == [inf, GOSSIP_S]
 
 
 def test_courier_meets_nobody_behind_a_dead_access_point() -> None:
-    dark = replace(WALKED, zones=(Zone("north", 1), Zone("south", 1, blackout=Outage(600.0, 600.0))))
-    reached = World(dark, 1).spread("north", 0.0)
+    dark = replace(
+        WALKED, zones=(PlannedZone("north", 1), PlannedZone("south", 1, blackout=OutagePattern(600.0, 600.0)))
+    )
+    reached = ContactGraph(dark, 1).earliest_arrivals("north", 0.0)
     assert reached[1] == inf
     assert reached[2] < ROUND_S
 
 
 def test_readers_behind_a_dead_access_point_do_not_hear_each_other() -> None:
-    dark = replace(APART, zones=(Zone("north", 5, blackout=Outage(600.0, 600.0)),), thief=Thief(60.0, 300.0))
+    dark = replace(
+        APART, zones=(PlannedZone("north", 5, blackout=OutagePattern(600.0, 600.0)),), thief=ThiefModel(60.0, 300.0)
+    )
     for sample in samples(dark, 50):
         assert not sample.refused_at_once
-        assert (sample.both_bars_s, sample.alone_s, sample.spent_minor) == (inf, inf, 5000)
+        assert (sample.both_bars_s, sample.unreplicated_s, sample.spent_minor) == (inf, inf, 5000)
 
 
 def test_network_without_a_gateway_joins_no_zones() -> None:
-    assert World(replace(APART, networks=(("north", "south"),)), 1).spread("north", 0.0) == [GOSSIP_S, inf]
+    assert ContactGraph(replace(APART, networks=(("north", "south"),)), 1).earliest_arrivals("north", 0.0) == [
+        GOSSIP_S,
+        inf,
+    ]
 
 
 def test_refused_thief_goes_on_in_the_zone_that_hears_last() -> None:
     """Two bars of one zone refuse the copy at once; the forest, which nobody walks to, takes it."""
-    forest = replace(APART, zones=(Zone("main", 2), Zone("forest", 1)), thief=Thief(60.0, 300.0))
+    forest = replace(APART, zones=(PlannedZone("main", 2), PlannedZone("forest", 1)), thief=ThiefModel(60.0, 300.0))
     refused = [sample for sample in samples(forest, 100) if sample.refused_at_once]
     assert refused
     assert all((sample.taps, sample.spent_minor, sample.both_bars_s) == (3, 5000, 0.0) for sample in refused)
 
 
 def test_thief_stays_where_the_next_tap_is_taken_and_else_goes_where_news_comes_last() -> None:
-    plan = replace(APART, zones=(Zone("main", 2), Zone("camp", 1), Zone("forest", 1)), thief=Thief(60.0, 300.0))
-    world = World(plan, 1)
-    copy = _Copy(plan, world, world.spread("main", 0.0))
-    assert copy._next("main", 0.0, {"main": 61.0, "camp": 700.0, "forest": 900.0}) == ("main", 60.0)
-    assert copy._next("main", 0.0, {"main": 60.0, "camp": 700.0, "forest": 900.0}) == ("forest", 300.0)
-    assert copy._next("main", 0.0, {"main": 60.0, "camp": 900.0, "forest": 700.0}) == ("camp", 300.0)
-    assert copy._next("main", 0.0, {"main": 60.0, "camp": 300.0, "forest": 300.0}) is None
+    plan = replace(
+        APART,
+        zones=(PlannedZone("main", 2), PlannedZone("camp", 1), PlannedZone("forest", 1)),
+        thief=ThiefModel(60.0, 300.0),
+    )
+    world = ContactGraph(plan, 1)
+    copy = _CloneAttack(plan, world, world.earliest_arrivals("main", 0.0))
+    assert copy._next_approved_tap("main", 0.0, {"main": 61.0, "camp": 700.0, "forest": 900.0}) == ("main", 60.0)
+    assert copy._next_approved_tap("main", 0.0, {"main": 60.0, "camp": 700.0, "forest": 900.0}) == ("forest", 300.0)
+    assert copy._next_approved_tap("main", 0.0, {"main": 60.0, "camp": 900.0, "forest": 700.0}) == ("camp", 300.0)
+    assert copy._next_approved_tap("main", 0.0, {"main": 60.0, "camp": 300.0, "forest": 300.0}) is None
 
 
 def test_copy_is_taken_once_a_pace_until_its_bar_has_heard() -> None:
@@ -189,9 +214,9 @@ def test_copy_is_taken_once_a_pace_until_its_bar_has_heard() -> None:
     poor = replace(WALKED, money=replace(MONEY, balance_minor=1_000_000, per_tap_cap_minor=100))
     for number in range(200):
         seed = sample_seed(1, number)
-        sample = clone_noticed(poor, seed)
+        sample = simulate_clone(poor, seed)
         second = poor.zones.index(poor.zone(sample.second_zone))
-        heard = World(poor, seed).spread(sample.first_zone, 0.0)[second]
+        heard = ContactGraph(poor, seed).earliest_arrivals(sample.first_zone, 0.0)[second]
         assert sample.taps >= 1 + int(heard // 60.0)
         assert sample.spent_minor == sample.taps * 100
 
@@ -201,19 +226,19 @@ def test_reader_that_heard_of_the_original_refuses_the_copys_second_tap_even_wit
     mesh.views.wristbands.view)."""
     plan = replace(
         APART,
-        zones=(Zone("north", 2, gateway=True), Zone("south", 2), Zone("forest", 2)),
+        zones=(PlannedZone("north", 2, gateway=True), PlannedZone("south", 2), PlannedZone("forest", 2)),
         networks=(("north", "south"),),
-        couriers=(Courier(("north", "forest"), 2400.0, 60.0),),
-        thief=Thief(pace_s=1500.0, travel_s=0.0),
+        couriers=(CourierRoute(("north", "forest"), 2400.0, 60.0),),
+        thief=ThiefModel(pace_s=1500.0, travel_s=0.0),
     )
     moved = []
     for number in range(300):
         seed = sample_seed(1, number)
-        sample = clone_noticed(plan, seed)
+        sample = simulate_clone(plan, seed)
         if sample.second_zone == "forest" != sample.first_zone:
-            world = World(plan, seed)
-            heard_here = world.spread(sample.first_zone, 0.0)[2] <= 1500.0
-            copy_unheard_there = min(world.spread("forest", 0.0)[:2]) > 1500.0
+            world = ContactGraph(plan, seed)
+            heard_here = world.earliest_arrivals(sample.first_zone, 0.0)[2] <= 1500.0
+            copy_unheard_there = min(world.earliest_arrivals("forest", 0.0)[:2]) > 1500.0
             if heard_here and copy_unheard_there:
                 moved.append(sample.taps)
     assert moved
@@ -243,29 +268,31 @@ def test_quantiles_are_values_of_the_sample_and_never_is_above_all() -> None:
 
 
 def test_classes_split_the_clones_by_their_two_bars() -> None:
-    classes = clone_classes(samples(WIRED))
+    classes = group_clones(samples(WIRED))
     assert classes.same_zone is not None and classes.across_zones is not None
     assert classes.same_zone.clones + classes.across_zones.clones == classes.overall.clones == SAMPLES
     assert classes.across_zones.clones / SAMPLES == pytest.approx(2 / 3, abs=0.04)
-    assert clone_classes(samples(APART, 20)).same_zone is None
+    assert group_clones(samples(APART, 20)).same_zone is None
 
 
 def test_zone_that_hears_last_is_named() -> None:
-    forest = Zone("forest", 1)
+    forest = PlannedZone("forest", 1)
     plan = replace(
         WIRED,
         zones=(*WIRED.zones, forest),
-        couriers=(Courier(("north", "forest"), ROUND_S, STAY_S),),
-        thief=Thief(60.0, 300.0),
+        couriers=(CourierRoute(("north", "forest"), ROUND_S, STAY_S),),
+        thief=ThiefModel(60.0, 300.0),
     )
     only_wired = [sample for sample in samples(plan) if "forest" not in {sample.first_zone, sample.second_zone}]
     assert last_zones(only_wired)[0].zone == "forest"
-    assert last_zones(only_wired)[0].part == 1.0
+    assert last_zones(only_wired)[0].fraction == 1.0
 
 
 def test_shorter_round_and_another_courier_are_tried_and_the_network_is_found_to_help_most() -> None:
-    plan = replace(WALKED, zones=(Zone("north", 2, gateway=True), Zone("south", 2)), thief=Thief(60.0, 300.0))
-    comparison = find_out(plan, 1, 300).comparison
+    plan = replace(
+        WALKED, zones=(PlannedZone("north", 2, gateway=True), PlannedZone("south", 2)), thief=ThiefModel(60.0, 300.0)
+    )
+    comparison = analyse_plan(plan, 1, 300).comparison
     tried = {effect.text for effect in comparison.changes}
     assert {"one more courier on the round north,south:20m", "the round north,south:15m instead of 20m"} <= tried
     assert comparison.best_change is not None
@@ -276,18 +303,18 @@ def test_shorter_round_and_another_courier_are_tried_and_the_network_is_found_to
 
 
 def test_venue_that_only_gossips_has_no_cause_and_needs_no_change() -> None:
-    comparison = find_out(replace(WIRED, thief=Thief(60.0, 300.0)), 1, 100).comparison
+    comparison = analyse_plan(replace(WIRED, thief=ThiefModel(60.0, 300.0)), 1, 100).comparison
     assert (comparison.main_cause, comparison.best_change) == (None, None)
 
 
 def test_many_things_to_try_are_tried_on_fewer_clones() -> None:
     assert [clones_to_compare(venues) for venues in (0, 13, 32, 10_000)] == [4_000, 4_000, 1_625, 500]
-    assert find_out(WALKED, 1, 40).comparison.clones == 40
+    assert analyse_plan(WALKED, 1, 40).comparison.clones == 40
 
 
 def test_progress_goes_up_to_the_end() -> None:
     heard: list[float] = []
-    find_out(WALKED, 1, 1000, heard.append)
+    analyse_plan(WALKED, 1, 1000, heard.append)
     assert heard == sorted(heard)
     assert heard[-1] == 1.0
 

@@ -18,9 +18,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mesh.planning.clone import Sample, clone_noticed
-from mesh.planning.contacts import UpTimes, World
-from mesh.planning.plan import GOSSIP_S, MEETING_S, Courier, Money, Outage, Plan, Thief, Zone
+from mesh.planning.clone import CloneSample, simulate_clone
+from mesh.planning.contacts import ContactGraph, UpTimes
+from mesh.planning.plan import (
+    CONTACT_SETUP_S,
+    GOSSIP_S,
+    CourierRoute,
+    OutagePattern,
+    PlannedZone,
+    SpendingModel,
+    ThiefModel,
+    VenuePlan,
+)
 
 TREE: Final = Path(__file__).resolve().parents[4]
 NAMES: Final = ("north", "south", "forest", "gate")
@@ -29,20 +38,20 @@ END_S: Final = 20_000.0
 SEEDS: Final = st.integers(0, 2**31)
 
 _outages = st.builds(
-    lambda every_s, part: Outage(round(every_s * part), every_s), st.integers(120, 3600), st.floats(0.05, 0.9)
+    lambda every_s, part: OutagePattern(round(every_s * part), every_s), st.integers(120, 3600), st.floats(0.05, 0.9)
 )
 _rounds = st.builds(
-    lambda stops, round_s: Courier(tuple(stops), round_s, 30.0),
+    lambda stops, round_s: CourierRoute(tuple(stops), round_s, 30.0),
     st.lists(st.sampled_from(NAMES), min_size=2, max_size=5).filter(lambda stops: len(set(stops)) > 1),
     st.integers(300, 3600),
 )
-_couriers = _rounds | st.builds(lambda every_s: Courier((), every_s, 30.0), st.integers(60, 900))
+_couriers = _rounds | st.builds(lambda every_s: CourierRoute((), every_s, 30.0), st.integers(60, 900))
 
 
 @st.composite
-def _plans(draw: st.DrawFn) -> Plan:
+def _plans(draw: st.DrawFn) -> VenuePlan:
     zones = [
-        Zone(
+        PlannedZone(
             name,
             draw(st.integers(1, 4)),
             draw(st.none() | _outages),
@@ -52,68 +61,68 @@ def _plans(draw: st.DrawFn) -> Plan:
         for name in NAMES
     ]
     networks = draw(st.lists(st.lists(st.sampled_from(NAMES), min_size=2, unique=True).map(tuple), max_size=2))
-    return Plan(
+    return VenuePlan(
         zones=tuple(zones),
         networks=tuple(networks),
         couriers=tuple(draw(st.lists(_couriers, max_size=2))),
-        money=Money(5000, 800, 1.5, draw(st.none() | st.integers(100, 5000))),
-        thief=Thief(draw(st.integers(1, 300)), draw(st.integers(0, 900))),
+        money=SpendingModel(5000, 800, 1.5, draw(st.none() | st.integers(100, 5000))),
+        thief=ThiefModel(draw(st.integers(1, 300)), draw(st.integers(0, 900))),
     )
 
 
-def _times(sample: Sample) -> tuple[float, ...]:
-    return sample.first_bar_s, sample.both_bars_s, sample.every_reader_s, sample.settled_s, sample.alone_s
+def _times(sample: CloneSample) -> tuple[float, ...]:
+    return sample.first_bar_s, sample.both_bars_s, sample.every_reader_s, sample.settled_s, sample.unreplicated_s
 
 
-def _none_later(better: Sample, worse: Sample) -> bool:
+def _none_later(better: CloneSample, worse: CloneSample) -> bool:
     return all(sooner <= later + 1e-6 for sooner, later in zip(_times(better), _times(worse), strict=True))
 
 
 @given(_plans(), _couriers, SEEDS)
-def test_another_courier_makes_nothing_later(plan: Plan, courier: Courier, seed: int) -> None:
+def test_another_courier_makes_nothing_later(plan: VenuePlan, courier: CourierRoute, seed: int) -> None:
     more = replace(plan, couriers=(*plan.couriers, courier))
-    assert _none_later(clone_noticed(more, seed), clone_noticed(plan, seed))
+    assert _none_later(simulate_clone(more, seed), simulate_clone(plan, seed))
 
 
 @given(_plans(), st.lists(st.sampled_from(NAMES), min_size=2, unique=True).map(tuple), SEEDS)
-def test_another_network_makes_nothing_later(plan: Plan, network: tuple[str, ...], seed: int) -> None:
+def test_another_network_makes_nothing_later(plan: VenuePlan, network: tuple[str, ...], seed: int) -> None:
     more = replace(plan, networks=(*plan.networks, network))
-    assert _none_later(clone_noticed(more, seed), clone_noticed(plan, seed))
+    assert _none_later(simulate_clone(more, seed), simulate_clone(plan, seed))
 
 
 @given(_plans(), st.sampled_from(NAMES), _outages, st.floats(0.0, 1.0), st.booleans(), SEEDS)
 def test_longer_outages_make_nothing_earlier(
-    plan: Plan, name: str, outage: Outage, part: float, black: bool, seed: int
+    plan: VenuePlan, name: str, outage: OutagePattern, part: float, black: bool, seed: int
 ) -> None:
     shorter = replace(outage, down_s=max(1.0, outage.down_s * part))
 
-    def having(found: Outage | None) -> Sample:
+    def having(found: OutagePattern | None) -> CloneSample:
         zones = [
             zone if zone.name != name else replace(zone, blackout=found) if black else replace(zone, outage=found)
             for zone in plan.zones
         ]
-        return clone_noticed(replace(plan, zones=tuple(zones)), seed)
+        return simulate_clone(replace(plan, zones=tuple(zones)), seed)
 
     assert _none_later(having(shorter), having(outage))
     assert _none_later(having(None), having(shorter))
 
 
 @given(_plans(), SEEDS)
-def test_bars_refuse_one_after_the_other_and_nobody_spends_more_than_there_is(plan: Plan, seed: int) -> None:
-    sample = clone_noticed(plan, seed)
+def test_bars_refuse_one_after_the_other_and_nobody_spends_more_than_there_is(plan: VenuePlan, seed: int) -> None:
+    sample = simulate_clone(plan, seed)
     assert 0 <= sample.first_bar_s <= sample.both_bars_s <= sample.every_reader_s
     assert 0 <= sample.spent_minor <= plan.money.balance_minor
     assert sample.spent_minor == min(sample.taps * plan.money.most_per_tap_minor, plan.money.balance_minor)
     assert (sample.taps == 0) <= sample.refused_at_once
-    assert sample.alone_s <= sample.settled_s or plan.zone(sample.first_zone).gateway
+    assert sample.unreplicated_s <= sample.settled_s or plan.zone(sample.first_zone).gateway
 
 
 @settings(max_examples=40)
 @given(_plans(), st.sampled_from(NAMES), st.floats(0.0, 3600.0), SEEDS)
 def test_earliest_arrivals_are_those_of_relaxing_over_every_contact(
-    plan: Plan, zone: str, at_s: float, seed: int
+    plan: VenuePlan, zone: str, at_s: float, seed: int
 ) -> None:
-    world = World(plan, seed)
+    world = ContactGraph(plan, seed)
     origin = world.zones.index(zone)
     known = [inf] * len(world._edges)
     known[origin] = _handed_over(_joint(world._local[origin]), at_s)
@@ -125,7 +134,7 @@ def test_earliest_arrivals_are_those_of_relaxing_over_every_contact(
             there = _handed_over(joint, known[node])
             if there < known[other]:
                 known[other], changed = there, True
-    found = world.spread(zone, at_s)
+    found = world.earliest_arrivals(zone, at_s)
     near = [(slow, fast) for slow, fast in zip(known, found, strict=True) if min(slow, fast) < END_S - 1000]
     assert all(slow == pytest.approx(fast) for slow, fast in near)
 
@@ -147,7 +156,7 @@ def _intervals(times: UpTimes) -> list[tuple[float, float]]:
 
 
 def _handed_over(joint: Sequence[tuple[float, float]], at_s: float) -> float:
-    ready = (max(at_s, start + MEETING_S) for start, end in joint if max(at_s, start + MEETING_S) < end)
+    ready = (max(at_s, start + CONTACT_SETUP_S) for start, end in joint if max(at_s, start + CONTACT_SETUP_S) < end)
     return min(ready, default=inf) + GOSSIP_S
 
 
@@ -155,7 +164,7 @@ def _handed_over(joint: Sequence[tuple[float, float]], at_s: float) -> float:
 
 _PROGRAM: Final = """
 import json
-from mesh.planning.outcome import as_json, find_out
+from mesh.planning.analysis import as_json, find_out
 from mesh.planning.plan_file import EXAMPLE, read_plan
 plan = read_plan("example", EXAMPLE.encode()).written.plan()
 print(json.dumps(as_json(find_out(plan, 7, 200))))
@@ -177,7 +186,13 @@ def test_same_seed_gives_the_same_figures_in_every_process(hash_seed: str) -> No
 
 
 def test_another_seed_gives_other_figures() -> None:
-    courier = Courier(("north", "south"), 1200.0, 60.0)
-    plan = Plan((Zone("north", 2), Zone("south", 2)), (), (courier,), Money(5000, 800, 1.5), Thief(60.0, 0.0))
-    assert clone_noticed(plan, 1) == clone_noticed(plan, 1)
-    assert clone_noticed(plan, 1) != clone_noticed(plan, 2)
+    courier = CourierRoute(("north", "south"), 1200.0, 60.0)
+    plan = VenuePlan(
+        (PlannedZone("north", 2), PlannedZone("south", 2)),
+        (),
+        (courier,),
+        SpendingModel(5000, 800, 1.5),
+        ThiefModel(60.0, 0.0),
+    )
+    assert simulate_clone(plan, 1) == simulate_clone(plan, 1)
+    assert simulate_clone(plan, 1) != simulate_clone(plan, 2)

@@ -16,21 +16,28 @@ from mesh.commands.exposure import exposure
 from mesh.commands.venue import venue
 from mesh.core.currency import Currency
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import OfflineLimits, StatedLimits
-from mesh.entries.wristband_record import PACKED_VERSION, RECORD_VERSION, CardRecord, key_id, parent_field, reader_field
-from mesh.planning.exposure import Lever, Threat, expose
-from mesh.planning.exposure_report import theft_in_words
+from mesh.core.offline_limits import ConfiguredLimits, OfflineLimits
+from mesh.entries.wristband_record import (
+    PACKED_VERSION,
+    RECORD_VERSION,
+    WristbandRecord,
+    key_id,
+    parent_field,
+    reader_field,
+)
+from mesh.planning.exposure import CloneThreat, ExposureFactor, compute_exposure
+from mesh.planning.exposure_report import explain_theft
 from mesh.planning.plan_file import EXAMPLE
-from mesh.planning.stolen import ChipKind, Source, Stolen
-from mesh.views.wristbands.view import CardsView
+from mesh.planning.stolen import CashSource, ChipKind, StolenDeviceExposure
+from mesh.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, seal
-from reader.wristbands.offline_limits import Asked, Backing
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.counter import MAC_KEY, Chip, Counter, World, greens
 
 LIMITS = OfflineLimits(
     ceiling_minor=6000, taps_max=20, velocity_taps_max=12, velocity_window_s=600, periods=1, period=0
 )
-STOLEN = Stolen(LIMITS, 2000, readers=4, sales_per_reader_minute=1.5, revoked_s=600.0)
+STOLEN = StolenDeviceExposure(LIMITS, 2000, readers=4, sales_per_reader_minute=1.5, revoked_s=600.0)
 
 
 # -- By hand -------------------------------------------------------------------------------------------------------
@@ -39,23 +46,23 @@ STOLEN = Stolen(LIMITS, 2000, readers=4, sales_per_reader_minute=1.5, revoked_s=
 @pytest.mark.proves("S1.9")
 def test_four_readers_sell_sixteen_times_in_ten_minutes_for_the_cap_each_time() -> None:
     assert (STOLEN.tap_minor, STOLEN.taps, STOLEN.exposure_minor) == (2000, 4 * 16, 128_000)
-    assert (STOLEN.dominant.lever, STOLEN.dominant.exposure_minor) == (Lever.CAP, 64_000)
+    assert (STOLEN.dominant.factor, STOLEN.dominant.exposure_minor) == (ExposureFactor.CAP, 64_000)
 
 
 @pytest.mark.proves("S1.9")
 def test_two_tills_pay_out_for_ten_minutes_and_none_beyond_its_cap() -> None:
     stolen = replace(STOLEN, tills=2, limits=replace(LIMITS, ceiling_minor=3000))
-    assert [stolen.payout_minor(source) for source in Source] == [20_000, 3000]
-    assert [stolen.cash_minor(source) for source in Source] == [2 * 16 * 20_000, 2 * 16 * 3000]
-    capped = replace(stolen, stated=StatedLimits(payout_cap_minor=2500, till_payouts_cap_minor=30_000))
-    assert [capped.payout_minor(source) for source in Source] == [2500, 2500]
-    assert [capped.cash_minor(source) for source in Source] == [2 * 30_000, 2 * 30_000]
+    assert [stolen.payout_minor(source) for source in CashSource] == [20_000, 3000]
+    assert [stolen.cash_minor(source) for source in CashSource] == [2 * 16 * 20_000, 2 * 16 * 3000]
+    capped = replace(stolen, stated=ConfiguredLimits(payout_cap_minor=2500, till_payouts_cap_minor=30_000))
+    assert [capped.payout_minor(source) for source in CashSource] == [2500, 2500]
+    assert [capped.cash_minor(source) for source in CashSource] == [2 * 30_000, 2 * 30_000]
     assert capped.total_minor == 128_000 + 60_000
 
 
 def test_ceiling_below_the_cap_bounds_each_tap() -> None:
     low = replace(STOLEN, limits=replace(LIMITS, ceiling_minor=500))
-    assert (low.tap_minor, low.dominant.lever) == (500, Lever.CEILING)
+    assert (low.tap_minor, low.dominant.factor) == (500, ExposureFactor.CEILING)
 
 
 # -- Played with the readers' own rules ----------------------------------------------------------------------------
@@ -63,7 +70,7 @@ def test_ceiling_below_the_cap_bounds_each_tap() -> None:
 
 def lone(world: World, number: int) -> list[Counter]:
     """Bars that hear nothing of each other."""
-    return [world.counter(f"bar {at}", Role.READER, view=CardsView()) for at in range(number)]
+    return [world.counter(f"bar {at}", Role.READER, view=WristbandsView()) for at in range(number)]
 
 
 def spent(bar: Counter, chip: Chip, amount_minor: int) -> int:
@@ -76,7 +83,7 @@ def spent(bar: Counter, chip: Chip, amount_minor: int) -> int:
 def limited(cap: int, ceiling: int, taps: int) -> World:
     world = World()
     assert world.terms is not None
-    stated = StatedLimits(offline_ceiling_minor=ceiling, offline_taps_max=taps)
+    stated = ConfiguredLimits(offline_ceiling_minor=ceiling, offline_taps_max=taps)
     world.terms = replace(world.terms, per_tap_cap_minor=cap, stated=stated)
     return world
 
@@ -92,7 +99,7 @@ class Thief:
         """A fortune, and as much of the allowance used up as he says."""
         is_small = len(chip.slots[0]) != len(BLANK_SLOT)
         version = PACKED_VERSION if is_small else RECORD_VERSION
-        record = CardRecord(
+        record = WristbandRecord(
             card=chip.card,
             event=self.event,
             seq=seq,
@@ -117,7 +124,7 @@ def test_no_play_with_a_stolen_key_takes_more_than_is_said_and_a_greedy_one_take
     cap, ceiling = data.draw(st.integers(1, 60)), data.draw(st.integers(0, 60))
     world = limited(cap, ceiling, taps=data.draw(st.integers(1, 3)))
     bars, thief = lone(world, 2), Thief(world)
-    bound = Stolen(world.terms.limits, cap, readers=2, sales_per_reader_minute=1.0, revoked_s=120.0)  # type: ignore[union-attr]
+    bound = StolenDeviceExposure(world.terms.limits, cap, readers=2, sales_per_reader_minute=1.0, revoked_s=120.0)  # type: ignore[union-attr]
     wristbands = [world.chip(0, is_small=chip is ChipKind.NTAG) for _ in range(2)]
     played = greedy = 0
     for at in range(bound.taps):
@@ -142,7 +149,7 @@ def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(
     """Each lone bar is asked for the most that it gives, until it gives nothing."""
     world = limited(cap, ceiling, taps)
     assert world.terms is not None
-    threat = Threat(world.terms.limits, cap, balance_minor=None, wristbands=1, noticed_s=3600.0, pace_s=60.0)
+    threat = CloneThreat(world.terms.limits, cap, balance_minor=None, wristbands=1, noticed_s=3600.0, pace_s=60.0)
     rich = world.chip(1_000_000)
     stolen = []
     for bar in lone(world, parts):
@@ -150,7 +157,7 @@ def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(
         for amount in [cap + 1, *[cap] * taps, *range(cap, 0, -1)]:
             took += spent(bar, copy, amount)
         stolen.append(took)
-    assert sum(stolen) - min(stolen) == expose(threat, zones=1, readers=parts).worst.exposure_minor
+    assert sum(stolen) - min(stolen) == compute_exposure(threat, zones=1, readers=parts).worst.exposure_minor
 
 
 @pytest.mark.proves("C2", "S1.9")
@@ -162,8 +169,8 @@ def test_till_that_is_cut_off_pays_out_made_up_money_up_to_the_ceiling_and_one_w
     till, thief = world.counter("till", Role.TILL), Thief(world)
     paid = {}
     for name, backing in {
-        "cut off": Backing(is_reachable=False, account_minor=0),
-        "asks": Backing(asked=Asked.UNKNOWN_THERE, account_minor=0),
+        "cut off": SettlementStatus(is_reachable=False, account_minor=0),
+        "asks": SettlementStatus(check_state=OnlineCheckState.UNKNOWN_THERE, account_minor=0),
     }.items():
         till.backing = backing
         for balance in (6001, 6000):
@@ -214,9 +221,9 @@ def test_limits_of_an_event_are_its_worst_case_and_only_its_chips_are_named(tmp_
     found = figures("--venue", event, "--zone", "north=6")
     assert (found["exposure_minor"], found["dominant"]) == (10 * 5 * 3 * 5000, "ceiling")
     assert set(found["stolen"]["chips"]) == {"iso-dep", "ntag"}
-    threat = Threat(LIMITS, 2000, balance_minor=None, wristbands=1, noticed_s=600.0, pace_s=60.0)
+    threat = CloneThreat(LIMITS, 2000, balance_minor=None, wristbands=1, noticed_s=600.0, pace_s=60.0)
     without = replace(STOLEN, chips=(ChipKind.ISO_DEP,))
-    assert "ntag" not in " ".join(theft_in_words(expose(threat, 1, 4), without, Currency("EUR", 2)))
+    assert "ntag" not in " ".join(explain_theft(compute_exposure(threat, 1, 4), without, Currency("EUR", 2)))
 
 
 def test_chapter_on_planning_shows_what_the_example_answers(tmp_path: Path) -> None:

@@ -6,14 +6,14 @@ from collections import Counter
 
 import pytest
 
-from mesh.core.chain import check_run
+from mesh.core.chain import validate_batch
 from mesh.core.kinds import Kind, Role
 from mesh.limits import KEEPALIVE_S
-from mesh.replication.events import Event, InStep, LinkUp, OwnAppended, Received, Send, Serve, Tick
-from mesh.replication.messages import Message, RunMessage, encode_message
+from mesh.replication.events import Event, InSync, LinkUp, OwnAppended, Received, Send, Serve, Tick
+from mesh.replication.messages import BatchMessage, Message, encode_message
 from mesh.replication.node import Node
 from mesh.replication.session import Session
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 
 LINK = 1
 ROUNDS_MAX = 100
@@ -37,7 +37,7 @@ class Pair:
         self.logs[log.log_id] = log
         state = self.nodes[who].frontier.logs.get(log.log_id)
         first = 0 if state is None else state.branches[0].head.seq + 1
-        self.happens(who, OwnAppended(check_run(log.log_id, log.entries[first:])))
+        self.happens(who, OwnAppended(validate_batch(log.log_id, log.entries[first:])))
 
     def meet(self) -> None:
         for who in (0, 1):
@@ -50,8 +50,8 @@ class Pair:
                     self._on_the_way[who].append(data)
                 case Serve(_, log_id, segments, _, _, _):
                     for piece in self.logs[log_id].runs(segments[0].first_seq):
-                        self._on_the_way[who].append(encode_message(RunMessage(*piece)))
-                case InStep():
+                        self._on_the_way[who].append(encode_message(BatchMessage(*piece)))
+                case InSync():
                     self.in_step[who] += 1
                 case _:
                     pass
@@ -82,7 +82,7 @@ class Pair:
             self.sent[type(message).__name__] += 1
 
 
-def _log(device: VenueDevice, entries: int, number: int = 0) -> LogWriter:
+def _log(device: EnrolledDevice, entries: int, number: int = 0) -> LogWriter:
     log = LogWriter(device, number=number)
     for index in range(entries):
         log.append(Kind.TAP, b"tap %d" % index)

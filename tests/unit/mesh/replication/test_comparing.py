@@ -11,8 +11,8 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.limits import BUCKETS_COUNT
 from mesh.replication import anti_entropy
-from mesh.replication.frontier import NOTHING_ASIDE, Branch, Frontier, LogSummary
-from mesh.replication.messages import BucketLogs, FrontierPart, Tell
+from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Branch, Frontier, LogSummary
+from mesh.replication.messages import BucketLogs, FrontierPart, SummaryRequest
 from tests.factory import Venue
 from tests.one_node import genesis_of, written
 
@@ -87,22 +87,22 @@ def test_frames_hold_whole_buckets_and_no_more_digests_than_their_bound_if_one_b
 def test_logs_that_differ_are_summed_up_and_those_unknown_are_asked_about_and_nothing_else_is_touched() -> None:
     ours = holding((A, 5), (B, 1), (C, 1), (D, 1))
     theirs = (digest(A, 7), digest(B, 1), digest(name_of(3, 3), 2))
-    found = anti_entropy.differences(ours, BucketLogs(frozenset({3, 60}), theirs))
+    found = anti_entropy.diff_buckets(ours, BucketLogs(frozenset({3, 60}), theirs))
     assert [log.log_id for log in found.same] == [B]
     assert found.ours == [summary(A, 5), summary(D, 1)]
-    assert found.theirs == Tell((digest(A, 7), digest(name_of(3, 3), 2)))
+    assert found.theirs == SummaryRequest((digest(A, 7), digest(name_of(3, 3), 2)))
 
 
 def test_nothing_is_asked_where_every_digest_is_known() -> None:
-    found = anti_entropy.differences(holding((A, 5)), BucketLogs(frozenset({3}), (digest(A, 5),)))
+    found = anti_entropy.diff_buckets(holding((A, 5)), BucketLogs(frozenset({3}), (digest(A, 5),)))
     assert (found.ours, found.theirs) == ([], None)
 
 
 def test_only_what_was_asked_about_and_is_held_like_that_is_told() -> None:
     ours = holding((A, 5), (B, 1), (D, 1))
-    asked = Tell((digest(D, 1), digest(A, 4), bytes(16), digest(B, 1)))
-    assert anti_entropy.told(ours, asked) == [summary(B, 1), summary(D, 1)]
-    assert anti_entropy.told(ours, Tell(())) == []
+    asked = SummaryRequest((digest(D, 1), digest(A, 4), bytes(16), digest(B, 1)))
+    assert anti_entropy.requested_summaries(ours, asked) == [summary(B, 1), summary(D, 1)]
+    assert anti_entropy.requested_summaries(ours, SummaryRequest(())) == []
 
 
 def test_summaries_go_out_by_lane_in_full_frames(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -122,32 +122,32 @@ def test_log_set_aside_leaves_the_main_digest_and_its_bucket_and_stays_in_the_di
     frontier, without = holding((A, 5), (B, 1)), holding((B, 1))
     everything = frontier.digest()
     assert everything == frontier.main_digest() != without.main_digest()
-    assert frontier.aside_digest() == NOTHING_ASIDE == hashlib.sha256().digest()[:16]
-    frontier.set_aside(A)
+    assert frontier.quarantine_digest() == EMPTY_QUARANTINE_DIGEST == hashlib.sha256().digest()[:16]
+    frontier.quarantine(A)
     assert frontier.main_digest() == without.main_digest()
     assert frontier.bucket_digests() == without.bucket_digests()
     assert frontier.bucket_logs(3) == {digest(B, 1): B}
     assert frontier.digest() == everything
     full = hashlib.sha256(A + b"H" + head(A, 5).id).digest()
-    assert frontier.aside_digest() == hashlib.sha256(full).digest()[:16]
-    assert frontier.aside_summaries() == [summary(A, 5)]
+    assert frontier.quarantine_digest() == hashlib.sha256(full).digest()[:16]
+    assert frontier.quarantine_summaries() == [summary(A, 5)]
 
 
 def test_log_that_is_set_aside_before_it_is_held_is_never_compared_with_the_others() -> None:
     frontier = holding((B, 1))
-    frontier.set_aside(A)
-    assert frontier.aside_digest() == NOTHING_ASIDE
-    assert frontier.aside_summaries() == []
+    frontier.quarantine(A)
+    assert frontier.quarantine_digest() == EMPTY_QUARANTINE_DIGEST
+    assert frontier.quarantine_summaries() == []
     main = frontier.main_digest()
     hold(frontier, A, 2)
     assert frontier.main_digest() == main
-    assert frontier.aside_summaries() == [summary(A, 2)]
+    assert frontier.quarantine_summaries() == [summary(A, 2)]
     assert frontier.digest() == holding((A, 2), (B, 1)).digest()
 
 
 def test_log_set_aside_is_neither_summed_up_nor_told() -> None:
     ours = holding((A, 5), (B, 1))
-    ours.set_aside(A)
-    found = anti_entropy.differences(ours, BucketLogs(frozenset(range(BUCKETS_COUNT)), ()))
+    ours.quarantine(A)
+    found = anti_entropy.diff_buckets(ours, BucketLogs(frozenset(range(BUCKETS_COUNT)), ()))
     assert found.ours == [summary(B, 1)]
-    assert anti_entropy.told(ours, Tell((digest(A, 5),))) == []
+    assert anti_entropy.requested_summaries(ours, SummaryRequest((digest(A, 5),))) == []

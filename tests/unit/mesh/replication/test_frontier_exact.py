@@ -12,8 +12,8 @@ from mesh.core.kinds import Role
 from mesh.limits import BRANCHES_PER_LOG_MAX, BUCKETS_COUNT, LOCATOR_IDS_MAX
 from mesh.replication.frontier import (
     Branch,
+    DetachedSegment,
     Frontier,
-    Island,
     LogState,
     LogSummary,
     Segment,
@@ -63,7 +63,7 @@ def test_head_that_a_fork_goes_on_from_is_no_head() -> None:
 
 def test_only_piece_of_a_log_is_its_head_unless_its_beginning_is_missing() -> None:
     frontier, log, _ = begun(3)
-    assert (log.heads(), log.islands()) == ([at(MAIN, 3)], [])
+    assert (log.heads(), log.detached()) == ([at(MAIN, 3)], [])
     alone = opened(MAIN)
     alone.add_branch(part(MAIN, 4, 6), None, attached=False)
     assert alone.logs[MAIN.log_id].heads() == []
@@ -74,7 +74,7 @@ def test_islands_are_summed_up_with_their_beginnings_in_order_of_their_tips() ->
     frontier, log, _ = begun(1)
     frontier.add_branch(part(MAIN, 9, 11), None, attached=False)
     frontier.add_branch(part(MAIN, 4, 6), None, attached=False)
-    islands = (Island(4, at(MAIN, 6)), Island(9, at(MAIN, 11)))
+    islands = (DetachedSegment(4, at(MAIN, 6)), DetachedSegment(9, at(MAIN, 11)))
     assert log.summary() == LogSummary(MAIN.log_id, (at(MAIN, 1),), islands)
 
 
@@ -231,7 +231,7 @@ def specified(frontier: Frontier) -> bytes:
         content = log_id
         for head in summary.heads:
             content += b"H" + head.id
-        for island in summary.islands:
+        for island in summary.detached:
             content += b"I" + island.from_seq.to_bytes(4, "big") + island.tip.id
         buckets[log_id[0] % 64] += hashlib.sha256(content).digest()
     return hashlib.sha256(b"".join(hashlib.sha256(bucket).digest()[:16] for bucket in buckets)).digest()
@@ -288,7 +288,7 @@ def test_digest_follows_every_change() -> None:
     changed()
     frontier.add_branch(part(MAIN, 9, 10), None, attached=False)
     changed()
-    frontier.join_islands(MAIN.log_id)
+    frontier.join_detached(MAIN.log_id)
     changed()
     frontier.restore_branch(MAIN.log_id, in_memory(7, [numbered(20)]))
     changed()

@@ -17,9 +17,9 @@ from mesh.core.kinds import Role
 from mesh.limits import KEEPALIVE_S, LINK_SILENCE_S_MAX, ZONE_CHARS_MAX
 from mesh.replication.events import Event, LinkUp, Located, OwnAppended, Received, Send, Serve, Tick
 from mesh.replication.frontier import Branch
-from mesh.replication.messages import Plan, RunMessage, encode_message
+from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
 from mesh.replication.node import Node
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.one_node import KIND, genesis_of, run_of, written
 
 LOGS: Final = 3000
@@ -35,7 +35,7 @@ LOG: Final = written(AUTHOR, 40)
 GENESIS: Final[Genesis] = genesis_of(LOG)
 
 
-def node_with(device: VenueDevice, logs: int, *mine: tuple[LogWriter, int]) -> Node:
+def node_with(device: EnrolledDevice, logs: int, *mine: tuple[LogWriter, int]) -> Node:
     """A node as if read from its store: so many logs that nobody looks into, and these, each up to a seq."""
     node = Node(device.certificate, VENUE.root, ZONE)
     for number in range(logs):
@@ -88,8 +88,8 @@ class Wire:
         entries = LOG.entries[first : effect.segments[-1].last_seq + 1]
         if not effect.pushed:
             self._on_the_way.append((node, Located(LINK, effect.log_id, effect.locator, after)))
-            self._carry(other, encode_message(Plan(effect.log_id, len(entries), sum(map(len, entries)))))
-        self._carry(other, encode_message(RunMessage(effect.log_id, len(entries), run_of(LOG, first).blob)))
+            self._carry(other, encode_message(TransferPlan(effect.log_id, len(entries), sum(map(len, entries)))))
+        self._carry(other, encode_message(BatchMessage(effect.log_id, len(entries), run_of(LOG, first).blob)))
 
     def until_silent(self, seconds: float) -> int:
         """Time passes; returns how many bytes were carried until both were silent."""

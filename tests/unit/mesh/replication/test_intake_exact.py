@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
-from mesh.replication.events import Accepted, AppendProof, Attached, Contested, Note, ReadBack, Relabel
+from mesh.replication.events import Accepted, AppendProof, Attached, LogUntrusted, Note, ReadBack, Relabel
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import COMPARISONS_MAX
 from tests.factory import LogWriter, Venue
@@ -22,12 +22,12 @@ FORK: Final = forked(MAIN, 5, 12)
 """Leaves `MAIN` at seq 5 and ends at seq 11."""
 
 
-def accepted(run: Run, branch: int = 0, *, parent: int | None = None) -> Accepted:
+def accepted(run: EntryBatch, branch: int = 0, *, parent: int | None = None) -> Accepted:
     """A run of an attached branch that somebody sent: its tip alone was verified."""
     return Accepted(run, branch, GENESIS, on_disk=False, attached=True, parent=parent, signatures_verified=False)
 
 
-def adrift(run: Run, branch: int = 1) -> Accepted:
+def adrift(run: EntryBatch, branch: int = 1) -> Accepted:
     """A run of an island: nothing vouches for it yet, so each of its signatures was verified."""
     return Accepted(run, branch, GENESIS, on_disk=False, attached=False, parent=None, signatures_verified=True)
 
@@ -177,7 +177,7 @@ def test_one_island_too_many_is_named_and_not_kept() -> None:
 # -- Islands that turn out to be forks -----------------------------------------------------------------------------
 
 
-def passed(island: Run, *, last_seq: int = 9) -> Desk:
+def passed(island: EntryBatch, *, last_seq: int = 9) -> Desk:
     """A desk that holds an island, and whose trunk has then grown beyond the island's beginning."""
     desk = begun(2)
     desk.take(island)
@@ -193,7 +193,7 @@ def passed(island: Run, *, last_seq: int = 9) -> Desk:
 
 def test_island_that_leaves_the_trunk_below_its_head_is_a_fork() -> None:
     desk = passed(part(FORK, 5, 8))
-    expected = [Attached(LOG, 1, 0), Contested(LOG, 5), AppendProof(LOG, proof_of(MAIN, FORK, 5))]
+    expected = [Attached(LOG, 1, 0), LogUntrusted(LOG, 5), AppendProof(LOG, proof_of(MAIN, FORK, 5))]
     assert desk.answer(1, MAIN.entries[4:6], [FORK.entries[5]]) == expected
     assert desk.news() == {LOG: at(FORK, 8)}
     assert desk.frontier.logs[LOG].heads() == [at(FORK, 8), at(MAIN, 9)]
@@ -204,7 +204,7 @@ def test_island_that_follows_something_unknown_stays_one_and_is_not_looked_up_ag
     desk = passed(part(FORK, 6, 8))
     assert desk.answer(1, MAIN.entries[5:7], [FORK.entries[6]]) == []
     assert desk.take(part(MAIN, 10, 10)) == [accepted(part(MAIN, 10, 10))]
-    assert desk.frontier.logs[LOG].strangers == {(1, 0)}
+    assert desk.frontier.logs[LOG].ruled_out == {(1, 0)}
     assert desk.news() == {LOG: at(MAIN, 10)}
 
 
@@ -230,7 +230,7 @@ def test_island_is_looked_up_on_every_branch_that_passes_it() -> None:
     assert desk.answer(2, MAIN.entries[5:8], FORK.entries[5:8]) == expected
     assert desk.answer(3, MAIN.entries[5:7], [deep.entries[6]]) == []
     assert desk.answer(4, FORK.entries[5:7], [deep.entries[6]]) == []
-    assert desk.frontier.logs[LOG].strangers == {(2, 0), (2, 1)}
+    assert desk.frontier.logs[LOG].ruled_out == {(2, 0), (2, 1)}
 
 
 def test_two_islands_that_hang_from_the_trunk_are_two_forks() -> None:
@@ -239,9 +239,9 @@ def test_two_islands_that_hang_from_the_trunk_are_two_forks() -> None:
     desk.take(part(FORK, 5, 6), part(later, 7, 8))
     grown = desk.take(part(MAIN, 3, 9))
     assert [effect.token for effect in grown if isinstance(effect, ReadBack)] == [1, 2]
-    expected = [Attached(LOG, 2, 0), Contested(LOG, 7), AppendProof(LOG, proof_of(MAIN, later, 7))]
+    expected = [Attached(LOG, 2, 0), LogUntrusted(LOG, 7), AppendProof(LOG, proof_of(MAIN, later, 7))]
     assert desk.answer(2, MAIN.entries[6:8], [later.entries[7]]) == expected
-    assert desk.answer(1, MAIN.entries[4:6], [FORK.entries[5]]) == [Attached(LOG, 1, 0), Contested(LOG, 5)]
+    assert desk.answer(1, MAIN.entries[4:6], [FORK.entries[5]]) == [Attached(LOG, 1, 0), LogUntrusted(LOG, 5)]
 
 
 # -- While the store is read ---------------------------------------------------------------------------------------
@@ -274,7 +274,7 @@ def test_run_is_placed_anew_if_the_branch_has_grown_while_the_store_was_read() -
     assert desk.answer(1, MAIN.entries[4:10]) == [ReadBack(2, LOG, ((Segment(0, 4, 11),),))]
     expected = [
         accepted(part(FORK, 5, 11), 1, parent=0),
-        Contested(LOG, 5),
+        LogUntrusted(LOG, 5),
         AppendProof(LOG, proof_of(MAIN, FORK, 5)),
     ]
     assert desk.answer(2, MAIN.entries[4:12]) == expected
@@ -293,7 +293,7 @@ def test_run_is_split_anew_if_an_island_was_taken_in_while_the_store_was_read() 
     assert desk.answer(3, MAIN.entries[7:9], [FORK.entries[8]]) == []
     forks = [
         accepted(part(FORK, 5, 7), 2, parent=0),
-        Contested(LOG, 5),
+        LogUntrusted(LOG, 5),
         AppendProof(LOG, proof_of(MAIN, FORK, 5)),
         Relabel(LOG, 1, 2),
     ]

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import Statement, parse_statement
+from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_BODY_BYTES_MAX
-from mesh.replication.events import Accepted, AppendProof, Contested, Note, ReadBack, Relabel, Revoked
+from mesh.replication.events import Accepted, AppendProof, LogUntrusted, Note, ReadBack, Relabel, Revoked
 from mesh.replication.frontier import Segment
 from tests.factory import LogWriter, Venue
 from tests.pieces import FILLER, Desk, at, filled, forked, genesis_of, part, proof_of
@@ -23,12 +23,12 @@ FORK: Final = forked(MAIN, 5, 12)
 """Leaves `MAIN` at seq 5 and ends at seq 11."""
 
 
-def accepted(run: Run, branch: int = 0, *, parent: int | None = None) -> Accepted:
+def accepted(run: EntryBatch, branch: int = 0, *, parent: int | None = None) -> Accepted:
     """A run of an attached branch that somebody sent: its tip alone was verified."""
     return Accepted(run, branch, GENESIS, on_disk=False, attached=True, parent=parent, signatures_verified=False)
 
 
-def written(run: Run) -> Accepted:
+def written(run: EntryBatch) -> Accepted:
     """A run of this device's own: on its disk, and signed here."""
     return Accepted(run, 0, GENESIS, on_disk=True, attached=True, parent=None, signatures_verified=True)
 
@@ -47,10 +47,14 @@ def begun(last_seq: int) -> Desk:
 def test_run_that_leaves_the_trunk_is_kept_contested_and_proven() -> None:
     desk = begun(9)
     assert desk.take(part(FORK, 3, 8)) == [ReadBack(1, LOG, ((Segment(0, 2, 8),),))]
-    expected = [accepted(part(FORK, 5, 8), 1, parent=0), Contested(LOG, 5), AppendProof(LOG, proof_of(MAIN, FORK, 5))]
+    expected = [
+        accepted(part(FORK, 5, 8), 1, parent=0),
+        LogUntrusted(LOG, 5),
+        AppendProof(LOG, proof_of(MAIN, FORK, 5)),
+    ]
     assert desk.answer(1, MAIN.entries[2:9]) == expected
     assert desk.news() == {LOG: at(FORK, 8)}
-    assert desk.intake.contested_from == {LOG: 5}
+    assert desk.intake.untrusted_from == {LOG: 5}
     assert desk.frontier.logs[LOG].heads() == [at(FORK, 8), at(MAIN, 9)]
 
 
@@ -75,8 +79,8 @@ def test_log_is_proven_once_and_contested_from_its_earliest_fork_on() -> None:
         ReadBack(3, LOG, ((Segment(0, 2, 4),), (Segment(0, 2, 4),), (Segment(0, 2, 4),)))
     ]
     held = MAIN.entries[2:5]
-    assert desk.answer(3, held, held, held) == [accepted(part(deep, 3, 4), 3, parent=0), Contested(LOG, 3)]
-    assert desk.intake.contested_from == {LOG: 3}
+    assert desk.answer(3, held, held, held) == [accepted(part(deep, 3, 4), 3, parent=0), LogUntrusted(LOG, 3)]
+    assert desk.intake.untrusted_from == {LOG: 3}
 
 
 def test_lowest_fork_is_proven_too_once_no_more_branches_are_kept() -> None:
@@ -86,7 +90,7 @@ def test_lowest_fork_is_proven_too_once_no_more_branches_are_kept() -> None:
     desk.take(part(FORK, 5, 8))
     desk.answer(1, MAIN.entries[4:9])
     desk.take(part(deep, 3, 4))
-    assert Contested(LOG, 3) in desk.answer(2, held, held)
+    assert LogUntrusted(LOG, 3) in desk.answer(2, held, held)
     log = desk.frontier.logs[LOG]
     while len(log.branches) < BRANCHES_PER_LOG_MAX - 1:
         other = forked(MAIN, 8, 9, b"%d" % len(log.branches))
@@ -102,7 +106,7 @@ def test_log_that_is_put_back_is_contested_from_its_lowest_fork_whatever_is_prov
     for other in (FORK, forked(MAIN, 3, 5, b"deep")):
         first = next(seq for seq in range(16) if other.ids[seq] != MAIN.ids[seq])
         desk.frontier.add_branch(part(other, first, 4 if first == 3 else 8), log.branches[0], attached=True)
-    assert desk.restored(MAIN) == [Contested(LOG, 3)]
+    assert desk.restored(MAIN) == [LogUntrusted(LOG, 3)]
 
 
 def test_log_that_others_went_on_with_is_no_fork_when_it_is_put_back() -> None:
@@ -117,7 +121,11 @@ def test_fork_of_a_fork_hangs_from_it_and_is_proven_by_its_entries() -> None:
     desk.frontier.add_branch(part(FORK, 5, 8), desk.frontier.logs[LOG].branches[0], attached=True)
     question = ReadBack(1, LOG, ((Segment(0, 3, 9),), (Segment(0, 3, 4), Segment(1, 5, 8))))
     assert desk.take(part(twig, 4, 9)) == [question]
-    expected = [accepted(part(twig, 7, 9), 2, parent=1), Contested(LOG, 7), AppendProof(LOG, proof_of(FORK, twig, 7))]
+    expected = [
+        accepted(part(twig, 7, 9), 2, parent=1),
+        LogUntrusted(LOG, 7),
+        AppendProof(LOG, proof_of(FORK, twig, 7)),
+    ]
     assert desk.answer(1, MAIN.entries[3:10], FORK.entries[3:9]) == expected
 
 
@@ -128,7 +136,7 @@ def test_run_that_leaves_an_island_is_an_island_itself_and_the_fork_is_proven() 
     assert desk.take(part(sibling, 6, 10)) == [ReadBack(1, LOG, ((Segment(1, 5, 9),),))]
     expected = [
         Accepted(part(sibling, 8, 10), 2, GENESIS, False, False, None, True),
-        Contested(LOG, 8),
+        LogUntrusted(LOG, 8),
         AppendProof(LOG, proof_of(MAIN, sibling, 8)),
     ]
     assert desk.answer(1, MAIN.entries[5:10]) == expected
@@ -142,7 +150,7 @@ def test_fork_whose_entries_are_too_long_for_a_proof_is_contested_all_the_same()
         log.append(FILLER, text)
     desk = begun(4)
     desk.take(part(long, 5, 6), part(other, 5, 6))
-    expected = [accepted(part(other, 5, 6), 1, parent=0), Contested(LOG, 5)]
+    expected = [accepted(part(other, 5, 6), 1, parent=0), LogUntrusted(LOG, 5)]
     assert desk.answer(1, long.entries[4:7]) == expected
     short = forked(MAIN, 3, 5, b"short")
     desk.take(part(short, 3, 4))
@@ -157,7 +165,7 @@ def test_fork_by_an_entry_with_a_bad_signature_is_contested_without_proof_and_ma
     desk = begun(9)
     desk.take(part(spoiled, 5, 6))
     effects = desk.answer(1, MAIN.entries[4:7])
-    assert effects[:2] == [accepted(part(spoiled, 5, 6), 1, parent=0), Contested(LOG, 5)]
+    assert effects[:2] == [accepted(part(spoiled, 5, 6), 1, parent=0), LogUntrusted(LOG, 5)]
     assert [type(effect) for effect in effects[2:]] == [Note]
     desk.take(part(FORK, 5, 6))
     expected = [accepted(part(FORK, 5, 6), 2, parent=0), AppendProof(LOG, proof_of(MAIN, FORK, 5))]
@@ -167,13 +175,13 @@ def test_fork_by_an_entry_with_a_bad_signature_is_contested_without_proof_and_ma
 def test_log_is_contested_once_for_each_earlier_seq() -> None:
     other = filled(BAR, 1, number=1)
     desk = Desk(MAIN, other)
-    assert desk.contest(MAIN, 7) == [Contested(LOG, 7)]
+    assert desk.contest(MAIN, 7) == [LogUntrusted(LOG, 7)]
     assert desk.contest(MAIN, 7) == []
     assert desk.contest(MAIN, 8) == []
-    assert desk.contest(other, 8) == [Contested(other.log_id, 8)]
-    assert desk.contest(MAIN, 6) == [Contested(LOG, 6)]
-    assert desk.contest(MAIN, 0) == [Contested(LOG, 0)]
-    assert desk.intake.contested_from == {LOG: 0, other.log_id: 8}
+    assert desk.contest(other, 8) == [LogUntrusted(other.log_id, 8)]
+    assert desk.contest(MAIN, 6) == [LogUntrusted(LOG, 6)]
+    assert desk.contest(MAIN, 0) == [LogUntrusted(LOG, 0)]
+    assert desk.intake.untrusted_from == {LOG: 0, other.log_id: 8}
 
 
 # -- This device's own logs ----------------------------------------------------------------------------------------
@@ -193,7 +201,7 @@ def test_own_entries_are_on_disk_and_verified_when_they_are_taken_in() -> None:
     assert desk.intake.own == {LOG}
     assert desk.frontier.logs[LOG].heads() == [at(MAIN, 3)]
     assert desk.frontier.logs[LOG].genesis == GENESIS
-    branch = desk.intake.own_appended(part(MAIN, 4, 5), [])
+    branch = desk.intake.append_own(part(MAIN, 4, 5), [])
     assert branch is desk.frontier.logs[LOG].branches[0]
 
 
@@ -213,7 +221,7 @@ def test_own_entry_at_the_seq_of_one_that_somebody_else_signed_is_a_fork_that_is
     question = ReadBack(1, LOG, ((Segment(0, 4, 4),), (Segment(1, 4, 4),)))
     assert desk.own(part(mine, 4, 4)) == [question, written(part(mine, 4, 4))]
     assert desk.news() == {LOG: at(mine, 4)}
-    expected = [Contested(LOG, 4), AppendProof(LOG, proof_of(mine, MAIN, 4))]
+    expected = [LogUntrusted(LOG, 4), AppendProof(LOG, proof_of(mine, MAIN, 4))]
     assert desk.answer(1, [mine.entries[4]], [MAIN.entries[4]]) == expected
     assert desk.own(part(mine, 5, 5)) == [written(part(mine, 5, 5))]
 
@@ -231,7 +239,7 @@ def test_island_of_an_own_log_is_joined_when_the_store_has_said_what_it_holds() 
     desk.take(part(MAIN, 4, 5), part(MAIN, 8, 9))
     desk.own(part(mine, 4, 4))
     assert desk.take(part(MAIN, 6, 7)) == [accepted(part(MAIN, 6, 7), 1, parent=0)]
-    expected = [Contested(LOG, 4), AppendProof(LOG, proof_of(mine, MAIN, 4)), Relabel(LOG, 2, 1)]
+    expected = [LogUntrusted(LOG, 4), AppendProof(LOG, proof_of(mine, MAIN, 4)), Relabel(LOG, 2, 1)]
     assert desk.answer(1, [mine.entries[4]], [MAIN.entries[4]]) == expected
 
 
@@ -250,18 +258,18 @@ def told(log: LogWriter) -> Accepted:
     return Accepted(part(log, 0, log.head_seq), 0, genesis_of(log), False, True, None, False)
 
 
-def revoked(*, number: int = 1) -> tuple[bytes, Statement]:
+def revoked(*, number: int = 1) -> tuple[bytes, RevocationStatement]:
     body = VENUE.revocation(BAR, (MAIN, 3), number=number)
-    return body, parse_statement(body, VENUE.root)
+    return body, parse_revocation(body, VENUE.root)
 
 
 def test_control_log_contests_whom_it_convicts_and_revokes_whom_the_authority_named() -> None:
     body, statement = revoked()
     log = control((FILLER, b"hm"), (Kind.REVOCATION, body), (Kind.FORK_PROOF, proof_of(MAIN, FORK, 5)))
     desk = Desk(log)
-    assert desk.take(part(log, 0, 3)) == [told(log), Revoked(statement), Contested(LOG, 5)]
+    assert desk.take(part(log, 0, 3)) == [told(log), Revoked(statement), LogUntrusted(LOG, 5)]
     assert desk.intake.revocations.holding(BAR.certificate.serial) == (statement,)
-    assert desk.intake.contested_from == {LOG: 5}
+    assert desk.intake.untrusted_from == {LOG: 5}
     assert desk.news() == {log.log_id: at(log, 3)}
 
 
@@ -299,4 +307,4 @@ def test_what_an_own_control_log_says_counts_here_too() -> None:
     log = control((Kind.FORK_PROOF, proof_of(MAIN, FORK, 5)))
     desk = Desk(MAIN)
     own = Accepted(part(log, 0, 1), 0, genesis_of(log), True, True, None, True)
-    assert desk.own(part(log, 0, 1)) == [own, Contested(LOG, 5)]
+    assert desk.own(part(log, 0, 1)) == [own, LogUntrusted(LOG, 5)]

@@ -16,23 +16,10 @@ from mesh.limits import (
     WANT_RETRY_S,
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
+from mesh.replication import messages
 from mesh.replication.announcements import REMIND_PAUSE_S
 from mesh.replication.events import Close, LinkUp, Received
 from mesh.replication.frontier import Branch
-from mesh.replication.messages import (
-    Announce,
-    BucketLogs,
-    Buckets,
-    Bye,
-    Digest,
-    Hello,
-    Message,
-    Missing,
-    Plan,
-    RunMessage,
-    Want,
-    encode_message,
-)
 from mesh.replication.node import Node
 from tests.factory import LogWriter, Venue
 from tests.harness import Mote, Puppet, World, runs_of
@@ -56,7 +43,7 @@ def head_of(log: LogWriter) -> Position:
     return Position(log.head_seq, log.head_id)
 
 
-def of(kind: type[Message], heard: Sequence[Message]) -> list[Message]:
+def of(kind: type[messages.Message], heard: Sequence[messages.Message]) -> list[messages.Message]:
     return [message for message in heard if isinstance(message, kind)]
 
 
@@ -73,8 +60,8 @@ def held(mote: Mote, log: LogWriter) -> int:
 def served(mote: Mote, log: LogWriter) -> Puppet:
     """A relay that announced the log and was asked for it."""
     relay = Puppet(mote, RELAY)
-    relay.say(Announce(((log.log_id, head_of(log)),)))
-    assert of(Want, relay.heard()) == [Want(log.log_id, head_of(log), ())]
+    relay.say(messages.Announce(((log.log_id, head_of(log)),)))
+    assert of(messages.Want, relay.heard()) == [messages.Want(log.log_id, head_of(log), ())]
     return relay
 
 
@@ -97,7 +84,7 @@ def test_run_that_was_neither_asked_for_nor_is_its_authors_closes_the_link(mote:
     assert mote.closed[-1].blame_peer
     assert "neither asked for" in mote.closed[-1].reason
     assert held(mote, log) == 0
-    assert isinstance(relay.heard()[-1], Bye)
+    assert isinstance(relay.heard()[-1], messages.Bye)
 
 
 def test_late_answer_to_an_old_want_is_no_offence(mote: Mote) -> None:
@@ -131,7 +118,7 @@ def test_run_with_a_forged_tip_closes_the_link_and_leaves_nothing_behind(mote: M
 def test_log_of_another_venue_closes_the_link(mote: Mote) -> None:
     stranger = LogWriter(Venue("Elsewhere").device("bar", Role.READER))
     relay = Puppet(mote, RELAY)
-    relay.say(Announce(((stranger.log_id, head_of(stranger)),)))
+    relay.say(messages.Announce(((stranger.log_id, head_of(stranger)),)))
     relay.send_run(runs_of(stranger)[0])
     assert not relay.connected
     assert mote.node.frontier.logs == {}
@@ -159,15 +146,15 @@ def test_announcer_that_never_serves_loses_its_place_and_the_entry_arrives_from_
     log = written(3)
     liar = served(mote, log)
     relay = Puppet(mote, OTHER_RELAY)
-    relay.say(Announce(((log.log_id, head_of(log)),)))
-    assert of(Want, relay.heard()) == []
+    relay.say(messages.Announce(((log.log_id, head_of(log)),)))
+    assert of(messages.Want, relay.heard()) == []
     mote.world.tick(WANT_RETRY_S)
-    assert of(Want, relay.heard()) == [Want(log.log_id, head_of(log), ())]
+    assert of(messages.Want, relay.heard()) == [messages.Want(log.log_id, head_of(log), ())]
     relay.send_run(runs_of(log)[0])
     assert held(mote, log) == 3
     assert liar.connected
     mote.world.tick(WANT_RETRY_S)
-    assert of(Want, liar.heard()) == []
+    assert of(messages.Want, liar.heard()) == []
 
 
 def test_want_says_what_is_held_at_growing_distances(mote: Mote) -> None:
@@ -176,9 +163,9 @@ def test_want_says_what_is_held_at_growing_distances(mote: Mote) -> None:
     for run in runs_of(log, 40, 80, length=1):
         Puppet(mote, AUTHOR).send_run(run)
     relay = Puppet(mote, RELAY)
-    relay.say(Announce(((log.log_id, head_of(log)),)))
-    (want,) = of(Want, relay.heard())
-    assert isinstance(want, Want)
+    relay.say(messages.Announce(((log.log_id, head_of(log)),)))
+    (want,) = of(messages.Want, relay.heard())
+    assert isinstance(want, messages.Want)
     seqs = [position.seq for position in want.locator]
     assert seqs[0] == 80
     assert seqs[-1] == 0
@@ -193,20 +180,22 @@ def test_answer_starts_after_the_highest_entry_that_both_have(mote: Mote) -> Non
     relay = Puppet(mote, RELAY)
     relay.heard()
     stranger = Position(15, bytes(32))
-    relay.say(Want(log.log_id, head_of(log), (stranger, Position(12, log.ids[12]), Position(0, log.ids[0]))))
+    relay.say(messages.Want(log.log_id, head_of(log), (stranger, Position(12, log.ids[12]), Position(0, log.ids[0]))))
     heard = relay.heard()
-    (plan,) = of(Plan, heard)
-    assert isinstance(plan, Plan)
+    (plan,) = of(messages.TransferPlan, heard)
+    assert isinstance(plan, messages.TransferPlan)
     assert (plan.entries, plan.bytes) == (7, sum(map(len, log.entries[13:])))
-    assert sum(run.count for run in heard if isinstance(run, RunMessage)) == 7
-    assert of(Want, heard) == [Want(log.log_id, stranger, tuple(mote.node.frontier.logs[log.log_id].locator()))]
+    assert sum(run.count for run in heard if isinstance(run, messages.BatchMessage)) == 7
+    assert of(messages.Want, heard) == [
+        messages.Want(log.log_id, stranger, tuple(mote.node.frontier.logs[log.log_id].locator()))
+    ]
 
 
 def test_want_of_something_that_is_not_held_is_answered_as_missing(mote: Mote) -> None:
     relay = Puppet(mote, RELAY)
     target = Position(3, bytes(32))
-    relay.say(Want(bytes(16), target, ()))
-    assert Missing(bytes(16), target) in relay.heard()
+    relay.say(messages.Want(bytes(16), target, ()))
+    assert messages.Missing(bytes(16), target) in relay.heard()
 
 
 def test_more_wants_than_an_honest_peer_keeps_open_close_the_link(mote: Mote) -> None:
@@ -214,7 +203,7 @@ def test_more_wants_than_an_honest_peer_keeps_open_close_the_link(mote: Mote) ->
     Puppet(mote, AUTHOR).send_run(runs_of(log)[0])
     greedy = Puppet(mote, RELAY)
     for _ in range(WANTS_IN_FLIGHT_PER_LINK_MAX + 1):
-        greedy.say(Want(log.log_id, head_of(log), ()))
+        greedy.say(messages.Want(log.log_id, head_of(log), ()))
     assert not greedy.connected
     assert mote.closed[-1].blame_peer
 
@@ -237,23 +226,23 @@ def test_nodes_with_three_thousand_equal_logs_say_hello_and_nothing_else(mote: M
     mote.node = big_node(3000)
     twin = big_node(3000)
     peer = Puppet(mote, RELAY, hello=False)
-    peer.say(Hello(VENUE.root.venue_id, "", twin.frontier.digest()))
+    peer.say(messages.Hello(VENUE.root.venue_id, "", twin.frontier.digest()))
     mote.world.tick()
-    assert [type(message) for message in peer.heard()] == [Hello]
+    assert [type(message) for message in peer.heard()] == [messages.Hello]
 
 
 def test_one_log_among_three_thousand_that_differs_costs_its_bucket(mote: Mote) -> None:
     mote.node = big_node(3000)
     twin = big_node(2999)
     peer = Puppet(mote, RELAY, hello=False)
-    peer.say(Hello(VENUE.root.venue_id, "", twin.frontier.digest()))
-    peer.say(Buckets(tuple(twin.frontier.bucket_digests())))
+    peer.say(messages.Hello(VENUE.root.venue_id, "", twin.frontier.digest()))
+    peer.say(messages.Buckets(tuple(twin.frontier.bucket_digests())))
     heard = peer.heard()
-    (answer,) = of(BucketLogs, heard)
-    assert isinstance(answer, BucketLogs)
+    (answer,) = of(messages.BucketLogs, heard)
+    assert isinstance(answer, messages.BucketLogs)
     assert answer.buckets == {2999 % 256 % 64}
     assert len(answer.digests) == len(set(answer.digests)) == 47
-    assert sum(len(encode_message(message)) for message in heard) < 2048
+    assert sum(len(messages.encode_message(message)) for message in heard) < 2048
 
 
 @pytest.mark.proves("B2")
@@ -288,8 +277,8 @@ def test_news_of_one_log_is_coalesced_and_not_sent_back_where_it_came_from(mote:
     for run in runs_of(log, length=1):
         author.send_run(run)
     mote.world.tick()
-    assert of(Announce, relay.heard()) == [Announce(((log.log_id, head_of(log)),), hops=1)]
-    assert of(Announce, author.heard()) == []
+    assert of(messages.Announce, relay.heard()) == [messages.Announce(((log.log_id, head_of(log)),), hops=1)]
+    assert of(messages.Announce, author.heard()) == []
 
 
 def test_who_brings_a_long_log_is_not_told_of_each_piece_of_it(mote: Mote) -> None:
@@ -300,15 +289,15 @@ def test_who_brings_a_long_log_is_not_told_of_each_piece_of_it(mote: Mote) -> No
         mote.world.tick()
     assert relay.heard() == []
     other = Puppet(mote, OTHER_RELAY)
-    other.say(Announce(((log.log_id, Position(2, runs_of(log, length=3)[0].tip_id)),)))
+    other.say(messages.Announce(((log.log_id, Position(2, runs_of(log, length=3)[0].tip_id)),)))
     relay.send_run(runs_of(log, length=3)[2])
     mote.world.tick()
-    assert of(Announce, relay.heard()) == []
-    assert of(Announce, other.heard()) == []
+    assert of(messages.Announce, relay.heard()) == []
+    assert of(messages.Announce, other.heard()) == []
     mote.world.tick(REMIND_PAUSE_S)
     mote.world.tick(REMIND_PAUSE_S)
-    assert of(Announce, relay.heard()) == []
-    assert of(Announce, other.heard()) == [Announce(((log.log_id, head_of(log)),))]
+    assert of(messages.Announce, relay.heard()) == []
+    assert of(messages.Announce, other.heard()) == [messages.Announce(((log.log_id, head_of(log)),))]
 
 
 def test_shorter_branch_of_a_forked_log_is_told_to_who_knows_the_longer_one(mote: Mote) -> None:
@@ -323,7 +312,7 @@ def test_shorter_branch_of_a_forked_log_is_told_to_who_knows_the_longer_one(mote
     author.send_run(runs_of(fork)[0])
     settle(mote)
     mote.world.tick()
-    told = [head for heard in relay.heard() if isinstance(heard, Announce) for _, head in heard.heads]
+    told = [head for heard in relay.heard() if isinstance(heard, messages.Announce) for _, head in heard.heads]
     assert head_of(fork) in told
 
 
@@ -332,8 +321,10 @@ def test_own_entries_are_pushed_to_whoever_has_what_they_follow(mote: Mote) -> N
     relay.heard()
     log = mote.open_log()
     mote.append(log, KIND, b"first")
-    runs = of(RunMessage, relay.heard())
-    assert [run.count for run in runs if isinstance(run, RunMessage)] == [2], "what waits for a link goes together"
+    runs = of(messages.BatchMessage, relay.heard())
+    assert [run.count for run in runs if isinstance(run, messages.BatchMessage)] == [2], (
+        "what waits for a link goes together"
+    )
 
 
 # -- Links ---------------------------------------------------------------------------------------------------------
@@ -341,8 +332,8 @@ def test_own_entries_are_pushed_to_whoever_has_what_they_follow(mote: Mote) -> N
 
 def test_what_a_peer_says_when_it_leaves_moves_no_cursor(mote: Mote) -> None:
     mote.node.handle(LinkUp(9, RELAY.certificate), 0.0)
-    hello = encode_message(Hello(VENUE.root.venue_id, "", bytes(32)))
-    heard = mote.node.handle(Received(9, hello + encode_message(Bye("gone\x1b[2J\r\nREADY"))), 0.0)
+    hello = messages.encode_message(messages.Hello(VENUE.root.venue_id, "", bytes(32)))
+    heard = mote.node.handle(Received(9, hello + messages.encode_message(messages.Bye("gone\x1b[2J\r\nREADY"))), 0.0)
     assert [effect.reason for effect in heard if isinstance(effect, Close)] == ["the peer said: gone [2J  READY"]
 
 
@@ -357,7 +348,7 @@ def test_quiet_link_is_kept_alive_with_digests(mote: Mote) -> None:
     peer = Puppet(mote, RELAY)
     peer.heard()
     mote.world.tick(KEEPALIVE_S)
-    assert peer.heard() == [Digest(mote.node.frontier.digest())]
+    assert peer.heard() == [messages.Digest(mote.node.frontier.digest())]
 
 
 def test_reader_takes_another_zone_only_from_couriers_and_gateways() -> None:
@@ -371,7 +362,7 @@ def test_reader_takes_another_zone_only_from_couriers_and_gateways() -> None:
 def test_bytes_on_a_link_that_is_gone_are_ignored(mote: Mote) -> None:
     peer = Puppet(mote, RELAY)
     peer.leave()
-    peer.say(Digest(bytes(32)))
+    peer.say(messages.Digest(bytes(32)))
     assert mote.closed == []
 
 
@@ -478,12 +469,12 @@ def test_run_over_two_islands_convicts_nobody(mote: Mote) -> None:
     author = Puppet(mote, AUTHOR)
     for first, last in ((0, 1), (8, 9), (4, 5)):
         author.send_run(runs_of(log, first, last)[0])
-    assert len(mote.node.frontier.logs[log.log_id].islands()) == 2
+    assert len(mote.node.frontier.logs[log.log_id].detached()) == 2
     author.send_run(runs_of(log)[0])
     settle(mote)
     assert (mote.contested, mote.proofs, held(mote, log)) == ({}, [], 12)
     assert mote.node.frontier.logs[log.log_id].heads() == [head_of(log)]
-    assert mote.node.frontier.logs[log.log_id].islands() == []
+    assert mote.node.frontier.logs[log.log_id].detached() == []
 
 
 def test_gap_before_an_island_is_asked_for(mote: Mote) -> None:
@@ -492,9 +483,9 @@ def test_gap_before_an_island_is_asked_for(mote: Mote) -> None:
     author.send_run(runs_of(log, 0, 1)[0])
     author.send_run(runs_of(log, 6, 9)[0])
     relay.heard()
-    relay.say(Announce(((log.log_id, head_of(log)),)))
-    (want,) = of(Want, relay.heard())
-    assert isinstance(want, Want)
+    relay.say(messages.Announce(((log.log_id, head_of(log)),)))
+    (want,) = of(messages.Want, relay.heard())
+    assert isinstance(want, messages.Want)
     assert want.locator[0] == Position(1, log.ids[1])
 
 
@@ -535,7 +526,7 @@ def test_what_somebody_else_signs_with_a_devices_key_is_kept_by_it_once(
     for _ in range(4):
         clone.append(KIND, b"sold with a copy of the key")
     relay = Puppet(mote, RELAY)
-    relay.say(Announce(((log.log_id, head_of(clone)),)))
+    relay.say(messages.Announce(((log.log_id, head_of(clone)),)))
     last = max(last for _, last in pieces)
     for first, until in pieces:
         (run,) = runs_of(clone, first, until)

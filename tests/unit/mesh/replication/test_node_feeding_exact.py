@@ -11,12 +11,12 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import BUCKETS_COUNT
 from mesh.replication.announcements import ANNOUNCE_PAUSE_S, REMIND_PAUSE_S
-from mesh.replication.anti_entropy import ASIDE_PAUSE_S
-from mesh.replication.events import Accepted, Compared, LinkDown, Note, ReadBack, Revoked, Serve
-from mesh.replication.frontier import NOTHING_ASIDE, Frontier, LogSummary, Segment
-from mesh.replication.messages import Announce, BucketLogs, Digest, FrontierPart, Missing, Quiet, Want
+from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
+from mesh.replication.events import Accepted, LinkDown, Note, ReadBack, ReadBackDone, Revoked, Serve
+from mesh.replication.frontier import EMPTY_QUARANTINE_DIGEST, Frontier, LogSummary, Segment
+from mesh.replication.messages import Announce, BucketLogs, Digest, FrontierPart, Missing, Prune, Want
 from mesh.replication.plumtree import PUSHED_BYTES_MAX
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.one_node import KIND, Answer, OneNode, Said, at, holding, run_of, taken, written
 
 VENUE: Final = Venue("Feeding")
@@ -55,7 +55,7 @@ def feeding() -> tuple[OneNode, LogWriter]:
     return bar, log
 
 
-def fed_by_relay(*others: tuple[VenueDevice, int | None]) -> tuple[OneNode, LogWriter]:
+def fed_by_relay(*others: tuple[EnrolledDevice, int | None]) -> tuple[OneNode, LogWriter]:
     """A node that got four entries of a log from the relay on link 1; the others said up to where they have it."""
     log = written(AUTHOR, 4)
     bar = OneNode(SELF)
@@ -118,7 +118,7 @@ def test_piece_whose_own_tip_nobody_verified_is_pushed_from_the_store() -> None:
 
 def test_quiet_ends_feeding_until_the_next_want() -> None:
     bar, log = feeding()
-    assert bar.hears(TO_RELAY, Quiet(log.log_id)) == []
+    assert bar.hears(TO_RELAY, Prune(log.log_id)) == []
     log.append(KIND, b"unheard")
     assert bar.hears_run(FROM_AUTHOR, run_of(log, 3)) == [taken(run_of(log, 3), log)]
     (served,) = bar.hears(TO_RELAY, want(log, at(log), 2, 0))
@@ -129,7 +129,7 @@ def test_quiet_ends_feeding_until_the_next_want() -> None:
 
 def test_quiet_about_a_log_that_nobody_knows_is_no_fault() -> None:
     bar, _ = feeding()
-    assert bar.hears(TO_RELAY, Quiet(b"unknown to all. ")) == []
+    assert bar.hears(TO_RELAY, Prune(b"unknown to all. ")) == []
     assert TO_RELAY in bar.node.links
 
 
@@ -138,7 +138,7 @@ def test_log_that_forked_is_told_at_once_and_pushed_no_more() -> None:
     other = log.fork(1)
     other.append(KIND, b"another story")
     bar.hears_run(FROM_AUTHOR, run_of(other, 1))
-    bar.does(Compared(1, [log.entries[:3]]))
+    bar.does(ReadBackDone(1, [log.entries[:3]]))
     bar.ticks(ANNOUNCE_PAUSE_S)
     log.append(KIND, b"goes on")
     answers = bar.hears_run(FROM_AUTHOR, run_of(log, 3))
@@ -148,7 +148,7 @@ def test_log_that_forked_is_told_at_once_and_pushed_no_more() -> None:
 
 @pytest.mark.parametrize(("device", "peer", "pauses"), [(SELF, RELAY, 1), (RELAY, SELF, 2)])
 def test_who_is_fed_elsewhere_is_reminded_after_two_pauses_or_four_by_serial(
-    device: VenueDevice, peer: VenueDevice, pauses: int
+    device: EnrolledDevice, peer: EnrolledDevice, pauses: int
 ) -> None:
     bar, log = OneNode(device), written(AUTHOR, 3)
     bar.meets(1, AUTHOR)
@@ -211,7 +211,7 @@ def test_duplicates_are_answered_with_one_quiet_until_the_log_is_wanted_there_ag
     bar.meets(2, RELAY)
     assert bar.hears(2, announce(log, 2)) == [Said(2, want(log, at(log, 2)))]
     bar.hears_run(1, run_of(log, 0, 2))
-    quiet = [Said(2, Quiet(log.log_id))]
+    quiet = [Said(2, Prune(log.log_id))]
     assert bar.hears_run(2, run_of(log, 0, 2)) == quiet
     assert bar.hears_run(2, run_of(log, 0, 2)) == []
     assert bar.hears(2, announce(log)) == [Said(2, want(log, at(log), 2, 0))]
@@ -223,7 +223,7 @@ def test_duplicates_are_answered_with_one_quiet_until_the_log_is_wanted_there_ag
 def test_author_takes_over_from_who_fed_its_log_before() -> None:
     bar, log = fed_by_relay((AUTHOR, 3))
     log.append(KIND, b"next")
-    assert bar.hears_run(2, run_of(log, 4)) == [taken(run_of(log, 4), log), Said(1, Quiet(log.log_id))]
+    assert bar.hears_run(2, run_of(log, 4)) == [taken(run_of(log, 4), log), Said(1, Prune(log.log_id))]
     log.append(KIND, b"and next")
     assert bar.hears_run(2, run_of(log, 5)) == [taken(run_of(log, 5), log)]
 
@@ -278,7 +278,7 @@ def test_who_does_not_have_the_log_does_not_feed_it() -> None:
 def test_neighbour_that_is_nearer_to_the_author_takes_over_and_nothing_is_sent_twice() -> None:
     bar, log = fed_by_relay((OTHER, None))
     assert bar.hears(2, announce(log, hops=1)) == []
-    assert bar.hears(2, announce(log, hops=0)) == [Said(2, want(log, at(log), 3)), Said(1, Quiet(log.log_id))]
+    assert bar.hears(2, announce(log, hops=0)) == [Said(2, want(log, at(log), 3)), Said(1, Prune(log.log_id))]
     log.append(KIND, b"was on its way")
     assert bar.hears_run(1, run_of(log, 4), hops=1) == [taken(run_of(log, 4), log)]
     assert bar.hears_run(2, run_of(log, 4), hops=0) == []
@@ -321,7 +321,7 @@ def test_link_that_goes_down_and_fed_nothing_changes_nobody() -> None:
 # -- Set aside -----------------------------------------------------------------------------------------------------
 
 
-def revoke(bar: OneNode, device: VenueDevice, *cut: tuple[LogWriter, int], number: int = 1) -> list[Answer]:
+def revoke(bar: OneNode, device: EnrolledDevice, *cut: tuple[LogWriter, int], number: int = 1) -> list[Answer]:
     """The authority's statement arrives in this node's own control log."""
     control = LogWriter(SELF, Lane.CONTROL, number=number)
     control.append(Kind.REVOCATION, VENUE.revocation(device, *cut, number=number))
@@ -332,13 +332,13 @@ def test_log_of_a_device_that_is_revoked_is_set_aside_when_that_is_heard_and_its
     log, later = written(AUTHOR, 3), written(AUTHOR, 2, number=7)
     bar = holding(SELF, log)
     bar.meets(1, RELAY)
-    assert bar.node.frontier.aside == set()
+    assert bar.node.frontier.quarantined == set()
     assert any(isinstance(answer, Revoked) for answer in revoke(bar, AUTHOR))
-    assert bar.node.frontier.aside == {log.log_id}
+    assert bar.node.frontier.quarantined == {log.log_id}
     main = bar.node.frontier.main_digest()
     bar.hears(1, announce(later))
     bar.hears_run(1, run_of(later))
-    assert bar.node.frontier.aside == {log.log_id, later.log_id}
+    assert bar.node.frontier.quarantined == {log.log_id, later.log_id}
     assert bar.node.frontier.main_digest() == main
 
 
@@ -349,11 +349,11 @@ def test_log_that_forked_is_set_aside_with_its_proof() -> None:
     bar = holding(SELF, log)
     bar.meets(1, AUTHOR)
     bar.hears_run(1, run_of(other, 1))
-    assert bar.node.frontier.aside == set()
-    bar.does(Compared(1, [log.entries[:2]]))
-    assert bar.node.frontier.aside == {log.log_id}
+    assert bar.node.frontier.quarantined == set()
+    bar.does(ReadBackDone(1, [log.entries[:2]]))
+    assert bar.node.frontier.quarantined == {log.log_id}
     assert bar.node.frontier.main_digest() == Frontier().main_digest() != bar.digest
-    assert bar.node.frontier.aside_digest() != NOTHING_ASIDE
+    assert bar.node.frontier.quarantine_digest() != EMPTY_QUARANTINE_DIGEST
 
 
 def test_log_of_which_a_proof_is_heard_is_set_aside_before_it_is_held() -> None:
@@ -367,7 +367,7 @@ def test_log_of_which_a_proof_is_heard_is_set_aside_before_it_is_held() -> None:
     bar = OneNode(SELF)
     bar.meets(1, RELAY)
     bar.hears_run(1, run_of(control))
-    assert bar.node.frontier.aside == {log.log_id}
+    assert bar.node.frontier.quarantined == {log.log_id}
     main = bar.node.frontier.main_digest()
     bar.hears(1, announce(log))
     bar.hears_run(1, run_of(log))
@@ -390,24 +390,24 @@ def test_what_is_set_aside_is_summed_up_once_in_its_pause_while_it_differs_and_c
     bar.meets(1, RELAY)
     revoke(bar, AUTHOR)
     frontier = bar.node.frontier
-    bar.hears(1, Digest(frontier.main_digest(), frontier.aside_digest()))
-    told = Digest(frontier.main_digest(), NOTHING_ASIDE)
+    bar.hears(1, Digest(frontier.main_digest(), frontier.quarantine_digest()))
+    told = Digest(frontier.main_digest(), EMPTY_QUARANTINE_DIGEST)
     part = Said(1, FrontierPart((frontier.logs[log.log_id].summary(),)))
     assert bar.hears(1, told) == [part]
     assert bar.hears(1, told) == []
-    bar.now += ASIDE_PAUSE_S - 0.001
+    bar.now += QUARANTINE_PAUSE_S - 0.001
     assert bar.hears(1, told) == []
     bar.now += 0.001
     assert bar.hears(1, told) == [part]
-    bar.now += ASIDE_PAUSE_S
-    assert bar.hears(1, Digest(frontier.main_digest(), frontier.aside_digest())) == []
+    bar.now += QUARANTINE_PAUSE_S
+    assert bar.hears(1, Digest(frontier.main_digest(), frontier.quarantine_digest())) == []
 
 
 def test_revoked_device_that_writes_on_for_ever_is_named_once_and_what_a_later_ruling_lets_count_is_taken_in(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     log = written(AUTHOR, 20)
-    monkeypatch.setattr("mesh.replication.ingest.ASIDE_BYTES_PER_LOG_MAX", sum(map(len, log.entries[:4])))
+    monkeypatch.setattr("mesh.replication.ingest.UNTRUSTED_BYTES_PER_LOG_MAX", sum(map(len, log.entries[:4])))
     bar = OneNode(SELF)
     bar.meets(1, RELAY)
     revoke(bar, AUTHOR)
@@ -431,14 +431,14 @@ def test_branch_that_grows_for_ever_is_named_once_not_kept_and_closes_no_link(
     branch = log.fork(6)
     for number in range(12):
         branch.append(KIND, b"story %02d" % number)
-    monkeypatch.setattr("mesh.replication.ingest.ASIDE_BYTES_PER_LOG_MAX", 3 * len(branch.entries[-1]))
+    monkeypatch.setattr("mesh.replication.ingest.UNTRUSTED_BYTES_PER_LOG_MAX", 3 * len(branch.entries[-1]))
     bar = OneNode(SELF)
     bar.meets(1, AUTHOR)
     bar.hears_run(1, run_of(log, 0, 6))
     (question,) = bar.hears_run(1, run_of(branch, 6, 6))
     assert isinstance(question, ReadBack)
-    bar.does(Compared(question.token, [log.entries[s.first_seq : s.last_seq + 1] for (s,) in question.pieces]))
-    assert bar.node.contested_from == {log.log_id: 6}
+    bar.does(ReadBackDone(question.token, [log.entries[s.first_seq : s.last_seq + 1] for (s,) in question.pieces]))
+    assert bar.node.untrusted_from == {log.log_id: 6}
     notes = [answer for seq in range(7, 18) for answer in bar.hears_run(1, run_of(branch, seq, seq))]
     assert sum(isinstance(answer, Note) for answer in notes) == 1
     assert bar.node.frontier.logs[log.log_id].heads() == [at(log, 6), at(branch, 9)]
@@ -456,14 +456,14 @@ def test_stale_announcement_is_not_wanted() -> None:
 
 def test_what_there_is_no_room_for_is_not_wanted_again_and_again(monkeypatch: pytest.MonkeyPatch) -> None:
     log = written(AUTHOR, 20)
-    monkeypatch.setattr("mesh.replication.ingest.ASIDE_BYTES_PER_LOG_MAX", sum(map(len, log.entries[:4])))
+    monkeypatch.setattr("mesh.replication.ingest.UNTRUSTED_BYTES_PER_LOG_MAX", sum(map(len, log.entries[:4])))
     bar = OneNode(SELF)
     bar.meets(1, RELAY)
     revoke(bar, AUTHOR)
     bar.hears(1, announce(log))
     for seq in range(8):
         bar.hears_run(1, run_of(log, seq, seq))
-    bar.node._wants.failed(1, log.log_id, at(log))
+    bar.node._fetches.on_missing(1, log.log_id, at(log))
     assert bar.hears(1, FrontierPart((LogSummary(log.log_id, (at(log),), ()),))) == []
 
 

@@ -9,29 +9,15 @@ import pytest
 from mesh.core.entry import LOG_ID_BYTES, Position, entry_id
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.core.revocation import NotTheAuthority, parse_statement
+from mesh.core.revocation import NotTheAuthority, parse_revocation
 from mesh.errors import PeerError
 from mesh.limits import ANNOUNCE_LOGS_PER_FRAME_MAX, KEEPALIVE_S, WANT_RETRY_S
+from mesh.replication import events
 from mesh.replication.announcements import ANNOUNCE_PAUSE_S, REMIND_PAUSE_S
-from mesh.replication.events import (
-    Accepted,
-    AppendProof,
-    Compared,
-    Contested,
-    InStep,
-    LinkDown,
-    LinkUp,
-    Located,
-    Met,
-    ReadBack,
-    Revoked,
-    Serve,
-    SignatureFailed,
-)
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import COMPARISONS_MAX
 from mesh.replication.messages import Announce, Digest, Hello, Want
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 from tests.one_node import KIND, OneNode, Said, at, genesis_of, holding, hung_up, run_of, taken, written
 from tests.vectors.make import flipped
 
@@ -39,7 +25,7 @@ VENUE: Final = Venue("News")
 SELF, AUTHOR, RELAY, OTHER = (VENUE.device(name, Role.READER) for name in ("this one", "author", "relay", "other"))
 
 
-def met(*peers: VenueDevice) -> OneNode:
+def met(*peers: EnrolledDevice) -> OneNode:
     """A node that holds nothing and is in step with these peers, on links 1, 2 and so on."""
     bar = OneNode(SELF)
     for link, peer in enumerate(peers, 1):
@@ -47,15 +33,15 @@ def met(*peers: VenueDevice) -> OneNode:
     return bar
 
 
-def own(log: LogWriter, first_seq: int = 0) -> Accepted:
+def own(log: LogWriter, first_seq: int = 0) -> events.Accepted:
     """What a node says of entries that it wrote itself."""
     run = run_of(log, first_seq)
-    return Accepted(run, 0, genesis_of(log), on_disk=True, attached=True, parent=None, signatures_verified=True)
+    return events.Accepted(run, 0, genesis_of(log), on_disk=True, attached=True, parent=None, signatures_verified=True)
 
 
-def pushed(link: int, log: LogWriter, first_seq: int) -> Serve:
+def pushed(link: int, log: LogWriter, first_seq: int) -> events.Serve:
     segments = (Segment(0, first_seq, log.head_seq),)
-    return Serve(link, log.log_id, segments, (), int(genesis_of(log).lane), pushed=True, hops=0)
+    return events.Serve(link, log.log_id, segments, (), int(genesis_of(log).lane), pushed=True, hops=0)
 
 
 def announced(link: int, *heads: tuple[LogWriter, Position], hops: int = 1) -> Said:
@@ -69,7 +55,7 @@ def announced(link: int, *heads: tuple[LogWriter, Position], hops: int = 1) -> S
 @pytest.mark.parametrize("lane", list(Lane))
 def test_own_entries_are_pushed_to_everybody_who_is_up_to_date_and_to_nobody_else(lane: Lane) -> None:
     bar = met(RELAY, OTHER)
-    bar.does(LinkUp(3, AUTHOR.certificate))
+    bar.does(events.LinkUp(3, AUTHOR.certificate))
     log = written(SELF, 2, lane=lane)
     assert bar.appends(log) == [own(log), pushed(1, log, 0), pushed(2, log, 0)]
     log.append(KIND, b"next")
@@ -88,7 +74,7 @@ def test_peer_that_lacks_what_own_entries_follow_is_told_of_them_and_pushed_to_o
     log.append(KIND, b"third")
     assert bar.appends(log, 2) == [own(log, 2), pushed(1, log, 2)]
     assert bar.hears(2, Want(log.log_id, at(log), ())) == [
-        Serve(2, log.log_id, (Segment(0, 0, 2),), (), int(Lane.MONEY), pushed=False, hops=0)
+        events.Serve(2, log.log_id, (Segment(0, 0, 2),), (), int(Lane.MONEY), pushed=False, hops=0)
     ]
     log.append(KIND, b"fourth")
     assert bar.appends(log, 3) == [own(log, 3), pushed(1, log, 3), pushed(2, log, 3)]
@@ -142,12 +128,12 @@ def test_pause_before_the_next_news_begins_with_that_news() -> None:
 
 def test_news_goes_only_to_those_whose_hello_was_accepted() -> None:
     bar, log = met(AUTHOR), written(AUTHOR, 2)
-    bar.does(LinkUp(2, RELAY.certificate))
+    bar.does(events.LinkUp(2, RELAY.certificate))
     bar.hears_run(1, run_of(log))
     assert bar.hears(2, Hello(VENUE.root.venue_id, "north", bar.digest)) == [
-        Met(2, RELAY.certificate),
+        events.PeerReady(2, RELAY.certificate),
         Said(2, Digest(bar.digest)),
-        InStep(2),
+        events.InSync(2),
     ]
     assert bar.ticks(1.0) == []
 
@@ -247,7 +233,7 @@ def test_run_that_is_taken_in_keeps_the_bytes_that_it_came_in() -> None:
     bar, log = met(AUTHOR), written(AUTHOR, 3)
     (accepted,) = bar.hears_run(1, run_of(log))
     assert accepted == taken(run_of(log), log)
-    assert isinstance(accepted, Accepted)
+    assert isinstance(accepted, events.Accepted)
     assert accepted.run.received == run_of(log).blob
 
 
@@ -257,10 +243,10 @@ def test_no_more_runs_wait_for_the_store_than_their_bound_and_each_answer_makes_
     bar.meets(1, AUTHOR)
     old = run_of(log, 1, 1)
     for token in range(1, COMPARISONS_MAX + 1):
-        assert bar.hears_run(1, old) == [ReadBack(token, log.log_id, ((Segment(0, 0, 1),),))]
+        assert bar.hears_run(1, old) == [events.ReadBack(token, log.log_id, ((Segment(0, 0, 1),),))]
     assert bar.hears_run(1, old) == []
-    assert bar.does(Compared(1, [log.entries[:2]])) == []
-    assert bar.hears_run(1, old) == [ReadBack(COMPARISONS_MAX + 1, log.log_id, ((Segment(0, 0, 1),),))]
+    assert bar.does(events.ReadBackDone(1, [log.entries[:2]])) == []
+    assert bar.hears_run(1, old) == [events.ReadBack(COMPARISONS_MAX + 1, log.log_id, ((Segment(0, 0, 1),),))]
     assert bar.hears_run(1, old) == []
     assert bar.node.links == {1: AUTHOR.certificate}
 
@@ -272,13 +258,13 @@ def test_entry_that_the_store_shows_to_be_another_is_a_fork_proven_and_told() ->
     bar = holding(SELF, log)
     bar.meets(1, AUTHOR)
     bar.meets(2, RELAY)
-    assert bar.hears_run(1, run_of(other, 1)) == [ReadBack(1, log.log_id, ((Segment(0, 0, 1),),))]
+    assert bar.hears_run(1, run_of(other, 1)) == [events.ReadBack(1, log.log_id, ((Segment(0, 0, 1),),))]
     proof = prove_fork(log.entries[0], log.entries[1], other.entries[1], VENUE.root)
     assert proof is not None
-    assert bar.does(Compared(1, [log.entries[:2]])) == [
+    assert bar.does(events.ReadBackDone(1, [log.entries[:2]])) == [
         taken(run_of(other, 1), log, branch=1, parent=0),
-        Contested(log.log_id, 1),
-        AppendProof(log.log_id, proof.body),
+        events.LogUntrusted(log.log_id, 1),
+        events.AppendProof(log.log_id, proof.body),
     ]
     assert bar.ticks(ANNOUNCE_PAUSE_S) == [announced(2, (log, at(other)))]
 
@@ -321,10 +307,10 @@ def test_want_of_a_log_that_is_held_in_part_says_what_is_held() -> None:
 def test_entry_with_a_bad_signature_below_a_good_one_contests_its_log_from_there() -> None:
     bar, log = met(AUTHOR), written(AUTHOR, 4)
     bar.hears_run(1, run_of(log))
-    assert bar.does(SignatureFailed(log.log_id, 2)) == [Contested(log.log_id, 2)]
-    assert bar.does(SignatureFailed(log.log_id, 3)) == []
-    assert bar.does(SignatureFailed(log.log_id, 1)) == [Contested(log.log_id, 1)]
-    assert bar.node.contested_from == {log.log_id: 1}
+    assert bar.does(events.SignatureFailed(log.log_id, 2)) == [events.LogUntrusted(log.log_id, 2)]
+    assert bar.does(events.SignatureFailed(log.log_id, 3)) == []
+    assert bar.does(events.SignatureFailed(log.log_id, 1)) == [events.LogUntrusted(log.log_id, 1)]
+    assert bar.node.untrusted_from == {log.log_id: 1}
 
 
 def test_everybody_who_is_revoked_is_closed_at_once_and_served_nothing_of_the_news() -> None:
@@ -337,7 +323,7 @@ def test_everybody_who_is_revoked_is_closed_at_once_and_served_nothing_of_the_ne
         reason = f"{device.certificate.name} was revoked by the venue's authority"
         assert bar.appends(control) == [
             own(control),
-            Revoked(parse_statement(body, VENUE.root)),
+            events.Revoked(parse_revocation(body, VENUE.root)),
             *(answer for link in gone for answer in hung_up(link, reason, blame_peer=True)),
             *(pushed(link, control, 0) for link in left),
         ]
@@ -360,10 +346,10 @@ def test_device_that_was_revoked_before_is_told_why_and_closed_when_it_comes() -
     lost = VENUE.device("lost before", Role.READER)
     bar = OneNode(SELF)
     body = VENUE.revocation(lost)
-    assert bar.node.restore_statement(body) == [Revoked(parse_statement(body, VENUE.root))]
-    assert bar.node.restore_statement(body) == []
+    assert bar.node.restore_revocation(body) == [events.Revoked(parse_revocation(body, VENUE.root))]
+    assert bar.node.restore_revocation(body) == []
     reason = "lost before was revoked by the venue's authority"
-    assert bar.does(LinkUp(1, lost.certificate)) == hung_up(1, reason, blame_peer=True)
+    assert bar.does(events.LinkUp(1, lost.certificate)) == hung_up(1, reason, blame_peer=True)
     assert bar.hears(1, Hello(VENUE.root.venue_id, "north", bar.digest)) == []
     assert bar.node.links == {}
     assert lost.certificate.serial in bar.node.revocations
@@ -374,9 +360,9 @@ def test_statement_that_is_none_restores_nothing() -> None:
     elsewhere = Venue("Elsewhere")
     bar = OneNode(SELF)
     with pytest.raises(PeerError):
-        bar.node.restore_statement(b"\x80")
+        bar.node.restore_revocation(b"\x80")
     with pytest.raises(NotTheAuthority):
-        bar.node.restore_statement(elsewhere.revocation(elsewhere.device("bar", Role.READER)))
+        bar.node.restore_revocation(elsewhere.revocation(elsewhere.device("bar", Role.READER)))
     assert bar.node.revocations.serials() == []
 
 
@@ -392,15 +378,15 @@ def test_control_log_that_is_restored_says_again_who_forked_and_who_is_revoked()
     control.append(Kind.REVOCATION, body)
     bar = OneNode(SELF)
     assert bar.node.restore_control(run_of(control)) == [
-        Contested(log.log_id, 2),
-        Revoked(parse_statement(body, VENUE.root)),
+        events.LogUntrusted(log.log_id, 2),
+        events.Revoked(parse_revocation(body, VENUE.root)),
     ]
-    assert bar.node.contested_from == {log.log_id: 2}
+    assert bar.node.untrusted_from == {log.log_id: 2}
     assert bar.node.restore_control(run_of(control)) == []
 
 
 def test_answer_of_the_store_for_a_link_that_is_gone_is_nothing() -> None:
     bar, log = met(AUTHOR), written(AUTHOR, 3)
     bar.hears_run(1, run_of(log))
-    bar.does(LinkDown(1))
-    assert bar.does(Located(1, log.log_id, (Position(1, bytes(32)),), None)) == []
+    bar.does(events.LinkDown(1))
+    assert bar.does(events.Located(1, log.log_id, (Position(1, bytes(32)),), None)) == []

@@ -14,12 +14,12 @@ from mesh.replication.events import (
     PeerPlan,
     Serve,
 )
-from mesh.replication.frontier import Branch, Island, LogSummary, Segment
+from mesh.replication.frontier import Branch, DetachedSegment, LogSummary, Segment
 from mesh.replication.messages import (
     Announce,
     FrontierPart,
     Missing,
-    Plan,
+    TransferPlan,
     Want,
 )
 from tests.factory import LogWriter, Venue
@@ -62,7 +62,7 @@ def with_island(lane: Lane = Lane.MONEY) -> tuple[OneNode, LogWriter]:
 # -- What a peer's frontier makes us want --------------------------------------------------------------------------
 
 
-def summary(log: LogWriter, *heads: Position, islands: tuple[Island, ...] = ()) -> FrontierPart:
+def summary(log: LogWriter, *heads: Position, islands: tuple[DetachedSegment, ...] = ()) -> FrontierPart:
     return FrontierPart((LogSummary(log.log_id, heads, islands),))
 
 
@@ -114,7 +114,7 @@ def test_of_a_log_that_forked_here_a_shorter_unknown_head_is_wanted() -> None:
 def test_island_of_a_known_log_is_wanted_unless_it_is_held_as_a_piece() -> None:
     bar, log = with_island()
     bar.meets(1, RELAY)
-    held, other = Island(6, at(log, 8)), Island(7, at(log, 9))
+    held, other = DetachedSegment(6, at(log, 8)), DetachedSegment(7, at(log, 9))
     locator = (at(log, 1), at(log, 0))
     assert bar.hears(1, summary(log, at(log, 1), islands=(held,))) == []
     assert bar.hears(1, summary(log, at(log, 1), islands=(held, other))) == [
@@ -125,7 +125,7 @@ def test_island_of_a_known_log_is_wanted_unless_it_is_held_as_a_piece() -> None:
 def test_island_that_is_wanted_is_enough_without_what_is_before_it() -> None:
     bar, log = with_island()
     bar.meets(1, RELAY)
-    bar.hears(1, summary(log, at(log, 1), islands=(Island(9, at(log, 9)),)))
+    bar.hears(1, summary(log, at(log, 1), islands=(DetachedSegment(9, at(log, 9)),)))
     assert bar.node.pending_logs == 1
     bar.hears_run(1, run_of(log, 9))
     assert bar.node.pending_logs == 0
@@ -134,7 +134,7 @@ def test_island_that_is_wanted_is_enough_without_what_is_before_it() -> None:
 def test_island_of_a_log_whose_beginning_is_unknown_is_not_wanted() -> None:
     bar, log = OneNode(SELF), written(AUTHOR, 9)
     bar.meets(1, RELAY)
-    assert bar.hears(1, summary(log, islands=(Island(6, at(log, 8)),))) == []
+    assert bar.hears(1, summary(log, islands=(DetachedSegment(6, at(log, 8)),))) == []
     assert bar.node.pending_logs == 0
 
 
@@ -274,7 +274,7 @@ def test_missing_moves_a_want_to_the_next_who_offered_it() -> None:
 def test_plan_is_told_to_people_once_a_want_and_never_unasked() -> None:
     bar, log = OneNode(SELF), written(AUTHOR, 4)
     bar.meets(1, RELAY)
-    plan = Plan(log.log_id, 4, 1234)
+    plan = TransferPlan(log.log_id, 4, 1234)
     assert bar.hears(1, plan) == []
     bar.hears(1, Announce(((log.log_id, at(log)),)))
     assert bar.hears(1, plan) == [PeerPlan(1, log.log_id, 4, 1234)]

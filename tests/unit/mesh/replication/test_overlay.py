@@ -9,10 +9,9 @@ from itertools import pairwise
 import pytest
 
 from mesh.limits import DIALS_MAX, DISCOVERED_NAMES_MAX, LINKS_MAX, REFUSED_PEER_S
+from mesh.replication import overlay_events
 from mesh.replication.overlay import (
     ENOUGH_LINKS,
-    LARGER_WAITS_S,
-    LASTING_S,
     LINKS_ACROSS_WANTED,
     LINKS_WANTED,
     RETRY_LACKING_S_MAX,
@@ -21,21 +20,9 @@ from mesh.replication.overlay import (
     SETTLE_S,
     SLOW_DIAL_S,
     SPREAD_S,
+    STABLE_LINK_S,
+    TIE_BREAK_S,
     Overlay,
-)
-from mesh.replication.overlay_events import (
-    Dial,
-    DialFailed,
-    Drop,
-    Effect,
-    Event,
-    Found,
-    InStep,
-    Linked,
-    Lost,
-    Met,
-    Parted,
-    Tick,
 )
 
 OWN = "0" * 16
@@ -63,14 +50,14 @@ class One:
     drops: list[tuple[float, str, str]] = field(default_factory=list)
     numbers: int = 0
 
-    def say(self, event: Event) -> None:
-        effects: list[Effect] = self.overlay.handle(event, self.now)
+    def say(self, event: overlay_events.Event) -> None:
+        effects: list[overlay_events.Effect] = self.overlay.handle(event, self.now)
         for effect in effects:
             match effect:
-                case Dial(candidate):
+                case overlay_events.Dial(candidate):
                     self.dials.append((self.now, candidate))
                     self._dialled(candidate)
-                case Drop(link, reason):
+                case overlay_events.Drop(link, reason):
                     self.drops.append((self.now, self.links[link], reason))
                     self.part(self.links[link])
 
@@ -78,29 +65,29 @@ class One:
         if candidate in self.silent:
             return
         if candidate in self.refuse:
-            self.say(DialFailed(candidate))
+            self.say(overlay_events.DialFailed(candidate))
         else:
             self.link(self.nodes.get(candidate, candidate), candidate)
 
     def found(self, *nodes: str, zone: str = "north") -> None:
         for node in nodes:
             self.zones[node] = zone
-            self.say(Found(node, zone))
+            self.say(overlay_events.CandidateFound(node, zone))
 
     def link(self, node: str, candidate: str | None = None, *, bridges: bool = False) -> int:
         """A link comes about, with hello and all."""
         self.numbers += 1
         number = self.numbers
         self.links[number] = node
-        self.say(Linked(number, node, bridges, candidate))
-        self.say(Met(number, self.zones.get(node, "north")))
-        self.say(InStep(number))
+        self.say(overlay_events.LinkOpened(number, node, bridges, candidate))
+        self.say(overlay_events.LinkReady(number, self.zones.get(node, "north")))
+        self.say(overlay_events.LinkInSync(number))
         return number
 
     def part(self, node: str, *, blame_peer: bool = False) -> None:
         (number,) = (number for number, peer in self.links.items() if peer == node)
         del self.links[number]
-        self.say(Parted(number, blame_peer))
+        self.say(overlay_events.LinkClosed(number, blame_peer))
 
     def has_room(self, node: str, *, bridges: bool = False, candidate: str | None = None) -> bool:
         return self.overlay.has_room(node, self.now, bridges=bridges, candidate=candidate)
@@ -109,7 +96,7 @@ class One:
         end = self.now + seconds
         while (deadline := self.overlay.deadline()) <= end:
             self.now = max(self.now, deadline)
-            self.say(Tick())
+            self.say(overlay_events.Tick())
         self.now = end
 
     @property
@@ -205,15 +192,15 @@ def test_of_two_devices_that_hear_of_each_other_the_smaller_dials_first_and_the_
     smaller, larger = One(), One(Overlay("f" * 16, "north", random.Random(1).uniform, 0.0))
     smaller.found(name(1))
     larger.found(name(1))
-    smaller.run(LARGER_WAITS_S - 0.01)
-    larger.run(LARGER_WAITS_S - 0.01)
+    smaller.run(TIE_BREAK_S - 0.01)
+    larger.run(TIE_BREAK_S - 0.01)
     assert (len(smaller.dials), len(larger.dials)) == (1, 0)
     larger.run(SPREAD_S)
     assert len(larger.dials) == 1
 
 
 def test_courier_on_foot_waits_for_nobody_and_dials_only_where_it_is() -> None:
-    courier = One(Overlay("f" * 16, "north", random.Random(1).uniform, 0.0, passes_by=True))
+    courier = One(Overlay("f" * 16, "north", random.Random(1).uniform, 0.0, is_transient=True))
     courier.found(name(1))
     courier.found(name(2), zone="south")
     courier.run(SPREAD_S)
@@ -246,7 +233,7 @@ def test_candidate_that_never_answers_is_tried_ever_more_rarely_and_at_once_agai
     one.refuse = set()
     one.run(RETRY_LACKING_S_MAX)
     assert name(1) in one.links.values()
-    one.run(LASTING_S)
+    one.run(STABLE_LINK_S)
     before = len(one.dials)
     one.part(name(1))
     one.run(SPREAD_S)
@@ -319,7 +306,7 @@ def test_reader_dials_in_its_own_zone_only_and_a_gateway_two_in_each_other() -> 
 
 def test_lost_name_ends_no_link_and_is_dialled_no_more() -> None:
     one = settled(2)
-    one.say(Lost(name(1)))
+    one.say(overlay_events.CandidateLost(name(1)))
     assert name(1) in one.links.values()
     before = len(one.dials)
     one.part(name(1))
@@ -328,7 +315,7 @@ def test_lost_name_ends_no_link_and_is_dialled_no_more() -> None:
 
 
 def test_address_from_a_person_is_dialled_whenever_nobody_from_there_is_linked() -> None:
-    one = One(Overlay(OWN, "north", random.Random(1).uniform, 0.0, kept=("10.0.0.9:7000",)))
+    one = One(Overlay(OWN, "north", random.Random(1).uniform, 0.0, static_peers=("10.0.0.9:7000",)))
     one.nodes["10.0.0.9:7000"] = name(7)
     one.found(*map(name, range(20)))
     one.run(ROTATE_S * 5)
@@ -342,11 +329,11 @@ def test_address_from_a_person_is_dialled_whenever_nobody_from_there_is_linked()
 
 
 def test_address_whose_device_is_linked_already_is_not_dialled_over_and_over() -> None:
-    one = One(Overlay(OWN, "north", random.Random(1).uniform, 0.0, kept=("10.0.0.9:7000",)))
+    one = One(Overlay(OWN, "north", random.Random(1).uniform, 0.0, static_peers=("10.0.0.9:7000",)))
     one.silent = {"10.0.0.9:7000"}
-    one.say(Tick())
+    one.say(overlay_events.Tick())
     one.link(name(7))
-    one.say(DialFailed("10.0.0.9:7000", name(7)))
+    one.say(overlay_events.DialFailed("10.0.0.9:7000", name(7)))
     one.run(300)
     assert one.dialled == ["10.0.0.9:7000"]
 
@@ -385,10 +372,10 @@ def test_link_that_is_not_in_step_yet_is_not_given_up(in_step: bool) -> None:
     assert len(one.dials) == LINKS_WANTED
     for number, candidate in enumerate(one.dialled, 100):
         one.links[number] = candidate
-        one.say(Linked(number, candidate, False, candidate))
-        one.say(Met(number, "north"))
+        one.say(overlay_events.LinkOpened(number, candidate, False, candidate))
+        one.say(overlay_events.LinkReady(number, "north"))
         if in_step:
-            one.say(InStep(number))
+            one.say(overlay_events.LinkInSync(number))
     one.silent = set()
     one.run(ROTATE_S * 3)
     assert bool(one.drops) is in_step

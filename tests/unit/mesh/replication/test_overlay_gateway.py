@@ -6,7 +6,7 @@ import pytest
 
 from mesh.limits import LINKS_MAX
 from mesh.replication.overlay import LINKS_ACROSS_WANTED, SETTLE_S
-from mesh.replication.overlay_events import Found
+from mesh.replication.overlay_events import CandidateFound
 from mesh.replication.overlay_gateway import KEEP_S, POLL_AFTER_S
 from tests.overlays import Overlays
 
@@ -22,7 +22,7 @@ class SplitZone:
             group = self.bars[start : start + group_size]
             for bar in group:
                 self.world.announce(bar, [gateway, *group])
-                self.world.feed(bar, Found(gateway.name, gateway_zone, is_gateway=finds != "released"))
+                self.world.feed(bar, CandidateFound(gateway.name, gateway_zone, is_gateway=finds != "released"))
 
     def run(self, seconds):
         """Return how many bars had a path to the gateway at some time."""

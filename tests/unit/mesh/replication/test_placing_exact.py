@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.chain import Run, check_run, encode_run, split_run
+from mesh.core.chain import EntryBatch, encode_batch, split_batch, validate_batch
 from mesh.core.entry import sign_entry
 from mesh.core.kinds import Role
 from mesh.replication.frontier import (
     Branch,
-    Candidate,
-    Compare,
+    CandidateBranch,
     Duplicate,
     Extends,
     Forks,
     Frontier,
+    NeedsComparison,
     Segment,
     Unconnected,
     place_compared,
@@ -37,10 +37,10 @@ def begun(last_seq: int) -> tuple[Frontier, Branch]:
     return frontier, frontier.add_branch(part(MAIN, 0, last_seq), None, attached=True)
 
 
-def skipping(seq: int, after: int) -> Run:
+def skipping(seq: int, after: int) -> EntryBatch:
     """One entry at `seq` that claims to follow the entry of `MAIN` at `after`: only its author can sign that."""
     signed = sign_entry(
-        BAR.sign_anything,
+        BAR.sign_raw,
         log_id=MAIN.log_id,
         seq=seq,
         prev=MAIN.ids[after],
@@ -48,7 +48,7 @@ def skipping(seq: int, after: int) -> Run:
         kind=FILLER,
         body=b"skipping",
     )
-    return check_run(MAIN.log_id, [signed])
+    return validate_batch(MAIN.log_id, [signed])
 
 
 # -- Splitting -----------------------------------------------------------------------------------------------------
@@ -56,8 +56,8 @@ def skipping(seq: int, after: int) -> Run:
 
 def test_run_of_a_log_without_islands_stays_whole_with_the_bytes_it_came_in() -> None:
     frontier, trunk = begun(3)
-    blob = encode_run(MAIN.entries[4:8])
-    run = check_run(MAIN.log_id, split_run(4, blob), blob)
+    blob = encode_batch(MAIN.entries[4:8])
+    run = validate_batch(MAIN.log_id, split_batch(4, blob), blob)
     pieces = frontier.split(run)
     assert pieces == [run]
     assert pieces[0].received is blob
@@ -134,26 +134,26 @@ def test_run_whose_end_is_known_is_a_duplicate() -> None:
 
 def test_run_below_the_head_has_to_be_compared_from_the_entry_before_it() -> None:
     frontier, trunk = begun(9)
-    assert frontier.place(part(MAIN, 3, 7)) == Compare([Candidate(trunk, [Segment(0, 2, 7)])])
-    assert frontier.place(part(MAIN, 0, 7)) == Compare([Candidate(trunk, [Segment(0, 0, 7)])])
-    assert frontier.place(part(MAIN, 1, 7)) == Compare([Candidate(trunk, [Segment(0, 0, 7)])])
-    assert frontier.place(part(FORK, 5, 11)) == Compare([Candidate(trunk, [Segment(0, 4, 9)])])
+    assert frontier.place(part(MAIN, 3, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 2, 7)])])
+    assert frontier.place(part(MAIN, 0, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 0, 7)])])
+    assert frontier.place(part(MAIN, 1, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 0, 7)])])
+    assert frontier.place(part(FORK, 5, 11)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 4, 9)])])
 
 
 def test_run_at_the_next_seq_that_follows_another_entry_is_no_extension() -> None:
     frontier, trunk = begun(5)
-    assert frontier.place(part(FORK, 6, 8)) == Compare([Candidate(trunk, [Segment(0, 5, 5)])])
+    assert frontier.place(part(FORK, 6, 8)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 5, 5)])])
 
 
 def test_run_has_to_be_compared_with_every_branch_that_reaches_it() -> None:
     frontier, trunk = begun(9)
     fork = frontier.add_branch(part(FORK, 5, 8), trunk, attached=True)
-    both = [Candidate(trunk, [Segment(0, 5, 7)]), Candidate(fork, [Segment(1, 5, 7)])]
-    assert frontier.place(part(DEEP, 6, 7)) == Compare(both)
-    through = [Candidate(trunk, [Segment(0, 3, 9)]), Candidate(fork, [Segment(0, 3, 4), Segment(1, 5, 8)])]
-    assert frontier.place(part(DEEP, 4, 9)) == Compare(through)
-    only_trunk = [Candidate(trunk, [Segment(0, 9, 9)])]
-    assert frontier.place(part(DEEP, 10, 11)) == Compare(only_trunk)
+    both = [CandidateBranch(trunk, [Segment(0, 5, 7)]), CandidateBranch(fork, [Segment(1, 5, 7)])]
+    assert frontier.place(part(DEEP, 6, 7)) == NeedsComparison(both)
+    through = [CandidateBranch(trunk, [Segment(0, 3, 9)]), CandidateBranch(fork, [Segment(0, 3, 4), Segment(1, 5, 8)])]
+    assert frontier.place(part(DEEP, 4, 9)) == NeedsComparison(through)
+    only_trunk = [CandidateBranch(trunk, [Segment(0, 9, 9)])]
+    assert frontier.place(part(DEEP, 10, 11)) == NeedsComparison(only_trunk)
 
 
 def test_run_that_nothing_reaches_is_unconnected() -> None:
@@ -175,35 +175,35 @@ def test_run_that_begins_like_an_island_is_placed_on_that_island_alone() -> None
     island = frontier.add_branch(part(FORK, 6, 7), None, attached=False)
     assert frontier.place(part(FORK, 6, 9)) == Extends(island, part(FORK, 8, 9))
     longer = forked(FORK, 7, 10, b"third")
-    assert frontier.place(part(longer, 6, 9)) == Compare([Candidate(island, [Segment(1, 6, 7)])])
+    assert frontier.place(part(longer, 6, 9)) == NeedsComparison([CandidateBranch(island, [Segment(1, 6, 7)])])
 
 
 def test_run_at_the_seq_of_an_island_that_begins_otherwise_may_belong_to_any_branch() -> None:
     frontier, trunk = begun(8)
     frontier.add_branch(part(FORK, 6, 7), None, attached=False)
-    assert frontier.place(part(DEEP, 6, 7)) == Compare([Candidate(trunk, [Segment(0, 5, 7)])])
+    assert frontier.place(part(DEEP, 6, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 5, 7)])])
 
 
 def test_run_that_begins_inside_an_island_is_compared_from_the_entry_before_it() -> None:
     frontier, _ = begun(1)
     island = frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
     sibling = forked(MAIN, 8, 13, b"sibling")
-    assert frontier.place(part(sibling, 8, 12)) == Compare([Candidate(island, [Segment(1, 7, 9)])])
-    assert frontier.place(part(sibling, 6, 8)) == Compare([Candidate(island, [Segment(1, 5, 8)])])
+    assert frontier.place(part(sibling, 8, 12)) == NeedsComparison([CandidateBranch(island, [Segment(1, 7, 9)])])
+    assert frontier.place(part(sibling, 6, 8)) == NeedsComparison([CandidateBranch(island, [Segment(1, 5, 8)])])
 
 
 def test_run_that_begins_at_the_last_seq_of_an_island_is_compared_and_one_after_it_is_not() -> None:
     frontier, _ = begun(1)
     island = frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
     sibling = forked(MAIN, 9, 13, b"sibling")
-    assert frontier.place(part(sibling, 9, 12)) == Compare([Candidate(island, [Segment(1, 8, 9)])])
+    assert frontier.place(part(sibling, 9, 12)) == NeedsComparison([CandidateBranch(island, [Segment(1, 8, 9)])])
     assert frontier.place(part(sibling, 10, 12)) == Unconnected()
 
 
 def test_sibling_of_an_islands_first_entry_is_compared_with_the_island() -> None:
     frontier, _ = begun(1)
     island = frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
-    assert frontier.place(part(FORK, 5, 7)) == Compare([Candidate(island, [Segment(1, 5, 7)])])
+    assert frontier.place(part(FORK, 5, 7)) == NeedsComparison([CandidateBranch(island, [Segment(1, 5, 7)])])
 
 
 def test_run_at_the_first_seq_of_an_island_that_follows_something_else_is_unconnected() -> None:
@@ -219,34 +219,34 @@ def test_islands_are_joined_one_after_the_other_until_no_head_is_followed() -> N
     second = frontier.add_branch(part(MAIN, 6, 8), None, attached=False)
     far = frontier.add_branch(part(MAIN, 14, 15), None, attached=False)
     log = frontier.logs[MAIN.log_id]
-    assert frontier.join_islands(MAIN.log_id) == [(third, second)]
+    assert frontier.join_detached(MAIN.log_id) == [(third, second)]
     assert (second.head, log.branches) == (at(MAIN, 11), {0: trunk, 2: second, 3: far})
     frontier.extend(trunk, part(MAIN, 3, 5))
-    assert frontier.join_islands(MAIN.log_id) == [(second, trunk)]
+    assert frontier.join_detached(MAIN.log_id) == [(second, trunk)]
     assert (trunk.head, log.branches) == (at(MAIN, 11), {0: trunk, 3: far})
-    assert log.islands() != []
-    assert frontier.join_islands(MAIN.log_id) == []
+    assert log.detached() != []
+    assert frontier.join_detached(MAIN.log_id) == []
 
 
 def test_island_is_joined_to_the_trunk_before_islands_are_joined_to_each_other() -> None:
     frontier, trunk = begun(2)
     later = frontier.add_branch(part(MAIN, 6, 8), None, attached=False)
     sooner = frontier.add_branch(part(MAIN, 3, 5), None, attached=False)
-    assert frontier.join_islands(MAIN.log_id) == [(sooner, trunk), (later, trunk)]
+    assert frontier.join_detached(MAIN.log_id) == [(sooner, trunk), (later, trunk)]
     assert (trunk.head, list(frontier.logs[MAIN.log_id].branches)) == (at(MAIN, 8), [0])
 
 
 def test_island_whose_first_entry_skips_seqs_is_never_joined() -> None:
     frontier, _ = begun(4)
     frontier.add_branch(skipping(9, after=4), None, attached=False)
-    assert frontier.join_islands(MAIN.log_id) == []
-    assert frontier.may_hang(MAIN.log_id) == []
+    assert frontier.join_detached(MAIN.log_id) == []
+    assert frontier.possible_forks(MAIN.log_id) == []
 
 
 def test_island_that_is_at_the_next_seq_but_follows_another_entry_is_not_joined() -> None:
     frontier, _ = begun(5)
     frontier.add_branch(part(FORK, 6, 8), None, attached=False)
-    assert frontier.join_islands(MAIN.log_id) == []
+    assert frontier.join_detached(MAIN.log_id) == []
 
 
 def test_what_is_known_of_a_joined_island_is_forgotten_and_of_others_kept() -> None:
@@ -254,9 +254,9 @@ def test_what_is_known_of_a_joined_island_is_forgotten_and_of_others_kept() -> N
     log = frontier.logs[MAIN.log_id]
     frontier.add_branch(part(DEEP, 7, 8), None, attached=False)
     frontier.add_branch(part(MAIN, 9, 10), None, attached=False)
-    log.strangers |= {(1, 0), (2, 0)}
-    frontier.join_islands(MAIN.log_id)
-    assert log.strangers == {(1, 0)}
+    log.ruled_out |= {(1, 0), (2, 0)}
+    frontier.join_detached(MAIN.log_id)
+    assert log.ruled_out == {(1, 0)}
     assert trunk.head == at(MAIN, 10)
 
 
@@ -266,9 +266,9 @@ def test_island_may_hang_from_branches_that_pass_its_first_seq_and_were_not_comp
     islands = {first: frontier.add_branch(part(DEEP, first, first), None, attached=False) for first in (5, 7, 8, 9, 10)}
     log = frontier.logs[MAIN.log_id]
     pairs = [(islands[5], trunk), (islands[7], trunk), (islands[7], fork), (islands[8], trunk), (islands[9], trunk)]
-    assert frontier.may_hang(MAIN.log_id) == pairs
-    log.strangers.add((islands[7].number, trunk.number))
-    assert frontier.may_hang(MAIN.log_id) == [pair for pair in pairs if pair != (islands[7], trunk)]
+    assert frontier.possible_forks(MAIN.log_id) == pairs
+    log.ruled_out.add((islands[7].number, trunk.number))
+    assert frontier.possible_forks(MAIN.log_id) == [pair for pair in pairs if pair != (islands[7], trunk)]
 
 
 def test_attached_island_is_a_fork_of_its_parent() -> None:
@@ -280,7 +280,7 @@ def test_attached_island_is_a_fork_of_its_parent() -> None:
     frontier.attach(MAIN.log_id, twig, fork)
     assert [(branch.attached, branch.parent) for branch in (trunk, fork, twig)] == [(True, None), (True, 0), (True, 1)]
     assert frontier.logs[MAIN.log_id].path(twig, 4, 8) == [Segment(0, 4, 4), Segment(1, 5, 6), Segment(2, 7, 8)]
-    assert frontier.may_hang(MAIN.log_id) == []
+    assert frontier.possible_forks(MAIN.log_id) == []
 
 
 # -- Placing by what the store holds -------------------------------------------------------------------------------

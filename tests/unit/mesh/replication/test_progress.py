@@ -9,9 +9,9 @@ import pytest
 from mesh.core.kinds import Lane, Role
 from mesh.replication.events import LinkDown, LinkUp
 from mesh.replication.frontier import LogSummary
-from mesh.replication.messages import Announce, Buckets, Digest, FrontierPart, Hello, Missing, Plan
-from mesh.replication.progress import PLAN_PATIENCE_S, Amount, Coming, NodeStatus, PeerProgress
-from mesh.replication.progress import Missing as Lacking
+from mesh.replication.messages import Announce, Buckets, Digest, FrontierPart, Hello, Missing, TransferPlan
+from mesh.replication.progress import PLAN_TIMEOUT_S, EntryDeficit, InboundTransfer, NodeStatus, PeerProgress
+from mesh.replication.progress import IncompleteLog as Lacking
 from tests.factory import Venue
 from tests.one_node import OneNode, at, holding, run_of, written
 
@@ -22,7 +22,7 @@ COURIER: Final = VENUE.device("courier", Role.COURIER)
 LOG: Final = written(BAR, 10)
 SHORT: Final = written(BAR, 3, number=1)
 CONTROL: Final = written(TILL, 4, lane=Lane.CONTROL)
-NOTHING: Final = Amount(0, 0)
+NOTHING: Final = EntryDeficit(0, 0)
 
 
 def status(node: OneNode) -> NodeStatus:
@@ -54,10 +54,10 @@ def test_peer_in_step_lacks_what_came_here_since_until_it_says_that_it_has_it() 
     node.meets(1, TILL)
     node.meets(2, BAR)
     node.hears_run(2, run_of(LOG, 0, 4))
-    assert (peer(node, 1).in_step, peer(node, 1).they_lack) == (False, Amount(1, 5))
+    assert (peer(node, 1).in_step, peer(node, 1).they_lack) == (False, EntryDeficit(1, 5))
     assert peer(node, 2).they_lack == NOTHING, "it brought them"
     node.hears(1, Announce(((LOG.log_id, at(LOG, 3)),)))
-    assert peer(node, 1).they_lack == Amount(1, 1)
+    assert peer(node, 1).they_lack == EntryDeficit(1, 1)
     node.hears(1, Digest(node.digest))
     assert (peer(node, 1).in_step, peer(node, 1).they_lack) == (True, NOTHING)
 
@@ -67,9 +67,9 @@ def test_peer_that_came_with_nothing_lacks_everything() -> None:
     empty = OneNode(TILL)
     node.does(LinkUp(1, TILL.certificate))
     node.hears(1, Hello(VENUE.root.venue_id, "north", empty.digest))
-    assert peer(node).they_lack == Amount(2, 14)
+    assert peer(node).they_lack == EntryDeficit(2, 14)
     node.hears(1, FrontierPart((LogSummary(LOG.log_id, (at(LOG, 6),), ()),)))
-    assert peer(node).they_lack == Amount(2, 3 + 4)
+    assert peer(node).they_lack == EntryDeficit(2, 3 + 4)
 
 
 def test_equal_bucket_says_that_nothing_of_it_is_lacking() -> None:
@@ -80,7 +80,7 @@ def test_equal_bucket_says_that_nothing_of_it_is_lacking() -> None:
     digests = node.node.frontier.bucket_digests()
     digests[LOG.log_id[0] % 64] = bytes(16)
     node.hears(1, Buckets(tuple(digests)))
-    assert peer(node).they_lack == Amount(1, 10)
+    assert peer(node).they_lack == EntryDeficit(1, 10)
 
 
 def test_what_is_known_to_exist_is_named_with_who_has_it_until_it_is_held() -> None:
@@ -89,7 +89,7 @@ def test_what_is_known_to_exist_is_named_with_who_has_it_until_it_is_held() -> N
     node.hears(2, Announce(((LOG.log_id, at(LOG, 9)),)))
     assert status(node).missing == (Lacking(LOG.log_id, -1, 9, (1, 2)),)
     assert status(node).missing[0].entries == 10
-    assert (peer(node, 1).we_lack, peer(node, 2).we_lack) == (Amount(1, 10), Amount(1, 10))
+    assert (peer(node, 1).we_lack, peer(node, 2).we_lack) == (EntryDeficit(1, 10), EntryDeficit(1, 10))
     node.hears_run(1, run_of(LOG, 0, 5))
     assert status(node).missing == (Lacking(LOG.log_id, 5, 9, (2,)),)
     node.hears_run(2, run_of(LOG, 6))
@@ -108,35 +108,35 @@ def test_liar_that_cannot_serve_what_it_told_is_not_waited_for() -> None:
 def test_plan_counts_down_as_its_runs_arrive() -> None:
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
-    assert status(node).coming == Coming(0, 0), "nobody said how much it is"
+    assert status(node).coming == InboundTransfer(0, 0), "nobody said how much it is"
     run = run_of(LOG, 0, 5)
     rest = run_of(LOG, 6)
-    node.hears(1, Plan(LOG.log_id, 10, len(run.blob) + len(rest.blob)))
-    assert status(node).coming == Coming(10, len(run.blob) + len(rest.blob))
+    node.hears(1, TransferPlan(LOG.log_id, 10, len(run.blob) + len(rest.blob)))
+    assert status(node).coming == InboundTransfer(10, len(run.blob) + len(rest.blob))
     node.hears_run(1, run)
-    assert (peer(node, 1).coming, peer(node, 2).coming) == (Coming(4, len(rest.blob)), Coming(0, 0))
+    assert (peer(node, 1).coming, peer(node, 2).coming) == (InboundTransfer(4, len(rest.blob)), InboundTransfer(0, 0))
     node.hears_run(1, rest)
-    assert status(node).coming == Coming(0, 0)
+    assert status(node).coming == InboundTransfer(0, 0)
 
 
 def test_plan_of_a_peer_that_falls_silent_is_not_counted_for_ever() -> None:
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
-    node.hears(1, Plan(LOG.log_id, 2**62, 2**62))
+    node.hears(1, TransferPlan(LOG.log_id, 2**62, 2**62))
     assert status(node).coming.entries == 2**62
-    node.now += PLAN_PATIENCE_S + 0.1
-    assert status(node).coming == Coming(0, 0)
+    node.now += PLAN_TIMEOUT_S + 0.1
+    assert status(node).coming == InboundTransfer(0, 0)
 
 
 def test_plan_ends_with_its_link() -> None:
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
-    node.hears(1, Plan(LOG.log_id, 10, 3000))
+    node.hears(1, TransferPlan(LOG.log_id, 10, 3000))
     node.does(LinkDown(1))
-    assert (status(node).coming, status(node).missing, len(status(node).peers)) == (Coming(0, 0), (), 1)
+    assert (status(node).coming, status(node).missing, len(status(node).peers)) == (InboundTransfer(0, 0), (), 1)
 
 
 def test_plan_that_nobody_asked_for_is_not_believed() -> None:
     node = newcomer()
-    node.hears(1, Plan(LOG.log_id, 10, 3000))
-    assert status(node).coming == Coming(0, 0)
+    node.hears(1, TransferPlan(LOG.log_id, 10, 3000))
+    assert status(node).coming == InboundTransfer(0, 0)

@@ -24,7 +24,7 @@ from mesh.replication.messages import (
     decode_message,
     encode_message,
 )
-from mesh.replication.session import TRANSITIONS, FrameTooLarge, OutOfTurn, Session, State, WrongVenue
+from mesh.replication.session import TRANSITIONS, FrameTooLarge, Session, SessionState, UnexpectedMessage, WrongVenue
 from tests.vectors.make import World, messages
 
 VENUE_ID = bytes(range(32))
@@ -45,16 +45,16 @@ def closed() -> Session:
     return session
 
 
-STATES: dict[State, Callable[[], Session]] = {
-    State.EXPECT_HELLO: lambda: Session(VENUE_ID),
-    State.LIVE: live,
-    State.CLOSED: closed,
+STATES: dict[SessionState, Callable[[], Session]] = {
+    SessionState.EXPECT_HELLO: lambda: Session(VENUE_ID),
+    SessionState.LIVE: live,
+    SessionState.CLOSED: closed,
 }
 
 
-@pytest.mark.parametrize("state", State)
+@pytest.mark.parametrize("state", SessionState)
 @pytest.mark.parametrize("kind", SAMPLES, ids=lambda kind: kind.__name__)
-def test_message_is_taken_exactly_where_the_table_allows_it(state: State, kind: type[Message]) -> None:
+def test_message_is_taken_exactly_where_the_table_allows_it(state: SessionState, kind: type[Message]) -> None:
     session = STATES[state]()
     following = TRANSITIONS.get((state, kind))
     frame = encode_message(SAMPLES[kind])
@@ -79,12 +79,12 @@ def test_peer_of_another_version_is_told_so() -> None:
 
 
 def test_second_hello_is_out_of_turn() -> None:
-    with pytest.raises(OutOfTurn):
+    with pytest.raises(UnexpectedMessage):
         live().receive(HELLO)
 
 
 def test_nothing_is_taken_after_a_bye() -> None:
-    with pytest.raises(OutOfTurn):
+    with pytest.raises(UnexpectedMessage):
         closed().receive(b"")
 
 

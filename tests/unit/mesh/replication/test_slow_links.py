@@ -1,14 +1,14 @@
 """On a slow link, runs are small and nothing is requested, sent or compared twice."""
 
-from mesh.core.chain import encode_run, split_run
+from mesh.core.chain import encode_batch, split_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Role
-from mesh.device.chunks import split_piece
+from mesh.device.chunks import split_chunk
 from mesh.limits import WANT_RETRY_S
-from mesh.ports import Piece
-from mesh.replication.digest_exchange import SLOW_COMPARE_PAUSE_S, CatchingUp
-from mesh.replication.fetch_scheduler import SLOW_WANT_RETRY_S, Wants
-from mesh.replication.messages import RunMessage, Want
+from mesh.ports import Chunk
+from mesh.replication.digest_exchange import SLOW_COMPARE_PAUSE_S, DigestExchange
+from mesh.replication.fetch_scheduler import SLOW_WANT_RETRY_S, FetchScheduler
+from mesh.replication.messages import BatchMessage, Want
 from tests.factory import LogWriter, Venue
 from tests.harness import Puppet, World
 from tests.system.processes import aborts
@@ -26,7 +26,7 @@ def test_repeated_want_is_answered_once_while_the_response_is_queued():
     for repeats in (3, 1):
         for _ in range(repeats):
             peer.say(Want(log.log_id, Position(log.head_seq, log.head_id), ()))
-        assert sum(message.count for message in peer.heard() if isinstance(message, RunMessage)) == 6
+        assert sum(message.count for message in peer.heard() if isinstance(message, BatchMessage)) == 6
 
 
 def test_piece_is_split_only_after_a_valid_signature():
@@ -34,17 +34,17 @@ def test_piece_is_split_only_after_a_valid_signature():
     for append, entry in zip((log.append, log.append_forged, log.append), aborts(3), strict=True):
         append(*entry)
     key = log.device.certificate.log_key
-    first, rest = split_piece(Piece(4, encode_run(log.entries), 4, cut=False), sum(map(len, log.entries[:3])), key)
+    first, rest = split_chunk(Chunk(4, encode_batch(log.entries), 4, cut=False), sum(map(len, log.entries[:3])), key)
     assert (first.next_seq, rest.next_seq) == (2, 4)
-    assert split_run(first.count, first.blob) + split_run(rest.count, rest.blob) == log.entries
-    assert split_piece(rest, 1, key) == [rest]
+    assert split_batch(first.count, first.blob) + split_batch(rest.count, rest.blob) == log.entries
+    assert split_chunk(rest, 1, key) == [rest]
 
 
 def asked(*links):
-    wants = Wants(lambda *_: False)
+    wants = FetchScheduler(lambda *_: False)
     for link in links:
         wants.offer(link, b"log", HEAD)
-    assert [ask.link for ask in wants.next(0)] == [1]
+    assert [ask.link for ask in wants.take_due(0)] == [1]
     return wants
 
 
@@ -64,11 +64,11 @@ def test_want_leaves_a_slow_link_if_another_neighbour_offers_the_log():
 
 
 def test_comparisons_are_rare_only_while_the_link_is_slow():
-    state, compared = CatchingUp(), []
+    state, compared = DigestExchange(), []
     state.link_up(1, b"ours", leads=True)
     for now in range(130):
         state.link_slow(1, now)
-        if state.heard(1, b"theirs", b"ours", now):
+        if state.on_received(1, b"theirs", b"ours", now):
             compared.append(now)
     assert compared == [0, SLOW_COMPARE_PAUSE_S]
-    assert state.heard(1, b"theirs", b"ours", 140)
+    assert state.on_received(1, b"theirs", b"ours", 140)

@@ -6,10 +6,10 @@ from typing import Final
 
 import pytest
 
-from mesh.core.join import Place
+from mesh.core.join import DeviceAssignment
 from mesh.core.kinds import Role
-from mesh.limits import JOIN_PLACES_MAX
-from mesh.spreadsheets.devices import BadRows, read_rows
+from mesh.limits import JOIN_DEVICES_MAX
+from mesh.spreadsheets.devices import BadDeviceList, read_device_list
 
 ZONES: Final = ("north", "south")
 ROLES: Final = "reader, till, manager, courier, gateway, settlement"
@@ -17,13 +17,13 @@ AGAIN: Final = ". No code was made: correct the list and give it again"
 
 
 def said(text: str, zones: tuple[str, ...] = ZONES) -> str:
-    with pytest.raises(BadRows) as refused:
-        read_rows(text.encode(), zones)
+    with pytest.raises(BadDeviceList) as refused:
+        read_device_list(text.encode(), zones)
     return str(refused.value)
 
 
-def place(name: str, *roles: Role, zone: str | None = None) -> Place:
-    return Place(name, frozenset(roles), zone)
+def place(name: str, *roles: Role, zone: str | None = None) -> DeviceAssignment:
+    return DeviceAssignment(name, frozenset(roles), zone)
 
 
 # -- What is read ------------------------------------------------------------------------------------------------------
@@ -47,8 +47,8 @@ def place(name: str, *roles: Role, zone: str | None = None) -> Place:
         ("name,roles\rBar A,reader\rBar B,till\r", [place("Bar A", Role.READER), place("Bar B", Role.TILL)]),
     ],
 )
-def test_each_cell_is_read_in_its_place(text: str, expected: list[Place]) -> None:
-    assert read_rows(text.encode(), ZONES) == expected
+def test_each_cell_is_read_in_its_place(text: str, expected: list[DeviceAssignment]) -> None:
+    assert read_device_list(text.encode(), ZONES) == expected
 
 
 @pytest.mark.parametrize(
@@ -65,12 +65,12 @@ def test_each_cell_is_read_in_its_place(text: str, expected: list[Place]) -> Non
     ids=["empty column and lines", "sep=;", "title and remarks", "spaces that do not break", "trimmed line"],
 )
 def test_list_is_read_as_spreadsheets_and_people_save_it(text: str) -> None:
-    assert read_rows(text.encode(), ZONES) == [place("Bar 1", Role.READER, zone="north")]
+    assert read_device_list(text.encode(), ZONES) == [place("Bar 1", Role.READER, zone="north")]
 
 
 def test_list_in_the_unicode_text_of_a_spreadsheet_is_read() -> None:
     text = "name\troles\tzone\r\nK\u00e4sebar\treader\tnorth\r\n"
-    assert read_rows(text.encode("utf-16"), ZONES) == [place("K\u00e4sebar", Role.READER, zone="north")]
+    assert read_device_list(text.encode("utf-16"), ZONES) == [place("K\u00e4sebar", Role.READER, zone="north")]
 
 
 @pytest.mark.parametrize(
@@ -82,19 +82,19 @@ def test_list_in_the_unicode_text_of_a_spreadsheet_is_read() -> None:
     ],
 )
 def test_name_is_the_one_that_people_see(written: str, name: str) -> None:
-    assert read_rows(f"name,roles\n{written},reader\n".encode(), ZONES) == [place(name, Role.READER)]
+    assert read_device_list(f"name,roles\n{written},reader\n".encode(), ZONES) == [place(name, Role.READER)]
 
 
 @pytest.mark.parametrize("between", [" ", "  ", "+", " + ", "/", "&", ";", "; ", "\t", " ,/+ "])
 def test_roles_are_parted_by_anything_that_people_write_between_words(between: str) -> None:
     text = f'name,roles\nBar A,"{between}till{between}reader{between}"\n'
-    assert read_rows(text.encode(), ZONES) == [place("Bar A", Role.TILL, Role.READER)]
+    assert read_device_list(text.encode(), ZONES) == [place("Bar A", Role.TILL, Role.READER)]
 
 
 @pytest.mark.parametrize("role", list(Role))
 def test_every_role_can_be_given_in_any_case(role: Role) -> None:
     for written in (role.value, role.value.upper(), role.value.title()):
-        assert read_rows(f"name,roles\nBar A,{written}\n".encode(), ZONES) == [place("Bar A", role)]
+        assert read_device_list(f"name,roles\nBar A,{written}\n".encode(), ZONES) == [place("Bar A", role)]
 
 
 # -- What is wrong -----------------------------------------------------------------------------------------------------
@@ -201,12 +201,12 @@ def test_list_holds_so_many_devices_and_not_one_more() -> None:
     def nameless(count: int) -> str:
         return said("name,roles\n" + ",reader\n" * count)
 
-    assert nameless(JOIN_PLACES_MAX).startswith("line 2: '': a device's name")
-    beyond = nameless(JOIN_PLACES_MAX + 1)
+    assert nameless(JOIN_DEVICES_MAX).startswith("line 2: '': a device's name")
+    beyond = nameless(JOIN_DEVICES_MAX + 1)
     assert beyond.startswith(
-        f"it has {JOIN_PLACES_MAX + 1} devices; at most {JOIN_PLACES_MAX} fit one list; line 2: ''"
+        f"it has {JOIN_DEVICES_MAX + 1} devices; at most {JOIN_DEVICES_MAX} fit one list; line 2: ''"
     )
-    assert beyond.endswith(f"; and {JOIN_PLACES_MAX + 2 - 20} more{AGAIN}")
+    assert beyond.endswith(f"; and {JOIN_DEVICES_MAX + 2 - 20} more{AGAIN}")
 
 
 @pytest.mark.parametrize(
@@ -219,5 +219,5 @@ def test_list_holds_so_many_devices_and_not_one_more() -> None:
     ],
 )
 def test_file_that_is_no_list_is_not_guessed_at(data: bytes, problem: str) -> None:
-    with pytest.raises(BadRows, match=problem):
-        read_rows(data, ZONES)
+    with pytest.raises(BadDeviceList, match=problem):
+        read_device_list(data, ZONES)

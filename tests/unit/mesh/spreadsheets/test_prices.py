@@ -9,20 +9,20 @@ from itertools import permutations
 
 import pytest
 
-from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.codec import encode
 from mesh.core.currency import Currency
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.sale import LineKind, Reason
+from mesh.entries.sale import DiscountReason, LineKind
 from mesh.errors import LocalError, PeerError
 from mesh.limits import PRODUCTS_MAX
-from mesh.shell.office.prices import numbered
+from mesh.shell.office.prices import assign_numbers
 from mesh.spreadsheets.prices import BadPrices, read_prices
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 from mesh.views.lists.catalogue import CatalogueView
-from mesh.views.register.vat import net_of, nets
-from reader.orders.pricing import priced
+from mesh.views.register.vat import net_amount, net_amounts
+from reader.orders.pricing import parse_order
 from tests.factory import LogWriter, Venue
 
 EUR = Currency("EUR", 2)
@@ -34,11 +34,13 @@ BEER, WHEAT, FRIES = (
 )
 
 
-def views_of(*logs: LogWriter) -> Views:
-    views = Views(VENUE.root)
+def views_of(*logs: LogWriter) -> DeviceViews:
+    views = DeviceViews(VENUE.root)
     for log in logs:
         for log_id, count, blob in log.runs():
-            views.fold(check_run(log_id, split_run(count, blob)), parse_genesis(log.entries[0], VENUE.root), None)
+            views.fold(
+                validate_batch(log_id, split_batch(count, blob)), parse_genesis(log.entries[0], VENUE.root), None
+            )
     return views
 
 
@@ -77,7 +79,7 @@ def test_mistakes_are_named_with_their_lines_and_nothing_is_published(text: str,
 
 def test_product_keeps_its_number_whatever_it_costs_and_no_number_is_used_again() -> None:
     before = Catalogue((BEER, WHEAT))
-    new = numbered(read_prices(b"product,price\nFries,4\nBEER,7\n", EUR), [before])
+    new = assign_numbers(read_prices(b"product,price\nFries,4\nBEER,7\n", EUR), [before])
     assert [(one.number, one.name, one.price_minor) for one in new] == [(3, "Fries", 400), (1, "BEER", 700)]
 
 
@@ -111,7 +113,7 @@ Total;16,70;;;;;;
 
 
 def test_a_bars_whole_sheet_is_understood() -> None:
-    beer, bottle, lemonade, cup, deposit = numbered(read_prices(BAR.encode(), EUR), [])
+    beer, bottle, lemonade, cup, deposit = assign_numbers(read_prices(BAR.encode(), EUR), [])
     assert (beer.staff_minor, beer.deposit, beer.price_at(12 * 60), beer.price_at(30)) == (325, cup.number, 650, 500)
     assert (lemonade.rate, lemonade.away_rate, lemonade.deposit) == (1000, 550, cup.number)
     assert (deposit.name, deposit.price_minor, bottle.deposit, bottle.away_rate) == (
@@ -141,10 +143,10 @@ def test_mistakes_in_what_a_bar_wants_besides_are_named(text: str, said: str) ->
 
 
 def test_cups_go_out_and_come_back_in_one_order_with_one_sum() -> None:
-    prices = selling(*numbered(read_prices(BAR.encode(), EUR), []))
-    order = priced("2 beer, lemonade, 4 cup back, tip 1", prices, EUR, 12 * 60)
-    assert order.said == "2 Beer 50 cl, 1 Lemonade, 4 Cup back"
-    lines = [(line.kind, line.quantity, line.gross_minor) for line in order.order(0).lines]
+    prices = selling(*assign_numbers(read_prices(BAR.encode(), EUR), []))
+    order = parse_order("2 beer, lemonade, 4 cup back, tip 1", prices, EUR, 12 * 60)
+    assert order.summary == "2 Beer 50 cl, 1 Lemonade, 4 Cup back"
+    lines = [(line.kind, line.quantity, line.gross_minor) for line in order.to_order(0).lines]
     assert lines == [
         (LineKind.GOODS, 2, 1300),
         (LineKind.GOODS, 1, 320),
@@ -153,23 +155,23 @@ def test_cups_go_out_and_come_back_in_one_order_with_one_sum() -> None:
         (LineKind.TIP, 1, 100),
     ]
     assert order.total_minor == 1520
-    assert priced("3 cup back", prices).total_minor == -600
+    assert parse_order("3 cup back", prices).total_minor == -600
     with pytest.raises(LocalError, match="has no deposit"):
-        priced("1 beer back", prices)
+        parse_order("1 beer back", prices)
 
 
 def test_an_order_says_why_somebody_pays_less_and_keeps_the_hour_that_it_was_begun_in() -> None:
-    prices = selling(*numbered(read_prices(BAR.encode(), EUR), []))
+    prices = selling(*assign_numbers(read_prices(BAR.encode(), EUR), []))
 
-    def goods(typed: str, minute: int = 0) -> tuple[int, int, Reason, int | None]:
-        line = priced(typed, prices, EUR, minute).order(0).lines[0]
-        return line.gross_minor, line.discount_minor, Reason(line.reason), line.rate
+    def goods(typed: str, minute: int = 0) -> tuple[int, int, DiscountReason, int | None]:
+        line = parse_order(typed, prices, EUR, minute).to_order(0).lines[0]
+        return line.gross_minor, line.discount_minor, DiscountReason(line.reason), line.rate
 
-    assert goods("2 beer, staff", 700) == (650, 650, Reason.STAFF, 2000)
-    assert goods("beer, gift", 700) == (0, 650, Reason.GIFT, 2000)
-    assert goods("lemonade, staff", 700) == (320, 0, Reason.NONE, 1000)
-    assert goods("lemonade, away", 700) == (320, 0, Reason.NONE, 550)
-    assert goods("beer", 1435) == goods("beer", 59) == (500, 0, Reason.NONE, 2000) != goods("beer", 60)
+    assert goods("2 beer, staff", 700) == (650, 650, DiscountReason.STAFF, 2000)
+    assert goods("beer, gift", 700) == (0, 650, DiscountReason.GIFT, 2000)
+    assert goods("lemonade, staff", 700) == (320, 0, DiscountReason.NONE, 1000)
+    assert goods("lemonade, away", 700) == (320, 0, DiscountReason.NONE, 550)
+    assert goods("beer", 1435) == goods("beer", 59) == (500, 0, DiscountReason.NONE, 2000) != goods("beer", 60)
     known = prices.current()
     assert known is not None
     assert goods(f"@{known.digest.hex()[:16]}~59 1 #1", 61)[0] == 500
@@ -199,16 +201,16 @@ def test_list_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
 
 
 def test_vat_is_that_of_the_worked_example_and_sums_are_exact() -> None:
-    assert nets([(350, 2000), (350, 2000), (350, 2000), (320, 1000), (435, 1000)]) == [292, 292, 291, 291, 395]
-    assert nets([(650, 2000), (-435, 1000), (100, None)]) == [542, -395, None]
+    assert net_amounts([(350, 2000), (350, 2000), (350, 2000), (320, 1000), (435, 1000)]) == [292, 292, 291, 291, 395]
+    assert net_amounts([(650, 2000), (-435, 1000), (100, None)]) == [542, -395, None]
     chance = random.Random(3)
     for _ in range(500):
         lines = [(chance.randint(1, 5000), chance.choice((550, 1000, 2000))) for _ in range(chance.randint(1, 9))]
-        found = nets(lines)
+        found = net_amounts(lines)
         for rate in {rate for _, rate in lines}:
             places = [at for at, (_, one) in enumerate(lines) if one == rate]
-            assert sum(found[at] or 0 for at in places) == net_of(sum(lines[at][0] for at in places), rate)
-            assert all(abs((found[at] or 0) - net_of(lines[at][0], rate)) <= 1 for at in places)
+            assert sum(found[at] or 0 for at in places) == net_amount(sum(lines[at][0] for at in places), rate)
+            assert all(abs((found[at] or 0) - net_amount(lines[at][0], rate)) <= 1 for at in places)
 
 
 def selling(*products: Product) -> CatalogueView:
@@ -227,11 +229,11 @@ def selling(*products: Product) -> CatalogueView:
     ],
 )
 def test_order_is_understood_as_people_type_it(typed: str, said: str) -> None:
-    order = priced(typed, selling(BEER, WHEAT, FRIES))
-    assert order.said == said
-    lines = order.order(0).lines
+    order = parse_order(typed, selling(BEER, WHEAT, FRIES))
+    assert order.summary == said
+    lines = order.to_order(0).lines
     assert sum(line.gross_minor for line in lines) == order.total_minor
-    assert [line.net_minor for line in lines] == nets([(line.gross_minor, line.rate) for line in lines])
+    assert [line.net_minor for line in lines] == net_amounts([(line.gross_minor, line.rate) for line in lines])
 
 
 def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw() -> None:
@@ -242,13 +244,13 @@ def test_order_is_never_guessed_and_keeps_the_prices_that_staff_saw() -> None:
         ("", "say what is ordered"),
     ):
         with pytest.raises(LocalError, match=said):
-            priced(typed, prices)
+            parse_order(typed, prices)
     with pytest.raises(LocalError, match="not sold any more"):
-        priced("1 #7", prices)
+        parse_order("1 #7", prices)
     known = prices.current()
     assert known is not None
     office = LogWriter(VENUE.device("Bob", Role.MANAGER), Lane.CONTROL)
     dearer = Catalogue((Product(1, "Beer", "", 900, 2000),), (known.digest,)).encode()
     prices.fold(office.log_id, 1, bytes(32), frozenset({Role.MANAGER}), dearer)
-    assert priced("beer", prices).total_minor == 900
-    assert priced(f"@{known.digest.hex()[:16]} 1 #1", prices).total_minor == 650
+    assert parse_order("beer", prices).total_minor == 900
+    assert parse_order(f"@{known.digest.hex()[:16]} 1 #1", prices).total_minor == 650

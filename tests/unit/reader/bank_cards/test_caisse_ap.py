@@ -11,11 +11,11 @@ import trio.testing
 from mesh.core.currency import currency_of
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_MESSAGE_BYTES_MAX, CARD_TERMINAL_PAUSE_S
-from reader.bank_cards.caisse_ap import BadMessage, MessageReader, Request, encode_message
-from reader.bank_cards.terminal import Answer, Outcome, ask
+from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, PaymentRequest, encode_message
+from reader.bank_cards.terminal import TerminalOutcome, TerminalResponse, send_request
 
 EUR = currency_of("EUR")
-ASKED = Request(650, "978").fields()
+ASKED = PaymentRequest(650, "978").fields()
 PAID = {
     "CZ": "0300",
     "AE": "10",
@@ -37,17 +37,17 @@ def read(*pieces: bytes) -> MessageReader:
     return reader
 
 
-async def answer_to(*pieces: bytes, hangs_up: bool = True) -> Answer:
+async def answer_to(*pieces: bytes, hangs_up: bool = True) -> TerminalResponse:
     """What a till makes of a terminal that says this, whatever it is asked."""
     till, terminal = trio.testing.memory_stream_pair()
     for piece in pieces:
         await terminal.send_all(piece)
     if hangs_up:
         await terminal.send_eof()
-    return await ask(till, ASKED, EUR)
+    return await send_request(till, ASKED, EUR)
 
 
-async def outcome_of(fields: Mapping[str, str]) -> Outcome:
+async def outcome_of(fields: Mapping[str, str]) -> TerminalOutcome:
     return (await answer_to(encode_message(fields))).outcome
 
 
@@ -56,13 +56,15 @@ def test_request_for_six_euros_fifty_is_the_documented_one() -> None:
 
 
 def test_smallest_amount_has_the_two_digits_that_a_terminal_needs() -> None:
-    assert encode_message(Request(5, "978", till=7, gives_back=True).fields()).endswith(
+    assert encode_message(PaymentRequest(5, "978", till=7, is_refund=True).fields()).endswith(
         b"CA00207CE003978BF0010CD0011CB00205"
     )
 
 
-@pytest.mark.parametrize("request_", [Request(0, "978"), Request(-650, "978"), Request(2**31, "978")])
-def test_amount_that_no_terminal_can_take_is_the_tills_own_fault(request_: Request) -> None:
+@pytest.mark.parametrize(
+    "request_", [PaymentRequest(0, "978"), PaymentRequest(-650, "978"), PaymentRequest(2**31, "978")]
+)
+def test_amount_that_no_terminal_can_take_is_the_tills_own_fault(request_: PaymentRequest) -> None:
     with pytest.raises(LocalError, match="takes amounts from"):
         request_.fields()
 
@@ -70,7 +72,7 @@ def test_amount_that_no_terminal_can_take_is_the_tills_own_fault(request_: Reque
 @pytest.mark.parametrize("till", [0, 100])
 def test_till_needs_a_number_of_two_digits(till: int) -> None:
     with pytest.raises(LocalError, match="from 1 to 99"):
-        Request(650, "978", till).fields()
+        PaymentRequest(650, "978", till).fields()
 
 
 def test_answer_is_the_same_in_whatever_pieces_it_arrives() -> None:
@@ -95,15 +97,15 @@ def test_answer_is_the_same_in_whatever_pieces_it_arrives() -> None:
 )
 async def test_broken_answer_is_named_and_leaves_the_payment_unknown(data: bytes, cause: str | None) -> None:
     if cause is None:
-        assert not read(data).may_be_whole
+        assert not read(data).may_be_complete
     else:
-        with pytest.raises(BadMessage, match=cause):
+        with pytest.raises(BadCaisseMessage, match=cause):
             read(data)
-    assert (await answer_to(data)).outcome is Outcome.UNKNOWN
+    assert (await answer_to(data)).outcome is TerminalOutcome.UNKNOWN
 
 
 def test_error_never_shows_a_card_number() -> None:
-    with pytest.raises(BadMessage) as broken:
+    with pytest.raises(BadCaisseMessage) as broken:
         read(b"CZ0040300AA0174970101234567890\x00")
     assert "4970" not in str(broken.value)
 
@@ -111,7 +113,7 @@ def test_error_never_shows_a_card_number() -> None:
 def test_answer_longer_than_any_real_one_is_refused() -> None:
     endless = encode_message(PAID | {f"{number:02d}": "0" * 100 for number in range(100)})
     assert read(endless[:CARD_TERMINAL_MESSAGE_BYTES_MAX]).fields
-    with pytest.raises(BadMessage, match="longer than 4096 bytes"):
+    with pytest.raises(BadCaisseMessage, match="longer than 4096 bytes"):
         read(endless[:CARD_TERMINAL_MESSAGE_BYTES_MAX], endless[CARD_TERMINAL_MESSAGE_BYTES_MAX:][:1])
 
 
@@ -129,7 +131,7 @@ async def test_terminal_that_never_stops_sending_is_given_up(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(send_for_ever)
-        assert (await ask(till, ASKED, EUR)).outcome is Outcome.UNKNOWN
+        assert (await send_request(till, ASKED, EUR)).outcome is TerminalOutcome.UNKNOWN
         nursery.cancel_scope.cancel()
 
 
@@ -139,17 +141,17 @@ async def test_paid_answer_that_is_cut_anywhere_is_never_taken_for_a_refusal() -
     enough = data.index(b"AA016")
     for cut in range(len(data)):
         outcome = (await answer_to(data[:cut])).outcome
-        assert outcome is Outcome.UNKNOWN or (cut >= enough and outcome is Outcome.PAID)
+        assert outcome is TerminalOutcome.UNKNOWN or (cut >= enough and outcome is TerminalOutcome.PAID)
 
 
 async def test_refusal_that_is_cut_anywhere_is_never_taken_for_a_payment() -> None:
     data = encode_message(RED_BUTTON)
     for cut in range(len(data)):
-        assert (await answer_to(data[:cut])).outcome is not Outcome.PAID
+        assert (await answer_to(data[:cut])).outcome is not TerminalOutcome.PAID
 
 
 async def test_terminal_that_keeps_the_connection_open_is_understood(autojump_clock: trio.testing.MockClock) -> None:
-    assert (await answer_to(encode_message(PAID), hangs_up=False)).outcome is Outcome.PAID
+    assert (await answer_to(encode_message(PAID), hangs_up=False)).outcome is TerminalOutcome.PAID
 
 
 async def test_answer_that_pauses_between_two_fields_is_waited_for(autojump_clock: trio.testing.MockClock) -> None:
@@ -163,19 +165,19 @@ async def test_answer_that_pauses_between_two_fields_is_waited_for(autojump_cloc
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(answer)
-        assert (await ask(till, ASKED, EUR)).outcome is Outcome.PAID
+        assert (await send_request(till, ASKED, EUR)).outcome is TerminalOutcome.PAID
 
 
 async def test_terminal_that_says_nothing_is_given_three_minutes(autojump_clock: trio.testing.MockClock) -> None:
     answer = await answer_to(hangs_up=False)
-    assert answer == Answer(
-        Outcome.UNKNOWN, why="the card terminal has not answered for 180 s: what does the terminal show?"
+    assert answer == TerminalResponse(
+        TerminalOutcome.UNKNOWN, reason="the card terminal has not answered for 180 s: what does the terminal show?"
     )
     assert trio.current_time() >= CARD_TERMINAL_ANSWER_S_MAX
 
 
 async def test_payment_keeps_the_masked_card_and_the_authorisation() -> None:
-    assert await answer_to(encode_message(PAID)) == Answer(Outcome.PAID, b"************1234 123456")
+    assert await answer_to(encode_message(PAID)) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
 
 
 @pytest.mark.parametrize(
@@ -209,19 +211,19 @@ async def test_whole_card_number_is_never_kept(said: dict[str, str], kept: bytes
     ],
 )
 async def test_answer_that_contradicts_the_request_or_itself_leaves_the_payment_unknown(said: dict[str, str]) -> None:
-    assert await outcome_of(PAID | said) is Outcome.UNKNOWN
+    assert await outcome_of(PAID | said) is TerminalOutcome.UNKNOWN
 
 
 @pytest.mark.parametrize("missing", ["AE", "CA", "CB", "CD", "CE"])
 async def test_answer_that_leaves_out_what_was_taken_leaves_the_payment_unknown(missing: str) -> None:
-    assert await outcome_of({tag: value for tag, value in PAID.items() if tag != missing}) is Outcome.UNKNOWN
+    assert await outcome_of({tag: value for tag, value in PAID.items() if tag != missing}) is TerminalOutcome.UNKNOWN
 
 
 async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount() -> None:
-    assert await answer_to(encode_message(RED_BUTTON)) == Answer(
-        Outcome.DECLINED, why="staff gave it up at the terminal"
+    assert await answer_to(encode_message(RED_BUTTON)) == TerminalResponse(
+        TerminalOutcome.DECLINED, reason="staff gave it up at the terminal"
     )
 
 
 async def test_refusal_for_a_reason_that_is_new_is_a_refusal() -> None:
-    assert await outcome_of(RED_BUTTON | {"AF": "57"}) is Outcome.DECLINED
+    assert await outcome_of(RED_BUTTON | {"AF": "57"}) is TerminalOutcome.DECLINED

@@ -7,10 +7,10 @@ import trio.testing
 
 from mesh.core.currency import Currency
 from mesh.shell.net.network import Endpoint
-from reader.bank_cards.terminal import Answer, Outcome
-from reader.bank_cards.worker import STILL_BUSY, CardDesk
-from reader.tap.commands import CardSaid, Command
-from reader.tap.events import AskTerminal, CardCharged, CardNotCharged
+from reader.bank_cards.terminal import TerminalOutcome, TerminalResponse
+from reader.bank_cards.worker import STILL_BUSY, CardTerminalWorker
+from reader.tap.commands import BankCardResult, Command
+from reader.tap.events import CardCharged, CardNotCharged, RequestCardPayment
 
 
 class _Slow:
@@ -20,26 +20,26 @@ class _Slow:
         self.asked: list[int] = []
         self.done = trio.Event()
 
-    async def take(self, amount_minor: int, currency: Currency, *, gives_back: bool = False) -> Answer:
+    async def take(self, amount_minor: int, currency: Currency, *, gives_back: bool = False) -> TerminalResponse:
         self.asked.append(amount_minor)
         await self.done.wait()
-        return Answer(Outcome.PAID, b"1")
+        return TerminalResponse(TerminalOutcome.PAID, b"1")
 
 
 async def test_request_that_comes_while_the_terminal_is_busy_charges_nothing(autojump_clock: object) -> None:
     send, said = trio.open_memory_channel[Command](8)
-    desk, terminal = CardDesk(Endpoint("127.0.0.1", 1), lambda: Currency("EUR", 2), send), _Slow()
+    desk, terminal = CardTerminalWorker(Endpoint("127.0.0.1", 1), lambda: Currency("EUR", 2), send), _Slow()
     desk._terminal = terminal  # type: ignore[assignment]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(desk.run)
         for request in (1, 2, 3, 4):
-            desk.ask(AskTerminal(100 * request, request))
+            desk.submit(RequestCardPayment(100 * request, request))
             await trio.testing.wait_all_tasks_blocked()
         assert [await said.receive() for _ in range(3)] == [
-            CardSaid(CardNotCharged(STILL_BUSY), request) for request in (2, 3, 4)
+            BankCardResult(CardNotCharged(STILL_BUSY), request) for request in (2, 3, 4)
         ]
         terminal.done.set()
-        assert await said.receive() == CardSaid(CardCharged(b"1"), 1) and terminal.asked == [100]
-        desk.ask(AskTerminal(500, 5))
-        assert await said.receive() == CardSaid(CardCharged(b"1"), 5)
+        assert await said.receive() == BankCardResult(CardCharged(b"1"), 1) and terminal.asked == [100]
+        desk.submit(RequestCardPayment(500, 5))
+        assert await said.receive() == BankCardResult(CardCharged(b"1"), 5)
         nursery.cancel_scope.cancel()

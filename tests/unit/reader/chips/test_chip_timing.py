@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from mesh.entries.wristband_record import SEALED_BYTES
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
 from reader.chips.ntag21x import PAGE_BYTES
 from reader.chips.timing import ACK_US, Chip, chip_frame_us, command, reader_frame_us, whole_tap
 from reader.cli_wristband import wristband
@@ -48,7 +48,7 @@ def test_password_of_a_blank_wristband_costs_its_first_tap_three_pages() -> None
 def test_figures_of_the_chapter_on_chips_are_those_of_the_command() -> None:
     chapter = (Path(__file__).parents[4] / "docs" / "CHIPS.md").read_text(encoding="utf-8")
     assert CliRunner().invoke(wristband, ["times"]).output in chapter
-    pages = -(-SEALED_BYTES // PAGE_BYTES)
+    pages = -(-SIGNED_RECORD_BYTES // PAGE_BYTES)
     write_ms = pages * command(Chip.NTAG215, b"\xa2\x76" + bytes(4)).total_us / 1000
     assert f"{pages} pages, {write_ms:.0f} ms" in chapter
     for chip in Chip:

@@ -8,22 +8,22 @@ from dataclasses import replace
 
 import pytest
 
-from mesh.entries.packed_record import MAC_SEALED_BYTES, expand
-from mesh.entries.wristband_record import SEALED_BYTES
-from reader.chips.emulator import ANSWERS_TO_SELECT, Applet, BlockLink, activated
+from mesh.entries.packed_record import MAC_RECORD_BYTES, expand
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from reader.chips.emulator import ANSWERS_TO_SELECT, Applet, BlockLink, activate_chip
 from reader.chips.image import CardImage, blank_image
 from reader.chips.iso_dep import FILE_BYTES, INS_READ_BINARY, IsoDepChip
 from reader.chips.ntag_memory import NAK
-from reader.chips.profile import CardOfEvent, ChipIdentity, ChipLost, ChipProfile, ChipRefused, NoReaderDevice
+from reader.chips.profile import ChipIdentity, ChipLost, ChipProfile, ChipRefused, NoReaderDevice, WristbandContext
 from reader.chips.radio import Radio
 from reader.chips.timing import FRAME_BYTES, FRAME_HEAD_BYTES, LAYOUTS, Chip
 from tests.pn532 import ACK, OnAntenna, Transport, frontend
 
-CARD = CardOfEvent(b"\x11" * 8, b"\x22" * 4, b"m" * 16)
+CARD = WristbandContext(b"\x11" * 8, b"\x22" * 4, b"m" * 16)
 IN_COMMUNICATE_THRU = 0x42
 IN_LIST_PASSIVE_TARGET = b"\x4a"
 RF_CONFIGURATION_TIMINGS = b"\x32\x02"
-ISO_DEP_RECORD = bytes(range(1, SEALED_BYTES + 1))
+ISO_DEP_RECORD = bytes(range(1, SIGNED_RECORD_BYTES + 1))
 PACKED_RECORD = expand(bytes(range(0x81, 0x81 + 24)), CARD.card, CARD.event)
 
 
@@ -38,7 +38,7 @@ class Memory:
         return OnAntenna(self.image.uid, *self._kind())
 
     def _kind(self) -> tuple[int, Callable[[bytes], bytes | None]]:
-        chip, ask = self.image.chip, activated(self.image)
+        chip, ask = self.image.chip, activate_chip(self.image)
 
         def answer(command: bytes) -> bytes:
             said = ask(command, self.image.memory)
@@ -73,7 +73,7 @@ def test_both_kinds_of_wristband_are_written_and_read_back_at_one_antenna(kind: 
     radio = Radio(frontend(transport))
     assert radio.poll() is None
     record = PACKED_RECORD if kind in LAYOUTS else ISO_DEP_RECORD
-    blank = bytes(MAC_SEALED_BYTES if kind in LAYOUTS else SEALED_BYTES)
+    blank = bytes(MAC_RECORD_BYTES if kind in LAYOUTS else SIGNED_RECORD_BYTES)
     band = Memory(blank_image(b"serial 1", kind))
     for number in range(2):
         transport.chip = band.on_antenna()
@@ -158,7 +158,7 @@ def test_answer_that_comes_late_is_not_taken_for_that_of_the_next_command() -> N
     with pytest.raises(ChipLost):
         chip.read_slots()
     transport.chip = band.on_antenna()
-    assert find(radio).read_slots() == (bytes(MAC_SEALED_BYTES), bytes(MAC_SEALED_BYTES))
+    assert find(radio).read_slots() == (bytes(MAC_RECORD_BYTES), bytes(MAC_RECORD_BYTES))
 
 
 class Patient(Transport):
@@ -200,7 +200,7 @@ def test_answer_that_was_damaged_on_air_is_asked_for_once_more() -> None:
 
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(Transport, "_through", through)
-        assert chip.read_slots() == (bytes(MAC_SEALED_BYTES), bytes(MAC_SEALED_BYTES))
+        assert chip.read_slots() == (bytes(MAC_RECORD_BYTES), bytes(MAC_RECORD_BYTES))
         with pytest.raises(ChipLost, match="too far away"):
             chip.read_slots()
 

@@ -23,7 +23,7 @@ from reader.card import BLANK_SLOT
 from reader.chips import opening
 from reader.chips.image import blank_image
 from reader.chips.profile import ChipLost, NoReaderDevice
-from reader.chips.radio import RadioAt, open_radio
+from reader.chips.radio import LazyRadio, open_radio
 from reader.chips.timing import Chip
 from tests.serial_board import SPEEDS, SerialBoard
 from tests.unit.reader.chips.test_nfc_hardware import Memory, find
@@ -59,7 +59,7 @@ def test_start_that_is_refused_lets_the_antenna_go(
     """As with an address that is not there yet at boot: the service manager tries again, and must find it."""
     speeds = []
 
-    async def warm_up(device: object, output: object, *, radio: RadioAt) -> None:
+    async def warm_up(device: object, output: object, *, radio: LazyRadio) -> None:
         assert radio.poll() is None
         speeds.append(board.speed)
         raise LocalError("the address is not there yet")
@@ -94,7 +94,7 @@ def test_serial_line_is_open_for_one_program_only(monkeypatch: pytest.MonkeyPatc
     _, other_end = pty.openpty()
     port = os.ttyname(other_end)
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([port], "pn532", False))
-    with closing(opening.own_line(port)) as first:
+    with closing(opening.open_exclusive_tty(port)) as first:
         first.open(port, 921_600)
         with pytest.raises(NoReaderDevice, match=r"another program uses .* 'fuser -v /dev/ttyUSB0'"):
             open_radio(PATH)

@@ -7,19 +7,19 @@ from dataclasses import dataclass, field
 import pytest
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.packed_record import MAC_SEALED_BYTES
-from mesh.entries.wristband_record import PACKED_VERSION, CardRecord, key_id
-from reader.card import Blank, CardView, Shown, next_record, read_card, seal
+from mesh.entries.packed_record import MAC_RECORD_BYTES
+from mesh.entries.wristband_record import PACKED_VERSION, WristbandRecord, key_id
+from reader.card import BlankWristband, CardView, ValidWristband, next_record, read_card, seal
 from reader.chips.image import CardImage, blank_image
 from reader.chips.ntag21x import FAST_READ, PAGE_BYTES, PWD_AUTH, WRITE, Ntag21xChip, tap_commands
 from reader.chips.ntag_memory import NAK, PagedChip
-from reader.chips.profile import CardOfEvent, ChipLost, ChipRefused, SealKind
+from reader.chips.profile import ChipLost, ChipRefused, SealKind, WristbandContext
 from reader.chips.timing import LAYOUTS, Chip
 from tests.counter import EUR, MAC_KEY
 from tests.factory import Venue
 
 BAR = Venue("NTAG").device("bar", Role.READER, Role.TILL)
-CARD = CardOfEvent(b"\x11" * 8, b"\x22" * 4, MAC_KEY)
+CARD = WristbandContext(b"\x11" * 8, b"\x22" * 4, MAC_KEY)
 SMALL = [Chip.NTAG215, Chip.NTAG216]
 
 
@@ -47,17 +47,17 @@ class Band:
 
         return Ntag21xChip(self.image.uid, transceive, lambda: True)
 
-    def read(self, card: CardOfEvent = CARD) -> tuple[Ntag21xChip, CardView]:
+    def read(self, card: WristbandContext = CARD) -> tuple[Ntag21xChip, CardView]:
         chip = self.held()
         chip.select()
         chip.enter(card)
         return chip, read_card(chip.read_slots(), lambda key: [], card.mac_key)
 
-    def tap(self, operation: Operation, amount_minor: int) -> CardRecord:
+    def tap(self, operation: Operation, amount_minor: int) -> WristbandRecord:
         """What a reader does, without its store."""
         chip, view = self.read()
-        assert isinstance(view, Blank | Shown)
-        current = view.record if isinstance(view, Shown) else None
+        assert isinstance(view, BlankWristband | ValidWristband)
+        current = view.record if isinstance(view, ValidWristband) else None
         record = next_record(
             current,
             operation,
@@ -88,14 +88,14 @@ def phone(band: Band, command: bytes) -> bytes:
 
 def test_wristband_is_topped_up_and_spent_with_exactly_the_commands_that_are_reckoned_with(band: Band) -> None:
     chip = band.held()
-    assert (chip.capacity, chip.seal_kind) == (MAC_SEALED_BYTES, SealKind.MAC)
+    assert (chip.capacity, chip.seal_kind) == (MAC_RECORD_BYTES, SealKind.MAC)
     layout = LAYOUTS[band.image.chip]
     for operation, amount, is_first in ((Operation.TOP_UP, 2000, True), (Operation.SALE, 650, False)):
         band.tap(operation, amount)
         reckoned = [command for _, command in tap_commands(layout, is_first=is_first)]
         assert [(one[0], len(one)) for one in band.sent] == [(one[0], len(one)) for one in reckoned]
     _, view = band.read()
-    assert isinstance(view, Shown) and (view.record.seq, view.record.balance) == (2, 1350)
+    assert isinstance(view, ValidWristband) and (view.record.seq, view.record.balance) == (2, 1350)
 
 
 def test_phone_reads_its_link_and_may_change_it_but_not_the_money(band: Band) -> None:
@@ -131,11 +131,11 @@ def test_tap_torn_at_any_byte_leaves_a_wristband_that_any_reader_of_the_event_ca
             torn.tap(operation, 650)
         torn.left = 10_000
         _, view = torn.read()
-        balance = view.record.balance if isinstance(view, Shown) else 0
+        balance = view.record.balance if isinstance(view, ValidWristband) else 0
         assert balance in ({0, 650} if is_first else {2000, 1350})
         torn.tap(Operation.TOP_UP, 100)
         _, again = torn.read()
-        assert isinstance(again, Shown) and again.record.balance == balance + 100
+        assert isinstance(again, ValidWristband) and again.record.balance == balance + 100
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_protection_torn_to_anything_is_put_right_with_the_next_record(band: Ban
 def test_wristband_of_another_event_is_turned_away_when_it_is_read(band: Band) -> None:
     band.tap(Operation.TOP_UP, 2000)
     with pytest.raises(ChipRefused, match="another event, or a copy"):
-        band.read(CardOfEvent(CARD.card, CARD.event, b"x" * 16))
+        band.read(WristbandContext(CARD.card, CARD.event, b"x" * 16))
 
 
 def test_copy_without_the_word_that_the_password_is_answered_with_is_turned_away(band: Band) -> None:
@@ -171,7 +171,7 @@ def test_event_without_a_key_or_a_device_without_a_document_says_why_it_takes_no
     with pytest.raises(ChipRefused, match="no venue document yet"):
         chip.enter(None)
     with pytest.raises(ChipRefused, match="venue edit --allow-ntag"):
-        chip.enter(CardOfEvent(CARD.card, CARD.event, None))
+        chip.enter(WristbandContext(CARD.card, CARD.event, None))
 
 
 @pytest.mark.parametrize(
@@ -206,7 +206,7 @@ def test_worn_out_page_and_short_answer_are_refusals_not_crashes(band: Band) -> 
     chip, _ = band.read()
     band.image = band.image.programmed(LAYOUTS[band.image.chip].config * PAGE_BYTES, bytes(4))
     with pytest.raises(ChipRefused, match="refuses to be written"):
-        chip.write_slot(0, bytes(MAC_SEALED_BYTES))
+        chip.write_slot(0, bytes(MAC_RECORD_BYTES))
     broken = Ntag21xChip(b"uid", lambda command: b"\x00", lambda: True)
     broken.enter(CARD)
     with pytest.raises(ChipRefused, match="answered 1 bytes"):

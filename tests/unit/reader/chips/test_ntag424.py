@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 import pytest
 
 from mesh.core.kinds import Operation, Role
-from mesh.entries.wristband_record import SEALED_BYTES, CardRecord, key_id
-from reader.card import Blank, CardView, Shown, next_record, read_card, seal
-from reader.chips.emulator import activated
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES, WristbandRecord, key_id
+from reader.card import BlankWristband, CardView, ValidWristband, next_record, read_card, seal
+from reader.chips.emulator import activate_chip
 from reader.chips.image import CardImage, blank_image
 from reader.chips.iso_dep import IsoDepChip, tap_commands
 from reader.chips.ntag424_memory import Ntag424
@@ -74,7 +74,7 @@ class Band:
     def read(self) -> tuple[IsoDepChip, CardView]:
         """Activated anew."""
         self.sent.clear()
-        ask = activated(self.image)
+        ask = activate_chip(self.image)
 
         def transceive(command: bytes) -> bytes:
             self.sent.append(command)
@@ -89,15 +89,15 @@ class Band:
         assert chip.select() == ChipIdentity(self.image.uid, b"")
         return chip, read_card(chip.read_slots(), lambda key: [BAR.public_key], None)
 
-    def tap(self, operation: Operation, amount_minor: int) -> CardRecord:
+    def tap(self, operation: Operation, amount_minor: int) -> WristbandRecord:
         """What a reader does, without its store."""
         chip, view = self.read()
-        assert isinstance(view, Blank | Shown)
-        current = view.record if isinstance(view, Shown) else None
+        assert isinstance(view, BlankWristband | ValidWristband)
+        current = view.record if isinstance(view, ValidWristband) else None
         reader = key_id(BAR.public_key)
         record = next_record(current, operation, amount_minor, card=CARD, event=EVENT, reader=reader, currency=EUR)
         if view.is_torn:
-            chip.write_slot(view.idle, bytes(SEALED_BYTES))
+            chip.write_slot(view.idle, bytes(SIGNED_RECORD_BYTES))
         sealed = seal(record, BAR)
         chip.write_slot(view.idle, sealed)
         assert chip.read_slot(view.idle) == sealed
@@ -115,7 +115,7 @@ def test_wristband_is_topped_up_and_spent_with_exactly_the_commands_that_are_rec
         band.tap(operation, amount)
         assert [(one[:2], len(one)) for one in band.sent] == [(one[:2], len(one)) for one in reckoned]
     _, view = band.read()
-    assert isinstance(view, Shown) and (view.record.seq, view.record.balance) == (2, 1350)
+    assert isinstance(view, ValidWristband) and (view.record.seq, view.record.balance) == (2, 1350)
 
 
 def test_short_link_that_a_phone_wrote_and_the_money_leave_each_other_alone(band: Band) -> None:
@@ -124,7 +124,7 @@ def test_short_link_that_a_phone_wrote_and_the_money_leave_each_other_alone(band
     band.image = band.image.programmed(0, link)
     band.tap(Operation.SALE, 650)
     _, view = band.read()
-    assert isinstance(view, Shown) and view.record.balance == 1350
+    assert isinstance(view, ValidWristband) and view.record.balance == 1350
     assert band.image.memory.startswith(link)
 
 
@@ -137,22 +137,22 @@ def test_tap_torn_at_any_byte_leaves_a_wristband_that_any_reader_can_go_on_with(
     if not is_first:
         band.tap(Operation.TOP_UP, 2000)
     whole = band.image
-    for count in range(1, SEALED_BYTES + 1):
+    for count in range(1, SIGNED_RECORD_BYTES + 1):
         torn = Band(whole, left=count)
         with pytest.raises(ChipLost):
             torn.tap(operation, 650)
         torn.left = 10_000
         _, view = torn.read()
-        balance = view.record.balance if isinstance(view, Shown) else 0
+        balance = view.record.balance if isinstance(view, ValidWristband) else 0
         old, new = (0, 650) if is_first else (2000, 1350)
-        assert balance in ({new} if count == SEALED_BYTES else {old, new})
+        assert balance in ({new} if count == SIGNED_RECORD_BYTES else {old, new})
         torn.tap(Operation.TOP_UP, 100)
         _, again = torn.read()
-        assert isinstance(again, Shown) and again.record.balance == balance + 100
+        assert isinstance(again, ValidWristband) and again.record.balance == balance + 100
 
 
 def test_chip_that_hides_its_number_cannot_be_a_wristband(band: Band) -> None:
     """It can be told to make up a uid for each activation, and has no serial number that anybody may read."""
-    ask = activated(band.image)
+    ask = activate_chip(band.image)
     with pytest.raises(ChipRefused, match="another number at each tap"):
         IsoDepChip(b"", lambda command: ask(command, band.image.memory).data).select()

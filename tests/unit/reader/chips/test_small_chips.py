@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.kinds import Operation, Role
-from mesh.core.offline_limits import StatedLimits
-from mesh.entries.packed_record import MAC_SEALED_BYTES, PACKED_SLOT_BYTES, card_password, expand, pack
+from mesh.core.offline_limits import ConfiguredLimits
+from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
 from mesh.entries.tap_body import TapBody
-from mesh.entries.tap_validation import CountedTap, Refusal, author_of, read_tap
+from mesh.entries.tap_validation import TapRejection, ValidTap, author_of, read_tap
 from mesh.entries.wristband_record import (
     PACKED_AMOUNT_MINOR_MAX,
     PACKED_PERIOD_MAX,
@@ -20,8 +20,8 @@ from mesh.entries.wristband_record import (
     PACKED_TAPS_MAX,
     PACKED_VERSION,
     RECORD_BYTES,
-    BadCardRecord,
-    CardRecord,
+    BadWristbandRecord,
+    WristbandRecord,
     decode_record,
     key_id,
 )
@@ -29,20 +29,20 @@ from mesh.limits import ALLOWANCE_TAPS_MAX
 from reader.card import (
     AllowanceUsedUp,
     BalanceTooHigh,
-    Blank,
+    BlankWristband,
     CardWornOut,
-    Disagreeing,
-    Shown,
+    InconsistentWristband,
     SlotState,
-    Unreadable,
-    check_room,
+    UnreadableWristband,
+    ValidWristband,
+    check_capacity,
     next_record,
     open_slot,
     read_card,
     seal,
 )
-from reader.tap.events import Notice
-from reader.wristbands.authorisation import Decline
+from reader.tap.events import TapNotice
+from reader.wristbands.authorisation import DeclineReason
 from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
 from tests.factory import NO_DOCUMENT, Venue, Wristband
 
@@ -53,7 +53,7 @@ EMPTY = bytes(PACKED_SLOT_BYTES)
 PAGE_BYTES = 4
 
 
-def after(current: CardRecord | None, amount: int) -> CardRecord:
+def after(current: WristbandRecord | None, amount: int) -> WristbandRecord:
     operation = Operation.TOP_UP if amount > 0 else Operation.SALE
     return next_record(
         current,
@@ -71,7 +71,7 @@ def nobody(key: bytes) -> list[bytes]:
     return []
 
 
-def on_chip(record: CardRecord) -> bytes:
+def on_chip(record: WristbandRecord) -> bytes:
     return pack(seal(record, BAR, MAC_KEY))
 
 
@@ -85,7 +85,7 @@ SECOND = after(FIRST, -650)
 THIRD = after(SECOND, -200)
 
 records = st.builds(
-    lambda seq, taps, **fields: CardRecord(
+    lambda seq, taps, **fields: WristbandRecord(
         CARD, EVENT, seq, allowance_seq=max(0, seq - taps), version=PACKED_VERSION, **fields
     ),
     seq=st.integers(0, PACKED_SEQ_MAX),
@@ -102,19 +102,19 @@ records = st.builds(
 
 
 @given(records)
-def test_record_that_fits_comes_back_from_the_chip_as_it_was(record: CardRecord) -> None:
+def test_record_that_fits_comes_back_from_the_chip_as_it_was(record: WristbandRecord) -> None:
     sealed = seal(record, BAR, MAC_KEY)
     slot = pack(sealed)
     assert len(slot) == 24 and expand(slot, CARD, EVENT) == sealed
     assert decode_record(sealed[:RECORD_BYTES]) == record
     assert open_slot(sealed, nobody, MAC_KEY).state is SlotState.VALID
-    check_room(record, EUR)
+    check_capacity(record, EUR)
 
 
 @given(st.binary(max_size=40) | st.binary(min_size=24, max_size=24).map(lambda data: bytes([0x80]) + data[1:]))
 def test_hostile_bytes_on_a_chip_never_raise_and_are_kept_apart(slot: bytes) -> None:
     sealed = expand(slot, CARD, EVENT)
-    assert len(sealed) == MAC_SEALED_BYTES
+    assert len(sealed) == MAC_RECORD_BYTES
     if len(slot) == PACKED_SLOT_BYTES and slot[0] >> 6 == 0b10:
         assert pack(sealed) == slot
     read_card((sealed, sealed), nobody, MAC_KEY)
@@ -141,9 +141,9 @@ def test_record_is_worth_nothing_on_another_chip_at_another_event_or_under_anoth
 
 
 def test_password_is_each_cards_own() -> None:
-    secret, answer = card_password(MAC_KEY, CARD)
+    secret, answer = derive_chip_password(MAC_KEY, CARD)
     assert (len(secret), len(answer)) == (4, 2)
-    assert card_password(MAC_KEY, b"x" * 8)[0] != secret != card_password(b"x" * 16, CARD)[0]
+    assert derive_chip_password(MAC_KEY, b"x" * 8)[0] != secret != derive_chip_password(b"x" * 16, CARD)[0]
 
 
 # -- The two slots -----------------------------------------------------------------------------------------------------
@@ -151,11 +151,11 @@ def test_password_is_each_cards_own() -> None:
 
 def test_the_newer_of_parent_and_child_is_the_card_whichever_slot_holds_it() -> None:
     sealed = seal(SECOND, BAR, MAC_KEY)
-    assert shown(on_chip(FIRST), on_chip(SECOND)) == Shown(SECOND, sealed, idle=0, previous=FIRST)
-    assert shown(on_chip(SECOND), on_chip(FIRST)) == Shown(SECOND, sealed, idle=1, previous=FIRST)
-    assert shown(EMPTY, EMPTY) == Blank(0, version=PACKED_VERSION)
-    assert shown(on_chip(FIRST), on_chip(THIRD)) == Disagreeing((FIRST, THIRD))
-    assert shown(b"\xd1" * 24, b"\xd1" * 24) == Unreadable(None, PACKED_VERSION)
+    assert shown(on_chip(FIRST), on_chip(SECOND)) == ValidWristband(SECOND, sealed, idle=0, previous=FIRST)
+    assert shown(on_chip(SECOND), on_chip(FIRST)) == ValidWristband(SECOND, sealed, idle=1, previous=FIRST)
+    assert shown(EMPTY, EMPTY) == BlankWristband(0, version=PACKED_VERSION)
+    assert shown(on_chip(FIRST), on_chip(THIRD)) == InconsistentWristband((FIRST, THIRD))
+    assert shown(b"\xd1" * 24, b"\xd1" * 24) == UnreadableWristband(None, PACKED_VERSION)
 
 
 @pytest.mark.proves("S1.17", "B5")
@@ -174,7 +174,7 @@ def test_write_torn_at_any_page_whatever_that_page_is_then_leaves_the_old_record
         torn_page = new[at : at + torn_page] + old[at + torn_page : at + PAGE_BYTES]
     torn = new[:at] + torn_page + old[at + PAGE_BYTES :]
     view = shown(torn, on_chip(SECOND))
-    assert isinstance(view, Shown) and not view.is_torn
+    assert isinstance(view, ValidWristband) and not view.is_torn
     assert (view.record, view.idle) == ((THIRD, 1) if torn == new else (SECOND, 0))
 
 
@@ -183,7 +183,7 @@ def test_first_write_torn_at_any_byte_leaves_a_blank_card(count: int, garbage: b
     new, at = on_chip(FIRST), count // PAGE_BYTES * PAGE_BYTES
     for torn in (new[:count] + EMPTY[count:], new[:at] + garbage + EMPTY[at + PAGE_BYTES :]):
         view = shown(torn, EMPTY)
-        assert view == Blank(0, version=PACKED_VERSION) or torn == new
+        assert view == BlankWristband(0, version=PACKED_VERSION) or torn == new
 
 
 # -- What has no room --------------------------------------------------------------------------------------------------
@@ -204,9 +204,9 @@ def test_what_a_small_chip_cannot_hold_is_refused_before_anything_is_written(
 ) -> None:
     record = replace(FIRST, **change)  # type: ignore[arg-type]
     with pytest.raises(error, match=said):
-        check_room(record, EUR)
-    check_room(replace(record, version=1), EUR)
-    with pytest.raises(BadCardRecord):
+        check_capacity(record, EUR)
+    check_capacity(replace(record, version=1), EUR)
+    with pytest.raises(BadWristbandRecord):
         decode_record(record.encode())
 
 
@@ -214,20 +214,20 @@ def test_balance_that_only_a_large_chip_holds_is_declined_at_the_counter() -> No
     world = World()
     bar, chip = world.counter("bar"), world.chip(PACKED_AMOUNT_MINOR_MAX, is_small=True)
     bar.ring(Operation.TOP_UP, 1)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.BALANCE_TOO_HIGH
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.BALANCE_TOO_HIGH
 
 
 def test_wristband_used_too_often_without_the_office_is_declined_and_not_charged() -> None:
     world = World()
     bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
     assert world.terms is not None
-    without_limit = StatedLimits(offline_taps_max=ALLOWANCE_TAPS_MAX, velocity_taps_max=ALLOWANCE_TAPS_MAX)
+    without_limit = ConfiguredLimits(offline_taps_max=ALLOWANCE_TAPS_MAX, velocity_taps_max=ALLOWANCE_TAPS_MAX)
     world.terms = replace(world.terms, stated=without_limit)
     for _ in range(PACKED_TAPS_MAX):
         bar.sale(1)
         assert greens(bar.hold(chip))
     bar.sale(1)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.ALLOWANCE_USED_UP
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.ALLOWANCE_USED_UP
     assert balance(bar, chip) == 2000 - PACKED_TAPS_MAX
 
 
@@ -236,7 +236,7 @@ def test_wristband_used_too_often_without_the_office_is_declined_and_not_charged
 
 def balance(bar: Counter, chip: Chip) -> int:
     view = bar.presented(chip).view
-    assert isinstance(view, Shown)
+    assert isinstance(view, ValidWristband)
     return view.record.balance
 
 
@@ -246,7 +246,7 @@ def test_tap_torn_at_any_byte_and_held_again_is_charged_once(count: int) -> None
     world = World()
     bar, chip = world.counter("bar"), world.chip(2000, is_small=True)
     bar.sale(650)
-    assert notices(bar.hold(chip, torn_after=count)) == [Notice.HOLD_AGAIN]
+    assert notices(bar.hold(chip, torn_after=count)) == [TapNotice.HOLD_AGAIN]
     assert greens(bar.hold(chip))[0].balance_minor == 1350
     assert balance(bar, chip) == 1350 == world.view.account(chip.card).balance_minor
 
@@ -260,7 +260,7 @@ def test_copy_spent_at_two_bars_is_declined_at_the_third_naming_both_taps() -> N
     alone.sale(650)
     assert greens(alone.hold(chip))
     alone.sale(100)
-    assert reds(alone.hold(clone))[0].refusal.reason is Decline.OLDER_STATE
+    assert reds(alone.hold(clone))[0].refusal.reason is DeclineReason.OLDER_STATE
 
 
 def test_wristband_that_a_phone_wrote_over_is_declined_and_named() -> None:
@@ -269,13 +269,13 @@ def test_wristband_that_a_phone_wrote_over_is_declined_and_named() -> None:
     chip.slots = [expand(b"\xd1\x01\x14U\x04" + b"v" * 19, chip.card, world.event)] * 2
     bar.sale(650)
     refusal = reds(bar.hold(chip))[0].refusal
-    assert refusal.reason is Decline.OVERWRITTEN and "a phone wrote over it" in refusal.staff
+    assert refusal.reason is DeclineReason.OVERWRITTEN and "a phone wrote over it" in refusal.staff
 
 
 # -- What the entry of such a tap is worth -----------------------------------------------------------------------------
 
 
-def judged(body: TapBody) -> CountedTap | Refusal:
+def judged(body: TapBody) -> ValidTap | TapRejection:
     return read_tap(body.encode(), author_of(BAR.certificate), entry_id=bytes(32), log=0, seq=1)
 
 
@@ -285,7 +285,7 @@ def test_tap_of_a_small_chip_counts_like_any_other() -> None:
     band.sealed = issued.written
     sold = band.propose(BAR, Operation.SALE, 650)
     one, other = judged(issued), judged(sold)
-    assert isinstance(one, CountedTap) and isinstance(other, CountedTap)
+    assert isinstance(one, ValidTap) and isinstance(other, ValidTap)
     assert other.fact.consumed == one.fact.written
     assert other.fact.author == key_id(BAR.public_key), "the log says who it was; the record has two bytes of it"
 
@@ -309,8 +309,8 @@ def test_record_that_no_small_chip_can_hold_or_that_changes_its_version_counts_f
         replace(sold, witness=large.sealed),
         replace(large.propose(BAR, Operation.SALE, 650), witness=band.sealed),
     ):
-        assert judged(lie) is Refusal.MALFORMED
-    assert judged(written(version=1)) is Refusal.FOREIGN_RECORD, "a full record names its writer in full"
-    assert judged(written(reader=b"x" + full[1:2] + bytes(2))) is Refusal.FOREIGN_RECORD
-    assert judged(written(parent=b"else" + bytes(4))) is Refusal.NOT_A_CHILD
+        assert judged(lie) is TapRejection.MALFORMED
+    assert judged(written(version=1)) is TapRejection.FOREIGN_RECORD, "a full record names its writer in full"
+    assert judged(written(reader=b"x" + full[1:2] + bytes(2))) is TapRejection.FOREIGN_RECORD
+    assert judged(written(parent=b"else" + bytes(4))) is TapRejection.NOT_A_CHILD
     assert sold.document == NO_DOCUMENT

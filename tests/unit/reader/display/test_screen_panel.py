@@ -12,14 +12,14 @@ from rich.console import Console
 from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
 from reader.display.lines import NOTICES
-from reader.display.panel_parts import RARE, Choice, Light, Panel, Shown, Sound
-from reader.display.panels import passing
-from reader.program.app import sells
+from reader.display.panel_parts import RARE_CHOICES, Choice, Light, Panel, ScreenState, Sound
+from reader.display.panels import transient_panel
+from reader.program.app import allowed_choices
 from reader.screen.command_parser import parse_command
-from reader.screen.live import PAINT_S_MAX, Live
+from reader.screen.live import PAINT_S_MAX, LiveScreen
 from reader.screen.terminal_view import draw
-from reader.tap.commands import Ring
-from reader.tap.events import Amber, CommitEntry, Notice, Screen, Show
+from reader.tap.commands import NewOrder
+from reader.tap.events import Amber, CommitEntry, Screen, Show, TapNotice
 from reader.tap.venue_views import NO_CURRENCY
 from tests.counter import EUR, Counter, World
 
@@ -35,7 +35,7 @@ class Bar:
     painted: list[tuple[bytes, int]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.live = Live(
+        self.live = LiveScreen(
             lambda: self.counter.machine,
             lambda: EUR,
             lambda: BOTH,
@@ -43,14 +43,14 @@ class Bar:
             lambda tap_id, at_us: self.painted.append((tap_id, at_us)),
         )
 
-    def sees(self, screens: list[Screen]) -> Shown:
+    def sees(self, screens: list[Screen]) -> ScreenState:
         for screen in screens:
             self.live.show(screen, {})
-        return self.live.now()
+        return self.live.current()
 
     def later(self, seconds: float) -> Panel:
         self.seconds += seconds
-        return self.live.now().panel
+        return self.live.current().panel
 
 
 @pytest.fixture
@@ -71,11 +71,11 @@ def ring(bar: Bar, amount_minor: int, operation: Operation = Operation.SALE) -> 
 
 def test_order_waits_with_its_amount_until_it_is_cancelled(bar: Bar) -> None:
     asked = ring(bar, 650)
-    assert (asked.light, asked.word, asked.amount) == (Light.PLAIN, "TO PAY", "EUR 6.50")
+    assert (asked.light, asked.title, asked.amount) == (Light.PLAIN, "TO PAY", "EUR 6.50")
     assert asked.choices == (Choice.CANCEL,)
     assert bar.later(3600) == asked
     cancelled = bar.sees(bar.counter.cancel()).panel
-    assert (cancelled.word, cancelled.attendee) == ("CANCELLED", "Nothing was charged.")
+    assert (cancelled.title, cancelled.attendee) == ("CANCELLED", "Nothing was charged.")
     assert bar.later(6).choices == BOTH
 
 
@@ -83,20 +83,20 @@ def test_order_waits_with_its_amount_until_it_is_cancelled(bar: Bar) -> None:
 def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_order(world: World, bar: Bar) -> None:
     ring(bar, 650)
     shown = bar.sees(bar.counter.hold(world.chip(2000)))
-    assert (shown.panel.light, shown.panel.word, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
     assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "EUR 13.50 on your wristband.")
     offered = (*BOTH, Choice.VOID, Choice.RECEIPT)
     assert shown.panel.choices == offered, "it can be taken back, or the next order rung up, while green"
     after = bar.later(5)
-    assert (after.light, after.word) == (Light.PLAIN, "READY")
-    assert bar.live.now().last == "PAID EUR 6.50"
+    assert (after.light, after.title) == (Light.PLAIN, "READY")
+    assert bar.live.current().last == "PAID EUR 6.50"
 
 
 @pytest.mark.proves("S2.17")
 def test_declined_is_red_with_a_reason_for_both_and_another_tone(world: World, bar: Bar) -> None:
     ring(bar, 3000)
     shown = bar.sees(bar.counter.hold(world.chip(2000)))
-    assert (shown.panel.light, shown.panel.word, shown.sound) == (Light.RED, "DECLINED", Sound.DECLINED)
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.RED, "DECLINED", Sound.DECLINED)
     assert (shown.panel.amount, shown.panel.staff) == ("EUR 30.00", "Do not serve.")
     assert "Nothing was charged" in shown.panel.attendee
 
@@ -105,24 +105,24 @@ def test_torn_tap_asks_for_the_same_wristband_until_it_is_held_again(world: Worl
     chip = world.chip(2000)
     ring(bar, 650)
     shown = bar.sees(bar.counter.hold(chip, torn_after=50))
-    assert (shown.panel.light, shown.panel.word, shown.sound) == (Light.AMBER, "HOLD AGAIN", Sound.HOLD_AGAIN)
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.AMBER, "HOLD AGAIN", Sound.HOLD_AGAIN)
     other = bar.sees(bar.counter.hold(world.chip(2000))).panel
-    assert (other.word, other.choices) == ("OTHER WRISTBAND", (Choice.CANCEL,))
+    assert (other.title, other.choices) == ("OTHER WRISTBAND", (Choice.CANCEL,))
     assert bar.later(60) == shown.panel, "what is unfinished stays on the screen"
-    assert bar.sees(bar.counter.hold(chip)).panel.word == "PAID"
+    assert bar.sees(bar.counter.hold(chip)).panel.title == "PAID"
 
 
 def test_paid_before_a_restart_stays_until_somebody_says_served(world: World, bar: Bar) -> None:
     ring(bar, 650)
     bar.counter.hold(world.chip(2000), killed_before=Show)
     paid = bar.sees(bar.counter.restart()).panel
-    assert (paid.light, paid.word, paid.amount) == (Light.AMBER, "PAID: SERVE", "EUR 6.50")
+    assert (paid.light, paid.title, paid.amount) == (Light.AMBER, "PAID: SERVE", "EUR 6.50")
     assert paid.choices == (Choice.SERVED, *BOTH) and "not charged again" in paid.staff
-    assert ring(bar, 300).word == "TO PAY"
+    assert ring(bar, 300).title == "TO PAY"
     bar.sees(bar.counter.cancel())
     assert bar.later(60) == paid
     bar.sees(bar.counter.served())
-    assert bar.later(60).word == "READY"
+    assert bar.later(60).title == "READY"
 
 
 def test_wristband_used_since_asks_staff_whether_the_goods_were_handed_out(world: World, bar: Bar) -> None:
@@ -133,49 +133,51 @@ def test_wristband_used_since_asks_staff_whether_the_goods_were_handed_out(world
     elsewhere.hold(chip)
     bar.sees(bar.counter.restart())
     asked = bar.sees(bar.counter.hold(chip)).panel
-    assert (asked.light, asked.word, asked.choices) == (Light.AMBER, "SERVED?", (Choice.SERVED, Choice.NOT_SERVED))
-    assert bar.sees(bar.counter.not_served()).panel.word == "GIVEN BACK"
+    assert (asked.light, asked.title, asked.choices) == (Light.AMBER, "SERVED?", (Choice.SERVED, Choice.NOT_SERVED))
+    assert bar.sees(bar.counter.not_served()).panel.title == "GIVEN BACK"
 
 
 def test_cancel_that_came_too_late_does_not_hide_that_it_was_paid(world: World, bar: Bar) -> None:
     ring(bar, 650)
     bar.sees(bar.counter.hold(world.chip(2000)))
-    bar.live.not_ours("A phone is on the reader")
-    assert bar.sees(bar.counter.cancel()).panel.word == "PAID"
+    bar.live.show_foreign_tag("A phone is on the reader")
+    assert bar.sees(bar.counter.cancel()).panel.title == "PAID"
     bar.seconds += 5
-    assert bar.sees(bar.counter.cancel()).panel.word == "NO ORDER"
+    assert bar.sees(bar.counter.cancel()).panel.title == "NO ORDER"
 
 
 def test_wristband_without_an_order_shows_its_balance(world: World, bar: Bar) -> None:
     shown = bar.sees(bar.counter.hold(world.chip(2000)))
-    assert (shown.panel.word, shown.panel.amount, shown.sound) == ("BALANCE", "EUR 20.00", None)
+    assert (shown.panel.title, shown.panel.amount, shown.sound) == ("BALANCE", "EUR 20.00", None)
 
 
 def test_till_offers_what_its_role_allows_and_a_bar_only_sells() -> None:
-    assert sells(frozenset({Role.READER})) == (Choice.SALE,)
-    assert set(sells(frozenset({Role.TILL}))) == {Choice.TOP_UP, *RARE}
-    assert sells(frozenset({Role.COURIER, Role.MANAGER})) == ()
+    assert allowed_choices(frozenset({Role.READER})) == (Choice.SALE,)
+    assert set(allowed_choices(frozenset({Role.TILL}))) == {Choice.TOP_UP, *RARE_CHOICES}
+    assert allowed_choices(frozenset({Role.COURIER, Role.MANAGER})) == ()
 
 
 def test_new_wristband_is_issued_with_what_was_typed_or_with_nothing() -> None:
-    assert parse_command("issue", EUR) == parse_command("issue 0", EUR) == Ring(Operation.ISSUE, 0)
-    assert parse_command("issue 20", EUR) == Ring(Operation.ISSUE, 2000)
+    assert parse_command("issue", EUR) == parse_command("issue 0", EUR) == NewOrder(Operation.ISSUE, 0)
+    assert parse_command("issue 20", EUR) == NewOrder(Operation.ISSUE, 2000)
     with pytest.raises(LocalError, match="'20 now' is not an amount"):
         parse_command("issue 20 now", EUR)
 
 
 def test_correction_is_for_the_wristband_that_was_looked_at(bar: Bar) -> None:
     bar.counter.ring(Operation.REISSUE, 2000, bytes(42), b"wristbnd")
-    asked = bar.live.now().panel
-    assert (asked.word, asked.amount) == ("TO CORRECT", "EUR 20.00") and "no other" in asked.staff
+    asked = bar.live.current().panel
+    assert (asked.title, asked.amount) == ("TO CORRECT", "EUR 20.00") and "no other" in asked.staff
 
 
 def test_terminal_lists_what_is_typed_at_a_till_above_what_is_typed_all_night(world: World) -> None:
     machine = world.counter("till").machine
-    live = Live(lambda: machine, lambda: EUR, lambda: sells(frozenset({Role.READER, Role.TILL})), lambda: 0)
+    live = LiveScreen(
+        lambda: machine, lambda: EUR, lambda: allowed_choices(frozenset({Role.READER, Role.TILL})), lambda: 0
+    )
     console = Console(force_terminal=True, color_system=None, width=80)
     for height, listed in ((22, True), (12, False)):
-        drawn = draw(console, live.now(), 80, height)
+        drawn = draw(console, live.current(), 80, height)
         rows = re.split(r"\x1b\[\d+;1H", drawn)[1:]
         assert len(rows) == height and "sale 6.50   topup 20.00" in rows[-1]
         assert ("refund 3.00   payout   correct   issue   reissue 3f9a-77c2" in rows[-2]) is listed
@@ -189,34 +191,34 @@ def test_question_about_a_top_up_is_about_cash_and_not_about_goods(world: World,
     elsewhere.hold(chip)
     bar.sees(bar.counter.restart())
     asked = bar.sees(bar.counter.hold(chip)).panel
-    assert (asked.word, asked.choices) == ("CASH?", (Choice.SERVED, Choice.NOT_SERVED)) and "goods" not in asked.staff
+    assert (asked.title, asked.choices) == ("CASH?", (Choice.SERVED, Choice.NOT_SERVED)) and "goods" not in asked.staff
 
 
 def test_refund_done_before_a_restart_is_not_to_be_served(world: World, bar: Bar) -> None:
     ring(bar, 150, Operation.REFUND)
     bar.counter.hold(world.chip(2000), killed_before=Show)
     done = bar.sees(bar.counter.restart()).panel
-    assert (done.word, done.amount) == ("DONE BEFORE", "EUR 1.50") and "not done again" in done.staff
+    assert (done.title, done.amount) == ("DONE BEFORE", "EUR 1.50") and "not done again" in done.staff
 
 
 def test_new_wristband_with_nothing_on_it_is_shown_without_an_amount(world: World, bar: Bar) -> None:
-    assert (ring(bar, 0, Operation.ISSUE).word, bar.live.now().panel.amount) == ("NEW WRISTBAND", "")
+    assert (ring(bar, 0, Operation.ISSUE).title, bar.live.current().panel.amount) == ("NEW WRISTBAND", "")
     shown = bar.sees(bar.counter.hold(world.chip(0)))
-    assert (shown.panel.word, shown.panel.amount) == ("READY TO USE", "")
+    assert (shown.panel.title, shown.panel.amount) == ("READY TO USE", "")
     bar.later(5)
-    assert bar.live.now().last == "READY TO USE"
+    assert bar.live.current().last == "READY TO USE"
 
 
 def test_device_without_a_venue_document_says_so_and_offers_no_order(bar: Bar) -> None:
-    live = Live(lambda: bar.counter.machine, lambda: NO_CURRENCY, lambda: BOTH, lambda: 0)
-    assert live.now().panel.word == "NOT READY" and live.now().panel.choices == ()
+    live = LiveScreen(lambda: bar.counter.machine, lambda: NO_CURRENCY, lambda: BOTH, lambda: 0)
+    assert live.current().panel.title == "NOT READY" and live.current().panel.choices == ()
 
 
-@pytest.mark.parametrize("notice", Notice)
-def test_every_notice_has_words_of_its_own(notice: Notice) -> None:
+@pytest.mark.parametrize("notice", TapNotice)
+def test_every_notice_has_words_of_its_own(notice: TapNotice) -> None:
     assert notice in NOTICES
-    shown = passing(Amber(notice, b"t", Operation.SALE, 650), EUR)
-    assert shown is None or shown[0].word != "PLEASE READ"
+    shown = transient_panel(Amber(notice, b"t", Operation.SALE, 650), EUR)
+    assert shown is None or shown[0].title != "PLEASE READ"
 
 
 def test_painted_is_told_once_for_the_tap_that_is_on_the_screen(world: World, bar: Bar) -> None:
@@ -225,14 +227,14 @@ def test_painted_is_told_once_for_the_tap_that_is_on_the_screen(world: World, ba
     shown = bar.sees(bar.counter.hold(world.chip(2000)))
     bar.seconds += 0.012
     for number, ago_us in ((armed, 0), (shown.number, 4000), (shown.number, 0)):
-        bar.live.was_painted(number, ago_us)
+        bar.live.on_painted(number, ago_us)
     assert bar.painted == [(bar.counter.taps[-1], 100_008_000)]
 
 
 def test_no_page_can_claim_to_have_painted_before_there_was_anything_to_paint(world: World, bar: Bar) -> None:
     ring(bar, 650)
     shown = bar.sees(bar.counter.hold(world.chip(2000)))
-    bar.live.was_painted(shown.number, 10**12)
+    bar.live.on_painted(shown.number, 10**12)
     assert bar.painted[0][1] == 100_000_000
 
 
@@ -242,18 +244,18 @@ async def test_others_wait_for_the_page_that_paints_a_verdict_and_for_nobody_els
     ring(bar, 650)
     shown = bar.sees(bar.counter.hold(world.chip(2000)))
     began = trio.current_time()
-    await bar.live.until_painted()
+    await bar.live.wait_painted()
     assert trio.current_time() == began, "no page looks"
     page, terminal = bar.live.follow(tells_when_painted=True), bar.live.follow()
     await anext(page)
     await anext(terminal)
-    await bar.live.until_painted()
+    await bar.live.wait_painted()
     assert trio.current_time() == began + PAINT_S_MAX, "a page in the background paints nothing"
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(bar.live.until_painted)
+        nursery.start_soon(bar.live.wait_painted)
         await trio.testing.wait_all_tasks_blocked()
-        bar.live.was_painted(shown.number, 0)
-    await bar.live.until_painted()
+        bar.live.on_painted(shown.number, 0)
+    await bar.live.wait_painted()
     assert trio.current_time() == began + PAINT_S_MAX
     await page.aclose()
     await terminal.aclose()
@@ -261,10 +263,10 @@ async def test_others_wait_for_the_page_that_paints_a_verdict_and_for_nobody_els
 
 async def test_viewer_that_was_away_sees_what_is_true_now_and_nothing_that_is_over(world: World, bar: Bar) -> None:
     viewer = bar.live.follow()
-    assert (await anext(viewer)).panel.word == "READY"
+    assert (await anext(viewer)).panel.title == "READY"
     for amount in (100, 200, 300):
         ring(bar, amount)
         bar.sees(bar.counter.hold(world.chip(2000)))
     shown = await anext(viewer)
-    assert (shown.panel.word, shown.panel.amount) == ("PAID", "EUR 3.00")
+    assert (shown.panel.title, shown.panel.amount) == ("PAID", "EUR 3.00")
     await viewer.aclose()

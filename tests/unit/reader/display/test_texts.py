@@ -12,18 +12,17 @@ from typing import Any, Final
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
-from mesh.entries.till import What
-from mesh.views.register.day import add
-from mesh.views.register.z_report import lines as report_lines
+from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.till import TillAction
+from mesh.views.register.day import add_entry
+from mesh.views.register.z_report import z_report_lines as report_lines
 from reader.display.lines import notice_text
 from reader.display.panel_parts import Choice, Panel
-from reader.display.panels import passing, standing
-from reader.display.translation import BadTexts, Texts, catalogue, parse_texts, read_texts
-from reader.orders.order import Part, Rung
-from reader.register.receipt import Heading as ReceiptHeading
-from reader.register.receipt import receipt
-from reader.tap.events import Amber, Notice
+from reader.display.panels import steady_panel, transient_panel
+from reader.display.translation import BadTranslation, Translator, catalogue, load_translator, parse_texts
+from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.register.receipt import ReceiptHeading, build_receipt
+from reader.tap.events import Amber, TapNotice
 from tests.counter import EUR, Counter, World
 from tests.unit.mesh.views.register.test_till_day import HEADING, worked_example
 from tests.unit.reader.tap.test_tap_table import MODULES
@@ -38,8 +37,10 @@ NAMES: Final = re.compile(
 
 
 GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
-SOLD: Final = Order(b"", 0, 0, 0, (Line(LineKind.GOODS, 1, 1, 1650, 0, 0, None, 1650, None),))
-PART_PAID: Final = Rung(b"", SOLD, paid=(Part(TenderKind.CASH, 500), Part(TenderKind.WRISTBAND, 500)))
+SOLD: Final = Order(b"", 0, 0, 0, (OrderLine(LineKind.GOODS, 1, 1, 1650, 0, 0, None, 1650, None),))
+PART_PAID: Final = CheckoutOrder(
+    b"", SOLD, payments=(OrderPayment(PaymentMethod.CASH, 500), OrderPayment(PaymentMethod.WRISTBAND, 500))
+)
 
 
 def keys() -> list[str]:
@@ -58,21 +59,21 @@ def elsewhere(key: str) -> str:
 
 
 @cache
-def foreign() -> Texts:
-    return Texts({key: elsewhere(key) for key in keys()})
+def foreign() -> Translator:
+    return Translator({key: elsewhere(key) for key in keys()})
 
 
 def english_left(text: str) -> str:
-    return " ".join(re.findall("[A-Za-z]{2,}", NAMES.sub("", foreign().say(text))))
+    return " ".join(re.findall("[A-Za-z]{2,}", NAMES.sub("", foreign().translate(text))))
 
 
 @cache
-def german_texts() -> Texts:
-    return read_texts("german.toml", GERMAN)
+def german_texts() -> Translator:
+    return load_translator("german.toml", GERMAN)
 
 
 def said(panel: Panel) -> Iterator[str]:
-    yield from (panel.word, panel.attendee, panel.staff, *(name for name, _ in panel.offers))
+    yield from (panel.title, panel.attendee, panel.staff, *(name for name, _ in panel.offers))
 
 
 def test_catalogue_has_every_sentence_of_the_source() -> None:
@@ -82,17 +83,17 @@ def test_catalogue_has_every_sentence_of_the_source() -> None:
 def shown_by(counters: list[Counter]) -> Iterator[str]:
     for counter in counters:
         for screen in counter.screens:
-            if (shown := passing(screen, EUR)) is not None:
+            if (shown := transient_panel(screen, EUR)) is not None:
                 yield from said(shown[0])
-        yield from said(standing(counter.machine, EUR, (Choice.SALE,)))
+        yield from said(steady_panel(counter.machine, EUR, (Choice.SALE,)))
 
 
 @pytest.mark.parametrize("operation", [None, *Operation])
 def test_no_notice_stays_english_by_accident(operation: Operation | None) -> None:
-    for notice in Notice:
+    for notice in TapNotice:
         for rung in (None, PART_PAID):
-            screen = Amber(notice, b"", operation, 650, rung=rung)
-            shown = passing(screen, EUR)
+            screen = Amber(notice, b"", operation, 650, order=rung)
+            shown = transient_panel(screen, EUR)
             panels = [] if shown is None else [shown[0]]
             for text in (notice_text(screen, EUR), *(text for panel in panels for text in said(panel))):
                 assert not english_left(text), f"{notice}: {text}"
@@ -116,17 +117,17 @@ def test_nothing_that_a_tap_can_show_stays_english_by_accident(monkeypatch: pyte
 
 
 @pytest.mark.parametrize("language", [foreign, german_texts])
-def test_reports_and_receipts_are_translated_and_keep_their_columns(language: Callable[[], Texts]) -> None:
-    say = language().say
+def test_reports_and_receipts_are_translated_and_keep_their_columns(language: Callable[[], Translator]) -> None:
+    say = language().translate
     register, day = worked_example()
-    register.says(What.CLOSE, 8250, closing=day.closing)
-    add(day, register.entries[-1])
+    register.says(TillAction.CLOSE, 8250, closing=day.closing)
+    add_entry(day, register.entries[-1])
     english, report = list(report_lines(day, HEADING, EUR)), "\n".join(report_lines(day, HEADING, EUR, say))
     names = {"Main", "stage", "Forest", "bar", "To", "the", "safe"}
     heading = ReceiptHeading("Forest bar", "Forest bar", "22:47", b"1234", offline=True, copy=1)
-    cup = Line(LineKind.CUP_OUT, 9, 2, 200, 50, 0, 2000, 350, 292)
-    sale = SaleBody(12, bytes(16), replace(SOLD, lines=(*SOLD.lines, cup)), (Tender(TenderKind.CASH, 2000, b""),))
-    paper = receipt(sale, heading, lambda line: "Card", EUR, say=say).text(42)
+    cup = OrderLine(LineKind.CUP_OUT, 9, 2, 200, 50, 0, 2000, 350, 292)
+    sale = SaleBody(12, bytes(16), replace(SOLD, lines=(*SOLD.lines, cup)), (Tender(PaymentMethod.CASH, 2000, b""),))
+    paper = build_receipt(sale, heading, lambda line: "Card", EUR, say=say).text(42)
     assert "2 " in paper and "Card" in paper, "a product keeps its name"
     if language is foreign:
         left = set(re.findall("[A-Za-z]{2,}", f"{report} {paper}")) - names - {"Card", "EUR"}
@@ -152,7 +153,7 @@ def test_reports_and_receipts_are_translated_and_keep_their_columns(language: Ca
     ],
 )
 def test_sentences_are_translated_and_names_are_not(english: str, german: str) -> None:
-    assert german_texts().say(english) == german
+    assert german_texts().translate(english) == german
 
 
 def test_german_example_says_all_of_a_common_evening() -> None:
@@ -169,11 +170,11 @@ def test_german_example_says_all_of_a_common_evening() -> None:
     bar.void_last()
     bar.hold(chip)
     for text in shown_by([bar]):
-        assert not text or german_texts().say(text) != text, text
+        assert not text or german_texts().translate(text) != text, text
 
 
 def test_the_pages_own_texts_keep_their_values() -> None:
-    texts = Texts({"{0} only here": "`nur` hier: {0}", "Next ({0} of {1})": "{1}, {0}", "Cash": 'B"ar'})
+    texts = Translator({"{0} only here": "`nur` hier: {0}", "Next ({0} of {1})": "{1}, {0}", "Cash": 'B"ar'})
     source = '{ cash: "Cash", "Cash": 1, a: (amount) => `${amount} only here`, b: `Next (${page} of ${pages})` }'
     said = '{ cash: "B\\"ar", "Cash": 1, a: (amount) => `\\`nur\\` hier: ${amount}`, b: `${pages}, ${page}` }'
     assert texts.script(source) == said
@@ -189,5 +190,5 @@ def test_the_pages_own_texts_keep_their_values() -> None:
     ],
 )
 def test_mistake_in_the_file_is_named_with_its_line(text: str, wrong: str) -> None:
-    with pytest.raises(BadTexts, match=wrong):
+    with pytest.raises(BadTranslation, match=wrong):
         parse_texts(text, "german.toml")

@@ -7,12 +7,12 @@ import json
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.views.wristbands.number import number_of
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.number import wristband_number
+from mesh.views.wristbands.view import WristbandsView
 from reader.display import lines
-from reader.display.panels import passing
+from reader.display.panels import transient_panel
 from reader.tap.events import Red
-from reader.wristbands.authorisation import Decline
+from reader.wristbands.authorisation import DeclineReason
 from tests.counter import EUR, Chip, Counter, World, reds
 
 
@@ -23,7 +23,7 @@ def world() -> World:
 
 def copied(world: World) -> Chip:
     """EUR 20.00; its owner paid 1.00 at bar A, and the copy 2.00 and 4.00 at bar B. The bars have met since."""
-    chip, apart = world.chip(2000), CardsView()
+    chip, apart = world.chip(2000), WristbandsView()
     world.fold(world._bank_log, 0, apart)
     copy, here, there = chip.clone(), world.counter("bar A"), world.counter("bar B", view=apart)
     for counter, one, amount in ((here, chip, 100), (there, copy, 200), (there, copy, 400)):
@@ -41,9 +41,9 @@ def refused(counter: Counter, chip: Chip) -> Red:
 @pytest.mark.proves("C3")
 def test_a_till_shows_whose_money_is_left_and_what_was_paid_on_each_side(world: World) -> None:
     chip = copied(world)
-    red, number = refused(world.counter("till"), chip), number_of(chip.card)
-    assert red.refusal.reason is Decline.HELD
-    said = lines.line(red, EUR).splitlines()[1:]
+    red, number = refused(world.counter("till"), chip), wristband_number(chip.card)
+    assert red.refusal.reason is DeclineReason.HELD
+    said = lines.format_line(red, EUR).splitlines()[1:]
     assert said[0].strip().startswith(f"Wristband {number} has EUR 13.00 in its account. It was copied")
     assert [line.split("  ")[-1] for line in said[1:3]] == ["EUR 1.00 at bar A", "EUR 2.00 at bar B, EUR 4.00 at bar B"]
     assert "'reissue not 1'" in said[3]
@@ -58,8 +58,8 @@ def test_a_till_shows_whose_money_is_left_and_what_was_paid_on_each_side(world: 
 
 def test_its_page_has_a_button_for_each_answer(world: World) -> None:
     chip = copied(world)
-    number = number_of(chip.card)
-    shown = passing(refused(world.counter("till"), chip), EUR)
+    number = wristband_number(chip.card)
+    shown = transient_panel(refused(world.counter("till"), chip), EUR)
     assert shown is not None and shown[0].offers == (
         ("Not his: EUR 1.00 at bar A", f"reissue {number} not 1"),
         ("Not his: EUR 6.00 at bar B", f"reissue {number} not 2"),
@@ -73,22 +73,22 @@ def test_an_older_state_has_its_money_moved_and_no_side_to_choose(world: World) 
     till.sale(650)
     till.hold(chip)
     red = refused(till, older)
-    assert red.refusal.reason is Decline.OLDER_STATE
-    assert lines.fields(red)[1]["offers"] == [f"reissue {number_of(chip.card)}"]
-    assert "Type 'reissue' for EUR 13.50 onto a new wristband." in lines.line(red, EUR)
+    assert red.refusal.reason is DeclineReason.OLDER_STATE
+    assert lines.fields(red)[1]["offers"] == [f"reissue {wristband_number(chip.card)}"]
+    assert "Type 'reissue' for EUR 13.50 onto a new wristband." in lines.format_line(red, EUR)
 
 
 def test_a_wristband_that_a_phone_wrote_over_has_its_money_moved_too(world: World) -> None:
     chip, till = world.chip(2000), world.counter("till")
     chip.slots[:] = [b"\x07" * len(slot) for slot in chip.slots]
     red = refused(till, chip)
-    assert red.refusal.reason is Decline.UNREADABLE
-    assert lines.fields(red)[1]["offers"] == [f"reissue {number_of(chip.card)}"]
+    assert red.refusal.reason is DeclineReason.UNREADABLE
+    assert lines.fields(red)[1]["offers"] == [f"reissue {wristband_number(chip.card)}"]
 
 
 def test_a_bar_that_moves_no_accounts_shows_the_number_and_offers_nothing(world: World) -> None:
     chip = copied(world)
     red = refused(world.counter("bar C", Role.READER), chip)
     fields = lines.fields(red)[1]
-    assert fields["wristband"] == number_of(chip.card) and "offers" not in fields
-    assert "\n" not in lines.line(red, EUR)
+    assert fields["wristband"] == wristband_number(chip.card) and "offers" not in fields
+    assert "\n" not in lines.format_line(red, EUR)

@@ -6,13 +6,13 @@ import pytest
 
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
-from reader.display.lines import fields, line
+from reader.display.lines import fields, format_line
 from reader.screen.command_parser import parse_command
-from reader.tap.commands import Ring, TakeBackLast
-from reader.tap.events import Cancel, Notice, NotServed, Screen, Served, Show, WaitedTooLong
-from reader.tap.machine import ORDER_WAITS_S
-from reader.tap.phases import Armed, Asking, Idle, Unfinished
-from reader.wristbands.offline_limits import Backing
+from reader.tap.commands import NewOrder, VoidLastSale
+from reader.tap.events import Cancel, NotServed, OrderTimedOut, Screen, Served, Show, TapNotice
+from reader.tap.machine import ORDER_TIMEOUT_S
+from reader.tap.phases import Armed, ConfirmingServed, Idle, Unfinished
+from reader.wristbands.offline_limits import SettlementStatus
 from tests.counter import EUR, Counter, World, greens, notices
 from tests.unit.tap_scenarios import balance, scenario
 
@@ -26,7 +26,7 @@ GIVEN_UP = {
 
 
 def said(screens: list[Screen]) -> str:
-    return " ".join(line(screen, EUR) for screen in screens)
+    return " ".join(format_line(screen, EUR) for screen in screens)
 
 
 def later(bar: Counter, seconds: float) -> None:
@@ -50,7 +50,7 @@ def test_second_order_replaces_the_first_and_says_so(world: World, bar: Counter)
     bar.sale(90)
     bar.sale(10)
     (_, armed) = bar.screens
-    assert "replaces the sale of EUR 0.90, which was not charged" in line(armed, EUR)
+    assert "replaces the sale of EUR 0.90, which was not charged" in format_line(armed, EUR)
     assert fields(armed)[1]["ended"] == {"tap_id": f"{1:032x}", "operation": "sale", "amount_minor": 90}
     [green] = greens(bar.hold(world.chip(2000)))
     assert green.intent.amount_minor == 10
@@ -60,14 +60,16 @@ def test_second_order_replaces_the_first_and_says_so(world: World, bar: Counter)
 @scenario
 def test_order_whose_guest_does_not_come_ends_by_itself(world: World, bar: Counter) -> None:
     bar.sale(900)
-    later(bar, ORDER_WAITS_S)
+    later(bar, ORDER_TIMEOUT_S)
     assert greens(bar.hold(world.chip(2000))), "in time"
     bar.ring(Operation.TOP_UP, 5000)
-    later(bar, ORDER_WAITS_S + 1)
+    later(bar, ORDER_TIMEOUT_S + 1)
     chip = world.chip(2000)
-    assert notices(bar.hold(chip)) == [Notice.WAITED_TOO_LONG] and balance(bar, chip) == 2000
+    assert notices(bar.hold(chip)) == [TapNotice.WAITED_TOO_LONG] and balance(bar, chip) == 2000
     bar.sale(900)
-    assert notices(bar.happens(WaitedTooLong())) == [Notice.WAITED_TOO_LONG], "the screen need not wait for a wristband"
+    assert notices(bar.happens(OrderTimedOut())) == [TapNotice.WAITED_TOO_LONG], (
+        "the screen need not wait for a wristband"
+    )
 
 
 @scenario
@@ -77,7 +79,7 @@ def test_order_that_was_begun_is_ended_by_its_wristband_however_late_and_by_noth
     chip = world.chip(2000)
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
-    later(bar, 100 * ORDER_WAITS_S)
+    later(bar, 100 * ORDER_TIMEOUT_S)
     for way in (Counter.mistype, Counter.void_last):
         assert "EUR 6.50 is not finished" in said(way(bar))
         assert isinstance(bar.machine.phase, Unfinished)
@@ -93,7 +95,7 @@ def test_order_that_stays_after_another_one_ended_is_named(world: World, bar: Co
     bar.hold(chip, away_after_write=True)
     bar.sale(500)
     screens = bar.hold(chip)
-    assert greens(screens) and notices(screens) == [Notice.STILL_ARMED] and "EUR 5.00 still waits" in said(screens)
+    assert greens(screens) and notices(screens) == [TapNotice.STILL_ARMED] and "EUR 5.00 still waits" in said(screens)
 
 
 @scenario
@@ -107,7 +109,7 @@ def test_question_that_is_open_stays_and_the_order_behind_it_ends(world: World, 
     bar.hold(chip)
     answer = said(bar.mistype())
     assert "EUR 1.50 waits no more" in answer and "EUR 6.50 is not finished" in answer
-    assert isinstance(bar.machine.phase, Asking)
+    assert isinstance(bar.machine.phase, ConfirmingServed)
     bar.served()
     assert isinstance(bar.machine.phase, Idle)
 
@@ -118,7 +120,7 @@ def test_answer_about_an_earlier_order_leaves_the_new_one_and_names_it(world: Wo
     bar.hold(world.chip(2000), killed_before=Show)
     bar.restart()
     bar.sale(300)
-    assert notices(bar.served()) == [Notice.PAID_SEEN, Notice.STILL_ARMED]
+    assert notices(bar.served()) == [TapNotice.PAID_SEEN, TapNotice.STILL_ARMED]
     assert isinstance(bar.machine.phase, Armed)
 
 
@@ -129,21 +131,21 @@ def test_void_takes_back_what_waits_before_what_was_paid(world: World, bar: Coun
     bar.sale(650)
     bar.hold(chip)
     bar.sale(900)
-    assert notices(bar.void_last()) == [Notice.CANCELLED]
+    assert notices(bar.void_last()) == [TapNotice.CANCELLED]
     assert not greens(bar.hold(chip)) and balance(bar, chip) == 1350
     bar.void_last()
-    assert notices(bar.void_last()) == [Notice.VOID_ARMED], "typed twice it is still one"
+    assert notices(bar.void_last()) == [TapNotice.VOID_ARMED], "typed twice it is still one"
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2000
 
 
 @pytest.mark.proves("C1")
 def test_order_that_waits_for_a_check_is_not_paid_by_the_next_guest(world: World, bar: Counter) -> None:
     chip, other = world.chip(2000), world.chip(2000)
-    bar.backing = Backing(recent_taps=1000)
+    bar.backing = SettlementStatus(recent_taps=1000)
     bar.sale(650)
-    assert notices(bar.hold(chip)) == [Notice.CHECK_NEEDED]
-    bar.backing = Backing()
-    assert notices(bar.hold(other)) == [Notice.NOT_THE_ONE_THAT_PAID]
+    assert notices(bar.hold(chip)) == [TapNotice.CHECK_NEEDED]
+    bar.backing = SettlementStatus()
+    assert notices(bar.hold(other)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
     assert greens(bar.hold(chip)) and balance(bar, other) == 2000
 
 
@@ -159,12 +161,12 @@ def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(wo
 @pytest.mark.parametrize(
     ("typed", "command"),
     [
-        ("Sale 6.50", Ring(Operation.SALE, 650)),
-        ("SALE EUR 6,50", Ring(Operation.SALE, 650)),
-        ("sale 6,50 €", Ring(Operation.SALE, 650)),
-        ("\uff33\uff21\uff2c\uff25\u3000\uff16\uff0e\uff15", Ring(Operation.SALE, 650)),
-        ("Top up 20,00", Ring(Operation.TOP_UP, 2000)),
-        ("VOID", TakeBackLast()),
+        ("Sale 6.50", NewOrder(Operation.SALE, 650)),
+        ("SALE EUR 6,50", NewOrder(Operation.SALE, 650)),
+        ("sale 6,50 €", NewOrder(Operation.SALE, 650)),
+        ("\uff33\uff21\uff2c\uff25\u3000\uff16\uff0e\uff15", NewOrder(Operation.SALE, 650)),
+        ("Top up 20,00", NewOrder(Operation.TOP_UP, 2000)),
+        ("VOID", VoidLastSale()),
         ("Cancel", Cancel()),
         ("not served", NotServed()),
         ("Served", Served()),

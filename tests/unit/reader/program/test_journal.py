@@ -6,18 +6,24 @@ from dataclasses import replace
 from pathlib import Path
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.sale import SaleBody, TenderKind, decode_sale
+from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.shell.devices.device import open_device
-from reader.orders.intent import Intent, OpenIntent, decode_intent, next_part, ring
-from reader.orders.order import Part, Rung, rung_up
+from reader.orders.intent import Intent, OpenIntent, decode_intent, new_basket, next_basket
+from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.program.journal import open_journal
-from reader.tap.checkout import aborting, committing, forgetting, opening, selling
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from reader.tap.checkout import (
+    abort_transaction,
+    commit_transaction,
+    drop_intent_transaction,
+    intent_transaction,
+    sale_transaction,
+)
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 
-def _intent(device: VenueDevice, band: Wristband) -> Intent:
+def _intent(device: EnrolledDevice, band: Wristband) -> Intent:
     body = band.propose(device, Operation.TOP_UP, 500)
     assert decode_record(body.written[:RECORD_BYTES]).card == band.card
     return Intent(
@@ -33,11 +39,11 @@ async def test_taps_that_were_under_way_are_there_after_a_restart(tmp_path: Path
     async with open_device(directory) as device:
         journal = await open_journal(device)
         for order, intent in enumerate((torn, paid, given_up, seen)):
-            journal.keep(opening(OpenIntent(intent, False, order)))
-        journal.keep(committing(OpenIntent(paid, False, 1), 1))
-        journal.keep(committing(OpenIntent(seen, False, 3), 1))
-        journal.keep(aborting(given_up))
-        journal.keep(forgetting(seen.tap_id))
+            journal.commit(intent_transaction(OpenIntent(intent, False, order)))
+        journal.commit(commit_transaction(OpenIntent(paid, False, 1), 1))
+        journal.commit(commit_transaction(OpenIntent(seen, False, 3), 1))
+        journal.commit(abort_transaction(given_up))
+        journal.commit(drop_intent_transaction(seen.tap_id))
     async with open_device(directory) as device:
         after = (await open_journal(device)).open_intents
     assert after == [OpenIntent(torn, False, 0), OpenIntent(paid, True, 1)]
@@ -49,12 +55,12 @@ async def test_the_last_sale_of_earlier_runs_is_known_until_it_is_taken_back(tmp
     directory = bar.write_directory(tmp_path / "bar")
     band = Wristband(venue, 1)
 
-    async def live(*bodies: TapBody) -> Rung | None:
+    async def live(*bodies: TapBody) -> CheckoutOrder | None:
         async with open_device(directory) as device:
             await device.open_lane(Lane.MONEY)
             for body in bodies:
                 await device.append(Lane.MONEY, Kind.TAP, body.encode())
-            return (await open_journal(device)).sold.last
+            return (await open_journal(device)).sales_state.last_sale
 
     writer = LogWriter(bar)
     top_up, sale, more = band.top_up(writer, 2000), band.sell(writer, 650), band.top_up(writer, 100)
@@ -62,7 +68,7 @@ async def test_the_last_sale_of_earlier_runs_is_known_until_it_is_taken_back(tmp
     await live(top_up, sale, more)
     last = await live()
     assert last is not None and last.total_minor == 650
-    assert [(part.reference, part.card, part.amount_minor) for part in last.paid] == [(sale.tap_id, band.card, 650)]
+    assert [(part.reference, part.card, part.amount_minor) for part in last.payments] == [(sale.tap_id, band.card, 650)]
     await live(band.void(writer, sale))
     assert await live() is None
 
@@ -78,12 +84,12 @@ async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a
     async def live(*operations: Operation) -> None:
         async with open_device(directory) as device:
             journal = await open_journal(device)
-            last = journal.sold.last
-            for receipt, operation in enumerate(operations, journal.sold.receipt + 1):
-                order = ring(operation, 650, bytes([len(sales)]) * 16, 1_780_000_000_000)
+            last = journal.sales_state.last_sale
+            for receipt, operation in enumerate(operations, journal.sales_state.receipt + 1):
+                order = new_basket(operation, 650, bytes([len(sales)]) * 16, 1_780_000_000_000)
                 if operation is Operation.VOID:
                     assert last is not None
-                    order = next_part(last.taken_back(order.tap_id))
+                    order = next_basket(last.refund(order.tap_id))
                 tap = band.propose(bar, operation, 650)
                 band.sealed = tap.written
                 intent = Intent(
@@ -96,14 +102,14 @@ async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a
                     0,
                     tap.document,
                     order.about,
-                    order.rung,
+                    order.order,
                 )
                 assert decode_intent(intent.encode()) == intent
-                last = intent.rung_after
-                work = committing(OpenIntent(intent, False), receipt)
-                journal.keep(work)
+                last = intent.order_after
+                work = commit_transaction(OpenIntent(intent, False), receipt)
+                journal.commit(work)
                 sales.append(decode_sale(work.entries[1].body))
-            journal.tell()
+            journal.publish()
 
     await live(Operation.SALE, Operation.SALE)
     await live()
@@ -117,10 +123,14 @@ async def test_every_sale_has_its_lines_behind_it_and_a_receipt_number_without_a
 async def test_every_part_of_the_last_sale_is_known_after_a_restart(tmp_path: Path) -> None:
     bar = Venue().device("bar", Role.READER)
     directory = bar.write_directory(tmp_path / "bar")
-    parts = (Part(TenderKind.CASH, 300), Part(TenderKind.CARD, 500), Part(TenderKind.CASH, 200))
+    parts = (
+        OrderPayment(PaymentMethod.CASH, 300),
+        OrderPayment(PaymentMethod.CARD, 500),
+        OrderPayment(PaymentMethod.CASH, 200),
+    )
     async with open_device(directory) as device:
         journal = await open_journal(device)
-        journal.keep(selling(replace(rung_up(1000, bytes(16), 0), paid=parts), 1))
+        journal.commit(sale_transaction(replace(order_for_amount(1000, bytes(16), 0), payments=parts), 1))
     async with open_device(directory) as device:
-        last = (await open_journal(device)).sold.last
-    assert last is not None and last.paid == parts, "each goes back as it was paid"
+        last = (await open_journal(device)).sales_state.last_sale
+    assert last is not None and last.payments == parts, "each goes back as it was paid"

@@ -12,7 +12,7 @@ import pytest
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.shell.doctor import network
-from mesh.shell.doctor.checks import Outcome, Patient
+from mesh.shell.doctor.checks import ExaminedDevice, Severity
 from mesh.shell.service.settings import BadSettings
 from mesh.spreadsheets.prices import read_prices
 from reader.program import stall
@@ -34,14 +34,14 @@ async def test_what_a_power_cut_left_of_a_stall_is_cleared_away_and_the_same_com
         raise KeyboardInterrupt
 
     with monkeypatch.context() as power:
-        power.setattr(stall, "give_name", cut)
+        power.setattr(stall, "rename_into_place", cut)
         power.setattr(stall.shutil, "rmtree", lambda *_, **__: None)  # which a power cut does not do either
         with pytest.raises(KeyboardInterrupt):
             await stall.make_stall(directory, "Marie", EUR, PRICES)
     assert holds(tmp_path, ".stall.partial/stall/device.pem") and not stall.is_stall(directory)
     await stall.make_stall(directory, "Marie", EUR, PRICES)
     assert not holds(tmp_path, ".stall.partial") and stall.is_stall(directory)
-    currency, sold = await stall.prices_of(directory)
+    currency, sold = await stall.current_prices(directory)
     assert currency == EUR and sold is not None and [one.name for one in sold.products] == ["Beer"]
 
 
@@ -51,7 +51,7 @@ async def test_two_programs_do_not_make_one_stall(tmp_path: Path) -> None:
     descriptor = os.open(other, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
-        with pytest.raises(stall.IsOpen, match="another program is making"):
+        with pytest.raises(stall.StallInUse, match="another program is making"):
             await stall.make_stall(tmp_path / "stall", "Marie", EUR, PRICES)
         assert other.exists()
     finally:
@@ -75,13 +75,13 @@ async def test_a_stall_may_be_called_like_its_office(tmp_path: Path, name: str) 
     ],
 )
 def test_a_setting_takes_the_place_of_the_one_before_and_touches_nothing_else(before: str, after: str) -> None:
-    found = stall.with_settings(before, {"printer": "a\\b"})
+    found = stall.set_toml_values(before, {"printer": "a\\b"})
     assert found == after and tomllib.loads(found)["printer"] == "a\\b"
 
 
 def test_a_file_that_is_written_unusually_is_left_to_its_writer() -> None:
     with pytest.raises(BadSettings, match='write printer = "new" into it'):
-        stall.with_settings('"printer" = "old"\n', {"printer": "new"})
+        stall.set_toml_values('"printer" = "old"\n', {"printer": "new"})
 
 
 def test_it_is_said_what_another_price_list_changes() -> None:
@@ -108,5 +108,5 @@ async def test_the_doctor_looks_for_no_network_around_a_stall(tmp_path: Path, mo
 
     for name in ("own_addresses", "look_around"):
         monkeypatch.setattr(network, name, looked)
-    (check,) = network.network(Patient(tmp_path / "stall", None, 0.0))
-    assert check.outcome is Outcome.GOOD and "without one" in check.found
+    (check,) = network.check_network(ExaminedDevice(tmp_path / "stall", None, 0.0))
+    assert check.severity is Severity.GOOD and "without one" in check.found

@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import StatedLimits
+from mesh.core.offline_limits import ConfiguredLimits
 from mesh.shell.devices.device import Device, open_device
-from mesh.views.config.automerge_document import DocumentFields, first_document
-from mesh.views.wristbands.number import number_of
-from reader.register.dispute import CannotDisown
-from reader.register.reissue import NothingToMove, looked_up
-from reader.tap.commands import Ring
+from mesh.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.views.wristbands.number import wristband_number
+from reader.register.dispute import CannotReimburse
+from reader.register.reissue import CannotReissue, parse_account_command
+from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
-from reader.wristbands.authorisation import Decline, Refusal
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from reader.wristbands.authorisation import DeclineReason, TapRefusal
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.unit.mesh.shell.devices.test_held_cards_survive import hold
 
 
@@ -34,23 +34,23 @@ class Copied:
         self.band.sell(bar_a, 100)
         copy.sell(bar_b, 200)
         copy.sell(bar_b, 400)
-        self.number = number_of(self.band.card)
+        self.number = wristband_number(self.band.card)
         self.directory = self.desk.write_directory(directory / "desk")
         hold(self.directory, self._document(cap_minor), self.till, bar_a, bar_b)
 
-    def _device(self, name: str) -> VenueDevice:
+    def _device(self, name: str) -> EnrolledDevice:
         return self.venue.device(name, Role.TILL, Role.READER)
 
     def _document(self, cap_minor: int) -> LogWriter:
         office = LogWriter(self.venue.device("office", Role.MANAGER), Lane.CONTROL)
-        event, limits = self.venue.root.venue_id[:4], StatedLimits(copy_cap_minor=cap_minor)
-        fields = DocumentFields("Test", "EUR", 2, ("north",), 5000, event, bytes(16), limits=limits)
-        office.append(Kind.VENUE_CHANGE, first_document(office.log_id, fields))
+        event, limits = self.venue.root.venue_id[:4], ConfiguredLimits(copy_cap_minor=cap_minor)
+        fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, event, bytes(16), limits=limits)
+        office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
         return office
 
     async def side_of(self, device: Device, bar: str) -> int:
         """The number that the till shows beside what was paid there."""
-        order = await looked_up(f"reissue {self.number}", device, None)
+        order = await parse_account_command(f"reissue {self.number}", device, None)
         assert order is not None
         return next(number for number in (1, 2) if bar in order.note.split(f"{number}: ")[1].split(";")[0])
 
@@ -64,25 +64,27 @@ async def test_his_money_goes_to_a_new_wristband_and_the_command_can_be_typed_ag
     scene = Copied(tmp_path)
     async with open_device(scene.directory) as device:
         command = f"reissue {scene.number} not {await scene.side_of(device, 'Bar B')}"
-        order = await looked_up(command, device, None)
+        order = await parse_account_command(command, device, None)
         assert order is not None and (order.operation, order.amount_minor) == (Operation.REISSUE, 1900)
         assert "The venue bears EUR 6.00" in order.note and "manager" not in order.note
     async with open_device(scene.directory) as device:
-        assert await looked_up(command, device, None) == order, "the power was gone before the wristband was written"
-        assert await looked_up(f"reissue {scene.number}", device, None) == order
+        assert await parse_account_command(command, device, None) == order, (
+            "the power was gone before the wristband was written"
+        )
+        assert await parse_account_command(f"reissue {scene.number}", device, None) == order
         assert borne_by(device, scene.band) == [600]
 
 
 async def test_a_wristband_that_was_just_refused_needs_no_number_and_a_good_one_does(tmp_path: Path) -> None:
     scene = Copied(tmp_path)
-    refused = Red(scene.band.card, None, Refusal(Decline.HELD, "", ""))
+    refused = Red(scene.band.card, None, TapRefusal(DeclineReason.HELD, "", ""))
     async with open_device(scene.directory) as device:
-        order = await looked_up("reissue", device, refused)
+        order = await parse_account_command("reissue", device, refused)
         assert order is not None and order.amount_minor == 1300
-        short_of_money = replace(refused, refusal=Refusal(Decline.NOT_ENOUGH_BALANCE, "", ""))
+        short_of_money = replace(refused, refusal=TapRefusal(DeclineReason.NOT_ENOUGH_BALANCE, "", ""))
         for last in (None, Balance(scene.band.card, 1, 1300), short_of_money, replace(refused, card=b"")):
-            with pytest.raises(NothingToMove, match="type the number"):
-                await looked_up("reissue", device, last)
+            with pytest.raises(CannotReissue, match="type the number"):
+                await parse_account_command("reissue", device, last)
 
 
 async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path: Path) -> None:
@@ -90,8 +92,8 @@ async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path: Path) -> No
     async with open_device(scene.directory) as device:
         sides = {bar: await scene.side_of(device, bar) for bar in ("Bar A", "Bar B")}
         for bar, left in (("Bar A", 1400), ("Bar B", 1900), ("Bar A", 1400)):
-            order = await looked_up(f"reissue {scene.number} not {sides[bar]}", device, None)
-            assert isinstance(order, Ring) and order.amount_minor == left
+            order = await parse_account_command(f"reissue {scene.number} not {sides[bar]}", device, None)
+            assert isinstance(order, NewOrder) and order.amount_minor == left
 
 
 async def test_once_the_money_is_moved_another_answer_can_only_add_to_it(tmp_path: Path) -> None:
@@ -100,15 +102,15 @@ async def test_once_the_money_is_moved_another_answer_can_only_add_to_it(tmp_pat
     async with open_device(scene.directory) as device:
         own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]
         for command, amount_minor in ((own, 1400), (stolen, 500)):
-            order = await looked_up(command, device, None)
+            order = await parse_account_command(command, device, None)
             assert order is not None and order.amount_minor == amount_minor
             tap = new.propose(scene.desk, Operation.REISSUE, amount_minor, about=order.about)
             await device.append(Lane.MONEY, Kind.TAP, tap.encode())
             new.sealed = tap.written
-        with pytest.raises(CannotDisown, match="moved already"):
-            await looked_up(own, device, None)
-        with pytest.raises(NothingToMove, match="moved to another one already"):
-            await looked_up(stolen, device, None)
+        with pytest.raises(CannotReimburse, match="moved already"):
+            await parse_account_command(own, device, None)
+        with pytest.raises(CannotReissue, match="moved to another one already"):
+            await parse_account_command(stolen, device, None)
         assert device.cards.account(new.card).balance_minor == 1900
         assert device.cards.conflicts(new.card) == ()
 
@@ -117,7 +119,7 @@ async def test_above_the_cap_a_manager_decides_and_the_rest_is_moved(tmp_path: P
     scene = Copied(tmp_path, cap_minor=250)
     async with open_device(scene.directory) as device:
         number = await scene.side_of(device, "Bar B")
-        order = await looked_up(f"reissue {scene.number} not {number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number} not {number}", device, None)
     assert order is not None and order.amount_minor == 1300 + 250
     assert "The copy paid EUR 3.50 more, above what a till may decide: ask a manager" in order.note
 
@@ -126,6 +128,6 @@ async def test_what_no_double_spend_shows_or_no_till_says_is_not_borne(tmp_path:
     scene = Copied(tmp_path, role=Role.READER)
     async with open_device(scene.directory) as device:
         for line, why in (("not 1", "only a till"), ("not 3", "1 to 2"), ("not x", "1 to 2"), ("not ²", "1 to 2")):
-            with pytest.raises(CannotDisown, match=why):
-                await looked_up(f"reissue {scene.number} {line}", device, None)
+            with pytest.raises(CannotReimburse, match=why):
+                await parse_account_command(f"reissue {scene.number} {line}", device, None)
         assert borne_by(device, scene.band) == []

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.currency import Currency
-from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
-from reader.register.escpos import open_drawer, printed, spelled
-from reader.register.receipt import Heading, Receipt, receipt
+from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from reader.register.escpos import encode_drawer_kick, encode_receipt, transliterate
+from reader.register.receipt import CustomerReceipt, ReceiptHeading, build_receipt
 
 COMMANDS: Final = re.compile(
     rb"\x1b@|\x1c\.|\x1b[tEad].|\x1dVB.|\x1d\(k(?:\x04\x001A..|\x03\x001[CEQ].|..1P0.*?Entry 3fa4b2c1)",
@@ -20,11 +20,11 @@ COMMANDS: Final = re.compile(
 )
 
 
-def receipt_for(name: str) -> Receipt:
-    line = Line(LineKind.GOODS, 1, 2, 450, 0, 0, 2000, 900, 750)
-    sale = SaleBody(7, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(TenderKind.CASH, 900, b""),))
-    heading = Heading("Fête", "Bar 2", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8))
-    return receipt(sale, heading, lambda line: name, Currency("EUR", 2))
+def receipt_for(name: str) -> CustomerReceipt:
+    line = OrderLine(LineKind.GOODS, 1, 2, 450, 0, 0, 2000, 900, 750)
+    sale = SaleBody(7, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(PaymentMethod.CASH, 900, b""),))
+    heading = ReceiptHeading("Fête", "Bar 2", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8))
+    return build_receipt(sale, heading, lambda line: name, Currency("EUR", 2))
 
 
 def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
@@ -32,7 +32,7 @@ def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
         "Fête\nBar 2\n2026-07-04 21:10:05\nReceipt 7\n2 Bière 9.00 (4.50 each, VAT 20%)\nTOTAL EUR 9.00\n"
         "VAT 20% of 7.50 net: 1.50\nCash 9.00\nEntry 3fa4b2c1"
     ).encode()
-    assert printed(receipt_for("Bière"), 32) == (
+    assert encode_receipt(receipt_for("Bière"), 32) == (
         b"\x1b@\x1c.\x1bt\x13"
         b"F\x88te\n"
         b"Bar 2\n"
@@ -55,7 +55,7 @@ def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
 
 
 def test_drawer_opens_by_itself() -> None:
-    assert open_drawer() == b"\x1b@\x1bp\x00\x19\xfa"
+    assert encode_drawer_kick() == b"\x1b@\x1bp\x00\x19\xfa"
 
 
 @pytest.mark.parametrize(
@@ -72,13 +72,13 @@ def test_drawer_opens_by_itself() -> None:
     ],
 )
 def test_letter_that_the_printer_lacks_is_written_with_others_or_marked(name: str, paper: str) -> None:
-    assert spelled(name) == paper
+    assert transliterate(name) == paper
 
 
 @given(st.text(max_size=60), st.sampled_from((32, 42)))
 @pytest.mark.full
 def test_no_name_becomes_a_command_or_moves_an_amount(name: str, width: int) -> None:
-    text = COMMANDS.sub(b"", printed(receipt_for(name), width))
+    text = COMMANDS.sub(b"", encode_receipt(receipt_for(name), width))
     assert not re.search(rb"[\x00-\x09\x0b-\x1f\x7f]", text)
     rows = text.split(b"\n")
     assert max(map(len, rows)) <= width

@@ -12,13 +12,13 @@ import pytest
 from mesh.core.fiscal_mark import FiscalState, sign_mark
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.service.status import Reporter
-from mesh.shell.service.status_text import LINE_CHARS, lines_of
-from mesh.shell.system.runtime import REAL
-from mesh.views.config.automerge_document import Edit, first_document, make_change
-from mesh.views.config.automerge_document import Fiscal as Country
-from reader.register.fiscal_deadline import UNSENT_FILE, Fiscal
-from tests.factory import Venue, VenueDevice
+from mesh.shell.service.status import StatusReporter
+from mesh.shell.service.status_text import LINE_CHARS, format_status
+from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from mesh.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
+from mesh.views.config.automerge_document import FiscalCountry as Country
+from reader.register.fiscal_deadline import UNSENT_FILE, FiscalDeadline
+from tests.factory import EnrolledDevice, Venue
 from tests.unit.gateway.fiscal.test_fiscal_marks import FIELDS
 from tests.vectors.fiscal_marks import mark_about
 
@@ -35,7 +35,7 @@ class Bar:
     on_ms: int = HOUR
     day_ms: int = 1_783_159_200_000
     receipt: int = 7
-    author: VenueDevice = field(init=False)
+    author: EnrolledDevice = field(init=False)
 
     def __post_init__(self) -> None:
         # It writes its own venue document, which only a manager may.
@@ -47,14 +47,16 @@ class Bar:
         self.day_ms += round(hours * HOUR)
 
     @asynccontextmanager
-    async def open(self) -> AsyncIterator[tuple[Device, Fiscal]]:
-        surroundings = replace(REAL, since_start=lambda: (self.start, self.on_ms), unix_ms=lambda: self.day_ms)
+    async def open(self) -> AsyncIterator[tuple[Device, FiscalDeadline]]:
+        surroundings = replace(
+            SYSTEM_RUNTIME, since_start=lambda: (self.start, self.on_ms), unix_ms=lambda: self.day_ms
+        )
         async with open_device(self.directory, surroundings=surroundings) as device:
             if device.venue.document() is None:
                 log_id = await device.open_lane(Lane.CONTROL)
-                body = first_document(log_id, replace(FIELDS, fiscal=Country.FR))
+                body = make_initial_change(log_id, replace(FIELDS, fiscal=Country.FR))
                 await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
-            fiscal = Fiscal(device, lambda: self.receipt)
+            fiscal = FiscalDeadline(device, lambda: self.receipt)
             await fiscal.open()
             device.fiscal = fiscal.status
             yield device, fiscal
@@ -66,7 +68,7 @@ class Bar:
 
 
 async def last_line(device: Device) -> str:
-    lines = lines_of(await Reporter(device).report())
+    lines = format_status(await StatusReporter(device).report())
     assert max(map(len, lines)) <= LINE_CHARS
     return lines[-1]
 
@@ -91,17 +93,17 @@ async def test_what_staff_hears_by_the_age(
         assert fiscal.obstacle() is None
         bar.later(hours)
         assert (await last_line(device)).startswith(status)
-        assert (fiscal.at_sale() is not None, fiscal.obstacle() is not None) == (at_sale, closed)
+        assert (fiscal.warning_at_sale() is not None, fiscal.obstacle() is not None) == (at_sale, closed)
         assert bool(fiscal.courier_by()) is (18 <= hours < 24), "what the page says on top, also during a sale"
         await bar.hears(device, bar.receipt)
-        assert (fiscal.at_sale(), fiscal.obstacle()) == (None, None)
+        assert (fiscal.warning_at_sale(), fiscal.obstacle()) == (None, None)
 
 
 async def test_register_sells_on_and_tells_the_office_where_nothing_more_is_sent(tmp_path: Path) -> None:
     bar = Bar(tmp_path / "bar")
     async with bar.open() as (device, fiscal):
         await bar.hears(device, bar.receipt, FiscalState.STOPPED)
-        told = fiscal.at_sale()
+        told = fiscal.warning_at_sale()
         assert told is not None and told.text.startswith("Tell the office now") and fiscal.obstacle() is None
         assert "NOTHING MORE IS SENT" in await last_line(device)
 
@@ -128,11 +130,11 @@ async def test_venue_elsewhere_leaves_no_trace_and_one_that_ends_it_takes_orders
         bar.later(30)
         assert fiscal.obstacle() is not None and (bar.directory / UNSENT_FILE).exists()
         log_id = await device.open_lane(Lane.CONTROL)
-        body = make_change(device.venue.changes(), log_id, Edit(fiscal="none"))
+        body = make_change(device.venue.changes(), log_id, ConfigEdit(fiscal="none"))
         await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
         await fiscal.open()
         assert fiscal.obstacle() is None and not (bar.directory / UNSENT_FILE).exists()
-        assert "fiscal" not in await Reporter(device).report()
+        assert "fiscal" not in await StatusReporter(device).report()
         (bar.directory / UNSENT_FILE).write_bytes(b"of a time when the venue said so")
     async with bar.open():
         assert not (bar.directory / UNSENT_FILE).exists()

@@ -14,16 +14,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.currency import Currency
-from mesh.entries.sale import Line, LineKind, Order, SaleBody, Tender, TenderKind
+from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
 from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
-from mesh.views.register.vat import nets
+from mesh.views.register.vat import net_amounts
 from mesh.web.qr import qr_svg
-from reader.register.receipt import SMALL_TEXT_BYTES_MAX, Heading, Receipt, columns_of, receipt
+from reader.register.receipt import QR_TEXT_BYTES_MAX, CustomerReceipt, ReceiptHeading, build_receipt, display_width
 
 EUR: Final = Currency("EUR", 2)
-HEADING: Final = Heading("Forest Festival", "B07 Main stage bar", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8))
+HEADING: Final = ReceiptHeading(
+    "Forest Festival", "B07 Main stage bar", "2026-07-04 21:10:05", bytes.fromhex("3fa4b2c1" * 8)
+)
 GOODS, CUP_OUT, CUP_BACK, TIP = LineKind
-WRISTBAND, CARD, CASH, VOUCHER, GIVEN = TenderKind
+WRISTBAND, CARD, CASH, VOUCHER, GIVEN = PaymentMethod
 NAMES: Final = ("", "Beer", "Wine", "Fries", "Lemonade", "Lager 25 cl", "Wheat 25 cl", "IPA 25 cl")
 BEER, WINE, FRIES, LEMONADE, LAGER, WHEAT, IPA = range(1, 8)
 
@@ -32,31 +34,31 @@ Sold = tuple[LineKind, int, int, int, int | None]
 
 
 def sale(
-    number: int, lines: list[Sold], paid: Mapping[TenderKind, int], *, discount: int = 0, takes_back: bool = False
+    number: int, lines: list[Sold], paid: Mapping[PaymentMethod, int], *, discount: int = 0, takes_back: bool = False
 ) -> SaleBody:
     """A sale as a register writes it; the discount is of its first line."""
     grosses = [quantity * unit for _, _, quantity, unit, _ in lines]
     grosses[0] -= discount
-    net = nets([(gross, line[4]) for gross, line in zip(grosses, lines, strict=True)])
+    net = net_amounts([(gross, line[4]) for gross, line in zip(grosses, lines, strict=True)])
     written = tuple(
-        Line(kind, product, quantity, unit, 0 if at else discount, 0, rate, grosses[at], net[at])
+        OrderLine(kind, product, quantity, unit, 0 if at else discount, 0, rate, grosses[at], net[at])
         for at, (kind, product, quantity, unit, rate) in enumerate(lines)
     )
     tenders = tuple(Tender(kind, amount, b"") for kind, amount in paid.items())
     return SaleBody(number, bytes(16), Order(b"", 1, 0, 0, written), tenders, bytes(16) if takes_back else b"")
 
 
-def name_of(line: Line) -> str:
+def name_of(line: OrderLine) -> str:
     return NAMES[line.product]
 
 
-def of(sold: SaleBody, heading: Heading = HEADING, *, corrects: int = 0) -> Receipt:
-    return receipt(sold, heading, name_of, EUR, corrects)
+def of(sold: SaleBody, heading: ReceiptHeading = HEADING, *, corrects: int = 0) -> CustomerReceipt:
+    return build_receipt(sold, heading, name_of, EUR, corrects)
 
 
-def called(name: str, heading: Heading = HEADING) -> Receipt:
+def called(name: str, heading: ReceiptHeading = HEADING) -> CustomerReceipt:
     """Two of something with this name."""
-    return receipt(sale(7, [(GOODS, BEER, 2, 650, 2000)], {CASH: 1300}), heading, lambda line: name, EUR)
+    return build_receipt(sale(7, [(GOODS, BEER, 2, 650, 2000)], {CASH: 1300}), heading, lambda line: name, EUR)
 
 
 DRINKS: Final = [(GOODS, product, 1, 350, 2000) for product in (LAGER, WHEAT, IPA)]
@@ -168,13 +170,13 @@ def test_receipt_says_what_was_sold_and_how_it_was_paid(
 
 def test_every_kind_of_line_and_of_tender_has_a_word() -> None:
     lines: list[Sold] = [(kind, 0, 1, 100, None) for kind in LineKind]
-    made = of(sale(1, lines, dict.fromkeys(TenderKind, 80)))
+    made = of(sale(1, lines, dict.fromkeys(PaymentMethod, 80)))
     assert [item.name for item in made.items] == ["Goods", "Cup deposit", "Cup returned", "Tip"]
     assert [name for name, _ in made.tenders] == ["Wristband", "Card", "Cash", "Voucher", "Given free"]
 
 
 def test_cup_with_a_name_still_says_which_way_it_goes() -> None:
-    made = receipt(sale(1, [(CUP_BACK, 9, -1, 100, None)], {CASH: -100}), HEADING, lambda line: "Cup 0.5 l", EUR)
+    made = build_receipt(sale(1, [(CUP_BACK, 9, -1, 100, None)], {CASH: -100}), HEADING, lambda line: "Cup 0.5 l", EUR)
     assert made.items[0].name == "Cup returned: Cup 0.5 l"
 
 
@@ -194,7 +196,7 @@ def test_receipt_that_takes_another_back_names_it_where_its_number_is_known() ->
 def test_copies_and_sales_without_a_network_say_so() -> None:
     assert "COPY" not in of(WORKED_EXAMPLE).text(42) and "offline" not in of(WORKED_EXAMPLE).text(42)
     second = of(WORKED_EXAMPLE, replace(HEADING, copy=2, offline=True))
-    for text in (second.text(42), second.small_text()):
+    for text in (second.text(42), second.qr_text()):
         assert "\nCOPY 2\n" in text and "\nSold offline\n" in text
 
 
@@ -213,7 +215,7 @@ def test_copies_and_sales_without_a_network_say_so() -> None:
 def test_names_in_any_script_leave_the_amount_in_its_column(name: str, rows: list[str]) -> None:
     text = called(name).text(32).split("\n")
     assert text[5 : 5 + len(rows)] == rows
-    assert {columns_of(row) for row in text if row.endswith("13.00")} == {32}
+    assert {display_width(row) for row in text if row.endswith("13.00")} == {32}
 
 
 names = st.text(max_size=80)
@@ -224,14 +226,14 @@ def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(
     name: str, seller: str, register: str, width: int, amount: int
 ) -> None:
     sold = sale(1, [(GOODS, BEER, 1, amount, 2000)], {CASH: amount})
-    made = receipt(sold, replace(HEADING, seller=seller, register=register), lambda line: name, EUR)
+    made = build_receipt(sold, replace(HEADING, seller=seller, register=register), lambda line: name, EUR)
     rows = made.text(width).split("\n")
-    assert max(map(columns_of, rows)) <= width
+    assert max(map(display_width, rows)) <= width
     assert sum(row.endswith(" " + EUR.format(amount)[4:]) for row in rows) >= 3, "line, total and tender"
 
 
 def test_phone_is_given_the_whole_receipt() -> None:
-    assert of(WORKED_EXAMPLE).small_text() == (
+    assert of(WORKED_EXAMPLE).qr_text() == (
         "Forest Festival\n"
         "B07 Main stage bar\n"
         "2026-07-04 21:10:05\n"
@@ -252,7 +254,7 @@ def test_phone_is_given_the_whole_receipt() -> None:
 
 def test_order_with_too_many_lines_for_a_code_is_summed_up() -> None:
     lines: list[Sold] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
-    assert of(sale(32, lines, {WRISTBAND: 21700})).small_text() == (
+    assert of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
         "B07 Main stage bar\n"
         "2026-07-04 21:10:05\n"
         "Receipt 32\n"
@@ -268,8 +270,8 @@ def test_order_with_too_many_lines_for_a_code_is_summed_up() -> None:
 def test_largest_order_still_fits_a_code() -> None:
     lines: list[Sold] = [(GOODS, BEER, 1, AMOUNT_MINOR_MAX, rate) for rate in range(SALE_LINES_MAX)]
     heading = replace(HEADING, seller="生" * 500, register="生" * 500, sold_at="生" * 500, copy=99, offline=True)
-    text = of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).small_text()
-    assert len(text.encode()) <= SMALL_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Lines: 128" in text
+    text = of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).qr_text()
+    assert len(text.encode()) <= QR_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Lines: 128" in text
 
 
 def photograph(svg: str) -> bytes:
@@ -294,9 +296,9 @@ def photograph(svg: str) -> bytes:
     ids=["worked example", "Japanese", "Arabic", "emoji"],
 )
 def test_phone_reads_the_receipt_from_the_screen(
-    made: Receipt, tmp_path: Path, require_program: Callable[[str], str]
+    made: CustomerReceipt, tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:
     picture = tmp_path / "code.pbm"
-    picture.write_bytes(photograph(qr_svg(made.small_text(), error="l")))
+    picture.write_bytes(photograph(qr_svg(made.qr_text(), error="l")))
     command = [require_program("zbarimg"), "--quiet", "--raw", "--oneshot", "-Sbinary", str(picture)]
-    assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == made.small_text()
+    assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == made.qr_text()

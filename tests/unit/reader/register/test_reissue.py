@@ -12,14 +12,14 @@ from mesh.core.kinds import Operation, Role
 from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.storage.store import REPLICA_FILE
-from mesh.views.wristbands.number import NoSuchWristband, find_card, number_of
-from mesh.views.wristbands.reissues import record_after
-from mesh.views.wristbands.view import CardStatus
-from reader.register.reissue import NothingToMove, looked_up
-from reader.tap.commands import Ring
+from mesh.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
+from mesh.views.wristbands.reissues import record_after_reissue
+from mesh.views.wristbands.view import WristbandStatus
+from reader.register.reissue import CannotReissue, parse_account_command
+from reader.tap.commands import NewOrder
 from reader.tap.events import Balance
-from reader.wristbands.statement import AccountLines
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from reader.wristbands.statement import MiniStatement
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.unit.mesh.shell.devices.test_held_cards_survive import hold
 
 
@@ -49,12 +49,12 @@ class Scene:
 
     @property
     def number(self) -> str:
-        return number_of(self.band.card)
+        return wristband_number(self.band.card)
 
     def looked_at(self) -> Balance:
-        return Balance(self.band.card, 1, self.band.balance, AccountLines(shown=self.band.sealed))
+        return Balance(self.band.card, 1, self.band.balance, MiniStatement(signed_record=self.band.sealed))
 
-    def gives_up_in_a_later_log(self, device: VenueDevice, tap_id: bytes, written: bytes) -> LogWriter:
+    def gives_up_in_a_later_log(self, device: EnrolledDevice, tap_id: bytes, written: bytes) -> LogWriter:
         later = LogWriter(device, number=1)
         later.abort(tap_id, written)
         return later
@@ -69,8 +69,8 @@ def scene(tmp_path: Path) -> Scene:
 async def test_a_lost_wristbands_account_is_moved_from_its_newest_known_record(scene: Scene) -> None:
     scene.band.sell(scene.bar, 650)
     async with scene.at_the_till() as device:
-        order = await looked_up(f"reissue {scene.number.upper()}", device, None)
-    assert order is not None and order == Ring(
+        order = await parse_account_command(f"reissue {scene.number.upper()}", device, None)
+    assert order is not None and order == NewOrder(
         Operation.REISSUE, 1350, scene.band.sealed[:RECORD_BYTES], note=order.note
     )
     assert order.note == f"It is the money of wristband {scene.number}, and goes onto a NEW one."
@@ -82,7 +82,7 @@ async def test_what_a_dead_reader_took_is_debited_provisionally(scene: Scene) ->
     scene.band.sell(scene.bar, 100)
     async with scene.at_the_till() as device:
         assert device.cards.account(scene.band.card).balance_minor == 1900
-        order = await looked_up(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
     assert order is not None and order.amount_minor == 1400
 
 
@@ -91,7 +91,7 @@ async def test_what_the_dead_reader_gave_up_after_all_is_given_back(scene: Scene
     scene.band.sell(scene.bar, 100)
     later = scene.gives_up_in_a_later_log(scene.dead.device, tap.tap_id, tap.written)
     async with scene.at_the_till(later) as device:
-        order = await looked_up(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
     assert order is not None and order.amount_minor == 1900
 
 
@@ -100,7 +100,7 @@ async def test_nobody_gives_up_what_another_reader_took(scene: Scene) -> None:
     scene.band.sell(scene.bar, 100)
     liar = scene.gives_up_in_a_later_log(scene.venue.device("liar", Role.READER), tap.tap_id, tap.written)
     async with scene.at_the_till(liar) as device:
-        order = await looked_up(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
     assert order is not None and order.amount_minor == 1400
 
 
@@ -110,7 +110,7 @@ async def test_what_a_record_without_a_seal_says_is_neither_charged_nor_moved(sc
     scene.band.sealed = scene.band.sealed[:RECORD_BYTES] + bytes(64)
     scene.band.sell(scene.bar, 100)
     async with scene.at_the_till() as device:
-        order = await looked_up(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
     assert order is not None and order.amount_minor == 1400
     assert "? 5.00 paid at dead, taken off" in order.note
 
@@ -125,25 +125,27 @@ async def test_a_top_up_at_a_till_that_is_cut_off_is_named_and_follows_when_it_c
     scene.band.sell(scene.bar, 300)
     first, new = cut_off.fork(1), Wristband(scene.venue, 3, bytes(16))
     async with scene.at_the_till(first) as device:
-        order = await looked_up(f"reissue {scene.number}", device, None)
-    assert order is not None and order == Ring(
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
+    assert order is not None and order == NewOrder(
         Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note
     )
     assert "? 50.00 put on at cut off, not counted" in order.note
 
     new.tap(scene.bank, Operation.REISSUE, 700, about=order.about)
     async with scene.at_the_till(first, again=True) as device:
-        with pytest.raises(NothingToMove, match=r"moved to another one already. .* 50.00 put on at cut off"):
-            await looked_up(f"reissue {scene.number}", device, None)
+        with pytest.raises(CannotReissue, match=r"moved to another one already. .* 50.00 put on at cut off"):
+            await parse_account_command(f"reissue {scene.number}", device, None)
     async with scene.at_the_till(cut_off, again=True) as device:
-        rest = await looked_up(f"reissue {scene.number}", device, None)
-    assert rest is not None and rest == Ring(Operation.REISSUE, 5000, record_after(order.about), note=rest.note)
+        rest = await parse_account_command(f"reissue {scene.number}", device, None)
+    assert rest is not None and rest == NewOrder(
+        Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note
+    )
 
     new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
     async with scene.at_the_till(cut_off, again=True) as device:
-        assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is CardStatus.OPEN
-        with pytest.raises(NothingToMove, match=r"already\. Nothing was changed"):
-            await looked_up(f"reissue {scene.number}", device, None)
+        assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
+        with pytest.raises(CannotReissue, match=r"already\. Nothing was changed"):
+            await parse_account_command(f"reissue {scene.number}", device, None)
 
 
 async def test_money_that_was_moved_twice_is_not_moved_on(scene: Scene) -> None:
@@ -153,13 +155,13 @@ async def test_money_that_was_moved_twice_is_not_moved_on(scene: Scene) -> None:
         band.reissue(till, scene.band, 2000)
         scene.others.append(till)
     async with scene.at_the_till() as device:
-        with pytest.raises(NothingToMove, match="replaced twice, at one and other"):
-            await looked_up(f"reissue {number_of(new[0].card)}", device, None)
-        with pytest.raises(NothingToMove, match="moved to another one already"):
-            await looked_up(f"reissue {scene.number}", device, None)
+        with pytest.raises(CannotReissue, match="replaced twice, at one and other"):
+            await parse_account_command(f"reissue {wristband_number(new[0].card)}", device, None)
+        with pytest.raises(CannotReissue, match="moved to another one already"):
+            await parse_account_command(f"reissue {scene.number}", device, None)
     scene.band.top_up(scene.bank, 5000)
     async with scene.at_the_till(again=True) as device:
-        order = await looked_up(f"reissue {scene.number}", device, None)
+        order = await parse_account_command(f"reissue {scene.number}", device, None)
         assert order is not None and order.amount_minor == 3000, "70.00 were paid in, and 40.00 are on the two"
 
 
@@ -168,10 +170,10 @@ async def test_an_account_is_moved_once_and_an_empty_one_never(scene: Scene) -> 
     empty = Wristband(scene.venue, 3)
     empty.issue(scene.bank, 0)
     async with scene.at_the_till() as device:
-        with pytest.raises(NothingToMove, match="already"):
-            await looked_up(f"reissue {scene.number}", device, None)
-        with pytest.raises(NothingToMove, match="no money left"):
-            await looked_up(f"reissue {number_of(empty.card)}", device, None)
+        with pytest.raises(CannotReissue, match="already"):
+            await parse_account_command(f"reissue {scene.number}", device, None)
+        with pytest.raises(CannotReissue, match="no money left"):
+            await parse_account_command(f"reissue {wristband_number(empty.card)}", device, None)
 
 
 @pytest.mark.parametrize("is_small", [False, True])
@@ -185,28 +187,30 @@ async def test_a_wristband_that_was_charged_for_nothing_is_corrected_by_its_acco
     scene.bar.abort(tap.tap_id, tap.written)
     scene.band.sealed = tap.written
     async with scene.at_the_till() as device:
-        order = await looked_up("correct", device, scene.looked_at())
-        assert order is not None and order == Ring(Operation.REISSUE, 2000, tap.written[:RECORD_BYTES], scene.band.card)
-        with pytest.raises(NothingToMove, match="hold the wristband"):
-            await looked_up("correct", device, None)
-        assert await looked_up("sale 6.50", device, None) is None
+        order = await parse_account_command("correct", device, scene.looked_at())
+        assert order is not None and order == NewOrder(
+            Operation.REISSUE, 2000, tap.written[:RECORD_BYTES], scene.band.card
+        )
+        with pytest.raises(CannotReissue, match="hold the wristband"):
+            await parse_account_command("correct", device, None)
+        assert await parse_account_command("sale 6.50", device, None) is None
 
 
 async def test_a_wristband_that_shows_its_account_needs_no_correction(scene: Scene) -> None:
     async with scene.at_the_till() as device:
-        with pytest.raises(NothingToMove, match="shows all"):
-            await looked_up("correct", device, scene.looked_at())
+        with pytest.raises(CannotReissue, match="shows all"):
+            await parse_account_command("correct", device, scene.looked_at())
 
 
 def test_a_number_names_one_wristband_or_says_why_not() -> None:
     one, other = bytes.fromhex("3f9a77c200000001"), bytes.fromhex("3f9a77c200000002")
-    assert number_of(one) == "3f9a-77c2"
-    assert find_card("3F9A-77C2", [one]) == one
-    assert find_card("3f9a77c200000002", [one, other]) == other
+    assert wristband_number(one) == "3f9a-77c2"
+    assert find_wristband("3F9A-77C2", [one]) == one
+    assert find_wristband("3f9a77c200000002", [one, other]) == other
     for number, why in (("3f9a", "no wristband's number"), ("3f9a-77cx", "no wristband's number")):
         with pytest.raises(NoSuchWristband, match=why):
-            find_card(number, [one])
+            find_wristband(number, [one])
     with pytest.raises(NoSuchWristband, match="no wristband 0000-0000 is known"):
-        find_card("0000-0000", [one])
+        find_wristband("0000-0000", [one])
     with pytest.raises(NoSuchWristband, match="3f9a77c200000001, 3f9a77c200000002"):
-        find_card("3f9a-77c2", [one, other])
+        find_wristband("3f9a-77c2", [one, other])

@@ -8,7 +8,7 @@ import pytest
 
 from mesh.errors import PeerError
 from mesh.limits import UNSENT_GROUPS_MAX
-from reader.register.unsent_age import GROUP_MS, Reading, Unsent, read_unsent
+from reader.register.unsent_age import GROUP_MS, ClockReading, UnsentSales, decode_unsent_sales
 
 HOUR = 3_600_000
 STARTS_MS = 60_000
@@ -25,27 +25,27 @@ class Machine:
     started_ms: int = NOON - HOUR
     starts: int = 1
     receipt: int = 7
-    unsent: Unsent = field(init=False)
+    unsent: UnsentSales = field(init=False)
 
     def __post_init__(self) -> None:
-        self.unsent = Unsent(self.reading, self.receipt)
+        self.unsent = UnsentSales(self.reading, self.receipt)
 
     @property
-    def reading(self) -> Reading:
-        return Reading(f"start {self.starts}", self.true_ms - self.started_ms, self.true_ms + self.error_ms)
+    def reading(self) -> ClockReading:
+        return ClockReading(f"start {self.starts}", self.true_ms - self.started_ms, self.true_ms + self.error_ms)
 
     def runs(self, hours: float) -> None:
         self.true_ms += round(hours * HOUR)
-        self.unsent.look(self.reading)
+        self.unsent.advance(self.reading)
 
     def sells(self) -> None:
         self.receipt += 1
-        self.unsent.look(self.reading)
-        self.unsent.sold(self.receipt)
+        self.unsent.advance(self.reading)
+        self.unsent.on_sold(self.receipt)
 
     def sets_clock(self, error_hours: float) -> None:
         self.error_ms = round(error_hours * HOUR)
-        self.unsent.look(self.reading)
+        self.unsent.advance(self.reading)
 
     def is_off(self, hours: float, error_hours: float | None = None, heard_ms: int = 0) -> None:
         """Power goes, and comes back with this error of the clock, or with the one from before."""
@@ -62,11 +62,11 @@ class Machine:
     def _goes_on(self, noted: bytes, error_hours: float | None) -> None:
         if error_hours is not None:
             self.error_ms = round(error_hours * HOUR)
-        self.unsent = read_unsent(noted)
-        self.unsent.look(self.reading)
+        self.unsent = decode_unsent_sales(noted)
+        self.unsent.advance(self.reading)
 
     def sent(self) -> None:
-        self.unsent.sent(self.receipt)
+        self.unsent.on_acknowledged(self.receipt)
 
     def was_wrong(self) -> None:
         assert self.unsent.clock_was_wrong()
@@ -119,9 +119,11 @@ def test_what_was_sent_is_forgotten_and_the_next_sale_is_the_oldest() -> None:
         machine.sells()
         machine.runs(2)
     assert machine.age_hours == 6
-    assert machine.unsent.sent(machine.receipt - 2) and not machine.unsent.sent(machine.receipt - 2)
+    assert machine.unsent.on_acknowledged(machine.receipt - 2) and not machine.unsent.on_acknowledged(
+        machine.receipt - 2
+    )
     assert machine.age_hours == 4
-    assert machine.unsent.sent(machine.receipt) and machine.age_hours is None
+    assert machine.unsent.on_acknowledged(machine.receipt) and machine.age_hours is None
 
 
 def test_many_sales_take_little_room_and_none_counts_as_younger_than_it_is() -> None:
@@ -131,12 +133,12 @@ def test_many_sales_take_little_room_and_none_counts_as_younger_than_it_is() -> 
         machine.sells()
         machine.runs(GROUP_MS / HOUR)
     assert len(machine.unsent.groups) == UNSENT_GROUPS_MAX
-    machine.unsent.sent(machine.receipt - 1)
+    machine.unsent.on_acknowledged(machine.receipt - 1)
     assert machine.unsent.age_ms is not None and machine.unsent.age_ms >= GROUP_MS
-    assert read_unsent(machine.unsent.encode()) == machine.unsent
+    assert decode_unsent_sales(machine.unsent.encode()) == machine.unsent
 
 
 @pytest.mark.parametrize("data", [b"", b"\x80", b"\x85\x02\x00\x80\x80\x80", b"\xff" * 9])
 def test_bytes_that_are_no_ages_are_refused(data: bytes) -> None:
     with pytest.raises(PeerError):
-        read_unsent(data)
+        decode_unsent_sales(data)

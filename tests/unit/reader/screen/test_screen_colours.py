@@ -12,13 +12,13 @@ import pytest
 from rich.console import Console
 
 from mesh.core.kinds import Operation
-from reader.display.panel_parts import Light, Panel, Shown
-from reader.display.panels import passing
+from reader.display.panel_parts import Light, Panel, ScreenState
+from reader.display.panels import transient_panel
 from reader.orders.intent import Basket, Intent
-from reader.screen.live import Live
+from reader.screen.live import LiveScreen
 from reader.screen.terminal_view import draw
-from reader.tap.events import Amber, CommitEntry, Green, Notice, Red, Screen
-from reader.wristbands.authorisation import Decline, Refusal
+from reader.tap.events import Amber, CommitEntry, Green, Red, Screen, TapNotice
+from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from tests.counter import EUR, World, greens
 
 READABLE: Final = 4.5
@@ -103,7 +103,7 @@ def test_each_light_has_a_shape_of_its_own_on_the_page_and_on_a_terminal() -> No
     assert drawn.keys() == {light.value for light in SHAPED}
     assert len(set(drawn.values())) == len(SHAPED)
     console = Console(force_terminal=True, color_system=None, width=80)
-    rows = {draw(console, Shown(0, Panel(light, ""), None, "", EUR, None), 80, 24) for light in Light}
+    rows = {draw(console, ScreenState(0, Panel(light, ""), None, "", EUR, None), 80, 24) for light in Light}
     assert len(rows) == len(Light), "without any colour"
 
 
@@ -115,12 +115,12 @@ def screens() -> Iterator[Screen]:
     [paid] = greens(bar.hold(world.chip(2000)))
     for operation in Operation:
         order = _as(paid.intent, operation)
-        yield Green(order, 1350, 0.0, already=False)
-        yield Green(order, 1350, 0.0, already=True)
+        yield Green(order, 1350, 0.0, already_paid=False)
+        yield Green(order, 1350, 0.0, already_paid=True)
         basket = Basket(operation, 650, b"t" * 16)
         for refused in (None, basket):
-            yield Red(b"card", refused, Refusal(Decline.HELD, "Held.", "To the till."))
-        for notice in Notice:
+            yield Red(b"card", refused, TapRefusal(DeclineReason.HELD, "Held.", "To the till."))
+        for notice in TapNotice:
             yield Amber(notice, b"t" * 16, operation, 650)
 
 
@@ -134,12 +134,12 @@ def _as(intent: Intent, operation: Operation) -> Intent:
 def test_no_word_stands_for_two_lights() -> None:
     lights: defaultdict[str, set[Light]] = defaultdict(set)
     for screen in screens():
-        shown = passing(screen, EUR)
+        shown = transient_panel(screen, EUR)
         if shown is not None and shown[0].light in SHAPED:
-            lights[shown[0].word].add(shown[0].light)
+            lights[shown[0].title].add(shown[0].light)
     for panel in _standing():
         if panel.light in SHAPED:
-            lights[panel.word].add(panel.light)
+            lights[panel.title].add(panel.light)
     assert "" not in lights
     assert {light for seen in lights.values() for light in seen} == set(SHAPED)
     assert {word: seen for word, seen in lights.items() if len(seen) > 1} == {}
@@ -149,12 +149,12 @@ def _standing() -> Iterator[Panel]:
     """What stays on the screen until somebody acts."""
     world = World()
     bar, other, chip = world.counter("bar A"), world.counter("bar B"), world.chip(2000)
-    live = Live(lambda: bar.machine, lambda: EUR, lambda: (), lambda: 0)
+    live = LiveScreen(lambda: bar.machine, lambda: EUR, lambda: (), lambda: 0)
     bar.sale(650)
     bar.hold(chip, killed_before=CommitEntry)
     bar.restart()
-    yield live.now().panel
+    yield live.current().panel
     other.sale(100)
     other.hold(chip)
     bar.hold(chip)
-    yield live.now().panel
+    yield live.current().panel

@@ -12,11 +12,11 @@ import trio
 from wsproto.events import BytesMessage
 
 from mesh.errors import LocalError
-from mesh.limits import SCREEN_SAID_BYTES_MAX, SCREEN_STRANGERS_MAX, SCREEN_VIEWERS_MAX
+from mesh.limits import SCREEN_COMMAND_BYTES_MAX, SCREEN_UNAUTHENTICATED_MAX, SCREEN_VIEWERS_MAX
 from reader.display.panel_parts import Choice
-from reader.screen.live import Live
-from reader.screen.page_protocol import NotThePage, Painted, Way, parse_said
-from reader.screen.page_server import ANOTHER_VIEWER, KEY_FILE, LAUNCH_FILE, WRONG_KEY, PageServer, Place, open_place
+from reader.screen import page_server
+from reader.screen.live import LiveScreen
+from reader.screen.page_protocol import PageProtocolError, StatePainted, TransitTimer, parse_page_message
 from tests.browser import Socket, ask
 from tests.counter import EUR, Counter, World
 
@@ -26,8 +26,8 @@ class Bar:
     """A counter, and its page on a port of this machine."""
 
     counter: Counter
-    live: Live
-    place: Place
+    live: LiveScreen
+    place: page_server.LoopbackEndpoint
     ordered: list[str] = field(default_factory=list)
     order: trio.Event = field(default_factory=trio.Event)
     opened: list[trio.SocketStream] = field(default_factory=list)
@@ -37,7 +37,7 @@ class Bar:
         self.order.set()
 
     def remark(self, text: str) -> None:
-        self.live.refused(text)
+        self.live.show_rejection(text)
 
     async def look(self, key: str | None = None, *, host: str | None = None, origin: str | None = None) -> Socket:
         """Open the page's WebSocket; the right way unless told otherwise."""
@@ -57,9 +57,11 @@ class Bar:
 @pytest.fixture
 async def bar(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[Bar]:
     counter = World().counter("Bar A")
-    live = Live(lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6))
-    made = Bar(counter, live, await open_place(tmp_path, 0))
-    nursery.start_soon(PageServer(live, made.touched, made.place).run)
+    live = LiveScreen(
+        lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
+    )
+    made = Bar(counter, live, await page_server.open_loopback_endpoint(tmp_path, 0))
+    nursery.start_soon(page_server.PageServer(live, made.touched, made.place).run)
     yield made
     for stream in made.opened:
         await trio.aclose_forcefully(stream)
@@ -79,9 +81,9 @@ async def test_files_of_the_page_come_from_the_package_and_allow_nothing_from_el
 @pytest.mark.proves("M7")
 async def test_page_listens_on_loopback_only_and_its_key_is_for_its_owner(bar: Bar, tmp_path: Path) -> None:
     assert [listener.socket.getsockname()[0] for listener in bar.place.listeners] == ["127.0.0.1"]
-    for name in (KEY_FILE, LAUNCH_FILE):
+    for name in (page_server.KEY_FILE, page_server.LAUNCH_FILE):
         assert stat.S_IMODE((tmp_path / name).stat().st_mode) == 0o600
-    assert bar.place.address in (tmp_path / LAUNCH_FILE).read_text()
+    assert bar.place.address in (tmp_path / page_server.LAUNCH_FILE).read_text()
 
 
 async def test_foreign_name_for_this_machine_is_refused(bar: Bar) -> None:
@@ -98,7 +100,7 @@ async def test_another_page_in_the_same_browser_cannot_connect_even_with_the_key
 async def test_another_user_of_this_machine_without_the_key_sees_nothing_and_sells_nothing(bar: Bar) -> None:
     for key in ("", "guess", bar.place.key[:-1], bar.place.key + "x"):
         stranger = await bar.look(key)
-        assert await stranger.end() == WRONG_KEY
+        assert await stranger.end() == page_server.WRONG_KEY
     assert bar.ordered == []
 
 
@@ -113,7 +115,7 @@ async def test_nothing_else_is_served(bar: Bar, method: str, target: str, status
 async def test_request_and_message_have_their_bounds(bar: Bar) -> None:
     assert (await ask(bar.place.port, "GET", "/", {**bar.host, "X-Long": "x" * 20_000}))[0] == 431
     talker = await bar.look()
-    await talker.say("do 0 " + "x" * SCREEN_SAID_BYTES_MAX)
+    await talker.say("do 0 " + "x" * SCREEN_COMMAND_BYTES_MAX)
     assert await talker.end() == 1009
     bytes_only = await bar.look()
     await bytes_only.send(BytesMessage(b"do 0 sale 6.50"))
@@ -176,25 +178,25 @@ async def test_one_page_too_many_takes_the_place_of_the_oldest(bar: Bar) -> None
         await page.state()
     newest = await bar.look()
     assert (await newest.state())["word"] == "READY"
-    assert await pages[0].end() == ANOTHER_VIEWER
+    assert await pages[0].end() == page_server.ANOTHER_VIEWER
     bar.remark("for the rest")
     assert (await pages[1].state())["staff"] == "for the rest"
 
 
 async def test_crowd_of_silent_connections_does_not_keep_the_page_out(bar: Bar) -> None:
-    crowd = [await bar.connect() for _ in range(4 * SCREEN_STRANGERS_MAX)]
+    crowd = [await bar.connect() for _ in range(4 * SCREEN_UNAUTHENTICATED_MAX)]
     assert (await (await bar.look()).state())["word"] == "READY"
-    for stream in crowd[: 2 * SCREEN_STRANGERS_MAX]:
+    for stream in crowd[: 2 * SCREEN_UNAUTHENTICATED_MAX]:
         assert await stream.receive_some() == b"", "those that waited longest were sent away"
 
 
 async def test_page_finds_back_after_a_restart_because_the_key_stays(bar: Bar, tmp_path: Path) -> None:
-    again = await open_place(tmp_path, 0)
+    again = await page_server.open_loopback_endpoint(tmp_path, 0)
     assert again.key == bar.place.key
     for listener in again.listeners:
         await listener.aclose()
     with pytest.raises(LocalError, match=rf"port {bar.place.port} .* taken .* --screen PORT"):
-        await open_place(tmp_path, bar.place.port)
+        await page_server.open_loopback_endpoint(tmp_path, bar.place.port)
 
 
 @pytest.mark.parametrize(
@@ -214,14 +216,14 @@ async def test_page_finds_back_after_a_restart_because_the_key_stays(bar: Bar, t
     ],
 )
 def test_what_no_page_of_ours_would_say_is_refused(text: str) -> None:
-    with pytest.raises(NotThePage):
-        parse_said(text)
+    with pytest.raises(PageProtocolError):
+        parse_page_message(text)
 
 
 def test_how_long_a_message_was_on_its_way_does_not_count_as_painting() -> None:
-    way = Way()
-    assert parse_said("painted 7 300 1000") == Painted(7, ago_us=300, said_us=1_000)
-    assert way.took_us(1_000, 501_900) == 0, "nothing to compare with yet"
-    assert way.took_us(2_000, 502_400) == 0
-    assert way.took_us(3_000, 509_000) == 5_600
-    assert way.took_us(4_000, 504_400) == 0
+    way = TransitTimer()
+    assert parse_page_message("painted 7 300 1000") == StatePainted(7, ago_us=300, sent_us=1_000)
+    assert way.delay_us(1_000, 501_900) == 0, "nothing to compare with yet"
+    assert way.delay_us(2_000, 502_400) == 0
+    assert way.delay_us(3_000, 509_000) == 5_600
+    assert way.delay_us(4_000, 504_400) == 0

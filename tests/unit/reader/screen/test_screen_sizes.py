@@ -13,8 +13,8 @@ import pytest
 
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.translation import read_texts
-from reader.screen.page_protocol import About
+from reader.display.translation import load_translator
+from reader.screen.page_protocol import RegisterInfo
 from tests.chromium import Chromium
 from tests.fingers import Fingers
 from tests.measured import wrong
@@ -36,7 +36,7 @@ PANELS: Final = (
     Panel(Light.PLAIN, "TO PAY", "EUR 122.50", "Hold your wristband to the reader.", "2 Beer 0.4, 1 Fries", WAYS),
     Panel(Light.GREEN, "PAID", "EUR 122.50", "EUR 14.50 on your wristband.", "Serve 2 Beer 0.4, 1 Fries.", SELLS),
     Panel(Light.RED, "DECLINED", "EUR 18.50", "Nothing was charged.", LOCKED, (*WAYS, Choice.WRISTBAND, *SELLS)),
-    Panel(Light.PLAIN, "STILL TO PAY", "EUR 12.00", "Another wristband.", "EUR 6.50 paid.", WAYS, part=(650, 1850)),
+    Panel(Light.PLAIN, "STILL TO PAY", "EUR 12.00", "Another wristband.", "EUR 6.50 paid.", WAYS, progress=(650, 1850)),
     Panel(Light.AMBER, "SERVED?", "EUR 6.50", "One moment, please.", ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
     Panel(Light.PLAIN, "BALANCE", "EUR 14.50", "On your wristband.", "Wristband 3f9a-77c2", SELLS, table=LINES),
     Panel(Light.PLAIN, "RECEIPT 412", "", "Scan it to take it with you.", "", SELLS, qr=qr_svg("x" * 400)),
@@ -54,7 +54,7 @@ def faults(still: StillPage, many: int) -> Iterator[str]:
     staff = Fingers(still.page)
     for panel in PANELS:
         still.says(panel, None if panel.light is Light.PLAIN and not panel.table else 9)
-        yield from (f"{panel.word}: {one}" for one in wrong(still.page))
+        yield from (f"{panel.title}: {one}" for one in wrong(still.page))
     still.says(PANELS[0])
     if many:
         staff.touch("Radler 0.4", "Beer 0.4", "Beer 0.4", "Cup back")
@@ -87,8 +87,8 @@ def test_no_text_is_cut_and_every_button_has_room_for_a_finger(browser: Chromium
 @pytest.mark.parametrize("many", [0, 8])
 @pytest.mark.full
 def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
-    german = read_texts("german.toml", GERMAN)
-    about = About("Forest bar", 22 * 60 + 47, False, 41250, "Anna", False, (*SELLS, Choice.ISSUE), WAYS[:2])
+    german = load_translator("german.toml", GERMAN)
+    about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "Anna", False, (*SELLS, Choice.ISSUE), WAYS[:2])
     about = replace(about, has_staff=True, tablets=True, is_test=True, list="01" * 8, left={1: 10, 2: 0})
     found = []
     with still_page(browser, products(many) if many else (), about, texts=german) as still:
@@ -98,7 +98,7 @@ def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
             still.page.run("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
             for panel in PANELS:
                 still.says(panel, None if panel.light is Light.PLAIN and not panel.table else 9)
-                found += [f"{width}x{height}, {panel.word}: {one}" for one in wrong(still.page)]
+                found += [f"{width}x{height}, {panel.title}: {one}" for one in wrong(still.page)]
             still.says(PANELS[0])
             for menu in ("Armbänder", "Kasse", "Anzeige"):
                 staff.touch("Mehr")
@@ -112,7 +112,7 @@ def test_german_example_is_cut_nowhere(browser: Chromium, many: int) -> None:
 @pytest.mark.full
 def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium) -> None:
     left = {1: 10, 2: 0, 4: 3}
-    about = About("Bar 1", 22 * 60 + 47, True, 0, "", False, SELLS, (), list="01" * 8, is_test=True, left=left)
+    about = RegisterInfo("Bar 1", 22 * 60 + 47, True, 0, "", False, SELLS, (), list="01" * 8, is_test=True, left=left)
     with still_page(browser, products(8), about) as still:
         staff = Fingers(still.page)
         for width, height in SIZES:
@@ -129,7 +129,7 @@ def test_a_key_says_how_many_are_left_and_can_be_sold_at_none(browser: Chromium)
 
 @pytest.mark.full
 def test_until_when_a_courier_must_come_is_said_during_a_sale_too(browser: Chromium) -> None:
-    about = About("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], courier_by="05:54")
+    about = RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, SELLS, WAYS[:2], courier_by="05:54")
     found = []
     with still_page(browser, about=about) as still:
         for width, height in SIZES:
@@ -163,7 +163,9 @@ def test_an_order_that_came_too_late_is_said_again_and_one_that_was_refused_is_b
         still.page.run("reader.onmessage({data: '{\"missed\": 1}'})")
         still.says(Panel(Light.PLAIN, "BALANCE", "EUR 3.00", choices=SELLS), 5)
         assert still.said == [said]
-        still.says(Panel(Light.PLAIN, "PLEASE NOTE", staff="It is not sold any more.", choices=SELLS, refuses=True), 5)
+        still.says(
+            Panel(Light.PLAIN, "PLEASE NOTE", staff="It is not sold any more.", choices=SELLS, is_rejection=True), 5
+        )
         staff.touch("Pay")
         assert still.said == [said]
         still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))

@@ -15,9 +15,9 @@ from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
 from mesh.shell.net.network import Endpoint
 from reader.display.panel_parts import Choice
 from reader.screen import tablets
-from reader.screen.live import Live
-from reader.screen.page_server import PageServer, open_place
-from reader.screen.tablets import CERTIFICATE_FILE, Tablets, open_tablets
+from reader.screen.live import LiveScreen
+from reader.screen.page_server import PageServer, open_loopback_endpoint
+from reader.screen.tablets import CERTIFICATE_FILE, TabletEndpoint, open_tablets
 from tests.chromium import Chromium
 from tests.counter import EUR, World
 from tests.fingers import Fingers
@@ -44,10 +44,12 @@ async def test_a_tablet_is_let_in_once_sells_and_is_thrown_out(
     tmp_path: Path, invited: list[str], require_program: Callable[[str], str], nursery: trio.Nursery
 ) -> None:
     counter, ordered = World().counter("Bar A"), list[str]()
-    live = Live(lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6))
-    let_in, place = await open_tablets(tmp_path, HERE, "Bar A"), await open_place(tmp_path, 0)
+    live = LiveScreen(
+        lambda: counter.machine, lambda: EUR, lambda: (Choice.SALE,), lambda: round(trio.current_time() * 1e6)
+    )
+    let_in, place = await open_tablets(tmp_path, HERE, "Bar A"), await open_loopback_endpoint(tmp_path, 0)
     beyond = PageServer(live, ordered.append, let_in)
-    let_in.send_away = beyond.send_away
+    let_in.on_unpaired = beyond.disconnect_tablet
     nursery.start_soon(beyond.run)
     nursery.start_soon(PageServer(live, ordered.append, place, None, let_in).run)
 
@@ -79,7 +81,7 @@ async def test_a_tablet_is_let_in_once_sells_and_is_thrown_out(
 async def test_a_code_works_once_and_for_a_few_minutes_and_only_the_digest_of_a_key_is_kept(
     tmp_path: Path, invited: list[str], autojump_clock: MockClock
 ) -> None:
-    some = Tablets(tmp_path, [], "192.0.2.7:7481")
+    some = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
     some.invite()
     secret = invited[0].removeprefix("https://192.0.2.7:7481/#")
     await trio.sleep(SCREEN_INVITED_S_MAX + 1)
@@ -90,14 +92,14 @@ async def test_a_code_works_once_and_for_a_few_minutes_and_only_the_digest_of_a_
     assert guest is not None and await some.admit(secret) is None, "used up"
     kept = tmp_path / "tablet-1.key"
     assert guest.new_key not in kept.read_text() and stat.S_IMODE(kept.stat().st_mode) == 0o600
-    again = Tablets(tmp_path, [], "192.0.2.7:7481")
-    assert again.knows(guest.new_key) and not again.knows(secret) and not again.knows("")
-    again.throw_out(1)
-    assert not again.knows(guest.new_key) and not kept.exists()
+    again = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
+    assert again.accepts(guest.new_key) and not again.accepts(secret) and not again.accepts("")
+    again.unpair(1)
+    assert not again.accepts(guest.new_key) and not kept.exists()
 
 
 async def test_there_is_a_bound_and_an_address_that_tablets_can_reach(tmp_path: Path, invited: list[str]) -> None:
-    some = Tablets(tmp_path, [], "192.0.2.7:7481")
+    some = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
     for _ in range(SCREEN_TABLETS_MAX):
         some.invite()
         assert await some.admit(invited[-1].rpartition("#")[2]) is not None

@@ -13,9 +13,9 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from mesh.entries.latency_body import Measure
-from mesh.shell.devices.tap_priority import GIVE_WAY_S_MAX, Precedence
-from mesh.shell.system.tap_delays import STALLS, Stalls, at_the_disk, in_turn
-from reader.tap.latency_recorder import Recorder
+from mesh.shell.devices.tap_priority import YIELD_S_MAX, TapPriority
+from mesh.shell.system.tap_delays import TAP_DELAYS, TapDelays, timed_commit, timed_lock
+from reader.tap.latency_recorder import LatencyRecorder
 
 TAP = bytes(15) + b"\x01"
 
@@ -32,24 +32,24 @@ class Clock:
         return self.us
 
 
-def one_tap(recorder: Recorder, clock: Clock, ended: Measure = Measure.TOTAL) -> None:
+def one_tap(recorder: LatencyRecorder, clock: Clock, ended: Measure = Measure.TOTAL) -> None:
     """50 ms, of which 30 the antenna was busy and 8 the disk."""
     stalls = recorder.begin(clock.us)
     clock.us += 30_000
     recorder.mark(Measure.READ)
-    recorder.radio(30_000)
+    recorder.add_radio_time(30_000)
     clock.us += 20_000
     stalls.disk_us += 8_000
     recorder.mark(Measure.COMMIT)
-    recorder.decided(TAP, ended)
-    recorder.shown()
-    recorder.over()
+    recorder.mark_decided(TAP, ended)
+    recorder.mark_shown()
+    recorder.end()
 
 
 @pytest.mark.proves("S2.10")
 def test_stages_add_up_to_the_tap_and_our_share_is_what_neither_chip_nor_disk_took() -> None:
     clock = Clock()
-    recorder = Recorder(clock)
+    recorder = LatencyRecorder(clock)
     one_tap(recorder, clock)
     (tap,) = recorder.take()
     assert tap.tap_id == TAP
@@ -71,7 +71,7 @@ def test_stages_add_up_to_the_tap_and_our_share_is_what_neither_chip_nor_disk_to
 @pytest.mark.parametrize("ended", [Measure.REFUSED, Measure.UNFINISHED])
 def test_a_tap_that_did_not_end_green_is_not_among_those_that_were_charged(ended: Measure) -> None:
     clock = Clock()
-    recorder = Recorder(clock)
+    recorder = LatencyRecorder(clock)
     one_tap(recorder, clock, ended)
     (tap,) = recorder.take()
     assert tap.durations_us[ended] == 50_000
@@ -81,11 +81,11 @@ def test_a_tap_that_did_not_end_green_is_not_among_those_that_were_charged(ended
 @pytest.mark.parametrize(("later_us", "painted_us"), [(15_000, 15_000), (-1, 0), (90_000, 0)])
 def test_a_screen_says_when_it_had_painted_and_cannot_say_what_cannot_be(later_us: int, painted_us: int) -> None:
     clock = Clock()
-    recorder = Recorder(clock)
+    recorder = LatencyRecorder(clock)
     one_tap(recorder, clock)
     shown_us, clock.us = clock.us, clock.us + 60_000
-    recorder.painted(TAP, shown_us + later_us)
-    recorder.painted(bytes(16), shown_us + 1)
+    recorder.mark_painted(TAP, shown_us + later_us)
+    recorder.mark_painted(bytes(16), shown_us + 1)
     (tap,) = recorder.take()
     assert tap.durations_us[Measure.PAINTED] == painted_us
     assert tap.total_us == 50_000 + painted_us
@@ -93,32 +93,32 @@ def test_a_screen_says_when_it_had_painted_and_cannot_say_what_cannot_be(later_u
 
 def test_what_staff_sets_off_without_a_wristband_is_no_tap() -> None:
     clock = Clock()
-    recorder = Recorder(clock)
+    recorder = LatencyRecorder(clock)
     recorder.begin(clock.us)
-    recorder.over()
+    recorder.end()
     recorder.mark(Measure.COMMIT)
-    recorder.decided(TAP, Measure.TOTAL)
-    recorder.shown()
+    recorder.mark_decided(TAP, Measure.TOTAL)
+    recorder.mark_shown()
     assert recorder.take() == []
 
 
 def test_a_tap_is_told_what_it_waited_for_and_nothing_that_others_did() -> None:
     clock, lock = Clock(), threading.Lock()
-    stalls = Stalls(clock)
+    stalls = TapDelays(clock)
 
     def tap() -> None:
-        STALLS.set(stalls)
-        with in_turn(lock, "store_us"):
+        TAP_DELAYS.set(stalls)
+        with timed_lock(lock, "store_us"):
             clock.us += 5_000
-        with at_the_disk():
+        with timed_commit():
             clock.us += 300
-        with in_turn(lock, "views_us"):
+        with timed_lock(lock, "views_us"):
             clock.us += 5_000
 
     def another_write() -> None:
-        with in_turn(lock, "store_us"), at_the_disk():
+        with timed_lock(lock, "store_us"), timed_commit():
             clock.us += 40_000
-        with in_turn(lock, "views_us"):
+        with timed_lock(lock, "views_us"):
             clock.us += 40_000
 
     copy_context().run(another_write)
@@ -132,21 +132,21 @@ def test_a_tap_is_told_what_it_waited_for_and_nothing_that_others_did() -> None:
         waiting.result()
         lock.acquire()
     assert (stalls.store_us, stalls.disk_us) == (2_000, 300)
-    assert STALLS.get() is None
+    assert TAP_DELAYS.get() is None
 
 
 @pytest.fixture
-def precedence() -> Iterator[Precedence]:
-    precedence = Precedence()
+def precedence() -> Iterator[TapPriority]:
+    precedence = TapPriority()
     yield precedence
     precedence.end()
 
 
-async def test_others_wait_while_a_tap_is_under_way_and_no_garbage_is_collected(precedence: Precedence) -> None:
+async def test_others_wait_while_a_tap_is_under_way_and_no_garbage_is_collected(precedence: TapPriority) -> None:
     done = []
 
     async def replicate() -> None:
-        await precedence.give_way()
+        await precedence.yield_to_tap()
         done.append(True)
 
     precedence.begin()
@@ -160,10 +160,10 @@ async def test_others_wait_while_a_tap_is_under_way_and_no_garbage_is_collected(
 
 
 async def test_a_tap_that_does_not_end_holds_nobody_up_for_long(
-    precedence: Precedence, autojump_clock: trio.testing.MockClock
+    precedence: TapPriority, autojump_clock: trio.testing.MockClock
 ) -> None:
     precedence.begin()
     began = trio.current_time()
     for _ in range(5):
-        await precedence.give_way()
-    assert trio.current_time() - began == GIVE_WAY_S_MAX
+        await precedence.yield_to_tap()
+    assert trio.current_time() - began == YIELD_S_MAX

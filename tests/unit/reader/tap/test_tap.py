@@ -8,13 +8,13 @@ import pytest
 
 from mesh.core.kinds import Operation, Role
 from mesh.core.offline_limits import Limit
-from mesh.entries.wristband_record import SEALED_BYTES
-from mesh.views.wristbands.view import CardsView
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.views.wristbands.view import WristbandsView
 from reader.tap.events import (
-    Notice,
+    TapNotice,
 )
 from reader.tap.phases import Armed, Idle, Unfinished
-from reader.wristbands.authorisation import Decline
+from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.terms import VenueTerms
 from tests.counter import CAP_MINOR, EUR, Chip, Counter, World, greens, notices, reds
 from tests.unit.tap_scenarios import balance, declined, scenario
@@ -28,7 +28,7 @@ def test_a_sale_goes_green_once_and_the_card_and_the_ledger_agree(world: World, 
     chip = world.chip(2000)
     bar.sale(650)
     [green] = greens(bar.hold(chip))
-    assert (green.balance_minor, green.intent.amount_minor, green.already) == (1350, 650, False)
+    assert (green.balance_minor, green.intent.amount_minor, green.already_paid) == (1350, 650, False)
     assert balance(bar, chip) == 1350 and not bar.stored and isinstance(bar.machine.phase, Idle)
 
 
@@ -44,8 +44,8 @@ def test_a_top_up_at_a_till_starts_a_blank_wristband(world: World, bar: Counter)
 def test_an_order_waits_is_replaced_and_is_cancelled(world: World, bar: Counter) -> None:
     bar.sale(650)
     bar.sale(500)
-    assert notices(bar.cancel()) == [Notice.CANCELLED]
-    assert notices(bar.cancel()) == [Notice.NOTHING_TO_CANCEL]
+    assert notices(bar.cancel()) == [TapNotice.CANCELLED]
+    assert notices(bar.cancel()) == [TapNotice.NOTHING_TO_CANCEL]
     assert not greens(bar.hold(world.chip(2000)))
 
 
@@ -63,7 +63,7 @@ def test_a_wristband_at_its_offline_limit_is_checked_and_the_order_waits_for_it(
         bar.sale(CAP_MINOR)
         assert greens(bar.hold(chip))
     bar.sale(100)
-    assert notices(bar.hold(chip)) == [Notice.CHECK_NEEDED]
+    assert notices(bar.hold(chip)) == [TapNotice.CHECK_NEEDED]
     assert isinstance(bar.machine.phase, Armed)
     assert [request.limit for request in bar.asked] == [Limit.CEILING]
 
@@ -80,14 +80,14 @@ def test_answers_without_a_question_are_named_so(world: World, bar: Counter) -> 
     bar.hold(world.chip(2000), torn_after=3)
     bar.served()
     bar.not_served()
-    assert notices(bar.screens).count(Notice.NOTHING_TO_ANSWER) == 6
+    assert notices(bar.screens).count(TapNotice.NOTHING_TO_ANSWER) == 6
 
 
 @scenario
 def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     bar.cannot_save = "The storage is full. Nothing was charged."
-    assert declined(bar, chip, 650) is Decline.CANNOT_SAVE
+    assert declined(bar, chip, 650) is DeclineReason.CANNOT_SAVE
     bar.cannot_save = ""
     bar.sale(650)
     assert greens(bar.hold(chip))
@@ -98,59 +98,59 @@ def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(wor
 
 @scenario
 def test_a_sale_above_the_balance_is_declined_with_both_amounts(world: World, bar: Counter) -> None:
-    assert declined(bar, world.chip(600), 650) is Decline.NOT_ENOUGH_BALANCE
+    assert declined(bar, world.chip(600), 650) is DeclineReason.NOT_ENOUGH_BALANCE
     assert "has EUR 6.00, needs EUR 6.50" in reds(bar.screens)[0].refusal.staff
 
 
 @pytest.mark.proves("S1.4")
 def test_a_sale_above_the_cap_is_declined_and_one_at_the_cap_is_not(world: World, bar: Counter) -> None:
     chip = world.chip(20_000)
-    assert declined(bar, chip, 5001) is Decline.OVER_CAP
+    assert declined(bar, chip, 5001) is DeclineReason.OVER_CAP
     bar.sale(5000)
     assert greens(bar.hold(chip))
 
 
 def test_a_blank_wristband_must_be_topped_up_first(world: World, bar: Counter) -> None:
-    assert declined(bar, world.chip(0), 650) is Decline.NO_BALANCE_YET
+    assert declined(bar, world.chip(0), 650) is DeclineReason.NO_BALANCE_YET
 
 
 def test_a_bar_that_is_no_till_raises_no_balance(world: World) -> None:
     bar, chip = world.counter("bar B", Role.READER), world.chip(2000)
     bar.ring(Operation.TOP_UP, 500)
     [red] = reds(bar.hold(chip))
-    assert red.refusal.reason is Decline.NOT_THIS_DEVICES_ROLE
+    assert red.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
 
 
 def test_a_record_copied_to_another_chip_is_declined(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
-    assert declined(bar, Chip(b"another", list(chip.slots)), 650) is Decline.OTHER_CHIP
+    assert declined(bar, Chip(b"another", list(chip.slots)), 650) is DeclineReason.OTHER_CHIP
 
 
 def test_a_wristband_of_another_event_is_declined(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     world.terms = VenueTerms(b"next", bytes(16), EUR, CAP_MINOR, bytes(32))
-    assert declined(bar, chip, 650) is Decline.WRONG_EVENT
+    assert declined(bar, chip, 650) is DeclineReason.WRONG_EVENT
 
 
 def test_a_reader_without_a_venue_document_refuses_and_says_why(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     world.terms = None
-    assert declined(bar, chip, 650) is Decline.NO_VENUE_DOCUMENT
+    assert declined(bar, chip, 650) is DeclineReason.NO_VENUE_DOCUMENT
 
 
 def test_broken_wristbands_are_declined_by_what_is_wrong_with_them(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
-    assert declined(bar, Chip(chip.uid, [b"\xff" * SEALED_BYTES] * 2), 650) is Decline.UNREADABLE
-    assert declined(bar, Chip(chip.uid, [chip.slots[0], chip.slots[0]]), 650) is Decline.SLOTS_DISAGREE
+    assert declined(bar, Chip(chip.uid, [b"\xff" * SIGNED_RECORD_BYTES] * 2), 650) is DeclineReason.UNREADABLE
+    assert declined(bar, Chip(chip.uid, [chip.slots[0], chip.slots[0]]), 650) is DeclineReason.SLOTS_DISAGREE
     world.keys.clear()
-    assert declined(bar, chip, 650) is Decline.UNKNOWN_WRITER
+    assert declined(bar, chip, 650) is DeclineReason.UNKNOWN_WRITER
 
 
 @pytest.mark.proves("S1.18", "M4")
 def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(world: World) -> None:
     chip = world.chip(2000)
     clone = chip.clone()
-    apart = CardsView()
+    apart = WristbandsView()
     world.fold(world._bank_log, 0, apart)
     bar, far = world.counter("bar A"), world.counter("bar C", view=apart)
     for counter, one in ((bar, chip), (far, clone)):
@@ -158,7 +158,7 @@ def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(wor
         assert greens(counter.hold(one))
     world.fold(far.log, 0)  # the courier has walked
     third = world.counter("bar D")
-    assert declined(third, clone, 650) is Decline.HELD
+    assert declined(third, clone, 650) is DeclineReason.HELD
     [red] = reds(third.screens)
     assert "bar A" in red.refusal.staff and "bar C" in red.refusal.staff and "EUR 6.50 at risk" in red.refusal.staff
     assert {tap.tap_id for tap in red.refusal.taps} == {bar.taps[0], far.taps[0]}
@@ -170,23 +170,23 @@ def test_a_clone_and_a_rolled_back_wristband_show_an_older_state_and_are_decline
     clone = chip.clone()
     bar.sale(650)
     bar.hold(chip)
-    assert declined(bar, clone, 500) is Decline.OLDER_STATE
+    assert declined(bar, clone, 500) is DeclineReason.OLDER_STATE
     assert "it was used since, EUR 6.50 at bar A" in reds(bar.screens)[-1].refusal.staff
     bar.hold(clone)
-    assert reds(bar.screens)[-1].order is None
+    assert reds(bar.screens)[-1].basket is None
 
 
 def test_a_copy_that_was_spent_where_nobody_here_has_heard_of_is_a_sibling(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     clone = chip.clone()
-    apart = CardsView()
+    apart = WristbandsView()
     world.fold(world._bank_log, 0, apart)
     far = world.counter("bar C", view=apart)
     far.sale(100)
     far.hold(clone)
     bar.sale(650)
     bar.hold(chip)
-    assert declined(bar, clone, 500) is Decline.COPY
+    assert declined(bar, clone, 500) is DeclineReason.COPY
 
 
 def test_a_wiped_wristband_does_not_start_anew(world: World, bar: Counter) -> None:
@@ -194,7 +194,7 @@ def test_a_wiped_wristband_does_not_start_anew(world: World, bar: Counter) -> No
     wiped = Chip(chip.uid)
     bar.ring(Operation.TOP_UP, 500)
     [red] = reds(bar.hold(wiped))
-    assert red.refusal.reason is Decline.OLDER_STATE
+    assert red.refusal.reason is DeclineReason.OLDER_STATE
 
 
 # --- Torn taps --------------------------------------------------------------------------------------------------
@@ -205,7 +205,7 @@ def test_a_wiped_wristband_does_not_start_anew(world: World, bar: Counter) -> No
 def test_a_torn_tap_writes_the_identical_record_when_held_again(world: World, bar: Counter, count: int) -> None:
     chip = world.chip(2000)
     tap_id = bar.sale(650)
-    assert notices(bar.hold(chip, torn_after=count)) == [Notice.HOLD_AGAIN]
+    assert notices(bar.hold(chip, torn_after=count)) == [TapNotice.HOLD_AGAIN]
     written = bar.stored[tap_id].intent.written
     [green] = greens(bar.hold(chip))
     assert green.intent.tap_id == tap_id and written in chip.slots and bar.taps == [tap_id]
@@ -239,7 +239,7 @@ def test_another_wristband_is_not_charged_for_an_unfinished_order(world: World, 
     bar.sale(650)
     bar.hold(chip, torn_after=20)
     before = list(other.slots)
-    assert notices(bar.hold(other)) == [Notice.ANOTHER_WRISTBAND]
+    assert notices(bar.hold(other)) == [TapNotice.ANOTHER_WRISTBAND]
     assert other.slots == before
 
 
@@ -248,7 +248,7 @@ def test_a_cancelled_torn_tap_is_aborted_and_the_next_order_has_its_own_tap(worl
     chip = world.chip(2000)
     first = bar.sale(650)
     bar.hold(chip, torn_after=20)
-    assert notices(bar.cancel()) == [Notice.CANCELLED]
+    assert notices(bar.cancel()) == [TapNotice.CANCELLED]
     assert bar.aborts == [first] and not bar.stored
     second = bar.sale(500)
     bar.hold(chip)
@@ -262,7 +262,7 @@ def test_a_changed_order_aborts_the_torn_tap_and_goes_on_in_one_presentation(wor
     bar.hold(chip, torn_after=20)
     second = bar.sale(500)
     screens = bar.hold(chip)
-    assert notices(screens) == [Notice.EARLIER_ORDER_NOT_CHARGED] and greens(screens)[0].intent.tap_id == second
+    assert notices(screens) == [TapNotice.EARLIER_ORDER_NOT_CHARGED] and greens(screens)[0].intent.tap_id == second
     assert (bar.aborts, bar.taps) == ([first], [second]) and balance(bar, chip) == 1500
 
 
@@ -295,7 +295,7 @@ def test_a_changed_order_can_be_refused_after_the_abort(world: World, bar: Count
     bar.sale(650)
     bar.hold(chip, torn_after=20)
     bar.sale(2500)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.NOT_ENOUGH_BALANCE
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.NOT_ENOUGH_BALANCE
     assert isinstance(bar.machine.phase, Idle)
 
 
@@ -307,7 +307,7 @@ def test_a_torn_tap_whose_card_was_spent_elsewhere_is_aborted_without_fault(worl
     other.sale(300)
     other.hold(chip)
     [red] = reds(bar.hold(chip))
-    assert red.refusal.reason is Decline.SPENT_ELSEWHERE and bar.aborts == [tap_id]
+    assert red.refusal.reason is DeclineReason.SPENT_ELSEWHERE and bar.aborts == [tap_id]
     assert world.conflicts() == 0 and balance(bar, chip) == 1700
 
 
@@ -318,8 +318,8 @@ def test_a_card_used_since_is_charged_if_the_goods_were_handed_out(world: World,
     bar.hold(chip, away_after_write=True)
     other.sale(300)
     other.hold(chip)
-    assert notices(bar.hold(chip)) == [Notice.ASK_SERVED]
-    assert notices(bar.hold(chip)) == [Notice.ASK_SERVED]
+    assert notices(bar.hold(chip)) == [TapNotice.ASK_SERVED]
+    assert notices(bar.hold(chip)) == [TapNotice.ASK_SERVED]
     bar.sale(100)
     assert greens(bar.served())[0].intent.tap_id == tap_id
     assert world.conflicts() == 0 and balance(bar, chip) == 1050
@@ -348,7 +348,7 @@ def test_a_question_is_asked_for_an_earlier_order_too_and_the_new_one_waits(worl
         other.sale(100)
         other.hold(chip)
         bar.sale(150)
-        assert notices(bar.hold(chip)) == [Notice.ASK_SERVED]
+        assert notices(bar.hold(chip)) == [TapNotice.ASK_SERVED]
         answer(bar)
         assert isinstance(bar.machine.phase, Armed)
         bar.cancel()
@@ -363,7 +363,7 @@ def test_a_card_held_since_is_not_written_again(world: World, bar: Counter) -> N
     other.sale(300)
     other.hold(clone)
     [red] = reds(bar.hold(chip))
-    assert red.refusal.reason is Decline.OLDER_STATE and bar.aborts == [tap_id] and not bar.taps
+    assert red.refusal.reason is DeclineReason.OLDER_STATE and bar.aborts == [tap_id] and not bar.taps
 
 
 @scenario
@@ -374,7 +374,7 @@ def test_a_card_that_does_not_say_is_never_committed_by_guess(world: World, bar:
     for _ in range(4):
         other.sale(100)
         other.hold(chip)
-    assert notices(bar.hold(chip)) == [Notice.CANNOT_FOLLOW]
+    assert notices(bar.hold(chip)) == [TapNotice.CANNOT_FOLLOW]
     assert tap_id in bar.stored and not bar.taps
     bar.sale(50)
     assert greens(bar.hold(chip))[0].intent.amount_minor == 50

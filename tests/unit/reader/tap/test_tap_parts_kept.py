@@ -2,19 +2,9 @@
 
 from __future__ import annotations
 
-from reader.display.lines import line
-from reader.tap.events import (
-    Cancel,
-    CardCharged,
-    CardNotCharged,
-    CardUnknown,
-    Notice,
-    PayCard,
-    PayCash,
-    PayWristband,
-    Show,
-)
-from reader.tap.phases import AskingTerminal, AtTerminal
+from reader.display.lines import format_line
+from reader.tap import events
+from reader.tap.phases import AwaitingTerminal, ConfirmingCharge
 from tests.counter import EUR, Counter, World, greens, notices
 from tests.unit.reader.tap.test_tap_tenders import CARD, CASH, WRISTBAND, order, settled, tenders
 from tests.unit.tap_scenarios import balance, scenario
@@ -26,28 +16,30 @@ def test_card_that_may_be_charged_is_asked_about_also_where_a_tap_was_left_open(
     bar.sale(300)
     bar.hold(chip, away_after_write=True)
     order(bar, 1000)
-    bar.happens(PayCard())
-    assert notices(bar.restart()) == [Notice.ASK_TERMINAL]
-    assert isinstance(bar.machine.phase, AskingTerminal)
-    assert notices(bar.happens(PayCash())) == [Notice.ASK_TERMINAL], "nobody pays what the card may have paid"
-    assert settled(bar.happens(CardCharged())) and tenders(bar) == [[(CARD, 1000)]]
+    bar.happens(events.PayCard())
+    assert notices(bar.restart()) == [events.TapNotice.ASK_TERMINAL]
+    assert isinstance(bar.machine.phase, ConfirmingCharge)
+    assert notices(bar.happens(events.PayCash())) == [events.TapNotice.ASK_TERMINAL], (
+        "nobody pays what the card may have paid"
+    )
+    assert settled(bar.happens(events.CardCharged())) and tenders(bar) == [[(CARD, 1000)]]
     assert greens(bar.hold(chip)), "the wristband settles the tap before"
 
 
 @scenario
 def test_what_went_back_on_a_card_or_in_cash_is_not_forgotten_by_a_cancel(world: World, bar: Counter) -> None:
     order(bar, 1000)
-    bar.happens(PayCash(400))
-    bar.happens(PayCard())
-    bar.happens(CardCharged())
+    bar.happens(events.PayCash(400))
+    bar.happens(events.PayCard())
+    bar.happens(events.CardCharged())
     bar.void_last()
-    bar.happens(PayCard())
-    bar.happens(CardCharged())
-    assert notices(bar.cancel()) == [Notice.FINISH_FIRST], "or the card would get its money a second time"
-    assert settled(bar.happens(PayCash()))
+    bar.happens(events.PayCard())
+    bar.happens(events.CardCharged())
+    assert notices(bar.cancel()) == [events.TapNotice.FINISH_FIRST], "or the card would get its money a second time"
+    assert settled(bar.happens(events.PayCash()))
     assert tenders(bar) == [[(CASH, 400), (CARD, 600)], [(CARD, -600), (CASH, -400)]]
     order(bar, -400)
-    bar.happens(PayWristband(100))
+    bar.happens(events.PayWristband(100))
     [green] = greens(bar.hold(world.chip(100)))
     assert green.intent.amount_minor == 400, "what goes onto a wristband goes there whole"
 
@@ -55,41 +47,41 @@ def test_what_went_back_on_a_card_or_in_cash_is_not_forgotten_by_a_cancel(world:
 @scenario
 def test_card_that_was_charged_after_the_cash_was_taken_is_named(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(PayCard())
+    bar.happens(events.PayCard())
     asked = bar.at_terminal[-1][1]
-    bar.happens(CardUnknown())
-    bar.happens(CardNotCharged())
-    bar.happens(PayCash())
-    assert notices(bar.terminal_said(CardCharged(), asked)) == [Notice.CHARGED_AFTER_ALL]
+    bar.happens(events.CardResultUnknown())
+    bar.happens(events.CardNotCharged())
+    bar.happens(events.PayCash())
+    assert notices(bar.terminal_said(events.CardCharged(), asked)) == [events.TapNotice.CHARGED_AFTER_ALL]
 
 
 @scenario
 def test_late_answer_is_not_taken_for_that_of_the_next_request(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(PayCard())
+    bar.happens(events.PayCard())
     first = bar.at_terminal[-1][1]
     bar.cancel()
-    bar.happens(CardNotCharged())
-    bar.happens(PayCard())
+    bar.happens(events.CardNotCharged())
+    bar.happens(events.PayCard())
     second = bar.at_terminal[-1][1]
-    assert notices(bar.terminal_said(CardCharged(b"1"), first)) == [Notice.CHARGED_AFTER_ALL]
-    assert isinstance(bar.machine.phase, AtTerminal) and not bar.sales
-    assert settled(bar.terminal_said(CardCharged(b"2"), second))
-    assert bar.terminal_said(CardCharged(b"2"), second) == []
+    assert notices(bar.terminal_said(events.CardCharged(b"1"), first)) == [events.TapNotice.CHARGED_AFTER_ALL]
+    assert isinstance(bar.machine.phase, AwaitingTerminal) and not bar.sales
+    assert settled(bar.terminal_said(events.CardCharged(b"2"), second))
+    assert bar.terminal_said(events.CardCharged(b"2"), second) == []
 
 
 @scenario
 def test_first_part_of_a_forgotten_order_takes_the_place_of_no_other(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(400))
+    bar.happens(events.PayWristband(400))
     bar.hold(chip, away_after_write=True)
     order(bar, 650)
-    bar.happens(PayCash(200))
+    bar.happens(events.PayCash(200))
     bar.restart()
-    assert Notice.CREDITED in notices(bar.hold(chip)) and balance(bar, chip) == 2000
-    assert bar.half is not None and bar.half.rung.total_minor == 650
-    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 200), (CASH, 450)]]
+    assert events.TapNotice.CREDITED in notices(bar.hold(chip)) and balance(bar, chip) == 2000
+    assert bar.half is not None and bar.half.order.total_minor == 650
+    assert settled(bar.happens(events.PayCash())) and tenders(bar) == [[(CASH, 200), (CASH, 450)]]
 
 
 @scenario
@@ -98,19 +90,19 @@ def test_money_that_is_on_the_wristband_again_is_booked_though_the_rest_was_not_
 ) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayCash(200))
-    bar.happens(PayWristband())
+    bar.happens(events.PayCash(200))
+    bar.happens(events.PayWristband())
     bar.hold(chip)
     bar.void_last()
     bar.hold(chip, away_after_write=True)
-    assert notices(bar.cancel()) == [Notice.NOT_WITHOUT_WRISTBAND]
+    assert notices(bar.cancel()) == [events.TapNotice.NOT_WITHOUT_WRISTBAND]
     order(bar, 650)
-    bar.happens(PayCash(100))
-    assert notices(bar.hold(chip)) == [Notice.FINISH_FIRST], "a register has one half-paid order at a time"
-    bar.happens(PayCash())
+    bar.happens(events.PayCash(100))
+    assert notices(bar.hold(chip)) == [events.TapNotice.FINISH_FIRST], "a register has one half-paid order at a time"
+    bar.happens(events.PayCash())
     order(bar, 300)
-    assert notices(bar.hold(chip)) == [Notice.STILL_TO_PAY] and balance(bar, chip) == 2000
-    assert settled(bar.happens(PayCash())) and tenders(bar)[-1] == [(WRISTBAND, -800), (CASH, -200)]
+    assert notices(bar.hold(chip)) == [events.TapNotice.STILL_TO_PAY] and balance(bar, chip) == 2000
+    assert settled(bar.happens(events.PayCash())) and tenders(bar)[-1] == [(WRISTBAND, -800), (CASH, -200)]
     bar.sale(2000)
     assert greens(bar.hold(chip)) and balance(bar, chip) == 0
 
@@ -120,7 +112,7 @@ def test_tap_that_was_given_up_lends_its_id_to_no_other(world: World, bar: Count
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
     for chip, amount in ((first, 300), (second, 200)):
-        bar.happens(PayWristband(amount))
+        bar.happens(events.PayWristband(amount))
         bar.hold(chip)
     bar.cancel()
     bar.hold(second, torn_after=10)
@@ -134,10 +126,10 @@ def test_tap_that_was_given_up_lends_its_id_to_no_other(world: World, bar: Count
 @scenario
 def test_staff_is_told_what_to_hand_back_also_where_the_power_went_first(world: World, bar: Counter) -> None:
     order(bar, 1000)
-    bar.happens(PayCash(400))
-    assert bar.happens(Cancel(), killed_before=Show) == []
+    bar.happens(events.PayCash(400))
+    assert bar.happens(events.Cancel(), killed_before=events.Show) == []
     [told] = bar.restart()
-    assert notices([told]) == [Notice.CANCELLED] and "Give back EUR 4.00 in cash" in line(told, EUR)
+    assert notices([told]) == [events.TapNotice.CANCELLED] and "Give back EUR 4.00 in cash" in format_line(told, EUR)
     assert bar.restart() == [] and bar.half is None and not bar.sales
 
 
@@ -145,18 +137,18 @@ def test_staff_is_told_what_to_hand_back_also_where_the_power_went_first(world: 
 def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_back(world: World, bar: Counter) -> None:
     first, second = world.chip(2000), world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayWristband(300))
+    bar.happens(events.PayWristband(300))
     bar.hold(first)
-    bar.happens(PayWristband())
+    bar.happens(events.PayWristband())
     bar.hold(second)
     bar.void_last()
-    assert notices(bar.hold(second)) == [Notice.STILL_TO_PAY]
+    assert notices(bar.hold(second)) == [events.TapNotice.STILL_TO_PAY]
     bar.hold(first, torn_after=10)
-    assert notices(bar.cancel()) == [Notice.NOT_WITHOUT_WRISTBAND]
-    assert notices(bar.cancel()) == [Notice.FINISH_FIRST], "staff says once more that it is awaited"
-    bar.happens(PayWristband())
+    assert notices(bar.cancel()) == [events.TapNotice.NOT_WITHOUT_WRISTBAND]
+    assert notices(bar.cancel()) == [events.TapNotice.FINISH_FIRST], "staff says once more that it is awaited"
+    bar.happens(events.PayWristband())
     over = bar.cancel()
-    assert notices(over) == [Notice.CREDITED] and settled(over)
+    assert notices(over) == [events.TapNotice.CREDITED] and settled(over)
     assert tenders(bar)[1] == [(WRISTBAND, -700), (WRISTBAND, -300)]
     assert (balance(bar, first), balance(bar, second)) == (2000, 2000) and bar.half is None and not bar.stored
     bar.sale(100)
@@ -167,17 +159,20 @@ def test_register_does_not_wait_for_a_wristband_that_is_gone_when_a_sale_goes_ba
 def test_what_the_ledger_gave_back_first_is_followed_by_the_rest(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     order(bar, 1000)
-    bar.happens(PayCash(200))
-    bar.happens(PayWristband(300))
+    bar.happens(events.PayCash(200))
+    bar.happens(events.PayWristband(300))
     bar.hold(chip)
-    bar.happens(PayCard())
-    bar.happens(CardCharged())
+    bar.happens(events.PayCard())
+    bar.happens(events.CardCharged())
     bar.void_last()
-    bar.happens(PayCard())
-    bar.happens(CardCharged())
-    assert notices(bar.cancel()) == [Notice.CREDITED, Notice.STILL_TO_PAY] and balance(bar, chip) == 2000
-    assert notices(bar.restart()) == [Notice.STILL_TO_PAY]
-    assert settled(bar.happens(PayCash()))
+    bar.happens(events.PayCard())
+    bar.happens(events.CardCharged())
+    assert (
+        notices(bar.cancel()) == [events.TapNotice.CREDITED, events.TapNotice.STILL_TO_PAY]
+        and balance(bar, chip) == 2000
+    )
+    assert notices(bar.restart()) == [events.TapNotice.STILL_TO_PAY]
+    assert settled(bar.happens(events.PayCash()))
     assert tenders(bar)[1] == [(CARD, -500), (WRISTBAND, -300), (CASH, -200)]
 
 
@@ -186,10 +181,10 @@ def test_what_was_paid_is_not_handed_back_where_only_one_tap_of_the_order_is_giv
     world: World, bar: Counter
 ) -> None:
     order(bar, 1000)
-    bar.happens(PayCash(200))
-    bar.happens(PayWristband())
+    bar.happens(events.PayCash(200))
+    bar.happens(events.PayWristband())
     bar.hold(world.chip(2000), torn_after=50)
     said = bar.cancel()
-    assert notices(said) == [Notice.CANCELLED, Notice.STILL_TO_PAY]
-    assert not any("Give back" in line(screen, EUR) for screen in said), "the order still counts it as paid"
-    assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]
+    assert notices(said) == [events.TapNotice.CANCELLED, events.TapNotice.STILL_TO_PAY]
+    assert not any("Give back" in format_line(screen, EUR) for screen in said), "the order still counts it as paid"
+    assert settled(bar.happens(events.PayCash())) and tenders(bar) == [[(CASH, 200), (CASH, 800)]]

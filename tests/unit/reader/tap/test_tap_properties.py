@@ -10,14 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.entries.wristband_record import SEALED_BYTES
-from reader.card import Blank, Shown, read_card
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from reader.card import BlankWristband, ValidWristband, read_card
 from reader.tap.events import (
     AbortDurable,
     AbortEntry,
     Arm,
     Cancel,
-    CardLost,
     CommitDurable,
     CommitEntry,
     DropIntent,
@@ -32,9 +31,10 @@ from reader.tap.events import (
     SlotRead,
     SlotWritten,
     StoreIntent,
+    WristbandLost,
     WriteSlot,
 )
-from reader.tap.machine import OutOfPlace, handle, start
+from reader.tap.machine import UnexpectedTapEvent, handle, start
 from tests.counter import Chip, Counter, World, greens
 
 Action = tuple[str, int, int, int]
@@ -43,7 +43,7 @@ EFFECTS: Final[list[type[Effect]]] = [StoreIntent, WriteSlot, ReadBack, CommitEn
 ACTIONS: Final[dict[str, Callable[[Counter, Chip, int], object]]] = {
     "sale": lambda bar, chip, number: bar.sale(1 + number % 900),
     "hold": lambda bar, chip, number: bar.hold(chip),
-    "torn": lambda bar, chip, number: bar.hold(chip, torn_after=number % SEALED_BYTES),
+    "torn": lambda bar, chip, number: bar.hold(chip, torn_after=number % SIGNED_RECORD_BYTES),
     "away": lambda bar, chip, number: bar.hold(chip, away_after_write=True),
     "misread": lambda bar, chip, number: bar.hold(chip, misread=True),
     "killed": lambda bar, chip, number: (
@@ -79,7 +79,7 @@ def test_one_tap_id_debits_once_and_green_comes_after_its_entry(story: list[Acti
         assert all(count == 1 for count in Tally(bar.taps).values())
         assert all(count == 1 for count in Tally(bar.aborts).values())
         assert not set(bar.taps) & set(bar.aborts)
-        charged = [green.intent.tap_id for green in greens(bar.screens) if not green.already]
+        charged = [green.intent.tap_id for green in greens(bar.screens) if not green.already_paid]
         assert set(charged) <= set(bar.taps) and len(charged) == len(set(charged))
 
 
@@ -88,7 +88,7 @@ def test_honest_wristbands_are_never_in_conflict_and_never_unreadable(story: lis
     world, _, chips = play(story)
     assert world.conflicts() == 0
     for chip in chips:
-        assert isinstance(read_card((chip.slots[0], chip.slots[1]), world.keys_by_id), Shown | Blank)
+        assert isinstance(read_card((chip.slots[0], chip.slots[1]), world.keys_by_id), ValidWristband | BlankWristband)
 
 
 @pytest.mark.proves("S1.20")
@@ -97,7 +97,7 @@ def test_a_guest_never_has_less_in_the_ledger_than_on_the_wristband(story: list[
     world, _, chips = play(story)
     for chip in chips:
         view = read_card((chip.slots[0], chip.slots[1]), world.keys_by_id)
-        on_card = view.record.balance if isinstance(view, Shown) else 0
+        on_card = view.record.balance if isinstance(view, ValidWristband) else 0
         assert world.view.account(chip.card).balance_minor >= on_card
 
 
@@ -112,7 +112,7 @@ def test_when_all_is_settled_ledger_wristband_and_greens_agree(story: list[Actio
         return
     for chip, put_on in zip(chips, (5000, 800), strict=True):
         view = read_card((chip.slots[0], chip.slots[1]), world.keys_by_id)
-        assert isinstance(view, Shown)
+        assert isinstance(view, ValidWristband)
         shown = [green.intent for bar in bars for green in greens(bar.screens) if green.intent.card == chip.card]
         assert view.record.balance == put_on - sum(intent.amount_minor for intent in shown)
         assert world.view.account(chip.card).balance_minor == view.record.balance
@@ -135,15 +135,15 @@ def test_whatever_events_come_green_follows_only_a_durable_commit(data: st.DataO
             bar.card_read(chip),
             *(bar.intent_durable(draft) for draft in drafts[-1:]),
             *(SlotRead(one) for one in written[-1:]),
-            SlotRead(bytes(SEALED_BYTES)),
-            *(SlotWritten(), CardLost(), CommitDurable(), AbortDurable(), GreenShown()),
+            SlotRead(bytes(SIGNED_RECORD_BYTES)),
+            *(SlotWritten(), WristbandLost(), CommitDurable(), AbortDurable(), GreenShown()),
             *(Cancel(), Served(), NotServed()),
         ]
         event = data.draw(st.sampled_from(events))
         before = machine
         try:
             machine, effects = handle(machine, event, around)
-        except OutOfPlace:
+        except UnexpectedTapEvent:
             assert machine is before
             continue
         if any(isinstance(effect, Show) and isinstance(effect.screen, Green) for effect in effects):

@@ -5,32 +5,22 @@ from __future__ import annotations
 import pytest
 
 from reader.orders.intent import decode_intent
-from reader.tap.events import (
-    CommitDurable,
-    CommitEntry,
-    DropIntent,
-    GreenShown,
-    Notice,
-    ReadBack,
-    Show,
-    SlotWritten,
-    WriteSlot,
-)
-from reader.tap.machine import OutOfPlace
+from reader.tap import events
+from reader.tap.machine import UnexpectedTapEvent
 from reader.tap.phases import Idle
 from tests.counter import Counter, World, greens, notices
 from tests.unit.tap_scenarios import balance, scenario
 
 
 @pytest.mark.proves("S1.17", "B5")
-@pytest.mark.parametrize("effect", [WriteSlot, ReadBack, CommitEntry])
+@pytest.mark.parametrize("effect", [events.WriteSlot, events.ReadBack, events.CommitEntry])
 def test_killed_in_the_middle_and_restarted_the_tap_is_finished_once(
-    world: World, bar: Counter, effect: type[WriteSlot | ReadBack | CommitEntry]
+    world: World, bar: Counter, effect: type[events.WriteSlot | events.ReadBack | events.CommitEntry]
 ) -> None:
     chip = world.chip(2000)
     tap_id = bar.sale(650)
     bar.hold(chip, killed_before=effect)
-    assert notices(bar.restart()) == [Notice.UNFINISHED_AT_START]
+    assert notices(bar.restart()) == [events.TapNotice.UNFINISHED_AT_START]
     [green] = greens(bar.hold(chip))
     assert green.intent.tap_id == tap_id and bar.taps == [tap_id] and balance(bar, chip) == 1350
     assert not bar.stored
@@ -41,10 +31,10 @@ def test_killed_in_the_middle_and_restarted_the_tap_is_finished_once(
 def test_paid_before_a_restart_is_served_and_not_debited_again(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     tap_id = bar.sale(650)
-    bar.hold(chip, killed_before=Show)
-    assert notices(bar.restart()) == [Notice.PAID_BEFORE_RESTART]
+    bar.hold(chip, killed_before=events.Show)
+    assert notices(bar.restart()) == [events.TapNotice.PAID_BEFORE_RESTART]
     [green] = greens(bar.hold(chip))
-    assert green.already and bar.taps == [tap_id] and balance(bar, chip) == 1350
+    assert green.already_paid and bar.taps == [tap_id] and balance(bar, chip) == 1350
     assert not greens(bar.hold(chip)) and not bar.stored
 
 
@@ -52,19 +42,19 @@ def test_paid_before_a_restart_is_served_and_not_debited_again(world: World, bar
 def test_paid_before_a_restart_and_rung_up_again_is_that_order(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     bar.sale(650)
-    bar.hold(chip, killed_before=Show)
+    bar.hold(chip, killed_before=events.Show)
     bar.restart()
     bar.sale(650)
-    assert greens(bar.hold(chip))[0].already and isinstance(bar.machine.phase, Idle)
+    assert greens(bar.hold(chip))[0].already_paid and isinstance(bar.machine.phase, Idle)
     assert len(bar.taps) == 1
 
 
 def test_paid_before_a_restart_is_done_when_staff_has_seen_it(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     bar.sale(650)
-    bar.hold(chip, killed_before=Show)
+    bar.hold(chip, killed_before=events.Show)
     bar.restart()
-    assert notices(bar.served()) == [Notice.PAID_SEEN]
+    assert notices(bar.served()) == [events.TapNotice.PAID_SEEN]
     second = bar.sale(650)
     assert greens(bar.hold(chip))[0].intent.tap_id == second and balance(bar, chip) == 700
 
@@ -74,17 +64,17 @@ def test_green_seen_but_not_forgotten_before_the_power_went_is_said_again_and_co
 ) -> None:
     chip = world.chip(2000)
     bar.sale(650)
-    assert greens(bar.hold(chip, killed_before=DropIntent))
+    assert greens(bar.hold(chip, killed_before=events.DropIntent))
     bar.restart()
-    assert greens(bar.hold(chip))[0].already and balance(bar, chip) == 1350
+    assert greens(bar.hold(chip))[0].already_paid and balance(bar, chip) == 1350
 
 
 def test_an_abort_cut_off_by_a_kill_leaves_the_tap_open(world: World, bar: Counter) -> None:
     chip = world.chip(2000)
     tap_id = bar.sale(650)
-    bar.hold(chip, killed_before=WriteSlot)
+    bar.hold(chip, killed_before=events.WriteSlot)
     bar.restart()
-    assert notices(bar.cancel()) == [Notice.CANCELLED]
+    assert notices(bar.cancel()) == [events.TapNotice.CANCELLED]
     assert bar.aborts == [tap_id] and notices(bar.restart()) == []
 
 
@@ -96,7 +86,7 @@ def test_of_several_open_taps_each_waits_for_its_own_card(world: World, bar: Cou
     two = bar.sale(500)
     bar.hold(second, torn_after=30)
     bar.restart()
-    assert notices(bar.hold(first)) == [Notice.ANOTHER_WRISTBAND]
+    assert notices(bar.hold(first)) == [events.TapNotice.ANOTHER_WRISTBAND]
     assert greens(bar.hold(second))[0].intent.tap_id == two
     assert greens(bar.hold(first))[0].intent.tap_id == one
     assert bar.taps == [two, one] and not bar.stored
@@ -114,9 +104,9 @@ def test_without_an_order_open_taps_are_settled_by_what_their_card_shows(world: 
     assert isinstance(bar.machine.phase, Idle)
     other.sale(100)
     other.hold(chips[2])
-    assert notices(bar.hold(chips[0])) == [Notice.EARLIER_ORDER_NOT_CHARGED]
+    assert notices(bar.hold(chips[0])) == [events.TapNotice.EARLIER_ORDER_NOT_CHARGED]
     assert greens(bar.hold(chips[1]))
-    assert notices(bar.hold(chips[2])) == [Notice.ASK_SERVED]
+    assert notices(bar.hold(chips[2])) == [events.TapNotice.ASK_SERVED]
 
 
 def test_an_intent_survives_its_store(world: World, bar: Counter) -> None:
@@ -128,7 +118,7 @@ def test_an_intent_survives_its_store(world: World, bar: Counter) -> None:
 
 def test_what_was_not_asked_for_is_out_of_place_and_changes_nothing(bar: Counter) -> None:
     before = bar.machine
-    for event in (CommitDurable(), GreenShown(), SlotWritten()):
-        with pytest.raises(OutOfPlace):
+    for event in (events.CommitDurable(), events.GreenShown(), events.SlotWritten()):
+        with pytest.raises(UnexpectedTapEvent):
             bar.happens(event)
     assert bar.machine == before

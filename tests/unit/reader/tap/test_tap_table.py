@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from reader.tap.phases import TABLE
+from reader.tap.phases import TRANSITIONS
 from tests.counter import World
 from tests.unit.reader.orders import test_orders
 from tests.unit.reader.tap import test_tap, test_tap_parts_kept, test_tap_restarts, test_tap_tenders, test_vouchers
@@ -28,7 +28,9 @@ def test_the_scenarios_walk_every_edge_of_the_table_and_no_other() -> None:
         bar = world.counter("bar A")
         one(world, bar)
         walked |= bar.edges
-    table = {(phase, event, after) for phase, row in TABLE.items() for event, nexts in row.items() for after in nexts}
+    table = {
+        (phase, event, after) for phase, row in TRANSITIONS.items() for event, nexts in row.items() for after in nexts
+    }
     missing = sorted(" ".join(kind.__name__ for kind in edge) for edge in table - walked)
     assert not missing
     assert walked <= table

@@ -5,56 +5,58 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Role
-from mesh.entries.sale import Line, LineKind, Order, TenderKind
+from mesh.entries.sale import LineKind, Order, OrderLine, PaymentMethod
 from mesh.limits import SALE_TENDERS_MAX
-from mesh.views.register.voucher_number import make_number
-from reader.display.lines import line
-from reader.orders.intent import next_part
-from reader.orders.order import Rung
+from mesh.views.register.voucher_number import make_voucher_number
+from reader.display.lines import format_line
+from reader.orders.intent import next_basket
+from reader.orders.order import CheckoutOrder
 from reader.tap.events import (
     Arm,
     CardCharged,
     CardNotCharged,
-    CardUnknown,
+    CardResultUnknown,
     CommitEntry,
-    Notice,
+    OrderSettled,
+    OrderTimedOut,
     PayCard,
     PayCash,
     PayVoucher,
     PayWristband,
+    RecordSale,
     Screen,
-    Sell,
-    Settled,
     Show,
+    TapNotice,
     VoidLast,
-    WaitedTooLong,
 )
-from reader.tap.machine import ORDER_WAITS_S, UNPAID_WAITS_S
-from reader.tap.phases import Armed, AskingTerminal, AtTerminal, Idle, Unfinished
+from reader.tap.machine import DECLINED_ORDER_TIMEOUT_S, ORDER_TIMEOUT_S
+from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Unfinished
 from tests.counter import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
 from tests.unit.tap_scenarios import balance, scenario
 
-CASH, CARD, WRISTBAND = TenderKind.CASH, TenderKind.CARD, TenderKind.WRISTBAND
+CASH, CARD, WRISTBAND = PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND
 
 
-def tenders(bar: Counter) -> list[list[tuple[TenderKind, int]]]:
+def tenders(bar: Counter) -> list[list[tuple[PaymentMethod, int]]]:
     """What paid each sale."""
     for sale in bar.sales:
         assert sum(one.gross_minor for one in sale.order.lines) == sum(one.amount_minor for one in sale.tenders)
     return [[(one.kind, one.amount_minor) for one in sale.tenders] for sale in bar.sales]
 
 
-def settled(screens: list[Screen]) -> list[Settled]:
-    return [screen for screen in screens if isinstance(screen, Settled)]
+def settled(screens: list[Screen]) -> list[OrderSettled]:
+    return [screen for screen in screens if isinstance(screen, OrderSettled)]
 
 
 def order(bar: Counter, *amounts: int) -> list[Screen]:
     """Ring up these lines; one of less than nothing is a cup that comes back."""
     bar.world.tap_ids += 1
     kinds = [LineKind.GOODS if amount >= 0 else LineKind.CUP_BACK for amount in amounts]
-    lines = [Line(kind, 1, 1, one, 0, 0, 2000, one, one) for kind, one in zip(kinds, amounts, strict=True)]
-    rung = Rung(bar.world.tap_ids.to_bytes(16, "big"), Order(bytes(32), 0, 0, 0, tuple(lines)), said="a beer")
-    return bar.happens(Arm(next_part(rung)))
+    lines = [OrderLine(kind, 1, 1, one, 0, 0, 2000, one, one) for kind, one in zip(kinds, amounts, strict=True)]
+    rung = CheckoutOrder(
+        bar.world.tap_ids.to_bytes(16, "big"), Order(bytes(32), 0, 0, 0, tuple(lines)), summary="a beer"
+    )
+    return bar.happens(Arm(next_basket(rung)))
 
 
 @pytest.mark.proves("S3.3")
@@ -63,7 +65,7 @@ def test_cash_pays_an_order_and_the_change_is_said(world: World, bar: Counter) -
     order(bar, 1300)
     [paid] = settled(bar.happens(PayCash(2000)))
     assert (paid.change_minor, paid.receipt) == (700, 1)
-    assert line(paid, EUR) == "GREEN  a beer for EUR 13.00, in cash; change EUR 7.00"
+    assert format_line(paid, EUR) == "GREEN  a beer for EUR 13.00, in cash; change EUR 7.00"
     order(bar, 650)
     bar.happens(PayCash())
     assert tenders(bar) == [[(CASH, 1300)], [(CASH, 650)]]
@@ -73,12 +75,12 @@ def test_cash_pays_an_order_and_the_change_is_said(world: World, bar: Counter) -
 @scenario
 def test_without_an_order_nothing_is_paid(world: World, bar: Counter) -> None:
     for event in (PayCash(), PayCard(), PayWristband(), PayVoucher()):
-        assert notices(bar.happens(event)) == [Notice.NOTHING_TO_PAY]
+        assert notices(bar.happens(event)) == [TapNotice.NOTHING_TO_PAY]
     for answer in (CardCharged(), CardNotCharged()):
-        assert notices(bar.happens(answer)) == [Notice.NOTHING_TO_ANSWER]
+        assert notices(bar.happens(answer)) == [TapNotice.NOTHING_TO_ANSWER]
     order(bar, 100)
     for answer in (CardCharged(), CardNotCharged()):
-        assert notices(bar.happens(answer)) == [Notice.NOTHING_TO_ANSWER]
+        assert notices(bar.happens(answer)) == [TapNotice.NOTHING_TO_ANSWER]
     assert isinstance(bar.machine.phase, Armed) and not bar.sales
 
 
@@ -87,10 +89,10 @@ def test_wristbands_and_cash_pay_one_order_in_any_mix(world: World, bar: Counter
     poor, other = world.chip(800), world.chip(2000)
     order(bar, 2000)
     [red] = reds(bar.hold(poor))
-    assert red.has_minor == 800
-    bar.happens(PayWristband(red.has_minor))
-    assert notices(bar.hold(poor)) == [Notice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCash(200))) == [Notice.STILL_TO_PAY] and not bar.sales
+    assert red.available_minor == 800
+    bar.happens(PayWristband(red.available_minor))
+    assert notices(bar.hold(poor)) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash(200))) == [TapNotice.STILL_TO_PAY] and not bar.sales
     [green] = greens(bar.hold(other))
     assert (balance(bar, poor), balance(bar, other), green.intent.amount_minor) == (0, 1000, 1000)
     assert tenders(bar) == [[(WRISTBAND, 800), (CASH, 200), (WRISTBAND, 1000)]] and bar.half is None
@@ -102,18 +104,18 @@ def test_what_is_half_paid_survives_a_restart_and_lets_no_other_order_in(world: 
     order(bar, 1300)
     bar.happens(PayWristband(300))
     bar.hold(chip)
-    assert notices(bar.restart()) == [Notice.STILL_TO_PAY]
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY]
     for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
-        assert notices(bar.happens(event)) == [Notice.FINISH_FIRST]
-    assert notices(bar.mistype()) == [Notice.FINISH_FIRST]
+        assert notices(bar.happens(event)) == [TapNotice.FINISH_FIRST]
+    assert notices(bar.mistype()) == [TapNotice.FINISH_FIRST]
     assert greens(bar.hold(world.chip(5000))) == [], "nobody else pays the rest by accident"
     bar.happens(PayWristband())
     for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16))):
-        assert notices(bar.happens(event)) == [Notice.FINISH_FIRST]
-    assert notices(bar.mistype()) == [Notice.FINISH_FIRST]
-    assert notices(bar.not_served()) == notices(bar.served()) == [Notice.NOTHING_TO_ANSWER]
-    bar.now_us += (ORDER_WAITS_S + 1) * 1_000_000
-    assert bar.happens(WaitedTooLong()) == [] and isinstance(bar.machine.phase, Idle)
+        assert notices(bar.happens(event)) == [TapNotice.FINISH_FIRST]
+    assert notices(bar.mistype()) == [TapNotice.FINISH_FIRST]
+    assert notices(bar.not_served()) == notices(bar.served()) == [TapNotice.NOTHING_TO_ANSWER]
+    bar.now_us += (ORDER_TIMEOUT_S + 1) * 1_000_000
+    assert bar.happens(OrderTimedOut()) == [] and isinstance(bar.machine.phase, Idle)
     [paid] = settled(bar.happens(PayCash(1000)))
     assert paid.change_minor == 0 and tenders(bar) == [[(WRISTBAND, 300), (CASH, 1000)]]
 
@@ -124,14 +126,14 @@ def test_a_second_wristband_that_is_torn_is_charged_once(world: World, bar: Coun
     order(bar, 1000)
     bar.happens(PayWristband(400))
     bar.hold(first)
-    assert notices(bar.hold(second, torn_after=50)) == [Notice.HOLD_AGAIN]
-    assert notices(bar.happens(PayCash())) == [Notice.HOLD_AGAIN]
-    assert notices(bar.happens(Arm(bar.basket(1, 9)))) == [Notice.FINISH_FIRST]
+    assert notices(bar.hold(second, torn_after=50)) == [TapNotice.HOLD_AGAIN]
+    assert notices(bar.happens(PayCash())) == [TapNotice.HOLD_AGAIN]
+    assert notices(bar.happens(Arm(bar.basket(1, 9)))) == [TapNotice.FINISH_FIRST]
     for event in (CardCharged(), CardNotCharged(), PayCard(), PayWristband(), PayVoucher()):
-        assert notices(bar.happens(event)) == [Notice.HOLD_AGAIN]
+        assert notices(bar.happens(event)) == [TapNotice.HOLD_AGAIN]
     torn = bar.machine.tap_id
     bar.cancel()
-    assert isinstance(bar.machine.phase, Idle) and bar.machine.half is not None
+    assert isinstance(bar.machine.phase, Idle) and bar.machine.partial is not None
     bar.happens(PayWristband())
     assert bar.machine.tap_id != torn, "the next tap of the same order has an id of its own"
     assert greens(bar.hold(second)) and (balance(bar, first), balance(bar, second)) == (1600, 1400)
@@ -145,9 +147,9 @@ def test_while_staff_is_asked_about_a_tap_nothing_else_is_paid(world: World, bar
     bar.hold(chip, away_after_write=True)
     other.sale(100)
     other.hold(chip)
-    assert notices(bar.hold(chip)) == [Notice.ASK_SERVED]
+    assert notices(bar.hold(chip)) == [TapNotice.ASK_SERVED]
     for event in (PayCash(), PayCard(), PayWristband(), PayVoucher(), CardCharged(), CardNotCharged()):
-        assert notices(bar.happens(event)) == [Notice.ASK_SERVED]
+        assert notices(bar.happens(event)) == [TapNotice.ASK_SERVED]
 
 
 @scenario
@@ -157,7 +159,7 @@ def test_a_first_part_whose_wristband_comes_back_too_late_is_given_back(world: W
     bar.happens(PayWristband(400))
     bar.hold(chip, away_after_write=True)
     order(bar, 650)
-    assert Notice.CREDITED in notices(bar.hold(chip))
+    assert TapNotice.CREDITED in notices(bar.hold(chip))
     assert balance(bar, chip) in {2000, 1350} and all(len(one) == 1 for one in tenders(bar))
 
 
@@ -169,15 +171,15 @@ def test_a_cancelled_order_gives_each_wristband_its_part_back(world: World, bar:
         bar.happens(PayWristband(amount))
         bar.hold(chip)
     bar.restart()
-    assert notices(bar.happens(PayCash(100))) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash(100))) == [TapNotice.STILL_TO_PAY]
     bar.restart()
-    assert notices(bar.cancel()) == [Notice.VOID_ARMED]
-    assert notices(bar.hold(first)) == [Notice.NOT_THE_ONE_THAT_PAID]
+    assert notices(bar.cancel()) == [TapNotice.VOID_ARMED]
+    assert notices(bar.hold(first)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
     assert greens(bar.hold(second)) and greens(bar.hold(first))
     assert (balance(bar, first), balance(bar, second)) == (2000, 2000)
     assert isinstance(bar.machine.phase, Idle) and bar.half is not None
     [over] = bar.cancel()
-    assert "Give back EUR 1.00 in cash" in line(over, EUR)
+    assert "Give back EUR 1.00 in cash" in format_line(over, EUR)
     assert not bar.sales and bar.half is None and bar.machine.last_sale is None
 
 
@@ -190,7 +192,7 @@ def test_where_the_wristband_is_gone_the_ledger_gives_its_part_back(world: World
     assert balance(bar, chip) == 1700
     bar.cancel()
     [over] = bar.cancel()
-    assert notices([over]) == [Notice.PART_CREDITED] and "correct" in line(over, EUR)
+    assert notices([over]) == [TapNotice.PART_CREDITED] and "correct" in format_line(over, EUR)
     assert balance(bar, chip) == 2000 and isinstance(bar.machine.phase, Idle)
     bar.sale(100)
     assert greens(bar.hold(chip)), "it buys on with what it shows"
@@ -209,25 +211,25 @@ def test_a_declined_order_waits_a_while_for_another_way_and_for_no_other_wristba
         bar.hold(poor)
         way(bar)
         if way is not Counter.void_last:
-            assert notices(bar.happens(PayCash())) == [Notice.NOTHING_TO_PAY]
+            assert notices(bar.happens(PayCash())) == [TapNotice.NOTHING_TO_PAY]
         bar.cancel()
     order(bar, 650)
     bar.hold(poor)
-    bar.now_us += (UNPAID_WAITS_S + 1) * 1_000_000
-    assert bar.happens(WaitedTooLong()) == []
-    assert notices(bar.happens(PayCash())) == [Notice.NOTHING_TO_PAY] and len(bar.sales) == 1
+    bar.now_us += (DECLINED_ORDER_TIMEOUT_S + 1) * 1_000_000
+    assert bar.happens(OrderTimedOut()) == []
+    assert notices(bar.happens(PayCash())) == [TapNotice.NOTHING_TO_PAY] and len(bar.sales) == 1
 
 
 @pytest.mark.proves("S3.2")
 @scenario
 def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Counter) -> None:
     order(bar, 650)
-    assert notices(bar.happens(PayCard())) == [Notice.AT_TERMINAL]
+    assert notices(bar.happens(PayCard())) == [TapNotice.AT_TERMINAL]
     request = bar.at_terminal[-1][1]
     for event in (Arm(bar.basket(1, 9)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
-        assert notices(bar.happens(event)) == [Notice.AT_TERMINAL]
+        assert notices(bar.happens(event)) == [TapNotice.AT_TERMINAL]
     for said in (bar.mistype(), bar.served(), bar.not_served(), bar.hold(world.chip(2000))):
-        assert notices(said) == [Notice.AT_TERMINAL]
+        assert notices(said) == [TapNotice.AT_TERMINAL]
     assert settled(bar.terminal_said(CardCharged(b"***1234 77"), request))
     assert bar.terminal_said(CardCharged(), request) == [], "it says so twice"
     assert bar.at_terminal == [(650, request)] and tenders(bar) == [[(CARD, 650)]]
@@ -238,7 +240,7 @@ def test_a_card_is_charged_once_whatever_its_terminal_says(world: World, bar: Co
         bar.happens(PayCard())
         said = bar.happens(CardCharged())
         bar.void_last()
-    assert notices(said) == [Notice.STILL_TO_PAY], "the cash goes back too"
+    assert notices(said) == [TapNotice.STILL_TO_PAY], "the cash goes back too"
 
 
 @scenario
@@ -246,7 +248,7 @@ def test_a_declined_card_leaves_the_order_to_be_paid_in_another_way(world: World
     order(bar, 650)
     bar.happens(PayCard())
     [said] = bar.happens(CardNotCharged("it was refused"))
-    assert "not charged: it was refused" in line(said, EUR) and bar.half is None
+    assert "not charged: it was refused" in format_line(said, EUR) and bar.half is None
     assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 650)]]
 
 
@@ -255,17 +257,17 @@ def test_what_a_silent_terminal_did_is_read_there_by_staff(world: World, bar: Co
     order(bar, 1000)
     bar.happens(PayCash(400))
     bar.happens(PayCard())
-    assert notices(bar.happens(CardUnknown())) == [Notice.ASK_TERMINAL]
-    assert notices(bar.restart()) == [Notice.ASK_TERMINAL], "the power went meanwhile"
+    assert notices(bar.happens(CardResultUnknown())) == [TapNotice.ASK_TERMINAL]
+    assert notices(bar.restart()) == [TapNotice.ASK_TERMINAL], "the power went meanwhile"
     for event in (Arm(bar.basket(1, 9)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
-        assert notices(bar.happens(event)) == [Notice.ASK_TERMINAL]
+        assert notices(bar.happens(event)) == [TapNotice.ASK_TERMINAL]
     for said in (bar.mistype(), bar.served(), bar.not_served(), bar.cancel(), bar.hold(world.chip(2000))):
-        assert notices(said) == [Notice.ASK_TERMINAL]
+        assert notices(said) == [TapNotice.ASK_TERMINAL]
     assert len(bar.at_terminal) == 1, "it is not asked again"
     bar.happens(CardNotCharged())
     bar.happens(PayCard())
     bar.cancel()
-    assert isinstance(bar.machine.phase, AskingTerminal)
+    assert isinstance(bar.machine.phase, ConfirmingCharge)
     assert settled(bar.happens(CardCharged())) and tenders(bar) == [[(CASH, 400), (CARD, 600)]]
 
 
@@ -274,14 +276,14 @@ def test_a_terminal_that_charged_after_all_is_heard(world: World, bar: Counter) 
     order(bar, 650)
     bar.happens(PayCard())
     request = bar.at_terminal[-1][1]
-    assert isinstance(bar.machine.phase, AtTerminal)
-    bar.terminal_said(CardUnknown(), request)
-    assert bar.terminal_said(CardUnknown(), request) == []
+    assert isinstance(bar.machine.phase, AwaitingTerminal)
+    bar.terminal_said(CardResultUnknown(), request)
+    assert bar.terminal_said(CardResultUnknown(), request) == []
     bar.happens(CardNotCharged())
     bar.happens(PayCash())
     order(bar, 100)
     bar.happens(PayCash())
-    assert notices(bar.terminal_said(CardCharged(), request)) == [Notice.CHARGED_AFTER_ALL]
+    assert notices(bar.terminal_said(CardCharged(), request)) == [TapNotice.CHARGED_AFTER_ALL]
 
 
 @scenario
@@ -293,20 +295,20 @@ def test_a_sale_goes_back_on_what_paid_it(world: World, bar: Counter) -> None:
     bar.happens(PayCash(200))
     bar.happens(PayCard())
     bar.happens(CardCharged(b"77"))
-    assert notices(bar.void_last()) == notices(bar.void_last()) == [Notice.ONLY_CARD], "typed twice it is still one"
-    assert notices(bar.happens(PayCash())) == notices(bar.happens(PayWristband())) == [Notice.ONLY_CARD]
-    assert notices(bar.hold(chip)) == [Notice.ONLY_CARD]
+    assert notices(bar.void_last()) == notices(bar.void_last()) == [TapNotice.ONLY_CARD], "typed twice it is still one"
+    assert notices(bar.happens(PayCash())) == notices(bar.happens(PayWristband())) == [TapNotice.ONLY_CARD]
+    assert notices(bar.hold(chip)) == [TapNotice.ONLY_CARD]
     bar.happens(PayCard())
     assert bar.at_terminal[-1][0] == -500
-    bar.happens(CardUnknown())
-    assert notices(bar.happens(CardCharged(b"78"))) == [Notice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCard())) == [Notice.ONLY_CASH]
-    assert notices(bar.happens(PayCash())) == [Notice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCash())) == [Notice.ONLY_WRISTBAND]
+    bar.happens(CardResultUnknown())
+    assert notices(bar.happens(CardCharged(b"78"))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCard())) == [TapNotice.ONLY_CASH]
+    assert notices(bar.happens(PayCash())) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash())) == [TapNotice.ONLY_WRISTBAND]
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2000
     assert tenders(bar)[1] == [(CARD, -500), (CASH, -200), (WRISTBAND, -300)]
     assert bar.sales[1].about == bar.sales[0].nonce
-    assert notices(bar.void_last()) == [Notice.NOTHING_TO_VOID]
+    assert notices(bar.void_last()) == [TapNotice.NOTHING_TO_VOID]
 
 
 @scenario
@@ -317,8 +319,8 @@ def test_what_was_begun_to_be_given_back_is_given_back_whole(world: World, bar: 
     bar.happens(PayWristband())
     bar.hold(chip)
     bar.void_last()
-    assert notices(bar.hold(chip)) == [Notice.STILL_TO_PAY]
-    assert notices(bar.cancel()) == [Notice.FINISH_FIRST]
+    assert notices(bar.hold(chip)) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.cancel()) == [TapNotice.FINISH_FIRST]
     bar.happens(PayCash())
     assert tenders(bar)[1] == [(WRISTBAND, -800), (CASH, -200)] and balance(bar, chip) == 2000
 
@@ -330,7 +332,7 @@ def test_cups_that_come_back_are_paid_in_cash_or_by_a_till_onto_a_wristband(worl
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1200
     order(bar, -400)
     [given] = settled(bar.happens(PayCash()))
-    assert line(given, EUR) == "GREEN  a beer: EUR 4.00 given back in cash"
+    assert format_line(given, EUR) == "GREEN  a beer: EUR 4.00 given back in cash"
     assert tenders(bar) == [[(WRISTBAND, -200)], [(CASH, -400)]]
 
 
@@ -352,11 +354,11 @@ def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(wor
     order(bar, 1000)
     bar.happens(PayWristband(300))
     bar.hold(chip, killed_before=CommitEntry)
-    assert notices(bar.restart()) == [Notice.UNFINISHED_AT_START] and isinstance(bar.machine.phase, Unfinished)
-    assert notices(bar.hold(chip)) == [Notice.STILL_TO_PAY]
+    assert notices(bar.restart()) == [TapNotice.UNFINISHED_AT_START] and isinstance(bar.machine.phase, Unfinished)
+    assert notices(bar.hold(chip)) == [TapNotice.STILL_TO_PAY]
     bar.happens(PayWristband())
     bar.hold(chip, killed_before=CommitEntry)
-    assert notices(bar.restart()) == [Notice.STILL_TO_PAY, Notice.UNFINISHED_AT_START]
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY, TapNotice.UNFINISHED_AT_START]
     assert greens(bar.hold(chip)) and balance(bar, chip) == 1000
     assert tenders(bar) == [[(WRISTBAND, 300), (WRISTBAND, 700)]] and bar.half is None
 
@@ -365,17 +367,17 @@ def test_a_cut_between_any_two_steps_neither_loses_a_part_nor_takes_it_twice(wor
 @scenario
 def test_cash_that_was_taken_before_the_power_went_is_not_taken_again(world: World, bar: Counter) -> None:
     order(bar, 650)
-    bar.happens(PayCash(1000), killed_before=Sell)
+    bar.happens(PayCash(1000), killed_before=RecordSale)
     assert bar.restart() == [] and not bar.sales, "nothing was sold: it is rung up again"
     order(bar, 650)
     bar.happens(PayCash(1000), killed_before=Show)
     [told] = bar.restart()
-    assert "EUR 6.50 was PAID before the restart, EUR 6.50 in cash" in line(told, EUR)
+    assert "EUR 6.50 was PAID before the restart, EUR 6.50 in cash" in format_line(told, EUR)
     for event in (Arm(bar.basket(650, 99)), VoidLast(bytes(16)), PayCash(), PayCard(), PayWristband(), PayVoucher()):
-        assert notices(bar.happens(event)) == [Notice.SOLD_BEFORE_RESTART]
+        assert notices(bar.happens(event)) == [TapNotice.SOLD_BEFORE_RESTART]
     for said in (bar.mistype(), bar.cancel(), bar.not_served()):
-        assert notices(said) == [Notice.SOLD_BEFORE_RESTART]
-    assert notices(bar.served()) == [Notice.PAID_SEEN] and bar.half is None
+        assert notices(said) == [TapNotice.SOLD_BEFORE_RESTART]
+    assert notices(bar.served()) == [TapNotice.PAID_SEEN] and bar.half is None
     order(bar, 100)
     assert settled(bar.happens(PayCash())) and tenders(bar) == [[(CASH, 650)], [(CASH, 100)]]
 
@@ -391,8 +393,8 @@ def test_a_reader_that_is_no_till_puts_nothing_onto_a_wristband(world: World) ->
 def test_an_order_has_no_more_parts_than_its_sale_has_room_for(world: World, bar: Counter) -> None:
     order(bar, 1000)
     for _ in range(SALE_TENDERS_MAX - 1):
-        assert notices(bar.happens(PayCash(10))) == [Notice.STILL_TO_PAY]
-    for event in (PayCash(10), PayWristband(10), PayVoucher(make_number(MAC_KEY, 10, 1))):
+        assert notices(bar.happens(PayCash(10))) == [TapNotice.STILL_TO_PAY]
+    for event in (PayCash(10), PayWristband(10), PayVoucher(make_voucher_number(MAC_KEY, 10, 1))):
         [said] = bar.happens(event)
-        assert notices([said]) == [Notice.TOO_MANY_PARTS] and "EUR 8.50" in line(said, EUR)
+        assert notices([said]) == [TapNotice.TOO_MANY_PARTS] and "EUR 8.50" in format_line(said, EUR)
     assert settled(bar.happens(PayCash())) and len(bar.sales[0].tenders) == SALE_TENDERS_MAX

@@ -5,23 +5,23 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.sale import TenderKind
+from mesh.entries.sale import PaymentMethod
 from mesh.errors import LocalError
-from mesh.views.register.voucher_number import grouped, make_number, ungrouped, worth_of
-from mesh.views.wristbands.view import CardsView
-from reader.display.lines import line
+from mesh.views.register.voucher_number import group_digits, make_voucher_number, strip_separators, voucher_value
+from mesh.views.wristbands.view import WristbandsView
+from reader.display.lines import format_line
 from reader.display.panel_parts import Choice
-from reader.display.panels import passing, standing
+from reader.display.panels import steady_panel, transient_panel
 from reader.screen.command_parser import parse_command
-from reader.tap.events import Notice, PayCash, PayVoucher, Screen, Sell, Show
+from reader.tap.events import PayCash, PayVoucher, RecordSale, Screen, Show, TapNotice
 from reader.tap.phases import Armed, Idle
 from tests.counter import EUR, MAC_KEY, Counter, World, notices
 from tests.unit.reader.tap.test_tap_tenders import CASH, order, settled, tenders
 from tests.unit.tap_scenarios import scenario
 
-VOUCHER = TenderKind.VOUCHER
+VOUCHER = PaymentMethod.VOUCHER
 KEY = b"k" * 16
-FIVE, TEN = make_number(MAC_KEY, 500, 1), make_number(MAC_KEY, 1000, 1)
+FIVE, TEN = make_voucher_number(MAC_KEY, 500, 1), make_voucher_number(MAC_KEY, 1000, 1)
 
 
 def test_a_number_says_its_worth_to_whoever_has_the_key_and_to_nobody_else() -> None:
@@ -30,25 +30,28 @@ def test_a_number_says_its_worth_to_whoever_has_the_key_and_to_nobody_else() -> 
         1000: "1001-0482-9301-6577-7605",
         50_000_000: "5005-0482-9301-6588-1873",
     }
-    assert {worth: grouped(make_number(KEY, worth, 482_930_165)) for worth in vectors} == vectors
+    assert {worth: group_digits(make_voucher_number(KEY, worth, 482_930_165)) for worth in vectors} == vectors
     for worth, number in vectors.items():
-        assert worth_of(KEY, ungrouped(number)) == worth and worth_of(MAC_KEY, ungrouped(number)) is None
+        assert (
+            voucher_value(KEY, strip_separators(number)) == worth
+            and voucher_value(MAC_KEY, strip_separators(number)) is None
+        )
     for worth in (0, -5, 12_345):
         with pytest.raises(LocalError):
-            make_number(KEY, worth, 1)
+            make_voucher_number(KEY, worth, 1)
 
 
 def test_one_wrong_digit_or_two_that_changed_places_make_no_other_voucher() -> None:
-    number = make_number(KEY, 650, 482_930_165)
+    number = make_voucher_number(KEY, 650, 482_930_165)
     places = range(len(number))
     wrong = {number[:at] + digit + number[at + 1 :] for at in places for digit in "0123456789"}
     wrong |= {number[:at] + number[at : at + 2][::-1] + number[at + 2 :] for at in places}
-    assert {one for one in wrong if worth_of(KEY, one) is not None} == {number}
-    assert worth_of(KEY, number[:-1]) is None and worth_of(KEY, "²" * 20) is None
+    assert {one for one in wrong if voucher_value(KEY, one) is not None} == {number}
+    assert voucher_value(KEY, number[:-1]) is None and voucher_value(KEY, "²" * 20) is None
 
 
 def test_a_voucher_is_typed_in_groups_or_by_a_scanner() -> None:
-    for said in (f"voucher {grouped(TEN)}", f"VOUCHER {TEN[:10]} {TEN[10:]}", TEN, grouped(TEN)):
+    for said in (f"voucher {group_digits(TEN)}", f"VOUCHER {TEN[:10]} {TEN[10:]}", TEN, group_digits(TEN)):
         assert parse_command(said, EUR) == PayVoucher(TEN)
     assert parse_command("voucher", EUR) == PayVoucher()
 
@@ -56,12 +59,14 @@ def test_a_voucher_is_typed_in_groups_or_by_a_scanner() -> None:
 @scenario
 def test_it_pays_what_it_is_worth_and_anything_else_pays_the_rest(world: World, bar: Counter) -> None:
     order(bar, 1300)
-    assert notices(bar.happens(PayVoucher(FIVE))) == [Notice.STILL_TO_PAY]
-    assert notices(bar.happens(PayVoucher(FIVE))) == [Notice.VOUCHER_PAYS_ALREADY]
-    assert notices(bar.restart()) == [Notice.STILL_TO_PAY], "the power went"
-    assert notices(bar.happens(PayVoucher(make_number(MAC_KEY, 500, 2)))) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayVoucher(FIVE))) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(PayVoucher(FIVE))) == [TapNotice.VOUCHER_PAYS_ALREADY]
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY], "the power went"
+    assert notices(bar.happens(PayVoucher(make_voucher_number(MAC_KEY, 500, 2)))) == [TapNotice.STILL_TO_PAY]
     [paid] = settled(bar.happens(PayCash(500)))
-    assert line(paid, EUR).endswith("EUR 5.00 by voucher, EUR 5.00 by voucher, EUR 3.00 in cash; change EUR 2.00")
+    assert format_line(paid, EUR).endswith(
+        "EUR 5.00 by voucher, EUR 5.00 by voucher, EUR 3.00 in cash; change EUR 2.00"
+    )
     assert tenders(bar) == [[(VOUCHER, 500), (VOUCHER, 500), (CASH, 300)]]
     assert bar.sales[0].tenders[0].reference == FIVE.encode()
     order(bar, 1000)
@@ -72,36 +77,36 @@ def test_it_pays_what_it_is_worth_and_anything_else_pays_the_rest(world: World, 
 def test_nobody_loses_the_rest_of_a_voucher_without_being_told(world: World, bar: Counter) -> None:
     order(bar, 650)
     [asked] = bar.happens(PayVoucher(TEN))
-    assert notices([asked]) == [Notice.VOUCHER_WORTH_MORE] and "EUR 10.00" in line(asked, EUR)
-    panel = standing(bar.machine, EUR, (Choice.SALE, Choice.CASH))
+    assert notices([asked]) == [TapNotice.VOUCHER_WORTH_MORE] and "EUR 10.00" in format_line(asked, EUR)
+    panel = steady_panel(bar.machine, EUR, (Choice.SALE, Choice.CASH))
     assert panel.choices[0] is Choice.VOUCHER and "lose EUR 3.50" in panel.staff
     bar.happens(PayCash(100))
-    assert notices(bar.happens(PayVoucher())) == [Notice.VOUCHER_DIGITS], "more would be lost now"
+    assert notices(bar.happens(PayVoucher())) == [TapNotice.VOUCHER_DIGITS], "more would be lost now"
     bar.happens(PayVoucher(TEN))
     assert settled(bar.happens(PayVoucher())) and tenders(bar) == [[(CASH, 100), (VOUCHER, 550)]]
 
 
 @scenario
 def test_a_number_that_is_none_changes_nothing(world: World, bar: Counter) -> None:
-    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.NOTHING_TO_PAY]
+    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.NOTHING_TO_PAY]
     order(bar, 1000)
     for number, notice in (
-        (TEN[:-1], Notice.VOUCHER_DIGITS),
-        (f"{TEN[:-1]}{(int(TEN[-1]) + 1) % 10}", Notice.NO_VOUCHER),
-        (make_number(KEY, 1000, 1), Notice.NO_VOUCHER),
+        (TEN[:-1], TapNotice.VOUCHER_DIGITS),
+        (f"{TEN[:-1]}{(int(TEN[-1]) + 1) % 10}", TapNotice.NO_VOUCHER),
+        (make_voucher_number(KEY, 1000, 1), TapNotice.NO_VOUCHER),
     ):
         [said] = bar.happens(PayVoucher(number))
-        shown = passing(said, EUR)
-        assert notices([said]) == [notice] and "EUR 10.00 still to pay" in line(said, EUR)
+        shown = transient_panel(said, EUR)
+        assert notices([said]) == [notice] and "EUR 10.00 still to pay" in format_line(said, EUR)
         assert shown is not None and isinstance(bar.machine.phase, Armed)
     assert settled(bar.happens(PayVoucher(TEN)))
     order(bar, -400)
-    assert notices(bar.happens(PayVoucher(FIVE))) == [Notice.NOTHING_TO_PAY], "cups are no money on a voucher"
+    assert notices(bar.happens(PayVoucher(FIVE))) == [TapNotice.NOTHING_TO_PAY], "cups are no money on a voucher"
 
 
 @scenario
 def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> None:
-    other, apart = world.counter("Bar B"), world.counter("Bar C", view=CardsView())
+    other, apart = world.counter("Bar B"), world.counter("Bar C", view=WristbandsView())
 
     def pays(counter: Counter) -> list[Screen]:
         order(counter, 1000)
@@ -110,7 +115,7 @@ def test_it_is_good_once_wherever_that_is_known(world: World, bar: Counter) -> N
     assert settled(pays(bar))
     for counter in (bar, other):
         [said] = pays(counter)
-        assert notices([said]) == [Notice.VOUCHER_USED] and "used before: bar A, " in line(said, EUR)
+        assert notices([said]) == [TapNotice.VOUCHER_USED] and "used before: bar A, " in format_line(said, EUR)
         assert settled(counter.happens(PayCash()))
     assert settled(pays(apart)), "it cannot know"
     assert not world.vouchers(world.view).used_twice()
@@ -125,23 +130,23 @@ def test_it_is_good_again_once_its_sale_went_back(world: World, bar: Counter) ->
     order(bar, 1300)
     bar.happens(PayVoucher(TEN))
     bar.happens(PayCash())
-    assert notices(bar.void_last()) == [Notice.ONLY_CASH]
-    assert notices(bar.happens(PayCash())) == [Notice.STILL_TO_PAY]
-    assert notices(bar.happens(PayCash())) == [Notice.ONLY_VOUCHER]
-    assert standing(bar.machine, EUR, ()).choices == (Choice.VOUCHER, Choice.CANCEL)
+    assert notices(bar.void_last()) == [TapNotice.ONLY_CASH]
+    assert notices(bar.happens(PayCash())) == [TapNotice.STILL_TO_PAY]
+    assert notices(bar.happens(PayCash())) == [TapNotice.ONLY_VOUCHER]
+    assert steady_panel(bar.machine, EUR, ()).choices == (Choice.VOUCHER, Choice.CANCEL)
     assert settled(bar.happens(PayVoucher())) and tenders(bar)[1] == [(CASH, -300), (VOUCHER, -1000)]
     order(bar, 1300)
-    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.STILL_TO_PAY]
+    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.STILL_TO_PAY]
     [over] = bar.cancel()
-    assert "Give the voucher back." in line(over, EUR)
+    assert "Give the voucher back." in format_line(over, EUR)
     order(bar, 1000)
-    bar.happens(PayVoucher(TEN), killed_before=Sell)
+    bar.happens(PayVoucher(TEN), killed_before=RecordSale)
     assert bar.restart() == [] and not bar.half, "nothing was sold"
     order(bar, 1000)
     bar.happens(PayVoucher(TEN), killed_before=Show)
-    assert notices(bar.restart()) == [Notice.SOLD_BEFORE_RESTART]
-    assert bar.machine.half is not None and bar.machine.half.rung.total_minor == 1000
-    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.SOLD_BEFORE_RESTART]
+    assert notices(bar.restart()) == [TapNotice.SOLD_BEFORE_RESTART]
+    assert bar.machine.partial is not None and bar.machine.partial.order.total_minor == 1000
+    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.SOLD_BEFORE_RESTART]
 
 
 def test_what_a_register_cannot_check_it_does_not_take(world: World) -> None:
@@ -149,4 +154,4 @@ def test_what_a_register_cannot_check_it_does_not_take(world: World) -> None:
     bar = world.counter("bar A")
     bar.ring(Operation.SALE, 1000)
     order(bar, 1000)
-    assert notices(bar.happens(PayVoucher(TEN))) == [Notice.VOUCHER_UNCHECKED]
+    assert notices(bar.happens(PayVoucher(TEN))) == [TapNotice.VOUCHER_UNCHECKED]

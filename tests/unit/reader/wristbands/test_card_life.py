@@ -11,16 +11,16 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation, Role
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.wristband_record import key_id
-from mesh.views.wristbands.view import CardsView
-from reader.card import Shown, read_card
+from mesh.views.wristbands.view import WristbandsView
+from reader.card import ValidWristband, read_card
 from reader.display import balance_text
 from reader.tap.events import (
     Balance,
     DropIntent,
-    Notice,
+    TapNotice,
 )
 from reader.tap.phases import Armed, Idle
-from reader.wristbands.authorisation import Decline
+from reader.wristbands.authorisation import DeclineReason
 from tests.counter import EUR, Counter, World, greens, notices, reds
 from tests.unit.tap_scenarios import balance, declined, scenario
 
@@ -30,21 +30,21 @@ def test_the_last_sale_is_taken_back_on_the_wristband_that_paid_it(world: World,
     chip, other = world.chip(2000), world.chip(3000)
     sold = bar.sale(650)
     bar.hold(chip)
-    assert notices(bar.void_last()) == [Notice.VOID_ARMED]
+    assert notices(bar.void_last()) == [TapNotice.VOID_ARMED]
     before = list(other.slots)
-    assert notices(bar.hold(other)) == [Notice.NOT_THE_ONE_THAT_PAID] and other.slots == before
+    assert notices(bar.hold(other)) == [TapNotice.NOT_THE_ONE_THAT_PAID] and other.slots == before
     [green] = greens(bar.hold(chip))
     assert (green.intent.operation, green.intent.about, green.balance_minor) == (Operation.VOID, sold, 2000)
     assert balance(bar, chip) == 2000
-    assert notices(bar.void_last()) == [Notice.NOTHING_TO_VOID], "once is enough"
+    assert notices(bar.void_last()) == [TapNotice.NOTHING_TO_VOID], "once is enough"
 
 
 @scenario
 def test_nothing_sold_nothing_to_take_back(world: World, bar: Counter) -> None:
-    assert notices(bar.void_last()) == [Notice.NOTHING_TO_VOID]
+    assert notices(bar.void_last()) == [TapNotice.NOTHING_TO_VOID]
     bar.sale(650)
     assert greens(bar.hold(world.chip(2000)))
-    assert notices(bar.void_last()) == notices(bar.void_last()) == [Notice.VOID_ARMED]
+    assert notices(bar.void_last()) == notices(bar.void_last()) == [TapNotice.VOID_ARMED]
 
 
 @scenario
@@ -54,11 +54,11 @@ def test_an_unfinished_order_is_cancelled_and_not_taken_back(world: World, bar: 
     bar.hold(chip)
     bar.sale(300)
     bar.hold(chip, away_after_write=True)
-    assert notices(bar.void_last()) == [Notice.HOLD_AGAIN]
+    assert notices(bar.void_last()) == [TapNotice.HOLD_AGAIN]
     other.sale(100)
     other.hold(chip)
     bar.hold(chip)
-    assert notices(bar.void_last()) == [Notice.ASK_SERVED]
+    assert notices(bar.void_last()) == [TapNotice.ASK_SERVED]
 
 
 def test_a_sale_taken_back_whose_green_light_nobody_saw_is_not_called_paid_again(world: World, bar: Counter) -> None:
@@ -66,9 +66,9 @@ def test_a_sale_taken_back_whose_green_light_nobody_saw_is_not_called_paid_again
     bar.sale(650)
     bar.hold(chip, killed_before=DropIntent)
     bar.restart(bar.machine.last_sale)
-    assert notices(bar.void_last()) == [Notice.VOID_ARMED]
+    assert notices(bar.void_last()) == [TapNotice.VOID_ARMED]
     [green] = greens(bar.hold(chip))
-    assert not green.already and balance(bar, chip) == 2000 and not bar.stored
+    assert not green.already_paid and balance(bar, chip) == 2000 and not bar.stored
 
 
 @pytest.mark.proves("B5")
@@ -81,7 +81,7 @@ def test_a_torn_top_up_is_cancelled_only_if_the_wristband_does_not_show_it(world
             bar.hold(chip, away_after_write=True)
         else:
             bar.hold(chip, torn_after=50)
-        assert notices(bar.cancel()) == [Notice.NOT_WITHOUT_WRISTBAND]
+        assert notices(bar.cancel()) == [TapNotice.NOT_WITHOUT_WRISTBAND]
         bar.sale(650)
         assert greens(bar.hold(world.chip(2000))), "others are served meanwhile"
         assert bool(greens(bar.hold(chip))) is is_written
@@ -93,7 +93,7 @@ def test_a_torn_void_is_finished_once(world: World, bar: Counter) -> None:
     bar.sale(650)
     bar.hold(chip)
     bar.void_last()
-    assert notices(bar.hold(chip, torn_after=50)) == [Notice.HOLD_AGAIN]
+    assert notices(bar.hold(chip, torn_after=50)) == [TapNotice.HOLD_AGAIN]
     bar.restart()
     assert greens(bar.hold(chip)) and balance(bar, chip) == 2000 and len(bar.taps) == 2
 
@@ -119,9 +119,9 @@ def test_a_payout_is_all_that_is_left_and_a_second_one_is_nothing(world: World, 
     [green] = greens(bar.hold(chip))
     assert (green.intent.amount_minor, green.balance_minor, balance(bar, chip)) == (1750, 0, 0)
     bar.ring(Operation.PAYOUT, 0)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.NOTHING_TO_PAY_OUT
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.NOTHING_TO_PAY_OUT
     bar.ring(Operation.PAYOUT, 0)
-    assert reds(bar.hold(world.chip(0)))[0].refusal.reason is Decline.NO_BALANCE_YET
+    assert reds(bar.hold(world.chip(0)))[0].refusal.reason is DeclineReason.NO_BALANCE_YET
 
 
 def test_a_payout_rung_up_again_after_a_tear_is_that_payout(world: World, bar: Counter) -> None:
@@ -138,12 +138,12 @@ def test_a_lost_wristband_is_replaced_and_dead(world: World, bar: Counter) -> No
     bar.sale(650)
     bar.hold(lost)
     record = read_card((lost.slots[0], lost.slots[1]), world.keys_by_id)
-    assert isinstance(record, Shown)
+    assert isinstance(record, ValidWristband)
     bar.ring(Operation.REISSUE, 1350, record.record.encode())
-    assert notices(bar.hold(lost)) == [Notice.NOT_THE_OLD_ONE], "it lies there while staff type"
+    assert notices(bar.hold(lost)) == [TapNotice.NOT_THE_OLD_ONE], "it lies there while staff type"
     assert greens(bar.hold(new))[0].balance_minor == 1350
     assert (balance(bar, lost), balance(bar, new), world.conflicts()) == (0, 1350, 0)
-    assert declined(bar, lost, 100) is Decline.REPLACED
+    assert declined(bar, lost, 100) is DeclineReason.REPLACED
     assert "EUR 13.50 at bar A" in reds(bar.screens)[-1].refusal.staff
 
 
@@ -157,7 +157,7 @@ def test_a_new_wristband_is_issued_once_with_money_or_without(world: World, amou
     before = list(chip.slots)
     bar.ring(Operation.ISSUE, 500)
     [red] = reds(bar.hold(chip))
-    assert red.refusal.reason is Decline.ISSUED_ALREADY and "top it up" in red.refusal.staff
+    assert red.refusal.reason is DeclineReason.ISSUED_ALREADY and "top it up" in red.refusal.staff
     assert chip.slots == before and balance(bar, chip) == amount_minor
     bar.ring(Operation.TOP_UP, 1000)
     assert greens(bar.hold(chip))[0].balance_minor == amount_minor + 1000
@@ -169,7 +169,7 @@ def test_a_wristband_of_another_event_is_called_that_and_not_in_use(world: World
     assert world.terms is not None
     world.terms = replace(world.terms, event=b"2030")
     bar.ring(Operation.ISSUE, 0)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.WRONG_EVENT
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.WRONG_EVENT
 
 
 @pytest.mark.parametrize("torn", [{"torn_after": 50}, {"away_after_write": True}])
@@ -178,7 +178,7 @@ def test_a_torn_issue_is_finished_when_the_wristband_is_held_again(
 ) -> None:
     chip = world.chip(0)
     bar.ring(Operation.ISSUE, 0)
-    assert notices(bar.hold(chip, **torn)) == [Notice.HOLD_AGAIN]
+    assert notices(bar.hold(chip, **torn)) == [TapNotice.HOLD_AGAIN]
     assert greens(bar.hold(chip)) and len(bar.taps) == 1 and world.conflicts() == 0
 
 
@@ -192,7 +192,7 @@ def test_a_torn_issue_used_since_asks_for_the_cash_only_where_there_was_some(
     other.ring(Operation.TOP_UP, 1000)
     other.hold(chip)
     seen = bar.hold(chip)
-    assert notices(seen) == ([Notice.ASK_SERVED] if amount_minor else [])
+    assert notices(seen) == ([TapNotice.ASK_SERVED] if amount_minor else [])
     if amount_minor:
         seen = bar.served()
     assert greens(seen) and balance(bar, chip) == amount_minor + 1000
@@ -204,7 +204,7 @@ def test_a_torn_issue_used_since_asks_for_the_cash_only_where_there_was_some(
 def test_a_bar_that_is_no_till_moves_no_money_but_its_own(world: World, operation: Operation) -> None:
     bar, chip = world.counter("bar B", Role.READER), world.chip(2000)
     bar.ring(operation, 500, b"\x01" + bytes(41) if operation is Operation.REISSUE else b"")
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.NOT_THIS_DEVICES_ROLE
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
 
 
 @pytest.mark.proves("B5")
@@ -218,17 +218,17 @@ def test_a_guest_who_was_not_served_has_the_money_again_and_a_till_corrects_the_
     bar.cancel()
     [seen] = bar.hold(chip)
     assert isinstance(seen, Balance)
-    assert (seen.balance_minor, seen.account.lacks_minor) == (1350, 650)
+    assert (seen.balance_minor, seen.account.shortfall_minor) == (1350, 650)
     assert "EUR 6.50 more than it shows" in balance_text.sentence(seen.card, seen.account, EUR)
-    bar.ring(Operation.REISSUE, 2000, seen.account.shown[:42], seen.card)
+    bar.ring(Operation.REISSUE, 2000, seen.account.signed_record[:42], seen.card)
     [green] = greens(bar.hold(chip))
     assert (green.intent.amount_minor, green.balance_minor, balance(bar, chip)) == (650, 2000, 2000)
-    bar.ring(Operation.REISSUE, 2000, seen.account.shown[:42], seen.card)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.USED_SINCE
+    bar.ring(Operation.REISSUE, 2000, seen.account.signed_record[:42], seen.card)
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.USED_SINCE
     [seen] = bar.hold(chip)
-    assert isinstance(seen, Balance) and seen.account.lacks_minor == 0
-    bar.ring(Operation.REISSUE, 2000, seen.account.shown[:42], seen.card)
-    assert reds(bar.hold(chip))[0].refusal.reason is Decline.NOTHING_TO_CORRECT
+    assert isinstance(seen, Balance) and seen.account.shortfall_minor == 0
+    bar.ring(Operation.REISSUE, 2000, seen.account.signed_record[:42], seen.card)
+    assert reds(bar.hold(chip))[0].refusal.reason is DeclineReason.NOTHING_TO_CORRECT
 
 
 @pytest.mark.proves("S2.16")
@@ -240,7 +240,7 @@ def test_the_last_five_lines_are_shown_newest_first_and_nothing_is_written(world
     before = list(chip.slots)
     [seen] = bar.hold(chip)
     assert isinstance(seen, Balance) and chip.slots == before
-    assert [(line.change_minor, line.where) for line in seen.account.lines] == [
+    assert [(line.change_minor, line.device_name) for line in seen.account.lines] == [
         (-amount, "bar A") for amount in (500, 400, 300, 200, 100)
     ]
     signed = [decode_tap(decode_entry(bar.log.entries[line.seq]).body).amount_minor for line in seen.account.lines]
@@ -248,7 +248,7 @@ def test_the_last_five_lines_are_shown_newest_first_and_nothing_is_written(world
 
 
 def test_a_spare_reader_sees_on_the_wristband_what_was_paid_at_the_dead_one(world: World, bar: Counter) -> None:
-    apart = CardsView()
+    apart = WristbandsView()
     world.fold(world._bank_log, 0, apart)
     chip, dead = world.chip(2000), world.counter("dead", view=apart)
     world.fold(world._bank_log, len(world._bank_log.entries) - 1, apart)
@@ -257,5 +257,9 @@ def test_a_spare_reader_sees_on_the_wristband_what_was_paid_at_the_dead_one(worl
     [seen] = bar.hold(chip)
     assert isinstance(seen, Balance)
     newest, top_up = seen.account.lines
-    assert (newest.operation, newest.change_minor, newest.where) == (None, -650, key_id(dead.signer.public_key).hex())
-    assert (top_up.change_minor, seen.account.lacks_minor) == (2000, 0)
+    assert (newest.operation, newest.change_minor, newest.device_name) == (
+        None,
+        -650,
+        key_id(dead.signer.public_key).hex(),
+    )
+    assert (top_up.change_minor, seen.account.shortfall_minor) == (2000, 0)

@@ -8,20 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settlement.service import sign_answer
+from gateway.settlement.service import sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
-from mesh.core.acknowledgement import Receipt, sign_receipt
+from gateway.settlement_api import OfferedBatch
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.offline_limits import Limit
-from mesh.core.online_check import CheckAnswer, CheckRequest, Verdict, sign_check_answer
-from mesh.core.revocation import parse_statement
+from mesh.core.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
+from mesh.core.revocation import parse_revocation
 from mesh.entries.wristband_record import record_hash
 from mesh.limits import CHECKS_PER_LOG_MAX
 from mesh.views.membership.trust import TrustView
-from mesh.views.settlement.acknowledgements import ReceiptsView
-from mesh.views.settlement.online_checks import ChecksView
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from mesh.views.settlement.acknowledgements import AcknowledgementsView
+from mesh.views.settlement.online_checks import OnlineChecksView
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 
 class Office:
@@ -41,7 +41,7 @@ class Office:
 
     def settle(self, *logs: LogWriter) -> None:
         for log in logs:
-            self.ledger.accept([OfferedRun(*run) for run in log.runs(self.sent.get(log.log_id, 0))])
+            self.ledger.accept([OfferedBatch(*run) for run in log.runs(self.sent.get(log.log_id, 0))])
             self.sent[log.log_id] = len(log.entries)
 
     def ask(self, band: Wristband, log: LogWriter | None = None) -> bytes:
@@ -52,7 +52,7 @@ class Office:
         self.settle(log)
         return asked
 
-    def says(self, record: bytes) -> tuple[Verdict, int] | None:
+    def says(self, record: bytes) -> tuple[CheckVerdict, int] | None:
         """The last thing that the ledger answered about a record."""
         found = None
         for question in self.ledger.answered(0, 999).questions:
@@ -79,7 +79,7 @@ def office(tmp_path: Path) -> Iterator[Office]:
 def test_a_record_in_good_standing_is_allowed_what_the_books_have(office: Office) -> None:
     office.band.sell(office.bar, 650)
     office.settle(office.till, office.bar)
-    assert office.says(office.ask(office.band)) == (Verdict.ALLOWED, 1350)
+    assert office.says(office.ask(office.band)) == (CheckVerdict.ALLOWED, 1350)
 
 
 def test_a_question_that_overtakes_its_money_is_answered_when_that_has_come(office: Office) -> None:
@@ -88,7 +88,7 @@ def test_a_question_that_overtakes_its_money_is_answered_when_that_has_come(offi
     office.settle(office.till)
     assert office.says(asked) is None
     office.settle(office.bar)
-    assert office.says(asked) == (Verdict.ALLOWED, 1350)
+    assert office.says(asked) == (CheckVerdict.ALLOWED, 1350)
 
 
 def test_a_top_up_that_is_still_on_its_way_is_waited_for_and_nobody_is_refused(office: Office) -> None:
@@ -99,19 +99,19 @@ def test_a_top_up_that_is_still_on_its_way_is_waited_for_and_nobody_is_refused(o
     office.settle(office.till, office.bar)
     assert office.says(asked) is None
     office.settle(second_till)
-    assert office.says(asked) == (Verdict.ALLOWED, 4000)
+    assert office.says(asked) == (CheckVerdict.ALLOWED, 4000)
 
 
 def test_a_clone_is_refused_and_so_is_an_older_state(office: Office) -> None:
     older, clone = office.band.clone(), office.band.clone()
     office.band.sell(office.bar, 100)
     office.settle(office.till, office.bar)
-    assert office.says(office.ask(older)) == (Verdict.SPENT, 0)
+    assert office.says(office.ask(older)) == (CheckVerdict.SPENT, 0)
     newest = office.ask(office.band)
-    assert office.says(newest) == (Verdict.ALLOWED, 1900)
+    assert office.says(newest) == (CheckVerdict.ALLOWED, 1900)
     clone.sell(office.other, 100)
     office.settle(office.other)
-    assert office.says(newest) == (Verdict.HELD, 0), "what was allowed is taken back, and that is published too"
+    assert office.says(newest) == (CheckVerdict.HELD, 0), "what was allowed is taken back, and that is published too"
 
 
 def test_a_wristband_whose_account_was_moved_to_another_one_too_is_held(office: Office) -> None:
@@ -121,11 +121,11 @@ def test_a_wristband_whose_account_was_moved_to_another_one_too_is_held(office: 
     last.reissue(office.till, one, 2000)
     office.settle(office.till)
     asked = office.ask(last)
-    assert office.says(asked) == (Verdict.ALLOWED, 2000)
+    assert office.says(asked) == (CheckVerdict.ALLOWED, 2000)
     office.reopen()
     other.reissue(second_till, office.band, 2000)
     office.settle(second_till)
-    assert office.says(asked) == office.says(office.ask(other)) == (Verdict.HELD, 0)
+    assert office.says(asked) == office.says(office.ask(other)) == (CheckVerdict.HELD, 0)
 
 
 def test_a_record_whose_writer_was_revoked_is_refused_until_a_later_cut_lets_it_count(office: Office) -> None:
@@ -135,10 +135,10 @@ def test_a_record_whose_writer_was_revoked_is_refused_until_a_later_cut_lets_it_
     control = LogWriter(office.other.device, Lane.CONTROL)
     control.append(Kind.REVOCATION, office.venue.revocation(office.bar.device))
     office.settle(control)
-    assert office.says(asked) == (Verdict.NOT_COUNTED, 0)
+    assert office.says(asked) == (CheckVerdict.NOT_COUNTED, 0)
     control.append(Kind.REVOCATION, office.venue.revocation(office.bar.device, (office.bar, 1), number=2))
     office.settle(control)
-    assert office.says(asked) == (Verdict.ALLOWED, 1900)
+    assert office.says(asked) == (CheckVerdict.ALLOWED, 1900)
 
 
 def test_more_spent_than_was_ever_there_is_refused_where_nothing_is_missing(office: Office) -> None:
@@ -146,7 +146,7 @@ def test_more_spent_than_was_ever_there_is_refused_where_nothing_is_missing(offi
     office.band.sell(office.bar, 6000)
     office.till.abort(top_up.tap_id, top_up.written)
     office.settle(office.till, office.bar)
-    assert office.says(office.ask(office.band)) == (Verdict.OVERDRAWN, 0)
+    assert office.says(office.ask(office.band)) == (CheckVerdict.OVERDRAWN, 0)
 
 
 def test_whoever_asks_again_gets_the_same_bytes_also_after_a_restart(office: Office) -> None:
@@ -155,7 +155,7 @@ def test_whoever_asks_again_gets_the_same_bytes_also_after_a_restart(office: Off
 
     def answers() -> list[bytes]:
         found = office.ledger.answered(0, 99).questions
-        return [sign_answer(settlement.sign, one, settlement.certificate.der) for one in found]
+        return [sign_decision(settlement.sign, one, settlement.certificate.der) for one in found]
 
     office.ask(office.band)
     first, since = answers(), office.ledger.answered(0, 99).next_since
@@ -175,7 +175,7 @@ def test_once_the_record_was_spent_nothing_more_is_said_about_it(office: Office)
     office.band.sell(office.bar, 100)
     office.settle(office.bar)
     assert office.ledger.answered(since, 99).questions == []
-    assert office.says(asked) == (Verdict.ALLOWED, 2000)
+    assert office.says(asked) == (CheckVerdict.ALLOWED, 2000)
 
 
 def test_answers_come_in_pages(office: Office) -> None:
@@ -203,7 +203,7 @@ def test_whoever_may_not_sell_may_not_ask_and_no_log_asks_without_end(
     other = Wristband(office.venue, 2)
     other.issue(office.till, 100)
     office.settle(office.till)
-    assert office.says(office.ask(office.band)) == (Verdict.ALLOWED, 2000)
+    assert office.says(office.ask(office.band)) == (CheckVerdict.ALLOWED, 2000)
     assert office.says(office.ask(other)) is None
     reasons = [one.reason for one in office.ledger.set_aside(9)]
     assert len(reasons) == 2 and any(str(CHECKS_PER_LOG_MAX) in reason for reason in reasons)
@@ -218,14 +218,16 @@ class Answers:
     def __init__(self) -> None:
         self.venue = Venue()
         self.trust = TrustView()
-        self.view = ChecksView(self.venue.root, self.trust)
+        self.view = OnlineChecksView(self.venue.root, self.trust)
         self.settlement = self.venue.device("settlement", Role.SETTLEMENT)
 
-    def signed(self, verdict: Verdict, entries: int, by: VenueDevice | None = None, record: bytes = bytes(32)) -> bytes:
+    def signed(
+        self, verdict: CheckVerdict, entries: int, by: EnrolledDevice | None = None, record: bytes = bytes(32)
+    ) -> bytes:
         device = self.settlement if by is None else by
-        allowed = 500 if verdict is Verdict.ALLOWED else 0
-        said = CheckAnswer(bytes(8), record, verdict, allowed, entries, device.certificate.der)
-        return sign_check_answer(device.sign, said)
+        allowed = 500 if verdict is CheckVerdict.ALLOWED else 0
+        said = CheckResponse(bytes(8), record, verdict, allowed, entries, device.certificate.der)
+        return sign_check_response(device.sign, said)
 
 
 @pytest.fixture
@@ -235,44 +237,44 @@ def answers() -> Answers:
 
 def test_the_answer_of_the_ledger_that_held_more_counts_in_whatever_order_they_come(answers: Answers) -> None:
     bodies = [
-        answers.signed(Verdict.ALLOWED, 5),
-        answers.signed(Verdict.HELD, 7),
-        answers.signed(Verdict.ALLOWED, 9),
-        answers.signed(Verdict.SPENT, 9),
+        answers.signed(CheckVerdict.ALLOWED, 5),
+        answers.signed(CheckVerdict.HELD, 7),
+        answers.signed(CheckVerdict.ALLOWED, 9),
+        answers.signed(CheckVerdict.SPENT, 9),
     ]
     for order in permutations(bodies):
-        view = ChecksView(answers.venue.root, answers.trust)
+        view = OnlineChecksView(answers.venue.root, answers.trust)
         for body in order:
             view.fold(body)
         found = view.answer(bytes(8), bytes(32))
-        assert found is not None and found.verdict is Verdict.SPENT, "of equals the more cautious one"
+        assert found is not None and found.verdict is CheckVerdict.SPENT, "of equals the more cautious one"
 
 
 def test_an_answer_is_worth_nothing_for_another_record_or_card(answers: Answers) -> None:
-    answers.view.fold(answers.signed(Verdict.ALLOWED, 5))
+    answers.view.fold(answers.signed(CheckVerdict.ALLOWED, 5))
     assert answers.view.answer(bytes(8), bytes(32)) is not None
     assert answers.view.answer(bytes(8), b"\x01" * 32) is None
     assert answers.view.answer(b"\x01" * 8, bytes(32)) is None
 
 
 def test_a_reader_that_answers_itself_and_noise_are_not_believed(answers: Answers) -> None:
-    answers.view.fold(answers.signed(Verdict.ALLOWED, 5, answers.venue.device("bar", Role.READER)))
-    answers.view.fold(answers.signed(Verdict.ALLOWED, 5)[:-1] + b"\x00")
+    answers.view.fold(answers.signed(CheckVerdict.ALLOWED, 5, answers.venue.device("bar", Role.READER)))
+    answers.view.fold(answers.signed(CheckVerdict.ALLOWED, 5)[:-1] + b"\x00")
     answers.view.fold(b"noise")
     assert answers.view.answer(bytes(8), bytes(32)) is None
 
 
 def test_a_revoked_settlement_device_allows_nothing_and_its_successor_does(answers: Answers) -> None:
-    answers.view.fold(answers.signed(Verdict.ALLOWED, 99))
-    answers.trust.revoke(parse_statement(answers.venue.revocation(answers.settlement), answers.venue.root))
+    answers.view.fold(answers.signed(CheckVerdict.ALLOWED, 99))
+    answers.trust.revoke(parse_revocation(answers.venue.revocation(answers.settlement), answers.venue.root))
     assert answers.view.answer(bytes(8), bytes(32)) is None
-    answers.view.fold(answers.signed(Verdict.HELD, 3, answers.venue.device("new settlement", Role.SETTLEMENT)))
+    answers.view.fold(answers.signed(CheckVerdict.HELD, 3, answers.venue.device("new settlement", Role.SETTLEMENT)))
     found = answers.view.answer(bytes(8), bytes(32))
-    assert found is not None and found.verdict is Verdict.HELD
+    assert found is not None and found.verdict is CheckVerdict.HELD
 
 
 def test_a_gateway_knows_which_answers_are_in_the_mesh(answers: Answers) -> None:
-    earlier, later = answers.signed(Verdict.ALLOWED, 5), answers.signed(Verdict.HELD, 7)
+    earlier, later = answers.signed(CheckVerdict.ALLOWED, 5), answers.signed(CheckVerdict.HELD, 7)
     assert not answers.view.holds(earlier)
     answers.view.fold(later)
     assert answers.view.holds(earlier) and answers.view.holds(later)
@@ -287,15 +289,15 @@ class Receipts:
     def __init__(self) -> None:
         self.venue = Venue()
         self.trust = TrustView()
-        self.view = ReceiptsView(self.venue.root, frozenset(), self.trust)
+        self.view = AcknowledgementsView(self.venue.root, frozenset(), self.trust)
         self.settlement = self.venue.device("settlement", Role.SETTLEMENT)
         self.log = LogWriter(self.venue.device("other bar", Role.READER))
 
-    def signed(self, head_seq: int, epoch: int = 0, by: VenueDevice | None = None) -> bytes:
+    def signed(self, head_seq: int, epoch: int = 0, by: EnrolledDevice | None = None) -> bytes:
         device = self.settlement if by is None else by
-        return sign_receipt(
+        return sign_acknowledgement(
             device.sign,
-            Receipt(
+            Acknowledgement(
                 log_id=self.log.log_id,
                 head_seq=head_seq,
                 head_id=bytes(32),
@@ -348,5 +350,5 @@ def test_a_restored_service_covers_nothing_until_it_says_so_again(receipts: Rece
 def test_what_a_revoked_settlement_device_signed_covers_nothing(receipts: Receipts) -> None:
     receipts.view.fold(receipts.signed(4), b"gateway")
     statement = receipts.venue.revocation(receipts.settlement)
-    receipts.trust.revoke(parse_statement(statement, receipts.venue.root))
+    receipts.trust.revoke(parse_revocation(statement, receipts.venue.root))
     assert not receipts.covers(0)

@@ -10,18 +10,18 @@ from __future__ import annotations
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.wristband_record import SEALED_BYTES
-from reader.card import Blank, Shown
+from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from reader.card import BlankWristband, ValidWristband
 from tests.counter import Chip, Counter, World, greens
 
 FIRST_TEARS = (34, 42, 60, 98)
 """Bytes of the first bar's write: in its record, behind it, in its seal."""
-SECOND_TEARS = range(2 * SEALED_BYTES - 8)
+SECOND_TEARS = range(2 * SIGNED_RECORD_BYTES - 8)
 """Of the second bar's, those of the erasing before it included. Not the last of all: a seal may end in zeros, and is
 whole over zeros without them."""
 
 
-def require_in_order(bar: Counter, chip: Chip, kind: type[Blank | Shown], torn_after: int) -> None:
+def require_in_order(bar: Counter, chip: Chip, kind: type[BlankWristband | ValidWristband], torn_after: int) -> None:
     view = bar.presented(chip).view
     assert isinstance(view, kind), f"torn after {torn_after} bytes, an honest wristband ends as {view}"
 
@@ -37,7 +37,7 @@ def test_wristband_torn_at_two_bars_is_served_at_the_next(before: int) -> None:
             bar.sale(amount)
             assert not greens(bar.hold(chip, torn_after=count))
             bar.cancel()
-        require_in_order(third, chip, Shown, torn_after)
+        require_in_order(third, chip, ValidWristband, torn_after)
         third.sale(500)
         [green] = greens(third.hold(chip))
         assert green.balance_minor == 1500
@@ -54,7 +54,7 @@ def test_new_wristband_torn_at_two_tills_is_filled_at_the_next(before: int) -> N
             till.ring(Operation.TOP_UP, amount)
             assert not greens(till.hold(chip, torn_after=count))
             till.cancel()
-        require_in_order(third, chip, Blank, torn_after)
+        require_in_order(third, chip, BlankWristband, torn_after)
         third.ring(Operation.TOP_UP, 500)
         [green] = greens(third.hold(chip))
         assert green.balance_minor == 500

@@ -7,20 +7,20 @@ from pathlib import Path
 
 import pytest
 
-from mesh.core.acknowledgement import Receipt, sign_receipt
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.offline_limits import Limit, StatedLimits
-from mesh.core.online_check import CheckAnswer, Verdict
+from mesh.core.offline_limits import ConfiguredLimits, Limit
+from mesh.core.online_check import CheckResponse, CheckVerdict
 from mesh.entries.wristband_record import record_hash
 from mesh.shell.devices.device import open_device
-from mesh.views.device_views import Views
-from mesh.views.wristbands.caps import Cash
-from reader.card import Shown
-from reader.tap.events import Notice, Screen
+from mesh.views.device_views import DeviceViews
+from mesh.views.wristbands.caps import TillTotals
+from reader.card import ValidWristband
+from reader.tap.events import Screen, TapNotice
 from reader.tap.venue_views import VenueViews
-from reader.wristbands.authorisation import Decline
-from reader.wristbands.offline_limits import Asked, Backing
+from reader.wristbands.authorisation import DeclineReason
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.counter import CAP_MINOR, Chip, Counter, World, greens, notices, reds
 from tests.factory import LogWriter, Venue, Wristband
 
@@ -32,10 +32,10 @@ def does(counter: Counter, chip: Chip, operation: Operation, amount_minor: int =
     return counter.hold(chip)
 
 
-def answer(counter: Counter, chip: Chip, allowed_minor: int) -> CheckAnswer:
+def answer(counter: Counter, chip: Chip, allowed_minor: int) -> CheckResponse:
     view = counter.presented(chip).view
-    assert isinstance(view, Shown)
-    return CheckAnswer(chip.card, record_hash(view.record.encode()), Verdict.ALLOWED, allowed_minor, 9, b"")
+    assert isinstance(view, ValidWristband)
+    return CheckResponse(chip.card, record_hash(view.record.encode()), CheckVerdict.ALLOWED, allowed_minor, 9, b"")
 
 
 # -- Sales -------------------------------------------------------------------------------------------------------------
@@ -50,10 +50,10 @@ def test_made_up_balance_ends_at_the_ceiling_however_often_it_is_written_anew(
     spent = 0
     for _ in range(9):
         made_up = world.chip(40_000, is_small=is_small)
-        bar.backing = Backing(settled=False, account_minor=100 - spent)
+        bar.backing = SettlementStatus(settled=False, account_minor=100 - spent)
         spent += sum(green.intent.amount_minor for green in greens(does(bar, made_up, Operation.SALE, CAP_MINOR)))
     assert spent == CEILING_MINOR
-    assert notices(bar.screens)[-1] is Notice.CHECK_NEEDED and bar.asked[-1].limit is Limit.CEILING
+    assert notices(bar.screens)[-1] is TapNotice.CHECK_NEEDED and bar.asked[-1].limit is Limit.CEILING
 
 
 # -- Payouts -----------------------------------------------------------------------------------------------------------
@@ -62,29 +62,29 @@ def test_made_up_balance_ends_at_the_ceiling_however_often_it_is_written_anew(
 @pytest.mark.proves("C2")
 def test_payout_beyond_the_account_known_here_asks_first_and_follows_the_answer(world: World, bar: Counter) -> None:
     chip = world.chip(4000)
-    bar.backing = Backing(account_minor=3999)
-    assert notices(does(bar, chip, Operation.PAYOUT)) == [Notice.CHECK_NEEDED]
-    bar.backing = Backing(answer=answer(bar, chip, 4000), account_minor=3999)
+    bar.backing = SettlementStatus(account_minor=3999)
+    assert notices(does(bar, chip, Operation.PAYOUT)) == [TapNotice.CHECK_NEEDED]
+    bar.backing = SettlementStatus(response=answer(bar, chip, 4000), account_minor=3999)
     assert greens(bar.hold(chip))
-    bar.backing = Backing(account_minor=4000)
+    bar.backing = SettlementStatus(account_minor=4000)
     assert greens(does(bar, world.chip(4000), Operation.PAYOUT))
 
 
 @pytest.mark.proves("C2")
 def test_payout_is_refused_where_the_service_has_the_question_and_cannot_say(world: World, bar: Counter) -> None:
-    bar.backing = Backing(asked=Asked.UNKNOWN_THERE, account_minor=0)
+    bar.backing = SettlementStatus(check_state=OnlineCheckState.UNKNOWN_THERE, account_minor=0)
     (red,) = reds(does(bar, world.chip(4000), Operation.PAYOUT))
-    assert red.refusal.reason is Decline.CHECK_UNANSWERED and "Hand nothing out" in red.refusal.staff
+    assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED and "Hand nothing out" in red.refusal.staff
     assert "another payment" not in red.refusal.staff
 
 
 def test_where_no_network_carries_the_question_a_payout_is_within_the_offline_limits(
     world: World, bar: Counter
 ) -> None:
-    bar.backing = Backing(is_reachable=False, account_minor=0)
+    bar.backing = SettlementStatus(is_reachable=False, account_minor=0)
     assert greens(does(bar, world.chip(CEILING_MINOR), Operation.PAYOUT))
     (red,) = reds(does(bar, world.chip(CEILING_MINOR + 1), Operation.PAYOUT))
-    assert red.refusal.reason is Decline.CHECK_UNANSWERED
+    assert red.refusal.reason is DeclineReason.CHECK_UNANSWERED
     assert "Hand nothing out" in red.refusal.staff and "or the till" not in red.refusal.attendee
 
 
@@ -94,9 +94,9 @@ def test_where_no_network_carries_the_question_a_payout_is_within_the_offline_li
 @pytest.mark.proves("C2")
 def test_till_keeps_its_cap_on_a_payout_whatever_the_service_answers(world: World, bar: Counter) -> None:
     rich = world.chip(10 * CAP_MINOR + 1)
-    bar.backing = Backing(answer=answer(bar, rich, 1_000_000))
+    bar.backing = SettlementStatus(response=answer(bar, rich, 1_000_000))
     (red,) = reds(does(bar, rich, Operation.PAYOUT))
-    assert red.refusal.reason is Decline.OVER_TILL_CAP
+    assert red.refusal.reason is DeclineReason.OVER_TILL_CAP
     assert "at most EUR 500.00 in one tap" in red.refusal.staff and "Hand nothing out" in red.refusal.staff
 
 
@@ -104,7 +104,7 @@ def test_till_puts_no_more_on_a_wristband_than_its_cap(world: World, bar: Counte
     assert greens(does(bar, world.chip(0), Operation.TOP_UP, 10 * CAP_MINOR))
     for operation in (Operation.TOP_UP, Operation.ISSUE):
         (red,) = reds(does(bar, world.chip(0), operation, 10 * CAP_MINOR + 1))
-        assert red.refusal.reason is Decline.OVER_TILL_CAP and "in parts" in red.refusal.staff
+        assert red.refusal.reason is DeclineReason.OVER_TILL_CAP and "in parts" in red.refusal.staff
 
 
 VENUE = Venue("Caps")
@@ -121,7 +121,7 @@ async def test_restart_of_a_till_does_not_begin_its_count_anew(tmp_path: Path) -
             await device.append(Lane.MONEY, Kind.TAP, tap.encode())
             band.sealed = tap.written
             counts.append(device.views.cash.signed(device.own_logs, period=0))
-    assert counts[1] == {0: Cash(top_up_minor=2000, till_top_ups_minor=2500)}
+    assert counts[1] == {0: TillTotals(top_up_minor=2000, till_top_ups_minor=2500)}
 
 
 @pytest.mark.parametrize(("before", "left"), [(100, "EUR 0.50"), (200, "EUR 0.00")])
@@ -130,10 +130,10 @@ def test_till_that_put_all_it_may_on_wristbands_says_so_and_still_pays_out(
 ) -> None:
     assert world.terms is not None
     chip = world.chip(1000)
-    world.terms = replace(world.terms, stated=StatedLimits(till_top_ups_cap_minor=150))
-    bar.signed = {0: Cash(till_top_ups_minor=before)}
+    world.terms = replace(world.terms, stated=ConfiguredLimits(till_top_ups_cap_minor=150))
+    bar.signed = {0: TillTotals(till_top_ups_minor=before)}
     (red,) = reds(does(bar, chip, Operation.TOP_UP, 51))
-    assert red.refusal.reason is Decline.OVER_TILL_CAP
+    assert red.refusal.reason is DeclineReason.OVER_TILL_CAP
     assert f"this one has {left} left" in red.refusal.staff and "another till" in red.refusal.staff
     assert greens(does(bar, chip, Operation.PAYOUT))
 
@@ -145,23 +145,23 @@ class Bar:
     """What a bar knows of a wristband: all entries of these logs, and the receipts for them."""
 
     def __init__(self, *logs: LogWriter) -> None:
-        self.views = Views(VENUE.root)
+        self.views = DeviceViews(VENUE.root)
         self.venue = VenueViews(self.views, lambda log_id: log_id.hex())
         for log in logs:
             genesis = parse_genesis(log.entries[0], VENUE.root)
-            self.views.fold(check_run(log.log_id, log.entries), genesis, None)
+            self.views.fold(validate_batch(log.log_id, log.entries), genesis, None)
             self.views.receipts.fold(receipt_for(log))
         while self.views.receipts.verify_next():
             pass
 
-    def backing(self, band: Wristband) -> Backing:
+    def backing(self, band: Wristband) -> SettlementStatus:
         assert band.record is not None
-        return self.venue.backing(band.card, band.record)
+        return self.venue.settlement_status(band.card, band.record)
 
 
 def receipt_for(log: LogWriter) -> bytes:
     """The settlement service has all of this log."""
-    receipt = Receipt(
+    receipt = Acknowledgement(
         log_id=log.log_id,
         head_seq=log.head_seq,
         head_id=log.head_id,
@@ -173,7 +173,7 @@ def receipt_for(log: LogWriter) -> bytes:
         store_epoch=bytes(16),
         certificate=SETTLEMENT.certificate.der,
     )
-    return sign_receipt(SETTLEMENT.sign, receipt)
+    return sign_acknowledgement(SETTLEMENT.sign, receipt)
 
 
 @pytest.mark.proves("C2")
@@ -203,23 +203,23 @@ def test_wristband_whose_top_up_died_with_a_till_goes_on_as_soon_as_it_is_topped
 
 def test_till_takes_no_money_that_could_not_be_spent_there(world: World, bar: Counter) -> None:
     chip = world.chip(20_000)
-    bar.backing = Backing(is_reachable=False)
+    bar.backing = SettlementStatus(is_reachable=False)
     (red,) = reds(does(bar, chip, Operation.TOP_UP, 1000))
     assert "take no money" in red.refusal.staff and "keep your money" in red.refusal.attendee
     assert not bar.taps and len(bar.asked) == 1, "a courier may carry the question"
     assert greens(does(bar, world.chip(14_999), Operation.TOP_UP, 1000))
-    bar.backing = Backing()
+    bar.backing = SettlementStatus()
     assert greens(does(bar, chip, Operation.TOP_UP, 1000)), "the office will answer when it is spent"
 
 
 def test_wristband_of_two_periods_ago_is_not_topped_up_where_nobody_can_renew_it(world: World, bar: Counter) -> None:
     chip = world.chip(1000)
     assert world.terms is not None
-    world.terms = replace(world.terms, stated=StatedLimits(period=2))
-    bar.backing = Backing(is_reachable=False)
+    world.terms = replace(world.terms, stated=ConfiguredLimits(period=2))
+    bar.backing = SettlementStatus(is_reachable=False)
     (red,) = reds(does(bar, chip, Operation.TOP_UP, 1000))
     assert "has not heard of this wristband for too long" in red.refusal.staff
-    bar.backing = Backing(settled=True, is_reachable=False)
+    bar.backing = SettlementStatus(settled=True, is_reachable=False)
     assert greens(does(bar, chip, Operation.TOP_UP, 1000))
 
 
@@ -229,9 +229,9 @@ def test_money_that_the_service_will_not_know_of_is_asked_about_before_more_is_t
     """A till died with a top-up: at a limit the service has no answer about this wristband."""
     chip = world.chip(CEILING_MINOR + 2)
     assert greens(does(bar, chip, Operation.SALE, 1))
-    bar.backing = Backing(account_minor=CEILING_MINOR)
-    assert notices(does(bar, chip, Operation.TOP_UP, 1000)) == [Notice.CHECK_NEEDED]
-    bar.backing = replace(bar.backing, asked=Asked.UNKNOWN_THERE)
+    bar.backing = SettlementStatus(account_minor=CEILING_MINOR)
+    assert notices(does(bar, chip, Operation.TOP_UP, 1000)) == [TapNotice.CHECK_NEEDED]
+    bar.backing = replace(bar.backing, check_state=OnlineCheckState.UNKNOWN_THERE)
     (red,) = reds(bar.hold(chip))
     assert "take no money" in red.refusal.staff
     bar.cancel()

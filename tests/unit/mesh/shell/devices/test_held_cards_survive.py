@@ -7,32 +7,32 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.core.chain import check_run
+from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.shell.devices.device import ConflictSurfaced, Device, open_device
-from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
-from mesh.views.wristbands.evidence import check_case
-from mesh.views.wristbands.view import CardStatus
+from mesh.shell.devices.device import Device, DoubleSpendDetected, open_device
+from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
+from mesh.views.wristbands.evidence import verify_proof
+from mesh.views.wristbands.view import WristbandStatus
 from tests.factory import LogWriter, Venue, Wristband
 
 
 def hold(directory: Path, *logs: LogWriter) -> None:
     """Put whole logs into a device's replica, as its network would."""
-    store = RunStore(directory / REPLICA_FILE, Durability.PROCESS)
+    store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
     with store.transaction():
         for log in logs:
             store.add_log(log.log_id, log.entries[0])
             store.add_branch(log.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-            store.append_run(check_run(log.log_id, log.entries), 0, verified=True)
+            store.append_batch(validate_batch(log.log_id, log.entries), 0, verified=True)
     store.close()
 
 
-async def surfaced(device: Device) -> ConflictSurfaced:
+async def surfaced(device: Device) -> DoubleSpendDetected:
     notices = device.subscribe()
     with trio.fail_after(30):
         async for notice in notices:
-            if isinstance(notice, ConflictSurfaced):
+            if isinstance(notice, DoubleSpendDetected):
                 return notice
     raise AssertionError("the notices ended")
 
@@ -60,9 +60,9 @@ async def test_card_stays_held_with_its_proof_after_the_replica_was_lost(tmp_pat
         assert band.card in list(device.cards.cards())
         again = await surfaced(device)
         assert again.case == case
-        assert {tap.device.name for tap in check_case(again.case, device.root).taps} == {"A", "C"}
+        assert {tap.device.name for tap in verify_proof(again.case, device.root).taps} == {"A", "C"}
         standing = device.cards.standing(band.card, bytes(32), bytes(8), bytes(16))
-        assert standing.status is CardStatus.HELD
+        assert standing.status is WristbandStatus.HELD
 
 
 async def test_taps_of_a_proof_are_in_their_logs_again_for_everybody_after_the_replica_was_lost(tmp_path: Path) -> None:
@@ -112,13 +112,13 @@ async def test_every_one_of_many_double_spends_is_proven(tmp_path: Path) -> None
         with trio.fail_after(60):
             while len(proven) < len(bands):
                 notice = await notices.receive()
-                if isinstance(notice, ConflictSurfaced):
-                    case = check_case(notice.case, device.root)
+                if isinstance(notice, DoubleSpendDetected):
+                    case = verify_proof(notice.case, device.root)
                     assert case.card == notice.conflict.card
                     proven.add(case.card)
         assert proven == {band.card for band in bands}
-        stored = await device.read_own(RunStore.evidence)
-        assert {check_case(body, device.root).card for _, body in stored} == proven
+        stored = await device.read_own(BatchStore.evidence)
+        assert {verify_proof(body, device.root).card for _, body in stored} == proven
 
 
 async def test_conflict_is_proven_without_the_tap_that_nobody_signed(tmp_path: Path) -> None:
@@ -137,5 +137,5 @@ async def test_conflict_is_proven_without_the_tap_that_nobody_signed(tmp_path: P
     directory = venue.device("bar D", Role.READER).write_directory(tmp_path / "bar-d")
     hold(directory, till, bar_a, liar, bar_c)
     async with open_device(directory) as device:
-        case = check_case((await surfaced(device)).case, device.root)
+        case = verify_proof((await surfaced(device)).case, device.root)
         assert {tap.device.name for tap in case.taps} == {"A", "C"}

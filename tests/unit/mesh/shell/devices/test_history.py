@@ -9,8 +9,15 @@ import pytest
 from mesh.commands.history import history_lines
 from mesh.core.currency import Currency
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.shell.devices.lost_disk import History
-from mesh.views.monitoring.lost_devices import Hearsay, LogLeft, Place, Recovered, Shown, Sum
+from mesh.shell.devices.lost_disk import LostDeviceHistory
+from mesh.views.monitoring.lost_devices import (
+    EntryLocation,
+    OperationTotal,
+    RecoveredLog,
+    RecoveryReport,
+    UnverifiedRecord,
+    WitnessedGap,
+)
 from mesh.views.wristbands.gaps import Gap
 from tests.factory import Venue
 
@@ -23,28 +30,28 @@ EURO: Final = Currency("EUR", 2)
 NOON_MS: Final = 1_780_000_000_000
 
 
-def shown(first: int, last: int, spent: int | None, credited: int | None, *, given_up: bool = False) -> Shown:
-    return Shown(CARD, Gap(first, last, spent, credited), LOST.serial, Place(OTHERS, 7), given_up)
+def shown(first: int, last: int, spent: int | None, credited: int | None, *, given_up: bool = False) -> WitnessedGap:
+    return WitnessedGap(CARD, Gap(first, last, spent, credited), LOST.serial, EntryLocation(OTHERS, 7), given_up)
 
 
 def told(*, revoked: bool = False, bound: int | None = 4200, currency: Currency | None = EURO) -> str:
-    recovered = Recovered(
+    recovered = RecoveryReport(
         devices=(LOST,),
         revoked=frozenset({LOST.serial}) if revoked else frozenset(),
         logs=(
-            LogLeft(MONEY, LOST.serial, Lane.MONEY, 5, 8, NOON_MS, NOON_MS + 60_000, 1250),
-            LogLeft(GONE, LOST.serial, None, 0, 2, None, None, None),
+            RecoveredLog(MONEY, LOST.serial, Lane.MONEY, 5, 8, NOON_MS, NOON_MS + 60_000, 1250),
+            RecoveredLog(GONE, LOST.serial, None, 0, 2, None, None, None),
         ),
-        held=(Sum(Operation.TOP_UP, 1, 2000), Sum(Operation.SALE, 3, 1950)),
-        not_counted=(Sum(Operation.SALE, 1, 650),),
+        held=(OperationTotal(Operation.TOP_UP, 1, 2000), OperationTotal(Operation.SALE, 3, 1950)),
+        not_counted=(OperationTotal(Operation.SALE, 1, 650),),
         shown=(shown(4, 4, 800, 0), shown(9, 9, None, None)),
         together=(shown(5, 7, 900, 500),),
         perhaps=(shown(11, 12, 300, 0),),
         given_up=(shown(13, 13, 100, 0, given_up=True),),
-        hearsay=(Hearsay(CARD, Place(OTHERS, 9)),),
+        hearsay=(UnverifiedRecord(CARD, EntryLocation(OTHERS, 9)),),
         unseen_sales_minor_max=bound,
     )
-    return "\n".join(history_lines(History("Bar B", recovered, currency, {OTHERS: "Bar A"}, [])))
+    return "\n".join(history_lines(LostDeviceHistory("Bar B", recovered, currency, {OTHERS: "Bar A"}, [])))
 
 
 def test_every_kind_of_loss_is_named_with_its_amount() -> None:

@@ -14,7 +14,7 @@ from mesh.core.kinds import Role
 from mesh.core.signing import Domain
 from mesh.shell.identity.keys import KeysDoNotMatch, NotEnrolled, create_key_file, load_identity, load_signer
 from mesh.shell.office.authority import create_authority
-from mesh.shell.system.files import AlreadyThere, CannotRead, KeyFileExposed, read_file, write_new_file
+from mesh.shell.system.files import AlreadyExists, CannotRead, KeyFileExposed, read_file, write_new_file
 from tests.venue import enrol
 
 
@@ -49,7 +49,7 @@ def test_key_file_behind_a_symbolic_link_is_refused(tmp_path: Path) -> None:
 
 def test_second_key_never_replaces_the_first(tmp_path: Path) -> None:
     first = create_key_file(tmp_path / "log.key")
-    with pytest.raises(AlreadyThere):
+    with pytest.raises(AlreadyExists):
         create_key_file(tmp_path / "log.key")
     assert load_signer(tmp_path / "log.key").public_key == first.public_key
     assert [path.name for path in tmp_path.iterdir()] == ["log.key"]
@@ -104,7 +104,7 @@ def test_file_for_a_stick_without_hard_links_is_written_whole_and_never_overwrit
 
     monkeypatch.setattr(Path, "hardlink_to", refuse)
     write_new_file(tmp_path / "answer", b"first", private=True)
-    with pytest.raises(AlreadyThere):
+    with pytest.raises(AlreadyExists):
         write_new_file(tmp_path / "answer", b"second", private=True)
     assert (tmp_path / "answer").read_bytes() == b"first"
     assert [path.name for path in tmp_path.iterdir()] == ["answer"]

@@ -19,6 +19,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from nacl.signing import VerifyKey
 
+from mesh.core import signing
 from mesh.core.entry import (
     ENTRY_VERSION,
     LOG_ID_BYTES,
@@ -32,17 +33,6 @@ from mesh.core.entry import (
     verify_signature,
 )
 from mesh.core.kinds import Kind
-from mesh.core.signing import (
-    Domain,
-    NoGenesis,
-    NotAStatement,
-    NotOurLog,
-    NotTheLastEntry,
-    RefusedToSign,
-    SeqAlreadySigned,
-    SeqSkipped,
-    TooManyLogs,
-)
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, LOGS_PER_SIGNER_MAX
 from mesh.shell.identity.keys import FileKey
@@ -152,7 +142,9 @@ def test_seq_that_was_signed_is_never_signed_again(caller: Caller, key: WatchedK
         caller.append(log_id)
     prev = entry_id(caller.logs[log_id][seq - 1])
     before = len(key.signed)
-    with pytest.raises(SeqAlreadySigned, match=r"contested.*Nothing was signed.*Start the program again") as refused:
+    with pytest.raises(
+        signing.SeqAlreadySigned, match=r"contested.*Nothing was signed.*Start the program again"
+    ) as refused:
         caller.ask(log_id, seq, prev, b"another sale")
     assert len(key.signed) == before and f"seq {seq} " in str(refused.value)
     caller.append(log_id)
@@ -161,13 +153,13 @@ def test_seq_that_was_signed_is_never_signed_again(caller: Caller, key: WatchedK
 def test_same_entry_is_not_signed_twice_either(caller: Caller) -> None:
     log_id = caller.open()
     caller.append(log_id, b"a sale")
-    with pytest.raises(SeqAlreadySigned):
+    with pytest.raises(signing.SeqAlreadySigned):
         caller.ask(log_id, 1, entry_id(caller.logs[log_id][0]), b"a sale")
 
 
 def test_seq_further_on_is_refused_and_leaves_no_hole(caller: Caller) -> None:
     log_id = caller.open()
-    with pytest.raises(SeqSkipped):
+    with pytest.raises(signing.SeqSkipped):
         caller.ask(log_id, 2, entry_id(caller.logs[log_id][0]))
     assert decode_entry(caller.append(log_id)).seq == 1
 
@@ -175,7 +167,7 @@ def test_seq_further_on_is_refused_and_leaves_no_hole(caller: Caller) -> None:
 def test_entry_after_another_than_the_last_is_refused(caller: Caller) -> None:
     log_id = caller.open()
     caller.append(log_id)
-    with pytest.raises(NotTheLastEntry, match="nothing from there on would count"):
+    with pytest.raises(signing.NotTheLastEntry, match="nothing from there on would count"):
         caller.ask(log_id, 2, entry_id(caller.logs[log_id][0]))
 
 
@@ -186,7 +178,7 @@ def test_log_of_an_earlier_start_is_never_continued(caller: Caller, key: Watched
     caller.append(log_id)
     restarted = Caller(LogSigner(key))
     assert restarted.signer.next_seq(log_id) is None
-    with pytest.raises(NotOurLog, match="did not open"):
+    with pytest.raises(signing.NotOurLog, match="did not open"):
         restarted.ask(log_id, 2, entry_id(caller.logs[log_id][1]))
     restarted.append(restarted.open(b"a new log"))
 
@@ -196,14 +188,14 @@ def test_log_of_an_earlier_start_is_never_continued(caller: Caller, key: Watched
 )
 def test_entry_0_is_a_genesis_or_nothing(caller: Caller, key: WatchedKey, deviation: dict[str, object]) -> None:
     fields = {"log_id": b"", "seq": 0, "prev": NO_PREV, "time_ms": 0, "kind": GENESIS, "body": b"", **deviation}
-    with pytest.raises((NoGenesis, BadField)):
+    with pytest.raises((signing.NoGenesis, BadField)):
         caller.signer.sign_entry(**fields)  # type: ignore[arg-type]
     assert key.signed == []
 
 
 def test_genesis_stands_only_at_the_beginning(caller: Caller) -> None:
     log_id = caller.open()
-    with pytest.raises(NoGenesis):
+    with pytest.raises(signing.NoGenesis):
         caller.ask(log_id, 1, entry_id(caller.logs[log_id][0]), kind=GENESIS)
     caller.append(log_id)
 
@@ -211,7 +203,7 @@ def test_genesis_stands_only_at_the_beginning(caller: Caller) -> None:
 def test_program_that_opens_logs_without_end_is_stopped(caller: Caller) -> None:
     for number in range(LOGS_PER_SIGNER_MAX):
         caller.open(number.to_bytes(2, "big"))
-    with pytest.raises(TooManyLogs):
+    with pytest.raises(signing.TooManyOpenLogs):
         caller.open(b"one more")
 
 
@@ -234,7 +226,7 @@ def test_seq_whose_signing_failed_is_spent_because_a_signature_may_have_been_mad
         caller.append(log_id)
     key.fails = False
     assert caller.signer.next_seq(log_id) is None
-    with pytest.raises(NotOurLog):
+    with pytest.raises(signing.NotOurLog):
         caller.append(log_id)
     caller.append(caller.open(b"a new log"))
 
@@ -246,14 +238,14 @@ def test_answer_that_is_no_signature_is_not_passed_on(caller: Caller, key: Watch
     with pytest.raises(KeyFailed, match="nothing was signed"):
         caller.append(log_id)
     with pytest.raises(KeyFailed, match="nothing was signed"):
-        caller.signer.sign(Domain.CARD, b"a record")
+        caller.signer.sign(signing.Domain.CARD, b"a record")
 
 
 # -- Everything else that the key signs --------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("domain", list(Domain))
-def test_statement_is_signed_under_its_domain(caller: Caller, key: WatchedKey, domain: Domain) -> None:
+@pytest.mark.parametrize("domain", list(signing.Domain))
+def test_statement_is_signed_under_its_domain(caller: Caller, key: WatchedKey, domain: signing.Domain) -> None:
     signature = caller.signer.sign(domain, b"message")
     VerifyKey(key.public_key).verify(domain.value + b"message", signature)
 
@@ -271,13 +263,13 @@ def test_statement_is_signed_under_its_domain(caller: Caller, key: WatchedKey, d
     ],
 )
 def test_no_entry_is_signed_as_something_else(caller: Caller, key: WatchedKey, domain: object, message: bytes) -> None:
-    with pytest.raises(NotAStatement, match="Nothing was signed"):
-        caller.signer.sign(cast(Domain, domain), message)
+    with pytest.raises(signing.NotAStatement, match="Nothing was signed"):
+        caller.signer.sign(cast(signing.Domain, domain), message)
     assert key.signed == []
 
 
 def test_no_domain_is_the_beginning_of_another() -> None:
-    domains = [SIGNATURE_DOMAIN, *(domain.value for domain in Domain)]
+    domains = [SIGNATURE_DOMAIN, *(domain.value for domain in signing.Domain)]
     pairs = [(one, other) for one in domains for other in domains if one is not other]
     assert len(set(domains)) == len(domains) and not any(other.startswith(one) for one, other in pairs)
 
@@ -290,7 +282,7 @@ CALLS = st.one_of(
     st.tuples(st.just("append"), BODIES),
     st.tuples(st.just("ask"), st.integers(0, 5), st.integers(0, 5), BODIES, st.sampled_from([SALE, GENESIS])),
     st.tuples(st.just("elsewhere"), st.integers(0, 3), BODIES),
-    st.tuples(st.just("sign"), st.sampled_from([*Domain, SIGNATURE_DOMAIN, b""]), st.integers(1, 5), BODIES),
+    st.tuples(st.just("sign"), st.sampled_from([*signing.Domain, SIGNATURE_DOMAIN, b""]), st.integers(1, 5), BODIES),
     st.tuples(st.just("fails"), st.booleans()),
     st.tuples(st.just("restart")),
 )
@@ -313,7 +305,7 @@ def call(caller: Caller, key: WatchedKey, step: tuple[object, ...], log_id: byte
             prev = entry_id(log[-1])
             entry = encode_payload(log_id=bytes(16), seq=seq, prev=prev, time_ms=0, kind=SALE, body=body)
             message = entry if domain != b"" else SIGNATURE_DOMAIN + entry
-            caller.signer.sign(cast(Domain, domain), message)
+            caller.signer.sign(cast(signing.Domain, domain), message)
         case ("fails", bool(fails)):
             key.fails = fails
         case _:
@@ -324,7 +316,7 @@ def call(caller: Caller, key: WatchedKey, step: tuple[object, ...], log_id: byte
 def test_same_genesis_opens_no_log_a_second_time(caller: Caller, key: WatchedKey) -> None:
     log_id = caller.open(b"nonce")
     caller.append(log_id)
-    with pytest.raises(SeqAlreadySigned, match="again with the same genesis"):
+    with pytest.raises(signing.SeqAlreadySigned, match="again with the same genesis"):
         caller.signer.sign_entry(log_id=b"", seq=0, prev=NO_PREV, time_ms=0, kind=GENESIS, body=b"nonce")
     assert caller.signer.next_seq(log_id) == 2
     caller.append(log_id)
@@ -341,7 +333,7 @@ def test_no_sequence_of_calls_makes_this_key_sign_a_fork(steps: list[tuple[tuple
     caller.open(b"first log")
     for step, which in steps:
         logs = list(caller.logs)
-        with suppress(RefusedToSign, BadField, TokenGone):
+        with suppress(signing.RefusedToSign, BadField, TokenGone):
             call(caller, key, step, logs[which % len(logs)])
         assert all(times == 1 for times in key.entries_at.values()), key.entries_at
         assert {log_id for log_id, _ in key.entries_at} <= caller.logs.keys(), "an entry was signed as something else"
@@ -358,7 +350,7 @@ def test_threads_that_ask_for_one_seq_get_it_once(caller: Caller, key: WatchedKe
         try:
             caller.ask(log_id, 1, prev, bytes([number]))
             outcomes.append("signed")
-        except SeqAlreadySigned:
+        except signing.SeqAlreadySigned:
             outcomes.append("refused")
 
     threads = [threading.Thread(target=ask, args=(number,)) for number in range(8)]

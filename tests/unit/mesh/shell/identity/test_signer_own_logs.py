@@ -13,8 +13,8 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
 from mesh.shell.identity.keys import Identity
 from mesh.shell.office.authority import create_authority
-from mesh.shell.storage.own_logs import OwnLogs, Pen
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.own_logs import LogWriter, OwnLogs
+from mesh.shell.storage.store import BatchStore, Durability
 from tests.venue import enrol
 
 
@@ -24,7 +24,7 @@ class Refused(LocalError):
 
 @asynccontextmanager
 async def own_logs(identity: Identity) -> AsyncIterator[OwnLogs]:
-    store = RunStore(identity.directory / "own.db", Durability.POWER_CUT)
+    store = BatchStore(identity.directory / "own.db", Durability.POWER_CUT)
     try:
         yield OwnLogs(identity, store, [])
     finally:
@@ -36,7 +36,7 @@ def identity(tmp_path: Path) -> Identity:
     return enrol(create_authority(tmp_path / "authority", "Riverside"), tmp_path / "bar", "Bar", Role.READER)
 
 
-def refuse(_store: RunStore) -> None:
+def refuse(_store: BatchStore) -> None:
     raise Refused("no room beside it")
 
 
@@ -44,11 +44,11 @@ async def test_entry_that_was_rolled_back_is_never_signed_again_and_a_new_log_go
     identity: Identity,
 ) -> None:
     async with own_logs(identity) as logs:
-        first = Pen(logs).append(Lane.MONEY, Kind.ABORT, b"kept")
+        first = LogWriter(logs).append(Lane.MONEY, Kind.ABORT, b"kept")
         with pytest.raises(Refused):
-            Pen(logs).append(Lane.MONEY, Kind.ABORT, b"rolled back", also=refuse)
-        second = Pen(logs).append(Lane.MONEY, Kind.ABORT, b"after it")
-        third = Pen(logs).append(Lane.MONEY, Kind.ABORT, b"and on")
+            LogWriter(logs).append(Lane.MONEY, Kind.ABORT, b"rolled back", also=refuse)
+        second = LogWriter(logs).append(Lane.MONEY, Kind.ABORT, b"after it")
+        third = LogWriter(logs).append(Lane.MONEY, Kind.ABORT, b"and on")
         assert second.log_id != first.log_id and (second.seq, third.seq) == (1, 2)
         genesis = parse_genesis(second.run.entries[0], identity.root)
         assert [(head.log_id, head.seq, head.id) for head in genesis.known_heads] == [(first.log_id, 1, first.id)]
@@ -58,7 +58,7 @@ async def test_entry_that_was_rolled_back_is_never_signed_again_and_a_new_log_go
 async def test_rolled_back_beginning_of_a_log_leaves_nothing(identity: Identity) -> None:
     async with own_logs(identity) as logs:
         with pytest.raises(Refused):
-            Pen(logs).append(Lane.MONEY, Kind.ABORT, b"rolled back", also=refuse)
+            LogWriter(logs).append(Lane.MONEY, Kind.ABORT, b"rolled back", also=refuse)
         assert logs.store.logs() == []
-        appended = Pen(logs).append(Lane.MONEY, Kind.ABORT, b"kept")
+        appended = LogWriter(logs).append(Lane.MONEY, Kind.ABORT, b"kept")
         assert (appended.seq, len(logs.store.logs())) == (1, 1)

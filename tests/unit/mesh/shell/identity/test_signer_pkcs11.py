@@ -15,18 +15,8 @@ from pkcs11 import exceptions as said
 from pkcs11.types import SignMixin
 
 from mesh.core.kinds import Role
+from mesh.shell.identity import pkcs11
 from mesh.shell.identity.keys import TwoLogKeys, load_identity
-from mesh.shell.identity.pkcs11 import (
-    PinRefused,
-    TokenKey,
-    TokenLocked,
-    TokenUnavailable,
-    TokenUnfit,
-    WrongSignature,
-    _explained,
-    _public_key,
-    require_pin_may_be_tried,
-)
 from mesh.shell.identity.pkcs11_uri import BadTokenUri, TokenUri, parse_token_uri
 from mesh.shell.office.authority import create_authority
 from mesh.shell.system.files import KeyFileExposed
@@ -56,7 +46,7 @@ def test_address_reads_as_it_was_written(uri: TokenUri) -> None:
 
 def test_address_as_people_type_it_is_understood() -> None:
     uri = parse_token_uri(f"PKCS11:token=bar%20a;type=private?{MODULE}&pin-source=file:///etc/tapmesh/pin")
-    assert uri == URI and uri.named == "the token 'bar a'"
+    assert uri == URI and uri.display_name == "the token 'bar a'"
 
 
 @pytest.mark.parametrize(
@@ -89,32 +79,32 @@ def test_address_that_is_unclear_is_refused(text: str, complaint: str) -> None:
 
 @pytest.mark.parametrize("flag", [TokenFlag.USER_PIN_FINAL_TRY, TokenFlag.USER_PIN_LOCKED])
 def test_last_try_of_a_pin_is_left_to_people_however_often_a_program_restarts(flag: TokenFlag) -> None:
-    with pytest.raises(TokenLocked, match="Nothing was signed"):
-        require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW | flag)
+    with pytest.raises(pkcs11.TokenLocked, match="Nothing was signed"):
+        pkcs11.require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW | flag)
 
 
 def test_pin_is_tried_after_a_wrong_one_while_several_tries_are_left() -> None:
-    require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW)
+    pkcs11.require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW)
 
 
 @pytest.mark.parametrize(
     ("error", "kind", "advice"),
     [
-        (said.PinLocked(), TokenLocked, "unlock"),
-        (said.PinIncorrect(), PinRefused, "/etc/tapmesh/pin"),
-        (said.PinLenRange(), PinRefused, "locks itself"),
-        (said.DeviceRemoved(), TokenUnavailable, "Put the token in"),
-        (said.TokenNotPresent(), TokenUnavailable, "Put the token in"),
-        (said.SessionHandleInvalid(), TokenUnavailable, "Put the token in"),
-        (said.UserNotLoggedIn(), TokenUnavailable, "logged out"),
-        (said.DeviceMemory(), TokenUnavailable, "DeviceMemory"),
-        (said.PKCS11Error("OS exception while loading"), TokenUnavailable, "libsofthsm2.so"),
+        (said.PinLocked(), pkcs11.TokenLocked, "unlock"),
+        (said.PinIncorrect(), pkcs11.PinRefused, "/etc/tapmesh/pin"),
+        (said.PinLenRange(), pkcs11.PinRefused, "locks itself"),
+        (said.DeviceRemoved(), pkcs11.TokenUnavailable, "Put the token in"),
+        (said.TokenNotPresent(), pkcs11.TokenUnavailable, "Put the token in"),
+        (said.SessionHandleInvalid(), pkcs11.TokenUnavailable, "Put the token in"),
+        (said.UserNotLoggedIn(), pkcs11.TokenUnavailable, "logged out"),
+        (said.DeviceMemory(), pkcs11.TokenUnavailable, "DeviceMemory"),
+        (said.PKCS11Error("OS exception while loading"), pkcs11.TokenUnavailable, "libsofthsm2.so"),
     ],
 )
 def test_what_a_token_says_becomes_what_to_do(
-    error: said.PKCS11Error, kind: type[TokenUnavailable], advice: str
+    error: said.PKCS11Error, kind: type[pkcs11.TokenUnavailable], advice: str
 ) -> None:
-    explained = _explained(URI, error)
+    explained = pkcs11._translate_error(URI, error)
     assert type(explained) is kind
     for part in (advice, "the token 'bar a'", "Nothing was signed", "finished from its stored intent"):
         assert part in str(explained)
@@ -135,36 +125,36 @@ class FaultyToken(SignMixin):
 def test_faulty_signature_never_leaves_the_token_because_in_a_log_it_would_convict_its_author() -> None:
     token = FaultyToken(right=2)
     public_key = bytes(token.key.verify_key)
-    key = TokenKey(URI, token, public_key)
+    key = pkcs11.TokenKey(URI, token, public_key)
     VerifyKey(public_key).verify(b"a sale", key.sign(b"a sale"))
-    with pytest.raises(WrongSignature, match=r"Nothing was signed.*Do not use this token again"):
+    with pytest.raises(pkcs11.WrongSignature, match=r"Nothing was signed.*Do not use this token again"):
         key.sign(b"another sale")
 
 
 @pytest.mark.parametrize("signature", [b"", bytes(63), bytes(65), bytes(200)], ids=len)
 def test_answer_of_another_length_is_a_wrong_signature(signature: bytes) -> None:
     token = FaultyToken(right=1)
-    key = TokenKey(URI, token, bytes(token.key.verify_key))
+    key = pkcs11.TokenKey(URI, token, bytes(token.key.verify_key))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(FaultyToken, "_sign", lambda *_arguments, **_options: signature)
-        with pytest.raises(WrongSignature):
+        with pytest.raises(pkcs11.WrongSignature):
             key.sign(b"a sale")
 
 
 def test_token_whose_public_key_is_another_ones_is_found_out_when_it_is_opened() -> None:
-    with pytest.raises(WrongSignature):
-        TokenKey(URI, FaultyToken(right=9), bytes(SigningKey(bytes([1]) * 32).verify_key))
+    with pytest.raises(pkcs11.WrongSignature):
+        pkcs11.TokenKey(URI, FaultyToken(right=9), bytes(SigningKey(bytes([1]) * 32).verify_key))
 
 
 def test_public_key_is_read_wrapped_and_bare() -> None:
     key = bytes(range(32))
-    assert _public_key(URI, key) == _public_key(URI, b"\x04\x20" + key) == key
+    assert pkcs11._public_key(URI, key) == pkcs11._public_key(URI, b"\x04\x20" + key) == key
 
 
 @pytest.mark.parametrize("point", [b"", bytes(31), bytes(33), b"\x04\x21" + bytes(32), bytes(34), None, 7])
 def test_public_key_in_another_form_is_refused(point: object) -> None:
-    with pytest.raises(TokenUnfit):
-        _public_key(URI, point)
+    with pytest.raises(pkcs11.TokenUnsupported):
+        pkcs11._public_key(URI, point)
 
 
 def test_device_that_names_a_file_and_a_token_is_not_guessed(tmp_path: Path) -> None:

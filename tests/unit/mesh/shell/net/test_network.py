@@ -16,9 +16,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.replication.overlay import LINKS_WANTED
 from mesh.shell.devices.device import open_device
-from mesh.shell.net.discovery import Announcement, Notice, PeerFound
-from mesh.shell.net.network import Endpoint, Network, Settings
-from mesh.shell.net.transport import Listening
+from mesh.shell.net.discovery import DiscoveryEvent, NodeAnnouncement, PeerFound
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.net.transport import BoundListeners
 from tests.factory import Venue
 
 MOST = 2 * LINKS_WANTED
@@ -50,17 +50,17 @@ class Room:
 
 @dataclass
 class Wire:
-    """Implements `mesh.shell.net.transport.Carrier` for one device that hears of some others."""
+    """Implements `mesh.shell.net.transport.LinkTransport` for one device that hears of some others."""
 
     room: Room
     own: DeviceCertificate
     hears: Sequence[DeviceCertificate]
     can_dial: bool = True
 
-    async def listen(self, host: str, port: int) -> Listening:
+    async def listen(self, host: str, port: int) -> BoundListeners:
         await trio.lowlevel.checkpoint()
         door = self.room.doors[self.own.node] = Door()
-        return Listening([door], 1)
+        return BoundListeners([door], 1)
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
         await trio.lowlevel.checkpoint()
@@ -80,9 +80,9 @@ class Wire:
 
     @asynccontextmanager
     async def discovery(
-        self, own: Announcement, interfaces: Sequence[str] | None
-    ) -> AsyncIterator[trio.MemoryReceiveChannel[Notice]]:
-        send, receive = trio.open_memory_channel[Notice](math.inf)
+        self, own: NodeAnnouncement, interfaces: Sequence[str] | None
+    ) -> AsyncIterator[trio.MemoryReceiveChannel[DiscoveryEvent]]:
+        send, receive = trio.open_memory_channel[DiscoveryEvent](math.inf)
         for peer in self.hears:
             send.send_nowait(PeerFound(peer.name, (peer.node,), 1, own.zone, peer.node))
         with send, receive:
@@ -102,7 +102,7 @@ async def _run(
 ) -> None:
     with trio.CancelScope() as scope:
         async with open_device(directory, zone="north") as device:
-            network = Network(device, Settings(Endpoint("here", 0)), said.append, carrier)
+            network = Network(device, NetworkSettings(Endpoint("here", 0)), said.append, carrier)
             task_status.started(Running(network, scope))
             await network.run()
 
@@ -117,8 +117,8 @@ async def test_peer_for_whom_there_is_no_room_is_told_so_blamed_for_nothing_and_
     running: list[Running] = []
 
     def failures(network: Network) -> int:
-        assert network._company is not None
-        known = network._company.overlay._candidates.get(hub.certificate.node)
+        assert network._peer_manager is not None
+        known = network._peer_manager.overlay._candidates.get(hub.certificate.node)
         return 0 if known is None else known.failures
 
     async def step():

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from mesh.errors import PeerError, StorageError
-from mesh.shell.net.connection import OneConnection
+from mesh.shell.net.connection import ConnectionGuard
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ def test_error_ends_its_connection_alone_and_is_told_in_a_line_unless_it_is_ever
     error: Exception, told: list[str]
 ) -> None:
     lines: list[str] = []
-    with OneConnection(lines.append):
+    with ConnectionGuard(lines.append):
         raise error
     assert len(lines) == len(told)
     assert all(part in line and "\n" not in line for part, line in zip(told, lines, strict=True))
@@ -31,7 +31,7 @@ def test_error_ends_its_connection_alone_and_is_told_in_a_line_unless_it_is_ever
 
 def test_failed_disk_comes_out_whatever_else_went_wrong() -> None:
     lines: list[str] = []
-    with pytest.raises(ExceptionGroup) as raised, OneConnection(lines.append):
+    with pytest.raises(ExceptionGroup) as raised, ConnectionGuard(lines.append):
         raise ExceptionGroup("", [ValueError("x"), StorageError("the disk failed")])
     assert isinstance(raised.value.exceptions[0], StorageError) and len(raised.value.exceptions) == 1
     assert len(lines) == 1
@@ -40,6 +40,6 @@ def test_failed_disk_comes_out_whatever_else_went_wrong() -> None:
 async def test_cancellation_comes_out() -> None:
     with trio.CancelScope() as scope:
         scope.cancel()
-        with OneConnection():
+        with ConnectionGuard():
             await trio.sleep_forever()
     assert scope.cancelled_caught

@@ -16,7 +16,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.tls import CameAndWent, HandshakeRefused, client_context, handshake, server_context, with_full_reads
+from mesh.shell.net.tls import (
+    HandshakeRefused,
+    SilentDisconnect,
+    client_context,
+    handshake,
+    server_context,
+    with_full_reads,
+)
 from mesh.shell.office.authority import create_authority, open_authority
 from mesh.shell.system.files import KeyFileExposed
 from tests.venue import enrol
@@ -93,7 +100,7 @@ async def test_two_devices_of_a_venue_know_each_other_after_the_handshake(bar_a:
 
 async def test_look_whether_the_port_answers_is_told_from_a_handshake_that_broke(bar_a: Identity) -> None:
     async with _listening(bar_a) as (port, outcomes):
-        for said, expected in ((b"", CameAndWent), (b"\x16\x03\x01", HandshakeRefused)):
+        for said, expected in ((b"", SilentDisconnect), (b"\x16\x03\x01", HandshakeRefused)):
             stream = await trio.open_tcp_stream("127.0.0.1", port)
             await stream.send_all(said)
             await stream.aclose()

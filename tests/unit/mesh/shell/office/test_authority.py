@@ -15,11 +15,11 @@ from mesh.commands.output import exit_code
 from mesh.core.chain import parse_genesis
 from mesh.core.codec import decode_array, encode
 from mesh.core.currency import Currency
-from mesh.core.enrolment import NoPossession, parse_answer, parse_request
+from mesh.core.enrolment import NoPossession, parse_request, parse_response
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.rules import NEWEST, encode_rules
+from mesh.entries.rules import RULES_LATEST, encode_rules
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
-from mesh.replication.events import Brought
+from mesh.replication.events import BatchImported
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
@@ -30,12 +30,12 @@ from mesh.shell.office.venue import (
     _fill_venue,
     allow_small_chips,
     edit_document,
-    take_newest_rules,
+    upgrade_rules,
 )
-from mesh.shell.storage.bootstrap import export_starter, import_starter
-from mesh.shell.system.lock import StoreInUse, exclusive
-from mesh.views.config.automerge_document import DocumentFields, Edit
-from mesh.views.config.document import VenueDocument
+from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
+from mesh.shell.system.lock import StoreInUse, lock_directory
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields
+from mesh.views.config.document import VenueConfig
 from tests.venue import enrol
 
 COMMANDS = LazyGroup(
@@ -87,7 +87,7 @@ def office(tmp_path: Path) -> Office:
     return made
 
 
-async def _known_to(directory: Path) -> tuple[VenueDocument | None, list[str]]:
+async def _known_to(directory: Path) -> tuple[VenueConfig | None, list[str]]:
     async with open_device(directory) as device:
         return device.venue.document(), [certificate.name for certificate in device.devices.all()]
 
@@ -204,8 +204,8 @@ def test_answer_that_was_lost_is_written_again_for_the_same_certificate(office: 
     again = office.directory / "again"
     office.done("venue", "answer", "Bar A", "--venue", office.venue, "--out", again)
     keys = parse_request(request.read_bytes())
-    first = parse_answer(out.read_bytes(), keys.link_key, keys.log_key)
-    assert parse_answer(again.read_bytes(), keys.link_key, keys.log_key).certificate == first.certificate
+    first = parse_response(out.read_bytes(), keys.link_key, keys.log_key)
+    assert parse_response(again.read_bytes(), keys.link_key, keys.log_key).certificate == first.certificate
 
 
 def test_enrolment_that_was_refused_for_its_name_can_go_on_under_the_same_directory_only_with_that_name(
@@ -253,20 +253,20 @@ def test_starter_of_a_foreign_venue_is_refused_whole(office: Office, tmp_path: P
     foreign.done("venue", "init", foreign.venue, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
     bar_a = load_identity(office.enrol("Bar A", "reader"))
     with pytest.raises(PeerError):
-        import_starter(bar_a, export_starter(load_identity(foreign.venue / "manager")))
+        import_bootstrap(bar_a, export_bootstrap(load_identity(foreign.venue / "manager")))
 
 
 @pytest.mark.proves("M7")
 def test_starter_with_any_damaged_run_stores_nothing(office: Office) -> None:
     bar_a = load_identity(office.enrol("Bar A", "reader"))
     office.enrol("Bar B", "reader")
-    runs = list(export_starter(load_identity(office.venue / "manager")))
+    runs = list(export_bootstrap(load_identity(office.venue / "manager")))
     for at in range(0, len(runs[-1]), 61):
         damaged = bytearray(runs[-1])
         damaged[at] ^= 1
         with pytest.raises(PeerError):
-            import_starter(bar_a, [*runs[:-1], bytes(damaged)])
-    assert import_starter(bar_a, runs) == 4
+            import_bootstrap(bar_a, [*runs[:-1], bytes(damaged)])
+    assert import_bootstrap(bar_a, runs) == 4
 
 
 def test_no_command_overwrites(office: Office) -> None:
@@ -321,9 +321,9 @@ def test_authority_key_that_others_can_read_signs_nothing(office: Office) -> Non
 
 def test_device_in_use_is_not_loaded_into(office: Office) -> None:
     bar_a = office.enrol("Bar A", "reader")
-    runs = export_starter(load_identity(office.venue / "manager"))
-    with exclusive(bar_a), pytest.raises(StoreInUse, match="in use by process"):
-        import_starter(load_identity(bar_a), runs)
+    runs = export_bootstrap(load_identity(office.venue / "manager"))
+    with lock_directory(bar_a), pytest.raises(StoreInUse, match="in use by process"):
+        import_bootstrap(load_identity(bar_a), runs)
 
 
 def test_roles_are_those_the_authority_gave(office: Office) -> None:
@@ -425,32 +425,32 @@ def test_only_devices_that_sell_have_the_key_for_small_wristbands_whenever_they_
 
 
 def test_event_that_is_older_than_small_wristbands_is_given_their_key_once(tmp_path: Path) -> None:
-    fields = DocumentFields("Old", "EUR", 2, ("north",), 5000, b"2024", bytes(16))
+    fields = ConfigFields("Old", "EUR", 2, ("north",), 5000, b"2024", bytes(16))
     venue = tmp_path / "event"
     venue.mkdir()
     trio.run(_fill_venue, venue, "manager", fields)
-    assert trio.run(edit_document, venue, Edit()).card_mac_key is None
+    assert trio.run(edit_document, venue, ConfigEdit()).card_mac_key is None
     key = trio.run(allow_small_chips, venue).card_mac_key
     assert key is not None and len(key) == 16
     with pytest.raises(HasMacKey, match="takes NTAG wristbands already"):
         trio.run(allow_small_chips, venue)
-    assert trio.run(edit_document, venue, Edit()).card_mac_key == key
+    assert trio.run(edit_document, venue, ConfigEdit()).card_mac_key == key
 
 
 async def test_event_goes_by_new_rules_of_money_once_every_reader_has_said_that_it_knows_them(tmp_path: Path) -> None:
-    fields = DocumentFields("Old", "EUR", 2, ("north",), 5000, b"2024", bytes(16))
+    fields = ConfigFields("Old", "EUR", 2, ("north",), 5000, b"2024", bytes(16))
     venue = tmp_path / "event"
     venue.mkdir()
     await _fill_venue(venue, "manager", fields)
     bar = enrol(open_authority(venue / AUTHORITY_DIRECTORY), tmp_path / "bar", "Bar A", Role.READER)
     with pytest.raises(OlderDevices, match="this version: Bar A"):
-        await take_newest_rules(venue)
-    assert (await edit_document(venue, Edit())).rules == 1
+        await upgrade_rules(venue)
+    assert (await edit_document(venue, ConfigEdit())).rules == 1
     async with open_device(bar.directory) as device:
-        said = await device.append(Lane.CONTROL, Kind.RULES, encode_rules(NEWEST))
+        said = await device.append(Lane.CONTROL, Kind.RULES, encode_rules(RULES_LATEST))
     async with open_device(venue / MANAGER_DIRECTORY) as office:
-        office.post(Brought(parse_genesis(said.run.entries[0], bar.root), said.run))
-    await take_newest_rules(venue)
-    assert (await edit_document(venue, Edit())).rules == NEWEST
+        office.post(BatchImported(parse_genesis(said.run.entries[0], bar.root), said.run))
+    await upgrade_rules(venue)
+    assert (await edit_document(venue, ConfigEdit())).rules == RULES_LATEST
     with pytest.raises(HasRules, match="counts by these rules already"):
-        await take_newest_rules(venue)
+        await upgrade_rules(venue)

@@ -13,18 +13,18 @@ from click.testing import CliRunner
 from mesh.commands.venue import venue as venue_command
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array
-from mesh.core.join import Place, Standing
+from mesh.core.join import DeviceAssignment, JoinCodeStatus
 from mesh.core.kinds import Lane, Role
 from mesh.limits import FRAME_BYTES_MAX
 from mesh.shell.devices.device import open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.office.authority import PutBack
+from mesh.shell.office.authority import AuthorityRestored
 from mesh.shell.office.join_codes import open_office
-from mesh.shell.office.registry_recovery import ask_manager, go_on_here
-from mesh.shell.office.revoke import SeveralOfThatName, Wish, retire, revoke
-from mesh.shell.office.venue import NotIssued, enrol, starter
-from mesh.shell.storage.bootstrap import export_starter, import_starter
+from mesh.shell.office.registry_recovery import confirm_moved, recover_from_manager
+from mesh.shell.office.revoke import AmbiguousDeviceName, CutoffPreset, retire, revoke
+from mesh.shell.office.venue import NotIssued, build_bootstrap, enrol
+from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from tests.joining import NOON_S, READER, make_event
 
 
@@ -47,13 +47,13 @@ class Event:
         """The office's manager hears from a bar whatever the lost office published."""
         async with open_device(self.office / "manager") as device:
             own = set(device.own_logs)
-        runs = export_starter(load_identity(self.lost / "manager"))
+        runs = export_bootstrap(load_identity(self.lost / "manager"))
         news = [run for run in runs if decode_array(run, bytes_max=FRAME_BYTES_MAX)[0] not in own]
-        import_starter(load_identity(self.office / "manager"), news)
+        import_bootstrap(load_identity(self.office / "manager"), news)
 
-    def invite(self, *names: str, venue: Path | None = None) -> dict[str, Standing]:
+    def invite(self, *names: str, venue: Path | None = None) -> dict[str, JoinCodeStatus]:
         office = open_office(venue or self.office)
-        places = [Place(name, READER, None) for name in names]
+        places = [DeviceAssignment(name, READER, None) for name in names]
         invited = office.invite(places, until_s=None, now_s=NOON_S, anew=False)
         return {one.place.name: one.standing for one in invited if one.code is None}
 
@@ -74,7 +74,7 @@ async def test_office_put_back_revokes_what_was_enrolled_since_by_name_and_by_fi
     by_name = await revoke(event.office, "Bar B", None)
     by_fingerprint = await revoke(event.office, bars[0].fingerprint, None)
     assert [by_name.device, by_fingerprint.device] == [bars[1], bars[0]]
-    assert {certificate.name for certificate in by_name.learned.devices} == {"Bar A", "Bar B"}
+    assert {certificate.name for certificate in by_name.recovery.devices} == {"Bar A", "Bar B"}
 
 
 @pytest.mark.proves("C4")
@@ -82,13 +82,13 @@ async def test_office_put_back_gives_no_name_twice_and_no_code_to_a_device_that_
     event.copy()
     await event.enrol("Bar A")
     for refused in (partial(event.invite, "Bar A"), partial(event.invite, "Bar C")):
-        with pytest.raises(PutBack, match="venue publish"):
+        with pytest.raises(AuthorityRestored, match="venue publish"):
             refused()
-    with pytest.raises(PutBack):
+    with pytest.raises(AuthorityRestored):
         await event.enrol("Bar A", event.office)
     await event.meet()
-    await ask_manager(event.office)
-    assert event.invite("Bar A", "Bar C") == {"Bar A": Standing.JOINED}
+    await recover_from_manager(event.office)
+    assert event.invite("Bar A", "Bar C") == {"Bar A": JoinCodeStatus.JOINED}
 
 
 @pytest.mark.proves("C4")
@@ -98,20 +98,20 @@ async def test_codes_printed_before_the_copy_are_void_once_the_office_is_known_t
     event.copy()
     await event.enrol("Bar A")
     await event.meet()
-    learned = await ask_manager(event.office)
-    assert learned.void == ("Bar B",)
-    assert event.invite("Bar A", "Bar B") == {"Bar A": Standing.JOINED}
-    assert (await ask_manager(event.office)).void == (), "the new code stays good"
+    learned = await recover_from_manager(event.office)
+    assert learned.voided_codes == ("Bar B",)
+    assert event.invite("Bar A", "Bar B") == {"Bar A": JoinCodeStatus.JOINED}
+    assert (await recover_from_manager(event.office)).voided_codes == (), "the new code stays good"
 
 
 async def test_office_that_was_only_moved_keeps_its_codes_once_a_person_says_so(event: Event) -> None:
     event.invite("Bar A", venue=event.lost)
     event.copy()
-    assert (await ask_manager(event.office)).void == ()
-    with pytest.raises(PutBack):
+    assert (await recover_from_manager(event.office)).voided_codes == ()
+    with pytest.raises(AuthorityRestored):
         event.invite("Bar A")
-    go_on_here(event.office)
-    assert event.invite("Bar A") == {"Bar A": Standing.OPEN}
+    confirm_moved(event.office)
+    assert event.invite("Bar A") == {"Bar A": JoinCodeStatus.OPEN}
     assert (await event.enrol("Bar B", event.office)).name == "Bar B"
 
 
@@ -119,8 +119,8 @@ async def test_office_that_was_only_moved_keeps_its_codes_once_a_person_says_so(
 async def test_statement_number_of_the_lost_office_is_not_signed_again(event: Event) -> None:
     bar = await event.enrol("Bar A")
     event.copy()
-    first = await revoke(event.lost, "Bar A", Wish.NONE)
-    unmet = await revoke(event.office, "Bar A", Wish.NONE)
+    first = await revoke(event.lost, "Bar A", CutoffPreset.NONE)
+    unmet = await revoke(event.office, "Bar A", CutoffPreset.NONE)
     assert unmet.statement.number > first.statement.number == 1
     await event.meet()
     async with open_device(event.office / "manager") as device:
@@ -132,13 +132,13 @@ async def test_name_that_two_learned_devices_have_is_not_guessed_at(event: Event
     first = await event.enrol("Bar A")
     retire(event.lost, "Bar A")
     second = await event.enrol("Bar A")
-    await starter(event.lost)
+    await build_bootstrap(event.lost)
     await event.meet()
-    assert {certificate.serial for certificate in (await ask_manager(event.office)).alike} == {
+    assert {certificate.serial for certificate in (await recover_from_manager(event.office)).name_clashes} == {
         first.serial,
         second.serial,
     }
-    with pytest.raises(SeveralOfThatName, match="have that name now"):
+    with pytest.raises(AmbiguousDeviceName, match="have that name now"):
         await revoke(event.office, "Bar A", None)
     assert (await revoke(event.office, first.fingerprint, None)).device == first
     assert (await revoke(event.office, "Bar A", None)).device == second
@@ -149,7 +149,7 @@ async def test_device_that_was_signed_for_twice_is_revoked_whole(event: Event) -
     event.copy()
     request = make_device(event.directory / "bar-a", "Bar A")
     lost, _ = await enrol(event.lost, request, READER)
-    go_on_here(event.office)
+    confirm_moved(event.office)
     again, _ = await enrol(event.office, request, READER)
     await event.meet()
     await revoke(event.office, "Bar A", None)

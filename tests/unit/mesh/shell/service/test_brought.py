@@ -9,22 +9,22 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.core.enrolment import make_starter
+from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.shell.devices.device import Device, open_device
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.office.revoke import revoke
-from mesh.shell.office.venue import accept_answer, edit_document, enrol, starter
+from mesh.shell.office.venue import accept_response, build_bootstrap, edit_document, enrol
 from mesh.shell.service import bootstrap_import
-from mesh.shell.service.bootstrap_import import NotTaken, hand_over, take_brought
-from mesh.views.config.automerge_document import Edit
+from mesh.shell.service.bootstrap_import import BootstrapRejected, submit_bootstrap, watch_bootstrap_spool
+from mesh.views.config.automerge_document import ConfigEdit
 from tests.joining import READER, Said, make_event
 
 
 async def enrolled(event: Path, name: str) -> Path:
     directory = event.parent / name
     _, answer = await enrol(event, make_device(directory, name), READER)
-    accept_answer(directory, answer)
+    accept_response(directory, answer)
     return directory
 
 
@@ -32,25 +32,25 @@ async def enrolled(event: Path, name: str) -> Path:
 async def selling(directory: Path) -> AsyncIterator[Device]:
     """A program that runs with a device."""
     async with open_device(directory) as device, trio.open_nursery() as nursery:
-        nursery.start_soon(take_brought, device, Said())
+        nursery.start_soon(watch_bootstrap_spool, device, Said())
         yield device
         nursery.cancel_scope.cancel()
 
 
 @pytest.fixture(autouse=True)
 def hurry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bootstrap_import, "_PAUSE_S", 0.01)
+    monkeypatch.setattr(bootstrap_import, "_POLL_S", 0.01)
 
 
 async def test_bar_that_sells_learns_a_cap_and_a_revocation_from_a_file_and_keeps_them(tmp_path: Path) -> None:
     event = await make_event(tmp_path / "event")
     bar, _ = await enrolled(event, "Bar A"), await enrolled(event, "Bar B")
-    await edit_document(event, Edit(per_tap_cap_minor=3000))
+    await edit_document(event, ConfigEdit(per_tap_cap_minor=3000))
     outcome = await revoke(event, "Bar B", None)
-    data = make_starter(await starter(event))
+    data = encode_bootstrap_bundle(await build_bootstrap(event))
     async with selling(bar) as device:
-        assert await trio.to_thread.run_sync(hand_over, bar, data) > 0
-        assert await trio.to_thread.run_sync(hand_over, bar, data) == 0
+        assert await trio.to_thread.run_sync(submit_bootstrap, bar, data) > 0
+        assert await trio.to_thread.run_sync(submit_bootstrap, bar, data) == 0
         assert outcome.device.serial in device.node.revocations
     async with open_device(bar) as device:
         document = device.venue.document()
@@ -68,14 +68,14 @@ async def test_file_of_another_event_or_with_a_damaged_entry_changes_nothing_at_
 ) -> None:
     event, other = await make_event(tmp_path / "event"), await make_event(tmp_path / "other")
     bar = await enrolled(event, "Bar A")
-    await edit_document(event, Edit(per_tap_cap_minor=3000))
-    whole = make_starter(await starter(event))
+    await edit_document(event, ConfigEdit(per_tap_cap_minor=3000))
+    whole = encode_bootstrap_bundle(await build_bootstrap(event))
     damaged = whole[:-20] + bytes([whole[-20] ^ 1]) + whole[-19:]
     async with selling(bar) as device:
         before = device.entries_held
-        for data in (make_starter(await starter(other)), damaged, b"no starter"):
-            with pytest.raises(NotTaken, match="took nothing of it"):
-                await trio.to_thread.run_sync(hand_over, bar, data)
+        for data in (encode_bootstrap_bundle(await build_bootstrap(other)), damaged, b"no starter"):
+            with pytest.raises(BootstrapRejected, match="took nothing of it"):
+                await trio.to_thread.run_sync(submit_bootstrap, bar, data)
         assert device.entries_held == before
         assert Role.READER in device.certificate.roles
 
@@ -83,7 +83,7 @@ async def test_file_of_another_event_or_with_a_damaged_entry_changes_nothing_at_
 async def test_program_that_takes_no_files_is_named_and_finds_none_later(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bootstrap_import, "_PATIENCE_S", 0)
-    with pytest.raises(NotTaken, match="Stop it, load the file"):
-        hand_over(tmp_path, b"")
+    monkeypatch.setattr(bootstrap_import, "_RESPONSE_TIMEOUT_S", 0)
+    with pytest.raises(BootstrapRejected, match="Stop it, load the file"):
+        submit_bootstrap(tmp_path, b"")
     assert list((tmp_path / "brought").iterdir()) == []

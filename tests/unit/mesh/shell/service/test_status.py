@@ -17,27 +17,34 @@ import trio
 from click.testing import CliRunner
 
 from mesh.commands.status import EXIT_NOT_RUNNING, status
-from mesh.core.acknowledgement import Receipt, sign_receipt
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.end import EndBody, Unfinished
+from mesh.entries.end import EndBody, UnfinishedTap
 from mesh.limits import STATUS_CLIENTS_MAX, STATUS_REQUEST_BYTES_MAX
-from mesh.replication.events import Brought
+from mesh.replication.events import BatchImported
 from mesh.shell.devices.device import Device, open_device
-from mesh.shell.net.network import Endpoint, Network, Settings
-from mesh.shell.service.status import Reporter, status_on_disk
-from mesh.shell.service.status_socket import SOCKET_FILE, NoAnswer, NoSocket, NotRunning, answering, asking
-from mesh.shell.service.status_text import LINE_CHARS, lines_of
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.service.status import StatusReporter, status_on_disk
+from mesh.shell.service.status_socket import (
+    SOCKET_FILE,
+    NoStatusResponse,
+    NotRunning,
+    StatusSocketError,
+    connect_status,
+    serve_status,
+)
+from mesh.shell.service.status_text import LINE_CHARS, format_status
 from mesh.shell.system.output import Json
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 LOOPBACK: Final = Endpoint("127.0.0.1", 0)
 PATIENCE_S: Final = 30
 """Only what hangs is ended by this."""
 
 
-async def sell(device: Device, author: VenueDevice, *amounts: int) -> None:
+async def sell(device: Device, author: EnrolledDevice, *amounts: int) -> None:
     """An issue and some sales, signed as taps."""
     band = Wristband(author.venue, 1)
     for operation, amount in ((Operation.ISSUE, 5000), *((Operation.SALE, amount) for amount in amounts)):
@@ -50,8 +57,8 @@ async def sell(device: Device, author: VenueDevice, *amounts: int) -> None:
 async def linked(one: Device, other: Device) -> AsyncIterator[None]:
     """A link between two devices for as long as the block lasts."""
     async with trio.open_nursery() as nursery:
-        port = await nursery.start(Network(one, Settings(LOOPBACK, mdns=False)).run)
-        await nursery.start(Network(other, Settings(LOOPBACK, (Endpoint("127.0.0.1", port),), mdns=False)).run)
+        port = await nursery.start(Network(one, NetworkSettings(LOOPBACK, mdns=False)).run)
+        await nursery.start(Network(other, NetworkSettings(LOOPBACK, (Endpoint("127.0.0.1", port),), mdns=False)).run)
         yield
         nursery.cancel_scope.cancel()
 
@@ -77,7 +84,7 @@ async def test_money_is_on_one_device_only_until_another_one_has_it_on_its_disk_
             open_device(other.write_directory(tmp_path / "b"), zone="north") as neighbour,
         ):
             await sell(device, bar, 650, 800)
-            reporter = Reporter(device)
+            reporter = StatusReporter(device)
             assert here_only(await reporter.report()) == (3, {"issue": 5000, "sale": 1450})
             async with linked(device, neighbour):
                 while (document := await reporter.report())["own"] and here_only(document)[0]:
@@ -85,7 +92,7 @@ async def test_money_is_on_one_device_only_until_another_one_has_it_on_its_disk_
                 seen = as_any(document)
                 assert seen["own"]["logs"][0]["holders"] == ["bar B"]
                 assert [(peer["name"], peer["they_lack"]["entries"]) for peer in seen["peers"]] == [("bar B", 0)]
-                assert here_only(await Reporter(neighbour).report()) == (0, {})
+                assert here_only(await StatusReporter(neighbour).report()) == (0, {})
             await sell(device, bar, 100)
             assert here_only(await reporter.report()) == (2, {"issue": 5000, "sale": 100}), "what came since"
 
@@ -98,11 +105,11 @@ async def test_receipt_makes_money_safe_that_no_peer_keeps(tmp_path: Path) -> No
         await sell(device, bar, 650, 800)
         (log,) = device.node.frontier.logs.values()
         head = log.branches[0].head
-        said = Receipt(
+        said = Acknowledgement(
             *(log.log_id, 2, head.id, 3, 650, 3, 0, ()), store_epoch=bytes(16), certificate=settlement.certificate.der
         )
-        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_receipt(settlement.sign, said))
-        assert here_only(await Reporter(device).report()) == (1, {"sale": 800})
+        await device.append(Lane.CONTROL, Kind.RECEIPT, sign_acknowledgement(settlement.sign, said))
+        assert here_only(await StatusReporter(device).report()) == (1, {"sale": 800})
     document = status_on_disk(tmp_path / "a", 0)
     assert here_only(document) == (1, {"sale": 800})
     assert (document["running"], document["peers"]) == (False, None)
@@ -113,23 +120,23 @@ async def test_answer_is_the_same_while_the_program_is_stopped(tmp_path: Path, f
     venue = Venue()
     office, bar = venue.device("office", Role.MANAGER), venue.device("bar A", Role.READER)
     control = LogWriter(bar, Lane.CONTROL)
-    left = Unfinished(bytes(16), Operation.SALE, 900, bytes(8))
+    left = UnfinishedTap(bytes(16), Operation.SALE, 900, bytes(8))
     control.append(Kind.END, EndBody(None, (left,)).encode())
     rival = control.fork(1)
     rival.append(Kind.END, EndBody(None, ()).encode())
     async with open_device(office.write_directory(tmp_path / "office"), zone="north") as device:
         for log in (control, *([rival] if found == "fork" else ())):
-            run = check_run(log.log_id, log.entries)
-            device.post(Brought(parse_genesis(log.entries[0], venue.root), run))
+            run = validate_batch(log.log_id, log.entries)
+            device.post(BatchImported(parse_genesis(log.entries[0], venue.root), run))
         if found == "revocation":
             await device.append(Lane.CONTROL, Kind.REVOCATION, venue.revocation(bar))
         if found == "proof of a fork":
             proof = prove_fork(control.entries[0], control.entries[1], rival.entries[1], venue.root)
             assert proof is not None
             await device.append(Lane.CONTROL, Kind.FORK_PROOF, proof.body)
-        while found in ("fork", "proof of a fork") and not device.node.contested_from:
+        while found in ("fork", "proof of a fork") and not device.node.untrusted_from:
             await trio.lowlevel.checkpoint()
-        running = as_any(await Reporter(device).report())
+        running = as_any(await StatusReporter(device).report())
     stopped = as_any(status_on_disk(tmp_path / "office", 0))
     assert stopped["stopped"] == running["stopped"]
     assert running["stopped"]["unfinished"] == (1 if found == "nothing" else 0)
@@ -145,12 +152,12 @@ async def test_device_that_starts_again_does_not_take_for_kept_what_nobody_said_
             async with open_device(own, zone="north") as device:
                 await sell(device, bar, 650)
                 async with linked(device, neighbour):
-                    while here_only(await Reporter(device).report())[0]:
+                    while here_only(await StatusReporter(device).report())[0]:
                         await trio.lowlevel.checkpoint()
             async with open_device(own, zone="north") as device:
-                assert here_only(await Reporter(device).report())[0] == 2
+                assert here_only(await StatusReporter(device).report())[0] == 2
                 async with linked(device, neighbour):
-                    while here_only(await Reporter(device).report())[0]:
+                    while here_only(await StatusReporter(device).report())[0]:
                         await trio.lowlevel.checkpoint()
 
 
@@ -162,8 +169,8 @@ async def hello() -> dict[str, Json]:
 
 
 def ask(directory: Path) -> dict[str, Any]:
-    with asking(directory, PATIENCE_S) as program:
-        return program.ask()
+    with connect_status(directory, PATIENCE_S) as program:
+        return program.request()
 
 
 async def asked(directory: Path) -> dict[str, Any]:
@@ -171,7 +178,7 @@ async def asked(directory: Path) -> dict[str, Any]:
 
 
 async def test_program_answers_whoever_asks_and_only_its_own_user(tmp_path: Path) -> None:
-    async with answering(tmp_path, hello):
+    async with serve_status(tmp_path, hello):
         assert stat.S_IMODE((tmp_path / SOCKET_FILE).stat().st_mode) == 0o600
         assert await asked(tmp_path) == await hello()
     assert not (tmp_path / SOCKET_FILE).exists()
@@ -184,14 +191,14 @@ async def test_socket_that_a_killed_program_left_is_replaced(tmp_path: Path) -> 
         left.bind(str(tmp_path / SOCKET_FILE))
     with pytest.raises(NotRunning):
         ask(tmp_path)
-    async with answering(tmp_path, hello):
+    async with serve_status(tmp_path, hello):
         assert await asked(tmp_path) == await hello()
 
 
 async def test_file_that_is_no_socket_is_left_alone_and_nothing_is_answered(tmp_path: Path) -> None:
     (tmp_path / SOCKET_FILE).write_text("mine")
-    with pytest.raises(NoSocket, match="no money is affected"):
-        async with answering(tmp_path, hello):
+    with pytest.raises(StatusSocketError, match="no money is affected"):
+        async with serve_status(tmp_path, hello):
             pass
     assert (tmp_path / SOCKET_FILE).read_text() == "mine"
 
@@ -200,7 +207,7 @@ async def test_directory_whose_path_is_longer_than_an_address_is_asked_all_the_s
     deep = tmp_path.joinpath(*["a directory with a long name"] * 6)
     deep.mkdir(parents=True)
     assert len(os.fsencode(deep)) > 150
-    async with answering(deep, hello):
+    async with serve_status(deep, hello):
         assert await asked(deep) == await hello()
 
 
@@ -208,7 +215,7 @@ async def test_directory_whose_path_is_longer_than_an_address_is_asked_all_the_s
     "said", [b"GET / HTTP/1.1\r\n", b"x" * STATUS_REQUEST_BYTES_MAX * 2, b"status", b"\n"], ids=repr
 )
 async def test_anything_but_the_question_is_answered_by_hanging_up(tmp_path: Path, said: bytes) -> None:
-    async with answering(tmp_path, hello):
+    async with serve_status(tmp_path, hello):
         with trio.fail_after(PATIENCE_S):
             stream = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
             async with stream:
@@ -225,7 +232,7 @@ async def test_client_that_reads_nothing_is_let_go_and_holds_up_nobody(
     async def much() -> dict[str, Json]:
         return {"event": "status", "said": "m" * 3_000_000}
 
-    async with answering(tmp_path, much):
+    async with serve_status(tmp_path, much):
         slow = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
         await slow.send_all(b"status\n")
         quick = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
@@ -244,12 +251,12 @@ async def test_client_that_reads_nothing_is_let_go_and_holds_up_nobody(
 
 
 async def test_more_clients_than_are_served_are_let_go_and_the_others_stay(tmp_path: Path) -> None:
-    async with answering(tmp_path, hello):
+    async with serve_status(tmp_path, hello):
         streams = [await trio.open_unix_socket(str(tmp_path / SOCKET_FILE)) for _ in range(STATUS_CLIENTS_MAX)]
         for stream in streams:
             await stream.send_all(b"status\n")
             assert (await stream.receive_some()).endswith(b"\n")
-        with pytest.raises(NoAnswer, match="as many others are asking"):
+        with pytest.raises(NoStatusResponse, match="as many others are asking"):
             await asked(tmp_path)
         await streams[0].aclose()
         await trio.testing.wait_all_tasks_blocked()
@@ -265,7 +272,7 @@ async def test_questions_in_a_hurry_cost_one_answer(tmp_path: Path, autojump_clo
         made.append(None)
         return {"event": "status", "number": len(made)}
 
-    async with answering(tmp_path, count):
+    async with serve_status(tmp_path, count):
         stream = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
         numbers = []
         for pause in (0.0, 0.0, 0.0, 1.0):
@@ -326,7 +333,7 @@ NIGHT: Final[dict[str, Any]] = {
 
 def test_what_readers_left_open_is_told_with_what_to_do() -> None:
     one = {"device": "The bar behind the stage", "operation": "top_up", "amount": "EUR 20.00", "wristband": "3f9a-77c2"}
-    lines = lines_of({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [one] * 7}})
+    lines = format_status({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [one] * 7}})
     told = [line for line in lines if "wristband" in line]
     assert told[0] == "unfinished at The bar behind the …: top-up of EUR 20.00, wristband 3f9a-77c2"
     assert told[5:] == ["  and 2 more; each is settled by holding that wristband to that reader"]
@@ -336,7 +343,7 @@ def test_bars_that_did_not_close_are_named_with_when_they_were_last_heard_of() -
     ages = (None, 3725, 61, 60, 59, 58)
     named = [{"device": f"Bar {at}", "linked": False, "silent_s": age} for at, age in enumerate(ages)]
     named.append({"device": "Bar next door", "linked": True, "silent_s": 1})
-    lines = lines_of({**NIGHT, "open": {"bars": 7, "named": named, "run_twice": ["Bar 5"]}})
+    lines = format_status({**NIGHT, "open": {"bars": 7, "named": named, "run_twice": ["Bar 5"]}})
     at = lines.index("TWO MACHINES RUN AS Bar 5: stop the copy, and keep both directories")
     assert lines[at + 1 : at + 8] == [
         "not closed and not linked here; what they sold since may be on them only:",
@@ -350,7 +357,7 @@ def test_bars_that_did_not_close_are_named_with_when_they_were_last_heard_of() -
 
 
 def test_people_are_told_in_lines_that_fit_a_terminal() -> None:
-    assert lines_of(NIGHT) == [
+    assert format_status(NIGHT) == [
         "Bar A (reader), zone north",
         "holds 12,340 entries of 31 logs (3.1 MB on disk)",
         "peer                 zone         linked  they lack   we lack  coming",
@@ -363,7 +370,7 @@ def test_people_are_told_in_lines_that_fit_a_terminal() -> None:
         "copies on disk at Courier; not yet on a second one: 1 log",
         "settled: 6 of 10 own money entries have a receipt",
     ]
-    assert max(map(len, lines_of(NIGHT))) <= LINE_CHARS
+    assert max(map(len, format_status(NIGHT))) <= LINE_CHARS
 
 
 # -- The command ---------------------------------------------------------------------------------------------------

@@ -11,14 +11,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane, Role
 from mesh.errors import LocalError, StorageError
-from mesh.limits import RUN_BYTES_MAX, RUN_ENTRIES_MAX
+from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 from mesh.replication.events import Accepted, Attached, Effect, Relabel
 from mesh.replication.frontier import Frontier, Segment
-from mesh.shell.storage.store import Durability, RunStore
+from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import APPLICATION_ID, SCHEMA_VERSION, StoreDamaged
 from tests.factory import LogWriter, Venue
 from tests.harness import Mote, Puppet, World, runs_of
@@ -39,35 +39,35 @@ LOG = written(24)
 
 
 @pytest.fixture
-def store(tmp_path: Path) -> Iterator[RunStore]:
-    opened = RunStore(tmp_path / "replica.db", Durability.PROCESS)
+def store(tmp_path: Path) -> Iterator[BatchStore]:
+    opened = BatchStore(tmp_path / "replica.db", Durability.PROCESS)
     yield opened
     opened.close()
 
 
-def keep(store: RunStore, log: LogWriter, first: int, last: int, branch: int = 0, *, length: int = 5) -> None:
+def keep(store: BatchStore, log: LogWriter, first: int, last: int, branch: int = 0, *, length: int = 5) -> None:
     """Store part of a log as runs of one branch."""
     runs = runs_of(log, first, last, length=length)
     with store.transaction():
         store.add_log(log.log_id, log.entries[0])
         store.add_branch(log.log_id, branch, first, runs[0].prev, parent=None, attached=branch == 0)
         for run in runs:
-            store.append_run(run, branch, verified=False)
+            store.append_batch(run, branch, verified=False)
 
 
-def pieces(store: RunStore, log: LogWriter, segment: Segment) -> list[bytes]:
+def pieces(store: BatchStore, log: LogWriter, segment: Segment) -> list[bytes]:
     """Everything of a segment as it would be sent, piece by piece."""
     entries: list[bytes] = []
-    while (piece := store.read_run(log.log_id, segment)) is not None:
-        assert 1 <= piece.count <= RUN_ENTRIES_MAX
+    while (piece := store.read_batch(log.log_id, segment)) is not None:
+        assert 1 <= piece.count <= BATCH_ENTRIES_MAX
         assert piece.next_seq == segment.first_seq + piece.count
-        entries += split_run(piece.count, piece.blob)
+        entries += split_batch(piece.count, piece.blob)
         segment = Segment(segment.branch, piece.next_seq, segment.last_seq)
     return entries
 
 
 @pytest.mark.proves("M2")
-def test_any_part_of_a_log_is_read_back_byte_for_byte(store: RunStore) -> None:
+def test_any_part_of_a_log_is_read_back_byte_for_byte(store: BatchStore) -> None:
     keep(store, LOG, 0, LOG.head_seq)
     for first in range(len(LOG.entries)):
         for last in range(first, len(LOG.entries)):
@@ -76,16 +76,16 @@ def test_any_part_of_a_log_is_read_back_byte_for_byte(store: RunStore) -> None:
             assert store.read_entries(LOG.log_id, segment) == LOG.entries[first : last + 1]
 
 
-def test_entries_at_one_seq_are_found_in_every_branch(store: RunStore) -> None:
+def test_entries_at_one_seq_are_found_in_every_branch(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
     fork = LOG.fork(5)
     fork.append(99, b"another")
     assert store.read_at(LOG.log_id, 9) == [LOG.entries[9]]
     assert store.read_at(LOG.log_id, 10) == []
     with store.transaction():
-        run = check_run(fork.log_id, fork.entries[5:])
+        run = validate_batch(fork.log_id, fork.entries[5:])
         store.add_branch(fork.log_id, 1, 5, run.prev, parent=0, attached=True)
-        store.append_run(run, 1, verified=True)
+        store.append_batch(run, 1, verified=True)
     assert sorted(store.read_at(LOG.log_id, 5)) == sorted([LOG.entries[5], fork.entries[5]])
     assert store.read_at(LOG.log_id, 4) == [LOG.entries[4]]
 
@@ -94,7 +94,7 @@ def test_entries_at_one_seq_are_found_in_every_branch(store: RunStore) -> None:
 def test_however_runs_arrived_they_are_served_the_same(
     lengths: list[int], data: st.DataObject, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    store = RunStore(tmp_path_factory.mktemp("store") / "replica.db", Durability.PROCESS)
+    store = BatchStore(tmp_path_factory.mktemp("store") / "replica.db", Durability.PROCESS)
     with store.transaction():
         store.add_log(LOG.log_id, LOG.entries[0])
         store.add_branch(LOG.log_id, 0, 0, bytes(32), parent=None, attached=True)
@@ -102,7 +102,7 @@ def test_however_runs_arrived_they_are_served_the_same(
         for length in lengths:
             if seq < len(LOG.entries):
                 run = runs_of(LOG, seq, min(seq + length - 1, LOG.head_seq))[0]
-                store.append_run(run, 0, verified=False)
+                store.append_batch(run, 0, verified=False)
                 seq = run.last_seq + 1
     first = data.draw(st.integers(0, seq - 1))
     assert pieces(store, LOG, Segment(0, first, seq - 1)) == LOG.entries[first:seq]
@@ -110,38 +110,38 @@ def test_however_runs_arrived_they_are_served_the_same(
     store.close()
 
 
-def test_no_piece_is_larger_than_a_run_may_be(store: RunStore) -> None:
+def test_no_piece_is_larger_than_a_run_may_be(store: BatchStore) -> None:
     log = written(40, body=bytes(20_000))
     keep(store, log, 0, log.head_seq)
-    piece = store.read_run(log.log_id, Segment(0, 0, log.head_seq))
+    piece = store.read_batch(log.log_id, Segment(0, 0, log.head_seq))
     assert piece is not None
     assert 5 <= piece.count < 40
-    assert len(piece.blob) <= RUN_BYTES_MAX
+    assert len(piece.blob) <= BATCH_BYTES_MAX
     assert pieces(store, log, Segment(0, 0, log.head_seq)) == log.entries
 
 
-def test_many_small_runs_are_served_as_few(store: RunStore) -> None:
-    log = written(RUN_ENTRIES_MAX + 100, body=b"")
+def test_many_small_runs_are_served_as_few(store: BatchStore) -> None:
+    log = written(BATCH_ENTRIES_MAX + 100, body=b"")
     keep(store, log, 0, log.head_seq, length=1)
-    piece = store.read_run(log.log_id, Segment(0, 0, log.head_seq))
+    piece = store.read_batch(log.log_id, Segment(0, 0, log.head_seq))
     assert piece is not None
-    assert piece.count == RUN_ENTRIES_MAX
+    assert piece.count == BATCH_ENTRIES_MAX
 
 
-def test_what_is_not_held_is_no_piece_and_a_hole_is_damage(store: RunStore) -> None:
+def test_what_is_not_held_is_no_piece_and_a_hole_is_damage(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
-    assert store.read_run(LOG.log_id, Segment(0, 10, 12)) is None
-    assert store.read_run(LOG.log_id, Segment(7, 0, 3)) is None
+    assert store.read_batch(LOG.log_id, Segment(0, 10, 12)) is None
+    assert store.read_batch(LOG.log_id, Segment(7, 0, 3)) is None
     with pytest.raises(StoreDamaged, match="lacks seq 10"):
         store.read_entries(LOG.log_id, Segment(0, 8, 12))
 
 
-def test_log_that_is_not_there_is_the_callers_mistake(store: RunStore) -> None:
+def test_log_that_is_not_there_is_the_callers_mistake(store: BatchStore) -> None:
     with pytest.raises(LocalError):
-        store.read_run(bytes(16), Segment(0, 0, 0))
+        store.read_batch(bytes(16), Segment(0, 0, 0))
 
 
-def test_first_known_place_of_a_locator_is_found_and_strangers_are_passed_over(store: RunStore) -> None:
+def test_first_known_place_of_a_locator_is_found_and_strangers_are_passed_over(store: BatchStore) -> None:
     keep(store, LOG, 0, LOG.head_seq)
     segments = [Segment(0, 0, LOG.head_seq)]
     at_nine, genesis = Position(9, LOG.ids[9]), Position(0, LOG.ids[0])
@@ -153,7 +153,7 @@ def test_first_known_place_of_a_locator_is_found_and_strangers_are_passed_over(s
     assert store.locate(LOG.log_id, [Segment(7, 0, 99)], [at_nine]) is None
 
 
-def test_island_that_is_joined_is_read_as_one_chain(store: RunStore) -> None:
+def test_island_that_is_joined_is_read_as_one_chain(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
     keep(store, LOG, 10, 19, branch=1)
     (log,) = store.logs()
@@ -168,7 +168,7 @@ def test_island_that_is_joined_is_read_as_one_chain(store: RunStore) -> None:
     assert store.read_entries(LOG.log_id, Segment(0, 0, 19)) == LOG.entries[:20]
 
 
-def test_island_that_turned_out_to_be_a_fork_hangs_from_its_parent(store: RunStore) -> None:
+def test_island_that_turned_out_to_be_a_fork_hangs_from_its_parent(store: BatchStore) -> None:
     branch = LOG.fork(6)
     branch.append(KIND, b"other")
     keep(store, LOG, 0, 9)
@@ -179,7 +179,7 @@ def test_island_that_turned_out_to_be_a_fork_hangs_from_its_parent(store: RunSto
     assert [(b.number, b.parent, b.attached) for b in log.branches] == [(0, None, True), (1, 0, True)]
 
 
-def test_signatures_that_were_checked_are_not_checked_again(store: RunStore) -> None:
+def test_signatures_that_were_checked_are_not_checked_again(store: BatchStore) -> None:
     keep(store, LOG, 0, 19)
     assert store.unverified_entries() == 20
     first = store.unverified(0, 2)
@@ -197,7 +197,7 @@ def test_signatures_that_were_checked_are_not_checked_again(store: RunStore) -> 
 class StoringMote(Mote):
     """A node in memory that carries its effects out on disk as well."""
 
-    disk: RunStore
+    disk: BatchStore
 
     def carry_out(self, effect: Effect) -> None:
         super().carry_out(effect)
@@ -206,7 +206,7 @@ class StoringMote(Mote):
                 case Accepted(run, branch, genesis, parent=parent, attached=attached):
                     self.disk.add_log(run.log_id, genesis.entry)
                     self.disk.add_branch(run.log_id, branch, run.first_seq, run.prev, parent=parent, attached=attached)
-                    self.disk.append_run(run, branch, verified=False)
+                    self.disk.append_batch(run, branch, verified=False)
                 case Relabel(log_id, branch, into):
                     self.disk.relabel(log_id, branch, into)
                 case Attached(log_id, branch, parent):
@@ -216,7 +216,7 @@ class StoringMote(Mote):
 
 
 def reopened(path: Path) -> Frontier:
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     frontier = Frontier()
     for stored in store.logs():
         frontier.open_log(stored.log_id, parse_genesis(stored.genesis, VENUE.root))
@@ -237,7 +237,7 @@ def test_frontier_is_the_same_after_reopening_with_forks_and_islands(
         branch.append(KIND, b"other")
     path = tmp_path_factory.mktemp("store") / "replica.db"
     mote = StoringMote(World(), VENUE.device("mote", Role.COURIER), "")
-    mote.disk = RunStore(path, Durability.PROCESS)
+    mote.disk = BatchStore(path, Durability.PROCESS)
     for number, first, last in [(0, 0, 0), *order]:
         Puppet(mote, BAR).send_run(runs_of((log, branch, other)[number], first, last)[0])
         while mote.questions:
@@ -254,8 +254,8 @@ def test_frontier_is_the_same_after_reopening_with_forks_and_islands(
 
 
 def test_two_files_of_one_device_know_nothing_of_each_other(tmp_path: Path) -> None:
-    own = RunStore(tmp_path / "own.db", Durability.POWER_CUT)
-    replica = RunStore(tmp_path / "replica.db", Durability.PROCESS)
+    own = BatchStore(tmp_path / "own.db", Durability.POWER_CUT)
+    replica = BatchStore(tmp_path / "replica.db", Durability.PROCESS)
     other = written(3, number=1)
     keep(own, LOG, 0, 5)
     keep(replica, other, 0, 2)
@@ -266,8 +266,8 @@ def test_two_files_of_one_device_know_nothing_of_each_other(tmp_path: Path) -> N
 
 
 def test_reader_beside_the_writer_sees_what_was_committed_and_cannot_write(tmp_path: Path) -> None:
-    writer = RunStore(tmp_path / "own.db", Durability.POWER_CUT)
-    reader = RunStore(tmp_path / "own.db", Durability.POWER_CUT, read_only=True)
+    writer = BatchStore(tmp_path / "own.db", Durability.POWER_CUT)
+    reader = BatchStore(tmp_path / "own.db", Durability.POWER_CUT, read_only=True)
     keep(writer, LOG, 0, 5)
     assert reader.read_entries(LOG.log_id, Segment(0, 0, 5)) == LOG.entries[:6]
     with pytest.raises(StorageError), reader.transaction():
@@ -285,7 +285,7 @@ def foreign_file(path: Path) -> None:
 
 
 def newer_version(path: Path) -> None:
-    RunStore(path, Durability.PROCESS).close()
+    BatchStore(path, Durability.PROCESS).close()
     database = apsw.Connection(str(path))
     database.execute(f"PRAGMA user_version={SCHEMA_VERSION + 1}")
     database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
@@ -303,27 +303,27 @@ def test_file_that_is_not_ours_is_refused_and_left_as_it_was(make: object, read_
     make(path)  # type: ignore[operator]
     before = path.read_bytes()
     with pytest.raises(StoreDamaged, match="left as it"):
-        RunStore(path, Durability.POWER_CUT, read_only=read_only)
+        BatchStore(path, Durability.POWER_CUT, read_only=read_only)
     assert path.read_bytes() == before
 
 
 def test_damaged_file_is_named_by_the_check(tmp_path: Path) -> None:
     path = tmp_path / "replica.db"
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     keep(store, written(60, body=bytes(3000)), 0, 59)
     store.close()
-    RunStore(path, Durability.PROCESS).close()
+    BatchStore(path, Durability.PROCESS).close()
     content = bytearray(path.read_bytes())
     content[4096 : 4096 * 3] = bytes(4096 * 2)
     path.write_bytes(content)
-    store = RunStore(path, Durability.PROCESS)
+    store = BatchStore(path, Durability.PROCESS)
     with pytest.raises(StorageError):
         store.check()
     store.close()
 
 
 def test_every_file_carries_our_name(tmp_path: Path) -> None:
-    RunStore(tmp_path / "own.db", Durability.POWER_CUT).close()
+    BatchStore(tmp_path / "own.db", Durability.POWER_CUT).close()
     database = sqlite3.connect(tmp_path / "own.db")
     assert database.execute("PRAGMA application_id").fetchone() == (APPLICATION_ID,)
     database.close()
@@ -332,7 +332,7 @@ def test_every_file_carries_our_name(tmp_path: Path) -> None:
 # -- Transactions --------------------------------------------------------------------------------------------------
 
 
-def test_refused_request_leaves_nothing_of_its_transaction(store: RunStore) -> None:
+def test_refused_request_leaves_nothing_of_its_transaction(store: BatchStore) -> None:
 
     def ask() -> None:
         store.put_intent(b"tap", b"body")
@@ -346,33 +346,33 @@ def test_refused_request_leaves_nothing_of_its_transaction(store: RunStore) -> N
     assert store.intents() == [(b"tap", b"body")]
 
 
-def test_run_that_would_be_stored_twice_is_a_failure_of_storage(store: RunStore) -> None:
+def test_run_that_would_be_stored_twice_is_a_failure_of_storage(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
     with pytest.raises(StorageError), store.transaction():
-        store.append_run(check_run(LOG.log_id, LOG.entries[:5]), 0, verified=False)
+        store.append_batch(validate_batch(LOG.log_id, LOG.entries[:5]), 0, verified=False)
 
 
 def test_run_and_intent_become_durable_together_or_not_at_all(tmp_path: Path) -> None:
     path = tmp_path / "own.db"
-    store = RunStore(path, Durability.POWER_CUT)
+    store = BatchStore(path, Durability.POWER_CUT)
     keep(store, LOG, 0, 4)
     store.put_intent(b"tap", b"body")
 
     def commit() -> None:
         store.drop_intent(b"tap")
         for _ in range(2):
-            store.append_run(runs_of(LOG, 5, 5)[0], 0, verified=True)
+            store.append_batch(runs_of(LOG, 5, 5)[0], 0, verified=True)
 
     with pytest.raises(StorageError):
         store.in_transaction(commit)
     store.close()
-    again = RunStore(path, Durability.POWER_CUT)
+    again = BatchStore(path, Durability.POWER_CUT)
     assert again.intents() == [(b"tap", b"body")]
-    assert again.read_run(LOG.log_id, Segment(0, 5, 5)) is None
+    assert again.read_batch(LOG.log_id, Segment(0, 5, 5)) is None
     again.close()
 
 
-def test_intent_is_replaced_and_evidence_is_kept_once(store: RunStore) -> None:
+def test_intent_is_replaced_and_evidence_is_kept_once(store: BatchStore) -> None:
     with store.transaction():
         store.put_intent(b"tap", b"written")
         store.put_intent(b"tap", b"committed")
@@ -385,11 +385,11 @@ def test_intent_is_replaced_and_evidence_is_kept_once(store: RunStore) -> None:
     assert store.intents() == []
 
 
-def test_write_that_fails_at_a_read_of_its_transaction_is_the_last_one(store: RunStore) -> None:
+def test_write_that_fails_at_a_read_of_its_transaction_is_the_last_one(store: BatchStore) -> None:
     keep(store, LOG, 0, 4)
 
     def held_already() -> None:
-        store.append_run(runs_of(LOG, 0, 4)[0], 0, verified=False)
+        store.append_batch(runs_of(LOG, 0, 4)[0], 0, verified=False)
         store.size()
 
     with pytest.raises(StorageError, match="refused a write"):

@@ -6,13 +6,15 @@ import pytest
 
 from mesh.commands.document_warnings import merge_lines
 from mesh.core.kinds import Role
-from mesh.core.offline_limits import BOUNDS, StatedLimits
+from mesh.core.offline_limits import BOUNDS, ConfiguredLimits
 from mesh.entries.automerge_change import parse_change
-from mesh.views.config.automerge_document import DocumentFields, Edit, first_document, make_change
-from mesh.views.config.document import VenueDocumentView
-from mesh.views.config.history import Replaced, all_zones, field_values, lost_edits
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.views.config.document import VenueConfigView
+from mesh.views.config.history import ReplacedValue, all_zones, field_values, lost_edits
 
-BASE = [first_document(b"a" * 16, DocumentFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"even", bytes(16)))]
+BASE = [
+    make_initial_change(b"a" * 16, ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"even", bytes(16)))
+]
 
 
 def edited(changes, *edits):
@@ -26,11 +28,11 @@ def merged(*histories):
 
 
 def setting(field, value):
-    return Edit(limits=StatedLimits(**{field: value})) if field in BOUNDS else Edit(**{field: value})
+    return ConfigEdit(limits=ConfiguredLimits(**{field: value})) if field in BOUNDS else ConfigEdit(**{field: value})
 
 
 def printed(changes, before):
-    view = VenueDocumentView()
+    view = VenueConfigView()
     for change in map(parse_change, changes):
         view.fold(change.actor, 1, change.hash, {Role.MANAGER}, change.raw)
     return "\n".join(merge_lines(view, before))
@@ -48,41 +50,43 @@ def test_lost_edit_is_reported_until_the_field_is_set_to_either_value(field, val
     changes = merged(*(edited(BASE, setting(field, value)) for value in values))
     winner = field_values(changes)[field]
     (loser,) = set(values) - {winner}
-    assert lost_edits(changes) == [Replaced(field, loser, winner)]
-    assert lost_edits(edited(changes, Edit(zones_added=("east",)))) == lost_edits(changes)
+    assert lost_edits(changes) == [ReplacedValue(field, loser, winner)]
+    assert lost_edits(edited(changes, ConfigEdit(zones_added=("east",)))) == lost_edits(changes)
     for value in values:
         assert lost_edits(edited(changes, setting(field, value))) == []
 
 
 def test_sequential_equal_and_unrelated_edits_are_no_conflict():
-    first = edited(BASE, Edit(per_tap_cap_minor=1), Edit(per_tap_cap_minor=2))
-    second = edited(BASE, Edit(per_tap_cap_minor=2, zones_removed=("south",), fiscal="fr"))
+    first = edited(BASE, ConfigEdit(per_tap_cap_minor=1), ConfigEdit(per_tap_cap_minor=2))
+    second = edited(BASE, ConfigEdit(per_tap_cap_minor=2, zones_removed=("south",), fiscal="fr"))
     assert lost_edits(first) == lost_edits(merged(first, second)) == []
     assert "--fiscal is now 'fr' (was 'none')" in printed(merged(first, second), first)
 
 
 def test_edit_that_loses_to_a_change_and_its_reversal_is_reported():
-    first = edited(BASE, Edit(fiscal="fr", zones_removed=("south",)), Edit(fiscal="none", zones_added=("south",)))
-    second = edited(BASE, Edit(fiscal="fr", zones_removed=("south",)))
+    first = edited(
+        BASE, ConfigEdit(fiscal="fr", zones_removed=("south",)), ConfigEdit(fiscal="none", zones_added=("south",))
+    )
+    second = edited(BASE, ConfigEdit(fiscal="fr", zones_removed=("south",)))
     changes = merged(first, second)
-    assert lost_edits(changes) == [Replaced("fiscal", "fr", "none"), Replaced("zone south", None, "south")]
-    assert lost_edits(edited(changes, Edit(fiscal="none"))) == []
+    assert lost_edits(changes) == [ReplacedValue("fiscal", "fr", "none"), ReplacedValue("zone south", None, "south")]
+    assert lost_edits(edited(changes, ConfigEdit(fiscal="none"))) == []
 
 
 def test_conflicting_keys_are_not_printed():
-    text = printed(merged(*(edited(BASE, Edit(card_mac_key=key * 16)) for key in (b"1", b"2"))), BASE)
+    text = printed(merged(*(edited(BASE, ConfigEdit(card_mac_key=key * 16)) for key in (b"1", b"2"))), BASE)
     assert "CONFLICT" in text
     assert not any(map(str.isdigit, text))
 
 
 def test_merge_that_leaves_no_zone_is_reported():
-    changes = merged(*(edited(BASE, Edit(zones_removed=(zone,))) for zone in ("north", "south")))
+    changes = merged(*(edited(BASE, ConfigEdit(zones_removed=(zone,))) for zone in ("north", "south")))
     assert "zones are missing" in printed(changes, BASE)
-    assert lost_edits(edited(changes, Edit(zones_added=("north",)))) == []
+    assert lost_edits(edited(changes, ConfigEdit(zones_added=("north",)))) == []
 
 
 def test_removed_zones_are_remembered():
-    assert all_zones(edited(BASE, Edit(zones_added=("beach",), zones_removed=("south",)))) == [
+    assert all_zones(edited(BASE, ConfigEdit(zones_added=("beach",), zones_removed=("south",)))) == [
         "beach",
         "north",
         "south",

@@ -14,17 +14,17 @@ from hypothesis import strategies as st
 
 from mesh.core.currency import Currency
 from mesh.core.kinds import Role
-from mesh.core.offline_limits import StatedLimits
+from mesh.core.offline_limits import ConfiguredLimits
 from mesh.entries.automerge_change import BadChange, ChangeTooBig, parse_change
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.views.config.automerge_document import BadEdit, DocumentFields, Edit, first_document, make_change
-from mesh.views.config.causal_closure import Why
-from mesh.views.config.document import VenueDocument, VenueDocumentView
+from mesh.views.config.automerge_document import BadEdit, ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.views.config.causal_closure import ExclusionReason
+from mesh.views.config.document import VenueConfig, VenueConfigView
 
 MANAGER = frozenset({Role.MANAGER})
 LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16
-FIELDS = DocumentFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
-FIRST = first_document(LOG_A, FIELDS)
+FIELDS = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+FIRST = make_initial_change(LOG_A, FIELDS)
 
 Entry = tuple[bytes, int, bytes]
 """Log id, seq, body."""
@@ -34,14 +34,14 @@ def _entry_id(entry: Entry) -> bytes:
     return hashlib.sha256(repr(entry).encode()).digest()
 
 
-def _view(entries: Sequence[Entry], roles: frozenset[Role] = MANAGER) -> VenueDocumentView:
-    view = VenueDocumentView()
+def _view(entries: Sequence[Entry], roles: frozenset[Role] = MANAGER) -> VenueConfigView:
+    view = VenueConfigView()
     for entry in entries:
         view.fold(entry[0], entry[1], _entry_id(entry), roles, entry[2])
     return view
 
 
-def _document(view: VenueDocumentView) -> VenueDocument:
+def _document(view: VenueConfigView) -> VenueConfig:
     document = view.document()
     assert document is not None, view.problem()
     return document
@@ -91,13 +91,11 @@ def _handmade(
 def test_first_document_of_a_venue_is_read_back() -> None:
     document = _document(_view([(LOG_A, 1, FIRST)]))
     heads = hashlib.sha256(parse_change(FIRST).hash).digest()
-    assert document == VenueDocument(
-        "Riverside", Currency("EUR", 2), ("north", "south"), 5000, b"2031", b"k" * 16, heads
-    )
+    assert document == VenueConfig("Riverside", Currency("EUR", 2), ("north", "south"), 5000, b"2031", b"k" * 16, heads)
 
 
 def test_envelope_agrees_with_the_library_that_wrote_it() -> None:
-    changes = [FIRST, make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=1, zones_added=("east",)))]
+    changes = [FIRST, make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=1, zones_added=("east",)))]
     for theirs in Document.load(b"".join(changes)).get_changes([]):
         ours = parse_change(theirs.raw_bytes)
         assert (ours.hash, ours.actor, ours.seq, ours.start_op) == (
@@ -110,34 +108,34 @@ def test_envelope_agrees_with_the_library_that_wrote_it() -> None:
 
 
 def test_without_any_entry_there_is_no_document_and_it_says_so() -> None:
-    view = VenueDocumentView()
+    view = VenueConfigView()
     assert view.document() is None
     assert view.problem() == "no venue document has arrived here yet"
 
 
 def test_two_managers_who_add_zones_at_once_both_succeed() -> None:
-    east = make_change([FIRST], LOG_B, Edit(zones_added=("east",)))
-    west = make_change([FIRST], LOG_C, Edit(zones_added=("west",), zones_removed=("south",)))
+    east = make_change([FIRST], LOG_B, ConfigEdit(zones_added=("east",)))
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",), zones_removed=("south",)))
     view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, east), (LOG_C, 1, west)])
     assert _document(view).zones == ("east", "north", "west")
 
 
 def test_edit_of_a_merged_document_names_both_heads() -> None:
-    east = make_change([FIRST], LOG_B, Edit(zones_added=("east",)))
-    west = make_change([FIRST], LOG_C, Edit(zones_added=("west",)))
+    east = make_change([FIRST], LOG_B, ConfigEdit(zones_added=("east",)))
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",)))
     merged = _view([(LOG_A, 1, FIRST), (LOG_B, 1, east), (LOG_C, 1, west)])
-    cap = make_change(merged.changes(), b"D" * 16, Edit(per_tap_cap_minor=900))
+    cap = make_change(merged.changes(), b"D" * 16, ConfigEdit(per_tap_cap_minor=900))
     assert set(parse_change(cap).dependencies) == {parse_change(east).hash, parse_change(west).hash}
 
 
 def _history() -> list[Entry]:
     """Two managers at once, one who edits twice, one who equivocates and one whose change is missing its parent."""
-    east = make_change([FIRST], LOG_B, Edit(zones_added=("east",)))
-    cap = make_change([FIRST, east], LOG_B, Edit(per_tap_cap_minor=700))
-    west = make_change([FIRST], LOG_C, Edit(zones_added=("west",), per_tap_cap_minor=300))
-    one, two = (make_change([FIRST], b"D" * 16, Edit(name=name)) for name in ("One", "Two"))
-    lost = make_change([FIRST], b"E" * 16, Edit(name="Lost"))
-    stranded = make_change([FIRST, lost], b"F" * 16, Edit(name="Stranded"))
+    east = make_change([FIRST], LOG_B, ConfigEdit(zones_added=("east",)))
+    cap = make_change([FIRST, east], LOG_B, ConfigEdit(per_tap_cap_minor=700))
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",), per_tap_cap_minor=300))
+    one, two = (make_change([FIRST], b"D" * 16, ConfigEdit(name=name)) for name in ("One", "Two"))
+    lost = make_change([FIRST], b"E" * 16, ConfigEdit(name="Lost"))
+    stranded = make_change([FIRST, lost], b"F" * 16, ConfigEdit(name="Stranded"))
     unreadable = _handmade(actor=b"G" * 16, action=60)
     pairs = [(LOG_A, FIRST), (LOG_B, east), (LOG_B, cap), (LOG_C, west), (b"D" * 16, one), (b"D" * 16, two)]
     pairs += [(b"F" * 16, stranded), (b"G" * 16, unreadable), (LOG_C, east), (LOG_B, b"garbage")]
@@ -166,19 +164,19 @@ def test_document_is_the_same_in_any_order_with_repeats_and_however_often_it_is_
 def test_every_entry_that_does_not_count_is_shown_with_its_reason() -> None:
     reasons = {(stranded.log_id[:1], stranded.why) for stranded in IN_ORDER.stranded()}
     assert reasons == {
-        (b"D", Why.CONTESTED),
-        (b"F", Why.MISSING),
-        (b"G", Why.UNREADABLE),
+        (b"D", ExclusionReason.CONTESTED),
+        (b"F", ExclusionReason.MISSING),
+        (b"G", ExclusionReason.UNREADABLE),
     }
     assert {refused.log_id[:1] for refused in IN_ORDER.refused()} == {b"B", b"C"}
 
 
 def test_change_that_arrives_before_what_it_builds_on_is_stranded_until_then() -> None:
-    cap = make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=700))
+    cap = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
     view = _view([(LOG_B, 1, cap)])
     assert view.document() is None
     (stranded,) = view.stranded()
-    assert (stranded.why, stranded.missing) == (Why.MISSING, (parse_change(FIRST).hash,))
+    assert (stranded.why, stranded.missing) == (ExclusionReason.MISSING, (parse_change(FIRST).hash,))
     view.fold(LOG_A, 1, b"first", MANAGER, FIRST)
     assert _document(view).per_tap_cap_minor == 700
     assert view.stranded() == ()
@@ -186,7 +184,7 @@ def test_change_that_arrives_before_what_it_builds_on_is_stranded_until_then() -
 
 @pytest.mark.proves("M7")
 def test_change_by_a_device_that_is_not_a_manager_counts_for_nothing() -> None:
-    cap = make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=1_000_000))
+    cap = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=1_000_000))
     view = _view([(LOG_A, 1, FIRST)])
     view.fold(LOG_B, 1, b"id", frozenset({Role.READER, Role.TILL}), cap)
     assert _document(view).per_tap_cap_minor == 5000
@@ -194,7 +192,7 @@ def test_change_by_a_device_that_is_not_a_manager_counts_for_nothing() -> None:
 
 
 def test_change_that_speaks_for_another_author_is_refused() -> None:
-    cap = make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=1_000_000))
+    cap = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=1_000_000))
     view = _view([(LOG_A, 1, FIRST), (LOG_C, 1, cap)])
     assert _document(view).per_tap_cap_minor == 5000
     assert "actor id" in view.refused()[0].reason
@@ -202,7 +200,7 @@ def test_change_that_speaks_for_another_author_is_refused() -> None:
 
 def test_whole_document_or_two_changes_in_one_entry_are_refused() -> None:
     document = Document.load(FIRST).save()
-    cap = make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=700))
+    cap = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
     for body in (document, FIRST + cap, FIRST + FIRST, b""):
         with pytest.raises(BadChange):
             parse_change(body)
@@ -238,7 +236,7 @@ def test_handmade_change_is_otherwise_one_the_library_takes() -> None:
 
 @pytest.mark.full
 def test_no_corrupted_change_blocks_the_next_edit():
-    edit = Edit(zones_added=("Süd", "x"), zones_removed=("north",), per_tap_cap_minor=77)
+    edit = ConfigEdit(zones_added=("Süd", "x"), zones_removed=("north",), per_tap_cap_minor=77)
     raw = make_change([FIRST], LOG_B, edit)
     content = raw[11:]
     assert _chunk(content) == raw
@@ -246,7 +244,7 @@ def test_no_corrupted_change_blocks_the_next_edit():
         for wrong in {0, 1, 2, (byte + 1) % 256, (byte - 1) % 256}:
             view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, _chunk(content[:at] + bytes([wrong]) + content[at + 1 :]))])
             with suppress(BadEdit):  # A well-formed change can leave an invalid field that this edit does not correct.
-                repair = make_change(view.changes(), LOG_C, Edit(zones_added=("east",), per_tap_cap_minor=5))
+                repair = make_change(view.changes(), LOG_C, ConfigEdit(zones_added=("east",), per_tap_cap_minor=5))
                 view.fold(LOG_C, 1, b"repair", MANAGER, repair)
             assert view.problem() or _document(view).per_tap_cap_minor == 5
 
@@ -255,7 +253,7 @@ def test_no_corrupted_change_blocks_the_next_edit():
 def test_author_who_leaves_out_numbers_is_stranded_alone(deviation: dict[str, int]) -> None:
     greedy = _handmade(dependencies=[parse_change(FIRST).hash], **{"start_op": 10, **deviation})  # type: ignore[arg-type]
     view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, greedy)])
-    assert [stranded.why for stranded in view.stranded()] == [Why.OUT_OF_ORDER]
+    assert [stranded.why for stranded in view.stranded()] == [ExclusionReason.OUT_OF_ORDER]
     assert _document(view).name == "Riverside"
 
 
@@ -266,10 +264,13 @@ def test_unreadable_change_takes_only_those_that_build_on_it_along() -> None:
         start_op=parse_change(poison).max_op + 1,
         dependencies=[parse_change(poison).hash],
     )
-    cap = make_change([FIRST], b"D" * 16, Edit(per_tap_cap_minor=700))
+    cap = make_change([FIRST], b"D" * 16, ConfigEdit(per_tap_cap_minor=700))
     view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, poison), (LOG_C, 1, follower), (b"D" * 16, 1, cap)])
     assert _document(view).per_tap_cap_minor == 700
-    assert {(s.log_id, s.why) for s in view.stranded()} == {(LOG_B, Why.UNREADABLE), (LOG_C, Why.FOLLOWS)}
+    assert {(s.log_id, s.why) for s in view.stranded()} == {
+        (LOG_B, ExclusionReason.UNREADABLE),
+        (LOG_C, ExclusionReason.FOLLOWS),
+    }
 
 
 @pytest.mark.parametrize(
@@ -307,30 +308,30 @@ def test_manager_corrects_a_field_that_cannot_be_meant() -> None:
     with document.transaction() as transaction:
         transaction.put(ROOT, "per_tap_cap_minor", ScalarType.Str, "lots")
     view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, document.get_changes(heads)[0].raw_bytes)])
-    view.fold(LOG_C, 1, b"cure", MANAGER, make_change(view.changes(), LOG_C, Edit(per_tap_cap_minor=800)))
+    view.fold(LOG_C, 1, b"cure", MANAGER, make_change(view.changes(), LOG_C, ConfigEdit(per_tap_cap_minor=800)))
     assert _document(view).per_tap_cap_minor == 800
 
 
 @pytest.mark.parametrize(
     "edit",
     [
-        Edit(),
-        Edit(per_tap_cap_minor=0),
-        Edit(zones_removed=("north", "south")),
-        Edit(zones_added=("no\nrth",)),
-        Edit(name=""),
+        ConfigEdit(),
+        ConfigEdit(per_tap_cap_minor=0),
+        ConfigEdit(zones_removed=("north", "south")),
+        ConfigEdit(zones_added=("no\nrth",)),
+        ConfigEdit(name=""),
     ],
 )
-def test_edit_that_cannot_be_meant_is_refused_where_it_is_made(edit: Edit) -> None:
+def test_edit_that_cannot_be_meant_is_refused_where_it_is_made(edit: ConfigEdit) -> None:
     with pytest.raises(BadEdit):
         make_change([FIRST], LOG_B, edit)
 
 
 def test_first_document_must_be_complete() -> None:
     with pytest.raises(BadEdit):
-        first_document(LOG_A, replace(FIELDS, zones=()))
+        make_initial_change(LOG_A, replace(FIELDS, zones=()))
     with pytest.raises(BadEdit):
-        make_change((), LOG_A, Edit(name="Riverside"))
+        make_change((), LOG_A, ConfigEdit(name="Riverside"))
 
 
 @given(st.binary(max_size=200))
@@ -352,7 +353,7 @@ def test_change_damaged_and_given_a_fresh_checksum_never_ends_the_reader(at: int
 # -- Offline limits ------------------------------------------------------------------------------------------------
 
 
-def document_after(*edits: Edit) -> VenueDocument:
+def document_after(*edits: ConfigEdit) -> VenueConfig:
     """What a manager's document says after these edits."""
     changes = [FIRST]
     for edit in edits:
@@ -361,22 +362,22 @@ def document_after(*edits: Edit) -> VenueDocument:
 
 
 def test_document_without_limits_has_the_usual_ones_for_its_cap() -> None:
-    assert document_after().limits == StatedLimits().with_cap(5000)
+    assert document_after().limits == ConfiguredLimits().with_cap(5000)
 
 
 @pytest.mark.proves("S1.8")
 def test_limits_are_set_one_by_one_for_an_event() -> None:
-    first, second = StatedLimits(offline_ceiling_minor=9000), StatedLimits(period=2, velocity_taps_max=5)
-    limits = document_after(Edit(limits=first), Edit(limits=second)).limits
+    first, second = ConfiguredLimits(offline_ceiling_minor=9000), ConfiguredLimits(period=2, velocity_taps_max=5)
+    limits = document_after(ConfigEdit(limits=first), ConfigEdit(limits=second)).limits
     assert (limits.ceiling_minor, limits.period, limits.velocity_taps_max) == (9000, 2, 5)
-    assert limits.taps_max == StatedLimits().with_cap(5000).taps_max
+    assert limits.taps_max == ConfiguredLimits().with_cap(5000).taps_max
 
 
 def test_caps_are_the_usual_ones_until_a_manager_states_them() -> None:
     assert document_after().caps.copy_minor == 15000
-    assert document_after(Edit(limits=StatedLimits(copy_cap_minor=0))).caps.copy_minor == 0
+    assert document_after(ConfigEdit(limits=ConfiguredLimits(copy_cap_minor=0))).caps.copy_minor == 0
 
 
 def test_limit_that_cannot_be_meant_is_refused_before_it_is_signed() -> None:
     with pytest.raises(BadEdit, match="'period' goes from 0 to 63, not 64"):
-        document_after(Edit(limits=StatedLimits(period=64)))
+        document_after(ConfigEdit(limits=ConfiguredLimits(period=64)))

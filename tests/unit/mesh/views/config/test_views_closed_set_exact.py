@@ -12,12 +12,12 @@ import pytest
 from mesh.core.currency import Currency
 from mesh.core.entry import Position
 from mesh.core.kinds import Role
-from mesh.core.revocation import Statement
+from mesh.core.revocation import RevocationStatement
 from mesh.entries.automerge_change import Change, parse_change
 from mesh.limits import DOCUMENT_CHANGES_MAX, DOCUMENT_OPERATIONS_MAX
-from mesh.views.config.automerge_document import DocumentFields, Edit, first_document, make_change
-from mesh.views.config.causal_closure import ClosedSet, Why, closed_set
-from mesh.views.config.document import RefusedChange, StrandedChange, VenueDocument, VenueDocumentView
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.views.config.causal_closure import CausalClosure, ExclusionReason, causal_closure
+from mesh.views.config.document import RefusedChange, StrandedChange, VenueConfig, VenueConfigView
 from mesh.views.membership.trust import TrustView
 
 
@@ -31,13 +31,13 @@ def change(
 
 def evaluated(
     *changes: Change, unreadable: Sequence[str] = (), cut_off: Sequence[str] = ()
-) -> tuple[str, dict[str, Why], str]:
+) -> tuple[str, dict[str, ExclusionReason], str]:
     """Names in order, why the others are stranded, and the heads; the same however the changes came."""
-    found: list[ClosedSet] = []
+    found: list[CausalClosure] = []
     orders = list(permutations(changes)) if len(changes) < 6 else [changes, changes[::-1]]
     for order in orders:
         by_hash = {one.hash: one for one in order}
-        found.append(closed_set(by_hash, [one.encode() for one in unreadable], [one.encode() for one in cut_off]))
+        found.append(causal_closure(by_hash, [one.encode() for one in unreadable], [one.encode() for one in cut_off]))
     assert all(one == found[0] for one in found)
     order_of = "".join(one.hash.decode() for one in found[0].order)
     stranded = {digest.decode(): why for digest, why in found[0].stranded.items()}
@@ -48,7 +48,7 @@ def evaluated(
 
 
 def test_nothing_comes_to_nothing() -> None:
-    assert closed_set({}) == ClosedSet((), {}, ())
+    assert causal_closure({}) == CausalClosure((), {}, ())
 
 
 def test_ancestors_come_first_and_then_the_smaller_hash() -> None:
@@ -68,8 +68,8 @@ def test_a_change_may_name_what_it_builds_on_twice() -> None:
 
 def test_heads_are_what_no_counted_change_builds_on() -> None:
     changes = (change("a", "A", 1, 1), change("b", "B", 1, 2, "a"), change("c", "C", 1, 9, "a"))
-    assert evaluated(*changes) == ("ab", {"c": Why.OUT_OF_ORDER}, "b")
-    assert evaluated(*changes[:2], unreadable="b") == ("a", {"b": Why.UNREADABLE}, "a")
+    assert evaluated(*changes) == ("ab", {"c": ExclusionReason.OUT_OF_ORDER}, "b")
+    assert evaluated(*changes[:2], unreadable="b") == ("a", {"b": ExclusionReason.UNREADABLE}, "a")
 
 
 # -- Why a change does not count -----------------------------------------------------------------------------------
@@ -77,9 +77,9 @@ def test_heads_are_what_no_counted_change_builds_on() -> None:
 
 def test_a_change_waits_for_what_has_not_arrived_and_its_followers_with_it() -> None:
     first, second, third = change("a", "A", 1, 1, "x"), change("b", "B", 1, 2, "a"), change("c", "C", 1, 1)
-    assert evaluated(first, second, third) == ("c", {"a": Why.MISSING, "b": Why.FOLLOWS}, "c")
+    assert evaluated(first, second, third) == ("c", {"a": ExclusionReason.MISSING, "b": ExclusionReason.FOLLOWS}, "c")
     both = change("d", "D", 1, 2, "a", "x", "c")
-    assert evaluated(first, both, third) == ("c", {"a": Why.MISSING, "d": Why.MISSING}, "c")
+    assert evaluated(first, both, third) == ("c", {"a": ExclusionReason.MISSING, "d": ExclusionReason.MISSING}, "c")
 
 
 def test_where_an_author_wrote_two_changes_for_one_place_neither_counts() -> None:
@@ -87,7 +87,7 @@ def test_where_an_author_wrote_two_changes_for_one_place_neither_counts() -> Non
     twins = change("b", "B", 1, 2, "a"), change("c", "B", 1, 2, "a")
     assert evaluated(base, *twins, follower) == (
         "a",
-        {"b": Why.CONTESTED, "c": Why.CONTESTED, "d": Why.FOLLOWS},
+        {"b": ExclusionReason.CONTESTED, "c": ExclusionReason.CONTESTED, "d": ExclusionReason.FOLLOWS},
         "a",
     )
     others = change("b", "B", 1, 2, "a"), change("c", "C", 1, 2, "a"), change("e", "B", 2, 3, "b")
@@ -97,35 +97,39 @@ def test_where_an_author_wrote_two_changes_for_one_place_neither_counts() -> Non
 @pytest.mark.proves("M7")
 def test_a_change_that_is_cut_off_contests_nothing() -> None:
     base, twins = change("a", "A", 1, 1), (change("b", "B", 1, 2, "a"), change("c", "B", 1, 2, "a"))
-    assert evaluated(base, *twins, cut_off="c") == ("ab", {"c": Why.REVOKED}, "b")
-    assert evaluated(base, *twins, cut_off="bc") == ("a", {"b": Why.REVOKED, "c": Why.REVOKED}, "a")
+    assert evaluated(base, *twins, cut_off="c") == ("ab", {"c": ExclusionReason.REVOKED}, "b")
+    assert evaluated(base, *twins, cut_off="bc") == (
+        "a",
+        {"b": ExclusionReason.REVOKED, "c": ExclusionReason.REVOKED},
+        "a",
+    )
 
 
 def test_of_several_reasons_the_one_that_lasts_is_shown() -> None:
     base, twins = change("a", "A", 1, 1), (change("b", "B", 1, 2, "a"), change("c", "B", 1, 2, "a"))
     stranded = evaluated(base, *twins, unreadable="abc", cut_off="a")[1]
-    assert stranded == {"a": Why.REVOKED, "b": Why.CONTESTED, "c": Why.CONTESTED}
-    assert evaluated(base, unreadable="a") == ("", {"a": Why.UNREADABLE}, "")
+    assert stranded == {"a": ExclusionReason.REVOKED, "b": ExclusionReason.CONTESTED, "c": ExclusionReason.CONTESTED}
+    assert evaluated(base, unreadable="a") == ("", {"a": ExclusionReason.UNREADABLE}, "")
 
 
 @pytest.mark.parametrize(("seq", "start_op"), [(2, 2), (0, 2), (1, 1), (1, 3)])
 def test_an_author_begins_with_number_one_right_after_what_it_knew(seq: int, start_op: int) -> None:
     base = change("a", "A", 1, 1)
-    assert evaluated(base, change("b", "B", seq, start_op, "a")) == ("a", {"b": Why.OUT_OF_ORDER}, "a")
+    assert evaluated(base, change("b", "B", seq, start_op, "a")) == ("a", {"b": ExclusionReason.OUT_OF_ORDER}, "a")
 
 
 def test_the_first_of_all_operations_is_number_one() -> None:
-    assert evaluated(change("a", "A", 1, 2)) == ("", {"a": Why.OUT_OF_ORDER}, "")
-    assert evaluated(change("a", "A", 1, 0)) == ("", {"a": Why.OUT_OF_ORDER}, "")
+    assert evaluated(change("a", "A", 1, 2)) == ("", {"a": ExclusionReason.OUT_OF_ORDER}, "")
+    assert evaluated(change("a", "A", 1, 0)) == ("", {"a": ExclusionReason.OUT_OF_ORDER}, "")
 
 
 def test_an_author_knows_its_change_before_through_any_path_of_ancestors() -> None:
     changes = [change("a", "A", 1, 1), change("b", "A", 2, 2, "a"), change("c", "C", 1, 2, "a")]
     assert evaluated(*changes, change("d", "A", 3, 3, "b", "c")) == ("abcd", {}, "d")
     assert evaluated(*changes, change("d", "A", 3, 3, "c", "b")) == ("abcd", {}, "d")
-    assert evaluated(*changes, change("d", "A", 3, 3, "c")) == ("abc", {"d": Why.OUT_OF_ORDER}, "bc")
+    assert evaluated(*changes, change("d", "A", 3, 3, "c")) == ("abc", {"d": ExclusionReason.OUT_OF_ORDER}, "bc")
     assert evaluated(*changes, change("d", "C", 2, 3, "c", "b")) == ("abcd", {}, "d")
-    assert evaluated(*changes, change("d", "A", 2, 3, "b", "c"))[1]["d"] is Why.CONTESTED
+    assert evaluated(*changes, change("d", "A", 2, 3, "b", "c"))[1]["d"] is ExclusionReason.CONTESTED
 
 
 def test_operations_are_numbered_after_the_highest_of_all_ancestors() -> None:
@@ -133,7 +137,7 @@ def test_operations_are_numbered_after_the_highest_of_all_ancestors() -> None:
     for builds_on in (("a", "b"), ("b", "a")):
         assert evaluated(long, short, change("c", "C", 1, 8, *builds_on)) == ("abc", {}, "c")
         stranded = evaluated(long, short, change("c", "C", 1, 3, *builds_on))[1]
-        assert stranded == {"c": Why.OUT_OF_ORDER}
+        assert stranded == {"c": ExclusionReason.OUT_OF_ORDER}
     empty = change("b", "B", 1, 8, "a", operations=0)
     assert evaluated(long, empty, change("c", "C", 1, 8, "b")) == ("abc", {}, "c")
 
@@ -142,12 +146,12 @@ def test_the_document_takes_operations_up_to_its_limit_and_smaller_changes_after
     half = DOCUMENT_OPERATIONS_MAX // 2
     parts = [change(name, name, 1, 1, operations=half) for name in "ab"]
     assert evaluated(*parts) == ("ab", {}, "ab")
-    assert evaluated(*parts, change("c", "C", 1, 1)) == ("ab", {"c": Why.FULL}, "ab")
+    assert evaluated(*parts, change("c", "C", 1, 1)) == ("ab", {"c": ExclusionReason.FULL}, "ab")
     assert evaluated(*parts, change("c", "C", 1, 1, operations=0)) == ("abc", {}, "abc")
     less = [parts[0], change("b", "B", 1, 1, operations=half - 1)]
     assert evaluated(*less, change("c", "C", 1, 1, operations=2), change("d", "D", 1, 1)) == (
         "abd",
-        {"c": Why.FULL},
+        {"c": ExclusionReason.FULL},
         "abd",
     )
 
@@ -158,9 +162,9 @@ def test_the_document_takes_changes_up_to_its_limit() -> None:
         for seq in range(1, DOCUMENT_CHANGES_MAX + 2)
         for one in [change(f"{seq:05}", "A", seq, 1, *([f"{seq - 1:05}"] if seq > 1 else []), operations=0)]
     }
-    found = closed_set(changes)
+    found = causal_closure(changes)
     assert len(found.order) == DOCUMENT_CHANGES_MAX
-    assert found.stranded == {f"{DOCUMENT_CHANGES_MAX + 1:05}".encode(): Why.FULL}
+    assert found.stranded == {f"{DOCUMENT_CHANGES_MAX + 1:05}".encode(): ExclusionReason.FULL}
     assert found.heads == (f"{DOCUMENT_CHANGES_MAX:05}".encode(),)
 
 
@@ -168,10 +172,10 @@ def test_the_document_takes_changes_up_to_its_limit() -> None:
 
 MANAGER: Final = frozenset({Role.MANAGER})
 LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16
-FIELDS: Final = DocumentFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
-FIRST: Final = first_document(LOG_A, FIELDS)
-CAP: Final = make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=700))
-NAME: Final = make_change([FIRST, CAP], LOG_B, Edit(name="Lakeside"))
+FIELDS: Final = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+FIRST: Final = make_initial_change(LOG_A, FIELDS)
+CAP: Final = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
+NAME: Final = make_change([FIRST, CAP], LOG_B, ConfigEdit(name="Lakeside"))
 IDS: Final = [hashlib.sha256(bytes([number])).digest() for number in range(8)]
 
 
@@ -180,12 +184,12 @@ def digest_of(*heads: bytes) -> bytes:
 
 
 def test_the_document_has_every_field_and_names_its_heads() -> None:
-    west = make_change([FIRST], LOG_C, Edit(zones_added=("west",)))
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",)))
     for order in permutations([(LOG_A, FIRST), (LOG_B, CAP), (LOG_C, west)]):
-        view = VenueDocumentView()
+        view = VenueConfigView()
         for seq, (log_id, raw) in enumerate(order, 1):
             view.fold(log_id, seq, IDS[seq], MANAGER, raw)
-        assert view.document() == VenueDocument(
+        assert view.document() == VenueConfig(
             name="Riverside",
             currency=Currency("EUR", 2),
             zones=("north", "south", "west"),
@@ -200,7 +204,7 @@ def test_the_document_has_every_field_and_names_its_heads() -> None:
 
 
 def test_refused_entries_are_shown_in_full_by_entry_id() -> None:
-    view = VenueDocumentView()
+    view = VenueConfigView()
     view.fold(LOG_A, 5, b"id 3", MANAGER, b"garbage")
     view.fold(LOG_A, 6, b"id 1", MANAGER, CAP)
     view.fold(LOG_B, 7, b"id 2", frozenset(Role) - MANAGER, CAP)
@@ -214,19 +218,19 @@ def test_refused_entries_are_shown_in_full_by_entry_id() -> None:
 
 
 def test_stranded_entries_are_shown_in_full_by_entry_id_with_what_they_lack() -> None:
-    view = VenueDocumentView()
-    west = make_change([FIRST], LOG_C, Edit(zones_added=("west",)))
-    both = make_change([FIRST, CAP, west], LOG_C, Edit(name="Both"))
+    view = VenueConfigView()
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",)))
+    both = make_change([FIRST, CAP, west], LOG_C, ConfigEdit(name="Both"))
     hashes = {raw: parse_change(raw).hash for raw in (FIRST, CAP, west, both)}
     view.fold(LOG_C, 9, b"id 2", MANAGER, both)
     view.fold(LOG_C, 9, b"id 1", MANAGER, both)
     view.fold(LOG_B, 4, b"id 3", MANAGER, CAP)
     assert view.stranded() == (
-        StrandedChange(b"id 1", LOG_C, 9, Why.MISSING, (hashes[west],)),
-        StrandedChange(b"id 2", LOG_C, 9, Why.MISSING, (hashes[west],)),
-        StrandedChange(b"id 3", LOG_B, 4, Why.MISSING, (hashes[FIRST],)),
+        StrandedChange(b"id 1", LOG_C, 9, ExclusionReason.MISSING, (hashes[west],)),
+        StrandedChange(b"id 2", LOG_C, 9, ExclusionReason.MISSING, (hashes[west],)),
+        StrandedChange(b"id 3", LOG_B, 4, ExclusionReason.MISSING, (hashes[FIRST],)),
     )
-    bare = VenueDocumentView()
+    bare = VenueConfigView()
     bare.fold(LOG_C, 9, b"id 1", MANAGER, both)
     [stranded] = bare.stranded()
     assert stranded.missing == tuple(sorted((hashes[CAP], hashes[west])))
@@ -237,22 +241,22 @@ def test_stranded_entries_are_shown_in_full_by_entry_id_with_what_they_lack() ->
     ]
 
 
-def trusting(*bodies: bytes) -> tuple[VenueDocumentView, TrustView]:
+def trusting(*bodies: bytes) -> tuple[VenueConfigView, TrustView]:
     """The first document, and entries of log B from seq 1 on, whose author can be revoked."""
     trust = TrustView()
     for log_id, serial in ((LOG_A, 1), (LOG_B, 2)):
         trust.open_log(log_id, serial)
         trust.hold(log_id, 0, bytes(32), IDS)
-    view = VenueDocumentView(trust)
+    view = VenueConfigView(trust)
     view.fold(LOG_A, 1, IDS[1], MANAGER, FIRST)
     for seq, body in enumerate(bodies, 1):
         view.fold(LOG_B, seq, IDS[seq], MANAGER, body)
     return view, trust
 
 
-def cut(seq: int | None, number: int) -> Statement:
+def cut(seq: int | None, number: int) -> RevocationStatement:
     places = {} if seq is None else {LOG_B: Position(seq, IDS[seq])}
-    return Statement(2, number, places, bytes([number]))
+    return RevocationStatement(2, number, places, bytes([number]))
 
 
 @pytest.mark.proves("M7")
@@ -270,8 +274,8 @@ def test_changes_outside_the_cut_count_no_more_and_again_with_a_raised_cut() -> 
     hashes = [parse_change(raw).hash for raw in (CAP, NAME)]
     assert len(set(hashes)) == 2
     assert [(one.seq, one.why) for one in sorted(view.stranded(), key=lambda one: one.seq)] == [
-        (1, Why.REVOKED),
-        (2, Why.REVOKED),
+        (1, ExclusionReason.REVOKED),
+        (2, ExclusionReason.REVOKED),
     ]
     trust.revoke(cut(2, 4))
     assert view.stranded() == ()
@@ -285,7 +289,7 @@ def test_a_change_counts_while_one_of_the_entries_that_carry_it_does() -> None:
     trust.revoke(cut(0, 2))
     assert view.changes() == (FIRST,)
     assert [one.seq for one in sorted(view.stranded(), key=lambda one: one.seq)] == [1, 2]
-    assert {one.why for one in view.stranded()} == {Why.REVOKED}
+    assert {one.why for one in view.stranded()} == {ExclusionReason.REVOKED}
 
 
 def test_a_change_inside_the_cut_that_builds_on_one_outside_counts_no_more() -> None:
@@ -293,7 +297,10 @@ def test_a_change_inside_the_cut_that_builds_on_one_outside_counts_no_more() -> 
     assert view.changes() == (FIRST, CAP, NAME)
     trust.revoke(cut(1, 1))
     assert view.changes() == (FIRST,)
-    assert {(one.seq, one.why) for one in view.stranded()} == {(1, Why.FOLLOWS), (2, Why.REVOKED)}
+    assert {(one.seq, one.why) for one in view.stranded()} == {
+        (1, ExclusionReason.FOLLOWS),
+        (2, ExclusionReason.REVOKED),
+    }
 
 
 def test_change_that_comes_again_inside_the_cut_counts_though_it_was_looked_for_before() -> None:

@@ -13,23 +13,23 @@ from automerge.core import ROOT, Document, ObjType, ScalarType
 from mesh.entries.automerge_change import parse_change
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, VENUE_NAME_CHARS_MAX, ZONE_CHARS_MAX, ZONES_MAX
 from mesh.views.config.automerge_document import (
-    BadDocument,
+    BadConfig,
     BadEdit,
-    DocumentFields,
-    Edit,
-    Unreadable,
+    ConfigEdit,
+    ConfigFields,
+    UnreadableChange,
     _guarded,
     check_fields,
-    first_document,
     is_zone_name,
     load,
     make_change,
+    make_initial_change,
     read_fields,
 )
 
 LOG_A, LOG_B = b"A" * 16, b"B" * 16
-FIELDS: Final = DocumentFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
-FIRST: Final = first_document(LOG_A, FIELDS)
+FIELDS: Final = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+FIRST: Final = make_initial_change(LOG_A, FIELDS)
 
 
 def made(edit: Callable[[Transaction], object]) -> bytes:
@@ -43,7 +43,7 @@ def made(edit: Callable[[Transaction], object]) -> bytes:
     return raw
 
 
-def fields_after(edit: Callable[[Transaction], object]) -> DocumentFields:
+def fields_after(edit: Callable[[Transaction], object]) -> ConfigFields:
     return read_fields(load([FIRST, made(edit)]))
 
 
@@ -55,7 +55,7 @@ def put(key: str, kind: ScalarType, value: Any) -> Callable[[Transaction], objec
 
 
 def test_first_document_is_read_back_field_by_field_and_is_its_authors() -> None:
-    raw = first_document(LOG_A, FIELDS)
+    raw = make_initial_change(LOG_A, FIELDS)
     assert read_fields(load([raw])) == FIELDS
     change = parse_change(raw)
     assert (change.actor, change.seq, change.start_op, change.operations) == (LOG_A, 1, 1, 9)
@@ -108,17 +108,17 @@ def test_values_at_the_end_of_their_range_are_read(key: str, kind: ScalarType, v
     changed: dict[str, Any] = {key: value}
     assert fields_after(put(key, kind, value)) == replace(FIELDS, **changed)
     check_fields(replace(FIELDS, **changed))
-    assert read_fields(load([first_document(LOG_A, replace(FIELDS, **changed))])) == replace(FIELDS, **changed)
+    assert read_fields(load([make_initial_change(LOG_A, replace(FIELDS, **changed))])) == replace(FIELDS, **changed)
 
 
 @pytest.mark.parametrize(("key", "kind", "value"), BAD)
 def test_values_that_cannot_be_meant_are_named_where_they_are_read_and_where_they_are_made(
     key: str, kind: ScalarType, value: Any
 ) -> None:
-    with pytest.raises(BadDocument, match=f"field '{key}' is missing or cannot be meant"):
+    with pytest.raises(BadConfig, match=f"field '{key}' is missing or cannot be meant"):
         fields_after(put(key, kind, value))
     changed: dict[str, Any] = {key: value}
-    for check in (check_fields, lambda fields: first_document(LOG_A, fields)):
+    for check in (check_fields, lambda fields: make_initial_change(LOG_A, fields)):
         with pytest.raises(BadEdit) as refused:
             check(replace(FIELDS, **changed))
         assert str(refused.value) == f"the venue document's field {key!r} cannot be {value!r}"
@@ -131,7 +131,7 @@ def test_a_field_that_was_taken_away_or_made_a_list_is_missing(key: str) -> None
         lambda transaction: transaction.put_object(ROOT, key, ObjType.Map),
         lambda transaction: transaction.put_object(ROOT, key, ObjType.List),
     ):
-        with pytest.raises(BadDocument, match=f"field '{key}' is missing"):
+        with pytest.raises(BadConfig, match=f"field '{key}' is missing"):
             fields_after(edit)
 
 
@@ -149,7 +149,7 @@ def test_zones_are_read_in_order_up_to_their_number() -> None:
     most = [f"{number:02}" for number in range(ZONES_MAX)]
     assert fields_after(zones_of(*most)).zones == tuple(most)
     for zones in ([], [*most, "one more"], ["good", "bad\n"], ["bad\n", "good"]):
-        with pytest.raises(BadDocument, match="zones are missing or cannot be meant"):
+        with pytest.raises(BadConfig, match="zones are missing or cannot be meant"):
             fields_after(zones_of(*zones))
 
 
@@ -162,7 +162,7 @@ def test_zone_in_any_script_has_a_key_that_earlier_versions_take() -> None:
         "\u821e" * ZONE_CHARS_MAX,
         "\U0001f3aa Tent",
     )
-    changes = [first_document(LOG_A, replace(FIELDS, zones=called))]
+    changes = [make_initial_change(LOG_A, replace(FIELDS, zones=called))]
     document = load(changes)
     assert read_fields(document).zones == tuple(sorted(called))
     found = document.get(ROOT, "zones")
@@ -171,7 +171,7 @@ def test_zone_in_any_script_has_a_key_that_earlier_versions_take() -> None:
     assert len(keys) == len(called)
     for key in keys:
         assert 1 <= len(key) <= 32 and key.isascii() and key.isprintable() and key == key.strip()
-    changes.append(make_change(changes, LOG_B, Edit(zones_removed=called[:1])))
+    changes.append(make_change(changes, LOG_B, ConfigEdit(zones_removed=called[:1])))
     assert read_fields(load(changes)).zones == tuple(sorted(called[1:]))
 
 
@@ -194,7 +194,7 @@ def test_name_that_belongs_to_another_zone_is_passed_over() -> None:
     ],
 )
 def test_zones_of_another_shape_are_missing(edit: Callable[[Transaction], object]) -> None:
-    with pytest.raises(BadDocument, match="zones are missing"):
+    with pytest.raises(BadConfig, match="zones are missing"):
         fields_after(edit)
 
 
@@ -213,14 +213,14 @@ def test_what_cannot_be_announced_or_shown_is_no_zone_name(zone: object) -> None
 
 
 def test_changes_are_loaded_all_of_them_or_not_at_all() -> None:
-    cap = make_change([FIRST], LOG_B, Edit(per_tap_cap_minor=700))
+    cap = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
     assert read_fields(load([FIRST, cap])).per_tap_cap_minor == 700
-    orphan = make_change([FIRST, cap], LOG_B, Edit(name="Lakeside"))
-    with pytest.raises(Unreadable, match="cannot apply a change: "):
+    orphan = make_change([FIRST, cap], LOG_B, ConfigEdit(name="Lakeside"))
+    with pytest.raises(UnreadableChange, match="cannot apply a change: "):
         load([FIRST, orphan])
-    with pytest.raises(Unreadable, match="left a change out"):
+    with pytest.raises(UnreadableChange, match="left a change out"):
         load([FIRST, cap, cap])
-    with pytest.raises(Unreadable, match="cannot apply a change: "):
+    with pytest.raises(UnreadableChange, match="cannot apply a change: "):
         load([FIRST, b"garbage that is no chunk"])
 
 
@@ -240,7 +240,7 @@ def raising(error: BaseException) -> Callable[[], None]:
 
 @pytest.mark.parametrize("error", [Exception("bytes it dislikes"), PanicException("bytes it dislikes")])
 def test_what_the_library_raises_is_an_unreadable_change(error: BaseException) -> None:
-    with pytest.raises(Unreadable) as caught:
+    with pytest.raises(UnreadableChange) as caught:
         _guarded(raising(error))
     assert str(caught.value) == "Automerge cannot apply a change: bytes it dislikes"
     assert caught.value.__cause__ is error
@@ -260,19 +260,19 @@ def test_nothing_else_is_hidden_as_an_unreadable_change(error: BaseException) ->
 @pytest.mark.parametrize(
     ("edit", "changed"),
     [
-        (Edit(name="Lakeside"), {"name": "Lakeside"}),
-        (Edit(currency="JPY"), {"currency": "JPY"}),
-        (Edit(exponent=0), {"exponent": 0}),
-        (Edit(per_tap_cap_minor=1), {"per_tap_cap_minor": 1}),
-        (Edit(event=b"2032"), {"event": b"2032"}),
-        (Edit(card_id_key=b"l" * 16), {"card_id_key": b"l" * 16}),
-        (Edit(zones_added=("west", "east")), {"zones": ("east", "north", "south", "west")}),
-        (Edit(zones_removed=("south",)), {"zones": ("north",)}),
-        (Edit(zones_added=("west",), zones_removed=("north",)), {"zones": ("south", "west")}),
-        (Edit(name="Lakeside", zones_added=("west",)), {"name": "Lakeside", "zones": ("north", "south", "west")}),
+        (ConfigEdit(name="Lakeside"), {"name": "Lakeside"}),
+        (ConfigEdit(currency="JPY"), {"currency": "JPY"}),
+        (ConfigEdit(exponent=0), {"exponent": 0}),
+        (ConfigEdit(per_tap_cap_minor=1), {"per_tap_cap_minor": 1}),
+        (ConfigEdit(event=b"2032"), {"event": b"2032"}),
+        (ConfigEdit(card_id_key=b"l" * 16), {"card_id_key": b"l" * 16}),
+        (ConfigEdit(zones_added=("west", "east")), {"zones": ("east", "north", "south", "west")}),
+        (ConfigEdit(zones_removed=("south",)), {"zones": ("north",)}),
+        (ConfigEdit(zones_added=("west",), zones_removed=("north",)), {"zones": ("south", "west")}),
+        (ConfigEdit(name="Lakeside", zones_added=("west",)), {"name": "Lakeside", "zones": ("north", "south", "west")}),
     ],
 )
-def test_an_edit_changes_what_it_names_and_leaves_the_rest(edit: Edit, changed: dict[str, Any]) -> None:
+def test_an_edit_changes_what_it_names_and_leaves_the_rest(edit: ConfigEdit, changed: dict[str, Any]) -> None:
     raw = make_change([FIRST], LOG_B, edit)
     assert read_fields(load([FIRST, raw])) == replace(FIELDS, **changed)
     change, first = parse_change(raw), parse_change(FIRST)
@@ -285,15 +285,16 @@ def test_an_edit_changes_what_it_names_and_leaves_the_rest(edit: Edit, changed: 
 
 def test_two_managers_who_add_zones_at_once_both_keep_theirs() -> None:
     changes = [
-        make_change([FIRST], name * 16, Edit(zones_added=(zone,))) for name, zone in ((b"B", "east"), (b"C", "west"))
+        make_change([FIRST], name * 16, ConfigEdit(zones_added=(zone,)))
+        for name, zone in ((b"B", "east"), (b"C", "west"))
     ]
     assert read_fields(load([FIRST, *changes])).zones == ("east", "north", "south", "west")
     cure = made(put("zones", ScalarType.Str, "broken"))
-    fixed = make_change([FIRST, cure], b"D" * 16, Edit(zones_added=("north",)))
+    fixed = make_change([FIRST, cure], b"D" * 16, ConfigEdit(zones_added=("north",)))
     assert read_fields(load([FIRST, cure, fixed])).zones == ("north",)
 
 
-def refused(edit: Edit, actor: bytes = LOG_B, changes: tuple[bytes, ...] = (FIRST,)) -> str:
+def refused(edit: ConfigEdit, actor: bytes = LOG_B, changes: tuple[bytes, ...] = (FIRST,)) -> str:
     with pytest.raises(BadEdit) as error:
         make_change(changes, actor, edit)
     return str(error.value)
@@ -301,29 +302,33 @@ def refused(edit: Edit, actor: bytes = LOG_B, changes: tuple[bytes, ...] = (FIRS
 
 @pytest.mark.parametrize("actor", [b"", b"B" * 15, b"B" * 17])
 def test_the_actor_of_a_change_is_the_id_of_its_log(actor: bytes) -> None:
-    assert refused(Edit(name="Lakeside"), actor) == "the actor of a change is the 16-byte id of the log it goes into"
+    assert (
+        refused(ConfigEdit(name="Lakeside"), actor) == "the actor of a change is the 16-byte id of the log it goes into"
+    )
 
 
 def test_an_edit_that_changes_nothing_is_not_made() -> None:
-    assert refused(Edit()) == "the edit changes nothing; no change was made"
+    assert refused(ConfigEdit()) == "the edit changes nothing; no change was made"
 
 
 def test_an_edit_that_leaves_no_readable_document_is_not_made_and_says_why() -> None:
-    assert refused(Edit(per_tap_cap_minor=0)) == (
+    assert refused(ConfigEdit(per_tap_cap_minor=0)) == (
         "the edit was not made: the venue document's field 'per_tap_cap_minor' is missing or cannot be meant: "
         "a manager corrects it"
     )
-    assert refused(Edit(zones_removed=("north", "south"))).startswith(
+    assert refused(ConfigEdit(zones_removed=("north", "south"))).startswith(
         "the edit was not made: the venue document's zones"
     )
-    assert refused(Edit(name="Riverside"), changes=()).startswith("the edit was not made: the venue document's field")
+    assert refused(ConfigEdit(name="Riverside"), changes=()).startswith(
+        "the edit was not made: the venue document's field"
+    )
 
 
 @pytest.mark.parametrize("zones", [("bad\n",), ("good", ""), ("", "good")])
 def test_a_name_that_can_be_no_zone_is_said_whichever_it_is(zones: tuple[str, ...]) -> None:
     bad = next(zone for zone in zones if not is_zone_name(zone))
     said = f"{bad!r} cannot be a zone: it has 1 to 32 printable characters"
-    assert refused(Edit(zones_added=zones)) == said
+    assert refused(ConfigEdit(zones_added=zones)) == said
     with pytest.raises(BadEdit) as error:
         check_fields(replace(FIELDS, zones=zones))
     assert str(error.value) == said
@@ -333,17 +338,17 @@ def test_an_edit_larger_than_an_entry_is_to_be_made_in_several() -> None:
     said = "the edit does not fit into one entry: make several smaller ones"
     spare = ENTRY_BODY_BYTES_MAX - len(made(put("card_id_key", ScalarType.Bytes, bytes(20_000)))) + 20_000
     assert len(made(put("card_id_key", ScalarType.Bytes, bytes(spare)))) == ENTRY_BODY_BYTES_MAX
-    assert refused(Edit(card_id_key=bytes(spare + 1))) == said
-    assert refused(Edit(card_id_key=bytes(spare))).startswith("the edit was not made")
+    assert refused(ConfigEdit(card_id_key=bytes(spare + 1))) == said
+    assert refused(ConfigEdit(card_id_key=bytes(spare))).startswith("the edit was not made")
     zones = tuple(f"{number:04}" for number in range(2048))
-    assert refused(Edit(zones_added=zones)).startswith("the edit was not made: the venue document's zones")
+    assert refused(ConfigEdit(zones_added=zones)).startswith("the edit was not made: the venue document's zones")
 
 
 def test_key_for_small_chips_may_be_missing_and_has_sixteen_bytes() -> None:
     assert fields_after(put("card_mac_key", ScalarType.Bytes, bytes(16))) == replace(FIELDS, card_mac_key=bytes(16))
-    assert read_fields(load([first_document(LOG_A, FIELDS)])).card_mac_key is None
+    assert read_fields(load([make_initial_change(LOG_A, FIELDS)])).card_mac_key is None
     for kind, value in ((ScalarType.Bytes, bytes(15)), (ScalarType.Str, "k" * 16)):
-        with pytest.raises(BadDocument, match="card_mac_key"):
+        with pytest.raises(BadConfig, match="card_mac_key"):
             fields_after(put("card_mac_key", kind, value))
     with pytest.raises(BadEdit, match="has 16 bytes"):
         check_fields(replace(FIELDS, card_mac_key=bytes(17)))

@@ -12,20 +12,20 @@ import apsw
 import pytest
 
 from gateway.settlement.audit import audit
-from gateway.settlement.rebuild import RULES
+from gateway.settlement.rebuild import POSTING_RULES_VERSION
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement.stock import AnotherOrder, CannotOrder, OrderState, Wanted
-from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, taker_rows
+from gateway.settlement.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
+from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.venue_ledger import VenueLedger
-from mesh.core.chain import check_run, parse_genesis, split_run
+from mesh.core.chain import parse_genesis, split_batch, validate_batch
 from mesh.core.codec import encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.stock import Delivery, decode_delivery
-from mesh.entries.table import broken_rule
+from mesh.entries.table import validation_error
 from mesh.errors import PeerError
 from mesh.spreadsheets.stock import BadStock, read_stock
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 from tests.factory import LogWriter, Venue
 from tests.memory_rows import MemoryRows
 from tests.stocked import Office, Register, offered
@@ -84,10 +84,12 @@ def test_delivery_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> N
 
 
 def delivered(*logs: LogWriter) -> dict[tuple[str, int], int]:
-    views = Views(VENUE.root)
+    views = DeviceViews(VENUE.root)
     for log in logs:
         for log_id, count, blob in log.runs():
-            views.fold(check_run(log_id, split_run(count, blob)), parse_genesis(log.entries[0], VENUE.root), None)
+            views.fold(
+                validate_batch(log_id, split_batch(count, blob)), parse_genesis(log.entries[0], VENUE.root), None
+            )
     return views.stock.delivered()
 
 
@@ -102,7 +104,7 @@ def test_delivery_counts_once_whoever_recorded_it_and_only_from_managers() -> No
     for order in permutations((ann.log, bob.log, bar)):
         assert delivered(*order) == {("bar a", 1): 0, ("bar b", 1): 5}
     entry, genesis = decode_entry(bar.entries[-1]), parse_genesis(bar.entries[0], VENUE.root)
-    assert "only from a device enrolled as manager" in str(broken_rule(entry, genesis, VENUE.root))
+    assert "only from a device enrolled as manager" in str(validation_error(entry, genesis, VENUE.root))
 
 
 # -- The ledger ----------------------------------------------------------------------------------------------------
@@ -128,7 +130,7 @@ def test_last_one_sold_at_the_bar_and_online_is_oversold_by_one_by_name(ledger: 
     bar = stocked(ledger, beers=3)
     bar.sell({1: 2})
     ledger.accept(offered(bar.logs))
-    assert ledger.order(Wanted("web-7", "Bar A", "Beer", 1)).still == 0
+    assert ledger.order(ShopOrderRequest("web-7", "Bar A", "Beer", 1)).still == 0
     bar.sell({1: 1})
     ledger.accept(offered(bar.logs))
     (shelf,) = ledger.stock()
@@ -147,7 +149,7 @@ def test_last_one_sold_at_the_bar_and_online_is_oversold_by_one_by_name(ledger: 
         }
     ]
     assert [*stock_rows([shelf])][1] == ("Bar A", "Beer", 3, 3, 1, 0, 1, "order web-7 of the shop")
-    assert [row[2:] for row in taker_rows([shelf])][1:] == [(1, "", 2, 0), (2, "", 1, 0), ("", "web-7", 1, 1)]
+    assert [row[2:] for row in withdrawal_rows([shelf])][1:] == [(1, "", 2, 0), (2, "", 1, 0), ("", "web-7", 1, 1)]
 
 
 def test_bar_that_sells_more_than_came_is_named_with_its_last_receipts(ledger: SqliteLedger) -> None:
@@ -175,17 +177,19 @@ def test_receipts_from_before_a_restart_that_have_not_come_are_told_and_then_sta
 
 def test_order_of_the_shop_is_answered_the_same_for_ever(ledger: SqliteLedger) -> None:
     stocked(ledger, beers=2)
-    wanted = Wanted("web-1", "Bar A", "Beer", 3)
+    wanted = ShopOrderRequest("web-1", "Bar A", "Beer", 3)
     refused = ledger.order(wanted)
-    assert (refused.state, refused.still) == (OrderState.REFUSED, 2)
+    assert (refused.state, refused.still) == (ShopOrderState.REFUSED, 2)
     for order in ("web-2", "web-3"):
-        with pytest.raises(CannotOrder):
-            ledger.order(Wanted(order, "Bar A", "Wine", 1))
-        with pytest.raises(CannotOrder):
-            ledger.order(Wanted(order, "Bar Z", "Beer", 1))
-        assert ledger.order(Wanted(order, "Bar A", "beer", 1)).state == OrderState.TAKEN, "its id was free"
-    with pytest.raises(AnotherOrder, match="was for 1 beer at Bar A"):
-        ledger.order(Wanted("web-2", "Bar A", "beer", 2))
+        with pytest.raises(InvalidShopOrder):
+            ledger.order(ShopOrderRequest(order, "Bar A", "Wine", 1))
+        with pytest.raises(InvalidShopOrder):
+            ledger.order(ShopOrderRequest(order, "Bar Z", "Beer", 1))
+        assert ledger.order(ShopOrderRequest(order, "Bar A", "beer", 1)).state == ShopOrderState.TAKEN, (
+            "its id was free"
+        )
+    with pytest.raises(OrderIdReused, match="was for 1 beer at Bar A"):
+        ledger.order(ShopOrderRequest("web-2", "Bar A", "beer", 2))
     ledger.give_back("web-2")
     ledger.give_back("web-3")
     assert ledger.stock()[0].left == 2
@@ -193,13 +197,13 @@ def test_order_of_the_shop_is_answered_the_same_for_ever(ledger: SqliteLedger) -
     office.deliver({("Bar A", 1): 50})
     ledger.accept(offered([office.log]))
     assert ledger.order(wanted) == refused == ledger.give_back("web-1")
-    assert ledger.order(Wanted("web-2", "Bar A", "beer", 1)).state == OrderState.GIVEN_BACK
+    assert ledger.order(ShopOrderRequest("web-2", "Bar A", "beer", 1)).state == ShopOrderState.GIVEN_BACK
 
 
 def test_order_that_is_given_back_before_it_comes_takes_nothing(ledger: SqliteLedger) -> None:
     stocked(ledger, beers=2)
     ledger.give_back("web-1")
-    assert ledger.order(Wanted("web-1", "Bar A", "Beer", 1)).state == OrderState.GIVEN_BACK
+    assert ledger.order(ShopOrderRequest("web-1", "Bar A", "Beer", 1)).state == ShopOrderState.GIVEN_BACK
     assert ledger.stock()[0].left == 2
 
 
@@ -208,11 +212,11 @@ def test_shop_is_refused_in_words_once_there_are_too_many_orders(
 ) -> None:
     monkeypatch.setattr("gateway.settlement.stock.SHOP_ORDERS_MAX", 1)
     stocked(ledger, beers=9)
-    first = Wanted("web-1", "Bar A", "Beer", 1)
+    first = ShopOrderRequest("web-1", "Bar A", "Beer", 1)
     ledger.order(first)
-    with pytest.raises(CannotOrder, match="takes no more"):
-        ledger.order(Wanted("web-2", "Bar A", "Beer", 1))
-    assert ledger.order(first).state == OrderState.TAKEN
+    with pytest.raises(InvalidShopOrder, match="takes no more"):
+        ledger.order(ShopOrderRequest("web-2", "Bar A", "Beer", 1))
+    assert ledger.order(first).state == ShopOrderState.TAKEN
 
 
 def test_of_two_sales_with_one_nonce_the_same_counts_whichever_comes_first_and_wherever_rows_are(
@@ -247,7 +251,9 @@ def test_ledger_of_the_version_before_gets_its_stock_at_the_first_start(tmp_path
         ledger.accept(offered(bar.logs))
         before = ledger.stock()
     with closing(apsw.Connection(str(path))) as database:
-        database.execute("DROP TABLE taken; DROP TABLE shop_order; UPDATE rules SET number = ?", (RULES - 1,))
+        database.execute(
+            "DROP TABLE taken; DROP TABLE shop_order; UPDATE rules SET number = ?", (POSTING_RULES_VERSION - 1,)
+        )
     with closing(SqliteLedger(path, VENUE.root, read_only=True)) as ledger:
         assert not ledger.is_up_to_date
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
@@ -261,7 +267,7 @@ def test_verify_finds_a_stock_that_is_not_what_the_entries_say(tmp_path: Path) -
         bar = stocked(ledger, beers=3)
         bar.sell({1: 2})
         ledger.accept(offered(bar.logs))
-        ledger.order(Wanted("web-1", "Bar A", "Beer", 1))
+        ledger.order(ShopOrderRequest("web-1", "Bar A", "Beer", 1))
     assert audit(tmp_path, VENUE.root).differences == ()
     with closing(apsw.Connection(str(path))) as database:
         database.execute("UPDATE taken SET quantity = 1")

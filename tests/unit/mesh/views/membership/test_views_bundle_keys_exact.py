@@ -12,12 +12,12 @@ from mesh.core.bundle_key import BOX_BYTES, KeyName, encode_sealed_keys
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
 from mesh.core.kinds import Role
-from mesh.core.revocation import Statement
+from mesh.core.revocation import RevocationStatement
 from mesh.entries.wristband_record import key_id
 from mesh.views.membership.bundle_keys import BundleKeysView
 from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.trust import TrustView
-from tests.factory import Venue, VenueDevice
+from tests.factory import EnrolledDevice, Venue
 
 MANAGER: Final = frozenset({Role.MANAGER})
 LOG, AUTHOR_SERIAL = b"L" * 16, 900
@@ -47,7 +47,7 @@ def view_of(*bodies: bytes, roles: frozenset[Role] = MANAGER) -> tuple[BundleKey
 
 def revoke(trust: TrustView, serial: int, cut: int | None = None) -> None:
     places = {} if cut is None else {LOG: Position(cut, IDS[cut])}
-    trust.revoke(Statement(serial, 1, places, repr((serial, cut)).encode()))
+    trust.revoke(RevocationStatement(serial, 1, places, repr((serial, cut)).encode()))
 
 
 # -- Bundle keys ---------------------------------------------------------------------------------------------------
@@ -117,11 +117,11 @@ BARS: Final = [VENUE.device(f"bar {number}", Role.READER) for number in range(3)
 PHONE: Final = VENUE.device("phone", Role.COURIER)
 
 
-def certificates(*devices: VenueDevice) -> list[DeviceCertificate]:
+def certificates(*devices: EnrolledDevice) -> list[DeviceCertificate]:
     return [device.certificate for device in devices]
 
 
-def sealed_for(generation: int, *devices: VenueDevice) -> bytes:
+def sealed_for(generation: int, *devices: EnrolledDevice) -> bytes:
     return encode_sealed_keys(
         KeyName(generation, LOW), {device.certificate.serial: bytes(BOX_BYTES) for device in devices}
     )

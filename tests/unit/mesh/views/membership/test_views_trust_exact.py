@@ -8,9 +8,9 @@ from typing import Final
 
 import pytest
 
-from mesh.core.chain import Run
+from mesh.core.chain import EntryBatch
 from mesh.core.entry import Position
-from mesh.core.revocation import Statement
+from mesh.core.revocation import RevocationStatement
 from mesh.views.membership.trust import LogTrust, TrustView
 
 LOG, OTHER_LOG = b"L" * 16, b"M" * 16
@@ -34,9 +34,9 @@ def piece(ids: list[bytes], first_seq: int, last_seq: int) -> Piece:
     return first_seq, ids[first_seq - 1] if first_seq else NOTHING, ids[first_seq : last_seq + 1]
 
 
-def statement(*cut: tuple[bytes, int, bytes], serial: int = SERIAL, number: int = 1) -> Statement:
+def statement(*cut: tuple[bytes, int, bytes], serial: int = SERIAL, number: int = 1) -> RevocationStatement:
     places = {log_id: Position(seq, identifier) for log_id, seq, identifier in cut}
-    return Statement(serial, number, places, repr((serial, number, sorted(cut))).encode())
+    return RevocationStatement(serial, number, places, repr((serial, number, sorted(cut))).encode())
 
 
 def opened(*pieces: Piece) -> TrustView:
@@ -208,7 +208,7 @@ def test_pieces_in_any_order_count_as_soon_as_they_are_known_to_lead_to_the_cut(
 def test_what_is_held_already_takes_no_more_memory() -> None:
     for order in permutations(ARRIVALS):
         trust = opened(*order)
-        held = trust._logs[LOG].pieces
+        held = trust._logs[LOG].segments
         sizes = [len(one.ids) for one in held]
         for one in order:
             trust.hold(LOG, *one)
@@ -220,7 +220,7 @@ def test_what_is_held_already_takes_no_more_memory() -> None:
 
 def test_pieces_that_follow_each_other_become_one() -> None:
     for order in permutations([piece(MAIN, 0, 2), piece(MAIN, 3, 3), piece(MAIN, 4, 6), piece(MAIN, 7, 9)]):
-        [one] = opened(*order)._logs[LOG].pieces
+        [one] = opened(*order)._logs[LOG].segments
         assert (one.first_seq, one.prev, bytes(one.ids)) == (0, bytes(16), b"".join(i[:16] for i in MAIN))
         assert one.end_seq == 10
 
@@ -231,21 +231,21 @@ def test_pieces_that_follow_each_other_become_one() -> None:
 )
 def test_piece_of_which_some_is_held_adds_only_the_rest(second: Piece, joined: int) -> None:
     trust = opened(piece(MAIN, 0, 4), second)
-    held = trust._logs[LOG].pieces
+    held = trust._logs[LOG].segments
     total = {(seq, i) for first, _, ids in (piece(MAIN, 0, 4), second) for seq, i in enumerate(ids, first)}
     assert (len(held), sum(len(one.ids) for one in held)) == (joined, 16 * len(total))
 
 
 def test_same_ids_at_another_seq_and_other_ids_at_one_seq_are_not_joined() -> None:
     trust = opened(piece(MAIN, 0, 2), (4, MAIN[2], MAIN[4:6]), (3, MAIN[1], MAIN[3:4]))
-    assert sorted((one.first_seq, one.end_seq) for one in trust._logs[LOG].pieces) == [(0, 3), (3, 4), (4, 6)]
+    assert sorted((one.first_seq, one.end_seq) for one in trust._logs[LOG].segments) == [(0, 3), (3, 4), (4, 6)]
 
 
 def test_run_is_held_with_its_place_and_its_ids() -> None:
     fields = [(1, LOG, seq, MAIN[seq - 1], 0, 999, b"") for seq in (4, 5)]
     trust = opened()
-    trust.fold(Run(LOG, [b"", b""], fields, MAIN[4:6]))
-    [one] = trust._logs[LOG].pieces
+    trust.fold(EntryBatch(LOG, [b"", b""], fields, MAIN[4:6]))
+    [one] = trust._logs[LOG].segments
     assert (one.first_seq, one.prev, bytes(one.ids)) == (4, MAIN[3][:16], MAIN[4][:16] + MAIN[5][:16])
 
 

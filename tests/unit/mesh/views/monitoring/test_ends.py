@@ -6,21 +6,21 @@ from itertools import permutations
 
 import pytest
 
-from mesh.core.chain import KnownHead, check_run, parse_genesis
+from mesh.core.chain import KnownHead, parse_genesis, validate_batch
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.end import EndBody, Unfinished, decode_end, end_bodies
+from mesh.entries.end import EndBody, UnfinishedTap, decode_end, end_bodies
 from mesh.errors import PeerError
 from mesh.limits import OPEN_INTENTS_MAX, UNFINISHED_PER_END_MAX
-from mesh.views.device_views import Views
+from mesh.views.device_views import DeviceViews
 from tests.factory import LogWriter, Venue
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER)
 
 
-def tap(number: int) -> Unfinished:
-    return Unfinished(number.to_bytes(16), Operation.SALE, 100 + number, number.to_bytes(8))
+def tap(number: int) -> UnfinishedTap:
+    return UnfinishedTap(number.to_bytes(16), Operation.SALE, 100 + number, number.to_bytes(8))
 
 
 def head(log: LogWriter) -> KnownHead:
@@ -29,9 +29,9 @@ def head(log: LogWriter) -> KnownHead:
 
 def seen(*logs: LogWriter) -> list[tuple[str, KnownHead | None, int]]:
     """Who has stopped, where its money ends, and how many taps it left open."""
-    views = Views(VENUE.root)
+    views = DeviceViews(VENUE.root)
     for log in logs:
-        views.fold(check_run(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root), None)
+        views.fold(validate_batch(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root), None)
     return [(one.device.name, one.money, len(one.unfinished)) for one in views.ends.ended(views.trust.counts)]
 
 
@@ -72,9 +72,9 @@ def test_only_those_that_sell_have_a_last_word() -> None:
         b"\x80",
         EndBody(KnownHead(bytes(15), 1, bytes(32)), ()).encode(),
         EndBody(KnownHead(bytes(16), 1, bytes(31)), ()).encode(),
-        EndBody(None, (Unfinished(bytes(15), Operation.SALE, 1, bytes(8)),)).encode(),
-        EndBody(None, (Unfinished(bytes(16), Operation.SALE, 1, bytes(9)),)).encode(),
-        EndBody(None, (Unfinished(bytes(16), Operation.SALE, -1, bytes(8)),)).encode(),
+        EndBody(None, (UnfinishedTap(bytes(15), Operation.SALE, 1, bytes(8)),)).encode(),
+        EndBody(None, (UnfinishedTap(bytes(16), Operation.SALE, 1, bytes(9)),)).encode(),
+        EndBody(None, (UnfinishedTap(bytes(16), Operation.SALE, -1, bytes(8)),)).encode(),
         EndBody(None, tuple(map(tap, range(UNFINISHED_PER_END_MAX + 1)))).encode(),
         encode([[bytes(16), True, bytes(32)], []]),
         encode([None, [[bytes(16), True, 1, bytes(8)]]]),

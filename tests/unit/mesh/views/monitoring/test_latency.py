@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.codec import encode
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
@@ -20,13 +20,13 @@ from mesh.entries.latency_body import (
     Measure,
     TapTimes,
     decode_latency,
-    summed_up,
+    summarise_taps,
 )
 from mesh.entries.table import body_fields
 from mesh.errors import PeerError
 from mesh.limits import LATENCY_TAPS_MAX, LATENCY_US_MAX
 from mesh.views.monitoring.latency import LatencyView
-from tests.factory import LogWriter, Venue, VenueDevice
+from tests.factory import EnrolledDevice, LogWriter, Venue
 
 DURATIONS_US = st.integers(1, LATENCY_US_MAX)
 TAPS = st.lists(DURATIONS_US, min_size=1, max_size=40)
@@ -41,7 +41,7 @@ def everything(_log_id: bytes, _seq: int, _entry_id: bytes) -> bool:
     return True
 
 
-def told(view: LatencyView, device: VenueDevice, bodies: Iterable[bytes], *, number: int = 0) -> LogWriter:
+def told(view: LatencyView, device: EnrolledDevice, bodies: Iterable[bytes], *, number: int = 0) -> LogWriter:
     log = LogWriter(device, Lane.TELEMETRY, number=number)
     for body in bodies:
         log.append(Kind.LATENCY, body)
@@ -52,7 +52,7 @@ def told(view: LatencyView, device: VenueDevice, bodies: Iterable[bytes], *, num
 def fold(view: LatencyView, log: LogWriter, first: int = 0, last: int | None = None) -> None:
     entries = log.entries[first:last]
     if entries:
-        view.fold(check_run(log.log_id, entries), parse_genesis(log.entries[0], log.device.venue.root))
+        view.fold(validate_batch(log.log_id, entries), parse_genesis(log.entries[0], log.device.venue.root))
 
 
 @given(TAPS)
@@ -74,7 +74,7 @@ def test_merged_in_any_order_and_any_number_of_times_is_as_if_measured_at_once(
     for number, durations in enumerate(readers):
         log = LogWriter(venue.device(f"bar {number}", Role.READER), Lane.TELEMETRY)
         for at in range(0, len(durations), 7):
-            log.append(Kind.LATENCY, summed_up(tap(us) for us in durations[at : at + 7]).encode())
+            log.append(Kind.LATENCY, summarise_taps(tap(us) for us in durations[at : at + 7]).encode())
         logs.append(log)
     pieces = [(log, seq) for log in logs for seq in range(len(log.entries))] * 2
     chance.shuffle(pieces)
@@ -92,14 +92,14 @@ def test_merged_in_any_order_and_any_number_of_times_is_as_if_measured_at_once(
 
 @given(st.lists(st.tuples(DURATIONS_US, st.integers(0, LATENCY_US_MAX)), max_size=64))
 def test_a_body_reads_back_and_stays_small(taps: list[tuple[int, int]]) -> None:
-    body = summed_up(tap(total, number, DISK=disk) for number, (total, disk) in enumerate(taps))
+    body = summarise_taps(tap(total, number, DISK=disk) for number, (total, disk) in enumerate(taps))
     encoded = body.encode()
     assert decode_latency(encoded) == body
     assert len(encoded) < 1_000
 
 
 def test_bytes_of_a_body_are_fixed() -> None:
-    body = summed_up([tap(66_000, 1, DISK=8_000), tap(66_000, 2, DISK=9_000), tap(90_000, 3, DISK=30_000)])
+    body = summarise_taps([tap(66_000, 1, DISK=8_000), tap(66_000, 2, DISK=9_000), tap(90_000, 3, DISK=30_000)])
     expected = (
         "8301828218208618e1010301181e01821840841901160208018250000000"
         "00000000000000000000000003828218201975308218401a00015f90"
@@ -110,7 +110,7 @@ def test_bytes_of_a_body_are_fixed() -> None:
 def test_an_entry_is_shown_with_its_figures() -> None:
     device = Venue().device("bar", Role.READER)
     log = LogWriter(device, Lane.TELEMETRY)
-    log.append(Kind.LATENCY, summed_up([tap(66_000, 1), tap(90_000, 2)]).encode())
+    log.append(Kind.LATENCY, summarise_taps([tap(66_000, 1), tap(90_000, 2)]).encode())
     shown = body_fields(decode_entry(log.entries[1]), device.venue.root)
     assert shown == {"total": {"taps": 2, "p50_us": pytest.approx(66_000, rel=0.02), "slowest_tap_us": 90_000}}
 
@@ -143,7 +143,7 @@ def test_a_body_that_breaks_a_rule_counts_for_nothing(body: bytes) -> None:
     with pytest.raises(PeerError):
         decode_latency(body)
     view = LatencyView()
-    told(view, Venue().device("bar", Role.READER), [body, summed_up([tap(5_000)]).encode()])
+    told(view, Venue().device("bar", Role.READER), [body, summarise_taps([tap(5_000)]).encode()])
     assert view.venue(everything).taps == 1
 
 
@@ -156,7 +156,7 @@ def test_measures_of_a_later_version_are_passed_over() -> None:
 
 def test_what_a_courier_says_and_what_is_cut_off_count_for_nothing() -> None:
     venue, view = Venue(), LatencyView()
-    body = summed_up([tap(5_000)]).encode()
+    body = summarise_taps([tap(5_000)]).encode()
     told(view, venue.device("courier", Role.COURIER), [body])
     stolen = told(view, venue.device("stolen", Role.READER), [body])
     told(view, venue.device("bar", Role.READER), [body])
@@ -188,5 +188,7 @@ def test_a_slow_tap_is_put_down_to_what_it_waited_for(waited: dict[str, int], bl
     }
     view = LatencyView()
     taps = [tap(65_000, number, **usual) for number in range(99)]
-    told(view, Venue().device("bar", Role.READER), [summed_up([*taps, tap(145_000, 99, **usual | waited)]).encode()])
+    told(
+        view, Venue().device("bar", Role.READER), [summarise_taps([*taps, tap(145_000, 99, **usual | waited)]).encode()]
+    )
     assert [one.measure for one in view.venue(everything).tail()] == [blamed]

@@ -3,18 +3,18 @@
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import Order, SaleBody, Tender, TenderKind, open_line
-from mesh.entries.till import Closing, TillBody, What
-from mesh.views.monitoring.money_at_risk import Alone, Sum, alone_of
+from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.views.monitoring.money_at_risk import MoneyAtRisk, Subtotal, sum_money_at_risk
 from tests.factory import LogWriter, Venue
 
 BAR = Venue().device("bar", Role.READER)
-COUNT = TillBody(What.CLOSE, 0, 9000, closing=Closing(1, 0, 0, 9000, 0, 0)).encode()
+COUNT = TillBody(TillAction.CLOSE, 0, 9000, closing=ClosingTotals(1, 0, 0, 9000, 0, 0)).encode()
 
 
 def sale(**paid):
-    tenders = tuple(Tender(TenderKind[kind.upper()], amount, b"") for kind, amount in paid.items())
-    return SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_line(sum(paid.values())),)), tenders).encode()
+    tenders = tuple(Tender(PaymentMethod[kind.upper()], amount, b"") for kind, amount in paid.items())
+    return SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(sum(paid.values())),)), tenders).encode()
 
 
 def entries(kind, *bodies):
@@ -27,24 +27,24 @@ def entries(kind, *bodies):
 @pytest.mark.parametrize("split", range(5))
 def test_each_tender_counts_once_and_refunds_do_not_cancel_sales(split):
     log = entries(Kind.SALE, sale(cash=500), sale(wristband=900, card=200, voucher=300), sale(cash=-500), sale())
-    money = alone_of(log[:split]) + alone_of(log[split:])
+    money = sum_money_at_risk(log[:split]) + sum_money_at_risk(log[split:])
     assert dict(money.payments) == {
-        "cash_sale": Sum(1, 500),
-        "cash_refund": Sum(1, 500),
-        "card_sale": Sum(1, 200),
-        "voucher_sale": Sum(1, 300),
-        "free_sale": Sum(1, 0),
+        "cash_sale": Subtotal(1, 500),
+        "cash_refund": Subtotal(1, 500),
+        "card_sale": Subtotal(1, 200),
+        "voucher_sale": Subtotal(1, 300),
+        "free_sale": Subtotal(1, 0),
     }
     assert (money.has_money, money.amount_minor, money.taps) == (True, 1500, 0)
-    assert money == alone_of(log)
+    assert money == sum_money_at_risk(log)
 
 
 def test_drawer_count_must_be_delivered_but_adds_nothing_to_the_total():
-    money = alone_of(entries(Kind.TILL, COUNT))
-    assert (money.has_money, money.amount_minor, money.drawer) == (True, 0, (("drawer_count", Sum(1, 9000)),))
+    money = sum_money_at_risk(entries(Kind.TILL, COUNT))
+    assert (money.has_money, money.amount_minor, money.drawer) == (True, 0, (("drawer_count", Subtotal(1, 9000)),))
     assert money.oldest_ms is not None
 
 
 def test_sign_ins_and_malformed_bodies_are_not_money():
-    assert alone_of(entries(Kind.TILL, TillBody(What.SIGN_IN, 3).encode(), b"junk")) == Alone(3)
-    assert alone_of(entries(Kind.SALE, b"junk")) == Alone(2)
+    assert sum_money_at_risk(entries(Kind.TILL, TillBody(TillAction.SIGN_IN, 3).encode(), b"junk")) == MoneyAtRisk(3)
+    assert sum_money_at_risk(entries(Kind.SALE, b"junk")) == MoneyAtRisk(2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import permutations
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.views.monitoring.open_bars import OpenBar, OpenBarsView
 from tests.factory import NOON_MS, LogWriter, Venue
@@ -19,7 +19,7 @@ DEVICES = [device.certificate for device in (BAR, OTHER, COURIER)]
 def seen(logs: Sequence[LogWriter], closed: frozenset[int] = frozenset()) -> list[OpenBar]:
     view = OpenBarsView()
     for log in logs:
-        view.fold(check_run(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root))
+        view.fold(validate_batch(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root))
     return view.open_bars(DEVICES, closed)
 
 

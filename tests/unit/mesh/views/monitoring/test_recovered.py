@@ -8,16 +8,22 @@ from typing import Final
 
 import pytest
 
-from mesh.core.acknowledgement import Receipt, sign_receipt
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.revocation import parse_statement
+from mesh.core.revocation import parse_revocation
 from mesh.entries.wristband_record import RECORD_BYTES
 from mesh.views.membership.devices import DevicesView
-from mesh.views.monitoring.lost_devices import Hearsay, Place, Recovered, RecoveredView, Sum
-from mesh.views.wristbands.gaps import BLANK_CARD, Gap, KnownRecord, balance_last_seen, gap_below, known_record
-from mesh.views.wristbands.view import CardsView
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband, seal
+from mesh.views.monitoring.lost_devices import (
+    EntryLocation,
+    OperationTotal,
+    RecoveryReport,
+    RecoveryView,
+    UnverifiedRecord,
+)
+from mesh.views.wristbands.gaps import BLANK_WRISTBAND, Gap, KnownRecord, balance_last_seen, gap_ending_at, known_record
+from mesh.views.wristbands.view import WristbandsView
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband, seal
 
 pytestmark = pytest.mark.proves("B6")
 VENUE: Final = Venue("Lost disks")
@@ -40,24 +46,24 @@ class Evening:
         self,
         *more: LogWriter,
         held: Iterable[int] = (0,),
-        of: VenueDevice = LOST,
+        of: EnrolledDevice = LOST,
         statements: Iterable[bytes] = (),
-    ) -> Recovered:
+    ) -> RecoveryReport:
         """What is recovered from these entries of the lost bar, and from everything of the others."""
         parts = [(self.lost, held), *((log, range(len(log.entries))) for log in (self.other, self.till, *more))]
-        cards, devices = CardsView(), DevicesView(VENUE.root)
-        view = RecoveredView(cards, devices, VENUE.root)
+        cards, devices = WristbandsView(), DevicesView(VENUE.root)
+        view = RecoveryView(cards, devices, VENUE.root)
         for log, seqs in parts:
             genesis = parse_genesis(log.entries[0], VENUE.root)
             cards.open_log(log.log_id, genesis)
             view.open_log(log.log_id, genesis)
             for seq in seqs:
-                run = check_run(log.log_id, [log.entries[seq]])
+                run = validate_batch(log.log_id, [log.entries[seq]])
                 if genesis.lane is Lane.MONEY:
                     cards.fold(run)
                 view.fold(run)
         for statement in statements:
-            cards.revoke(parse_statement(statement, VENUE.root))
+            cards.revoke(parse_revocation(statement, VENUE.root))
         return view.recover({of.certificate.serial})
 
 
@@ -65,7 +71,7 @@ def child_of(parent: KnownRecord, seq: int, balance: int, spent: int) -> KnownRe
     return KnownRecord(b"x" * 16, seq, balance, spent, parent.hash[:8])
 
 
-def amounts(left: Recovered) -> list[tuple[int | None, int | None]]:
+def amounts(left: RecoveryReport) -> list[tuple[int | None, int | None]]:
     return [(one.gap.spent_minor, one.gap.credited_minor) for one in left.shown]
 
 
@@ -79,7 +85,7 @@ def test_record_that_another_reader_read_tells_the_sale_that_wrote_it() -> None:
     left = evening.left()
     (one,) = left.shown
     assert (one.card, one.gap, one.writer) == (evening.band.card, Gap(2, 2, 650, 0), LOST.certificate.serial)
-    assert one.shown_in == Place(evening.other.log_id, 1)
+    assert one.shown_in == EntryLocation(evening.other.log_id, 1)
     assert (left.held, left.together, left.perhaps, left.hearsay, left.given_up) == ((), (), (), (), ())
     assert evening.left(held=(0, 1)).shown == ()
 
@@ -130,7 +136,7 @@ def test_record_without_the_lost_devices_own_seal_is_hearsay_and_gives_nothing(f
     evening.band.sell(evening.other, 300)
     left = evening.left()
     assert (left.shown, left.together, left.perhaps) == ((), (), ())
-    assert left.hearsay == (Hearsay(evening.band.card, Place(evening.other.log_id, 1)),)
+    assert left.hearsay == (UnverifiedRecord(evening.band.card, EntryLocation(evening.other.log_id, 1)),)
 
 
 def test_record_under_a_mac_is_hearsay_with_an_amount_and_counts_nothing() -> None:
@@ -141,7 +147,9 @@ def test_record_under_a_mac_is_hearsay_with_an_amount_and_counts_nothing() -> No
     evening.band.sell(evening.other, 300)
     left = evening.left()
     assert (left.shown, left.together, left.perhaps, left.given_up) == ((), (), (), ())
-    assert left.hearsay == (Hearsay(evening.band.card, Place(evening.other.log_id, 1), Gap(2, 2, 650, 0)),)
+    assert left.hearsay == (
+        UnverifiedRecord(evening.band.card, EntryLocation(evening.other.log_id, 1), Gap(2, 2, 650, 0)),
+    )
     assert evening.left(held=(0, 1)).hearsay == ()
 
 
@@ -189,25 +197,25 @@ def test_hole_of_several_writes_of_a_copied_card_has_no_amount_and_one_of_a_sing
 def test_record_that_does_not_add_up_has_no_amount() -> None:
     before = KnownRecord(b"b" * 16, 3, 1000, 500, b"p" * 8)
     child = partial(child_of, before)
-    assert gap_below(child(4, 700, 800), [before]) == Gap(4, 4, 300, 0)
-    assert gap_below(child(4, 1300, 500), [before]) == Gap(4, 4, 0, 300)
+    assert gap_ending_at(child(4, 700, 800), [before]) == Gap(4, 4, 300, 0)
+    assert gap_ending_at(child(4, 1300, 500), [before]) == Gap(4, 4, 0, 300)
     for wrong in (child(4, 900, 400), child(4, 500, 700), child(4, 1000, 700)):
-        assert gap_below(wrong, [before]) == Gap(4, 4, None, None)
-    assert gap_below(child(6, 1000, 700), [before]) == Gap(4, 6, 200, 200)
-    assert gap_below(child_of(BLANK_CARD, 4, 700, 800), [before]) == Gap(4, 4, None, None)
-    assert gap_below(child(2, 50, 70), []) == Gap(1, 2, 70, 120)
-    assert gap_below(child(0, 50, 70), []) == Gap(0, 0, None, None)
+        assert gap_ending_at(wrong, [before]) == Gap(4, 4, None, None)
+    assert gap_ending_at(child(6, 1000, 700), [before]) == Gap(4, 6, 200, 200)
+    assert gap_ending_at(child_of(BLANK_WRISTBAND, 4, 700, 800), [before]) == Gap(4, 4, None, None)
+    assert gap_ending_at(child(2, 50, 70), []) == Gap(1, 2, 70, 120)
+    assert gap_ending_at(child(0, 50, 70), []) == Gap(0, 0, None, None)
     twins = [before, before._replace(hash=b"c" * 16)]
-    assert gap_below(child(4, 700, 800), twins) == Gap(4, 4, 300, 0)
-    assert gap_below(child(6, 700, 800), twins) == Gap(6, 6, None, None)
+    assert gap_ending_at(child(4, 700, 800), twins) == Gap(4, 4, 300, 0)
+    assert gap_ending_at(child(6, 700, 800), twins) == Gap(6, 6, None, None)
 
 
 def test_allowance_renewed_in_a_hole_hides_how_much_of_several_writes_but_not_of_one() -> None:
     before = KnownRecord(b"b" * 16, 3, 1000, 500, b"p" * 8)
     one = child_of(before, 4, 700, 300)._replace(allowance_seq=3)
-    assert gap_below(one, [before]) == Gap(4, 4, 300, 0)
+    assert gap_ending_at(one, [before]) == Gap(4, 4, 300, 0)
     several = child_of(before, 6, 700, 600)._replace(allowance_seq=4)
-    assert gap_below(several, [before]) == Gap(6, 6, None, None)
+    assert gap_ending_at(several, [before]) == Gap(6, 6, None, None)
 
 
 def test_wristband_holds_what_its_newest_record_says() -> None:
@@ -233,8 +241,8 @@ def test_what_is_held_is_summed_and_what_does_not_count_is_said() -> None:
     taps = [evening.band.sell(evening.lost, amount) for amount in (650, 200)]
     evening.lost.abort(taps[1].tap_id, taps[1].written)
     left = evening.left(held=range(4))
-    assert left.held == (Sum(Operation.SALE, 2, 850),)
-    assert left.not_counted == (Sum(Operation.SALE, 1, 200),)
+    assert left.held == (OperationTotal(Operation.SALE, 2, 850),)
+    assert left.not_counted == (OperationTotal(Operation.SALE, 1, 200),)
     assert [(log.entries, log.known_entries, log.missing) for log in left.logs] == [(4, 4, 0)]
     (log,) = left.logs
     assert log.first_time_ms is not None and log.last_time_ms is not None
@@ -277,9 +285,11 @@ def test_log_of_which_nothing_is_held_is_missed_whole() -> None:
     assert (log.lane, log.entries, log.known_entries, log.missing_sales_minor) == (None, 0, 2, None)
 
 
-def receipted(log: LogWriter, sum_minor: int, *, by: VenueDevice = SETTLEMENT, count: int | None = None) -> LogWriter:
+def receipted(
+    log: LogWriter, sum_minor: int, *, by: EnrolledDevice = SETTLEMENT, count: int | None = None
+) -> LogWriter:
     """A gateway's control log that holds a receipt about everything in `log`."""
-    receipt = Receipt(
+    receipt = Acknowledgement(
         log_id=log.log_id,
         head_seq=log.head_seq,
         head_id=log.head_id,
@@ -292,7 +302,7 @@ def receipted(log: LogWriter, sum_minor: int, *, by: VenueDevice = SETTLEMENT, c
         certificate=by.certificate.der,
     )
     control = LogWriter(GATEWAY, Lane.CONTROL, number=1)
-    control.append(Kind.RECEIPT, sign_receipt(by.sign, receipt))
+    control.append(Kind.RECEIPT, sign_acknowledgement(by.sign, receipt))
     return control
 
 

@@ -10,18 +10,18 @@ from mesh.core.codec import encode
 from mesh.core.currency import Currency
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind
-from mesh.entries.till import Closing, TillBody, What, decode_till
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.till import ClosingTotals, TillAction, TillBody, decode_till
 from mesh.errors import PeerError
-from mesh.views.register.day import Day, add, day_after, days
-from mesh.views.register.vat import nets
-from mesh.views.register.z_report import Heading, fields, lines
+from mesh.views.register.day import BusinessDay, add_entry, business_days, day_after
+from mesh.views.register.vat import net_amounts
+from mesh.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
 from tests.factory import LogWriter, Venue, Wristband
 
 EUR = Currency("EUR", 2)
 GOODS, OUT, BACK = LineKind.GOODS, LineKind.CUP_OUT, LineKind.CUP_BACK
-BAND, CASH, CARD, GIVEN = TenderKind.WRISTBAND, TenderKind.CASH, TenderKind.CARD, TenderKind.GIVEN
-HEADING = Heading("B07 Main stage bar", lambda time_ms: "14:02", lambda number: f"C{number}" if number else "")
+BAND, CASH, CARD, GIVEN = PaymentMethod.WRISTBAND, PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.GIVEN
+HEADING = ReportHeading("B07 Main stage bar", lambda time_ms: "14:02", lambda number: f"C{number}" if number else "")
 
 
 class Register:
@@ -33,21 +33,26 @@ class Register:
         self.number = 405
 
     def sells(
-        self, cashier: int, *sold: tuple[LineKind, int, int, int | None, int, Reason], by: dict[TenderKind, int]
+        self,
+        cashier: int,
+        *sold: tuple[LineKind, int, int, int | None, int, DiscountReason],
+        by: dict[PaymentMethod, int],
     ) -> None:
         """Lines are kind, quantity, unit price, VAT rate, discount, reason."""
         self.number += 1
         gross = [quantity * unit - discount for _, quantity, unit, _, discount, _ in sold]
-        net = nets([(amount, rate) for amount, (_, _, _, rate, _, _) in zip(gross, sold, strict=True)])
+        net = net_amounts([(amount, rate) for amount, (_, _, _, rate, _, _) in zip(gross, sold, strict=True)])
         found = [
-            Line(kind, 1, quantity, unit, discount, reason, rate, amount, without)
+            OrderLine(kind, 1, quantity, unit, discount, reason, rate, amount, without)
             for (kind, quantity, unit, rate, discount, reason), amount, without in zip(sold, gross, net, strict=True)
         ]
         tenders = tuple(Tender(kind, amount, b"") for kind, amount in by.items())
         body = SaleBody(self.number, bytes(16), Order(bytes(32), cashier, 0, 0, tuple(found)), tenders)
         self.log.append(Kind.SALE, body.encode())
 
-    def says(self, what: What, amount_minor: int = 0, note: str = "", closing: Closing | None = None) -> None:
+    def says(
+        self, what: TillAction, amount_minor: int = 0, note: str = "", closing: ClosingTotals | None = None
+    ) -> None:
         self.log.append(Kind.TILL, TillBody(what, 2, amount_minor, note, closing).encode())
 
     @property
@@ -56,40 +61,40 @@ class Register:
 
 
 def goods(
-    quantity: int, unit: int, rate: int, discount: int = 0, reason: Reason = Reason.NONE
-) -> tuple[LineKind, int, int, int | None, int, Reason]:
+    quantity: int, unit: int, rate: int, discount: int = 0, reason: DiscountReason = DiscountReason.NONE
+) -> tuple[LineKind, int, int, int | None, int, DiscountReason]:
     return GOODS, quantity, unit, rate, discount, reason
 
 
-def cups(kind: LineKind, quantity: int) -> tuple[LineKind, int, int, int | None, int, Reason]:
-    return kind, quantity, 100, None, 0, Reason.NONE
+def cups(kind: LineKind, quantity: int) -> tuple[LineKind, int, int, int | None, int, DiscountReason]:
+    return kind, quantity, 100, None, 0, DiscountReason.NONE
 
 
-def worked_example() -> tuple[Register, Day]:
+def worked_example() -> tuple[Register, BusinessDay]:
     """4 July 2026 at register B07, with what its thirtieth close signed."""
     register = Register()
-    register.says(What.FLOAT, 10_000)
+    register.says(TillAction.FLOAT, 10_000)
     register.sells(1, goods(2, 650, 2000), cups(OUT, 2), by={BAND: 1500})
     register.sells(1, goods(1, 450, 2000), goods(1, 435, 1000), by={CASH: 885})
     register.sells(1, goods(1, 650, 2000), cups(OUT, 1), cups(BACK, -2), by={BAND: 550})
     Wristband(register.venue, 1).top_up(register.log, 2000)
     register.sells(2, goods(3, 320, 1000), cups(OUT, 3), by={BAND: 800, CARD: 460})
-    register.sells(2, goods(2, 650, 2000, 650, Reason.STAFF), cups(OUT, 2), by={CASH: 850})
-    register.sells(2, goods(1, 650, 2000, 650, Reason.GIFT), by={GIVEN: 0})
+    register.sells(2, goods(2, 650, 2000, 650, DiscountReason.STAFF), cups(OUT, 2), by={CASH: 850})
+    register.sells(2, goods(1, 650, 2000, 650, DiscountReason.GIFT), by={GIVEN: 0})
     register.sells(2, goods(-1, 435, 1000), by={CASH: -435})
-    register.says(What.TAKE_OUT, 5000, "To the safe")
-    day = day_after(Closing(30, 1, 405, 0, 123_456, 124_656), 0)
+    register.says(TillAction.TAKE_OUT, 5000, "To the safe")
+    day = day_after(ClosingTotals(30, 1, 405, 0, 123_456, 124_656), 0)
     for entry in register.entries:
-        assert add(day, entry) is None
+        assert add_entry(day, entry) is None
     return register, day
 
 
 @pytest.mark.proves("S3.12")
 def test_the_worked_z_report_comes_out_to_the_cent() -> None:
     register, day = worked_example()
-    register.says(What.CLOSE, 8250, closing=day.closing)
-    assert add(day, register.entries[-1]) == Closing(31, 406, 412, 8300, 128_066, 130_136)
-    report = "\n".join(lines(day, HEADING, EUR))
+    register.says(TillAction.CLOSE, 8250, closing=day.closing)
+    assert add_entry(day, register.entries[-1]) == ClosingTotals(31, 406, 412, 8300, 128_066, 130_136)
+    report = "\n".join(z_report_lines(day, HEADING, EUR))
     for row in (
         ("Z 31", "B07 Main stage bar"),
         ("20 %", "30.50", "25.42", "5.08"),
@@ -112,23 +117,23 @@ def test_the_worked_z_report_comes_out_to_the_cent() -> None:
     ):
         assert any(all(cell in line for cell in row) for line in report.splitlines()), (row, report)
     assert max(map(len, report.splitlines())) <= 60
-    assert fields(day, HEADING)["sold_minor"] == 4610
+    assert z_report_fields(day, HEADING)["sold_minor"] == 4610
 
 
 @pytest.mark.proves("S3.12")
 def test_a_count_is_blind_and_an_x_report_closes_nothing() -> None:
     _, day = worked_example()
-    report = "\n".join(lines(day, HEADING, EUR))
+    report = "\n".join(z_report_lines(day, HEADING, EUR))
     assert "X: the day goes on" in report and "83.00" not in report and "Expected" not in report
-    drawer = fields(day, HEADING)["drawer"]
+    drawer = z_report_fields(day, HEADING)["drawer"]
     assert isinstance(drawer, dict) and drawer["expected_minor"] is None
 
 
 def test_the_next_day_begins_with_what_was_counted_and_the_totals_go_on() -> None:
     register, day = worked_example()
-    register.says(What.CLOSE, 8250, closing=day.closing)
+    register.says(TillAction.CLOSE, 8250, closing=day.closing)
     register.sells(1, goods(1, 650, 2000), by={CASH: 650})
-    (first, signed), (second, open_yet) = days(register.entries)
+    (first, signed), (second, open_yet) = business_days(register.entries)
     assert signed == day.closing and open_yet is None and first.z == 1
     assert (second.z, second.expected_minor, second.closing.total_minor) == (32, 8900, 128_716)
 
@@ -143,7 +148,7 @@ def test_sums_agree_whatever_is_sold() -> None:
             total = sum(quantity * unit for _, quantity, unit, *_ in sold)
             part = chance.randint(0, abs(total)) * (1 if total > 0 else -1)
             register.sells(chance.randint(0, 2), *sold, by={chance.choice((BAND, CARD)): part, CASH: total - part})
-        ((day, _),) = days(register.entries)
+        ((day, _),) = business_days(register.entries)
         turnover = sum(one.gross_minor for one in day.rates.values())
         assert turnover + day.deposits_minor == day.sold_minor == sum(one.minor for one in day.cashiers.values())
         cash = day.tenders[CASH]
@@ -175,9 +180,9 @@ def test_cash_that_guests_put_on_wristbands_is_in_the_drawer() -> None:
     band.top_up(register.log, 2000)
     band.sealed = (tap := band.propose(register.log.device, Operation.PAYOUT, 500)).written
     register.log.append(Kind.TAP, tap.encode())
-    ((day, _),) = days(register.entries)
+    ((day, _),) = business_days(register.entries)
     assert day.expected_minor == 1500 and not day.is_empty
-    register.says(What.FLOAT, 10_000)
+    register.says(TillAction.FLOAT, 10_000)
     band.top_up(register.log, 300)
-    ((day, _),) = days(register.entries)
+    ((day, _),) = business_days(register.entries)
     assert day.expected_minor == 10_300, "what was there before was counted with the float"

@@ -15,14 +15,21 @@ from mesh.core.chain import parse_genesis
 from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.sale import Line, LineKind, Order, Reason, SaleBody, Tender, TenderKind
-from mesh.entries.till import Closing, TillBody, What
-from mesh.shell.storage.register_logs import NoRegister, read_books
-from mesh.shell.storage.store import REPLICA_FILE, Durability, RunStore
-from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, EVENT_BYTES, DocumentFields, first_document
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.shell.storage.register_logs import UnknownRegister, read_journals
+from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
+from mesh.views.config.automerge_document import CARD_ID_KEY_BYTES, EVENT_BYTES, ConfigFields, make_initial_change
 from mesh.views.register.day import money_logs
-from mesh.views.register.sales import Reckoned, divided, parts, reckoned, rows, sums
-from mesh.views.register.vat import nets
+from mesh.views.register.sales import (
+    DaySales,
+    allocate_tenders,
+    group_sales,
+    sales_by_day,
+    split_by_method,
+    spreadsheet_rows,
+)
+from mesh.views.register.vat import net_amounts
 from tests.factory import LogWriter, Venue
 from tests.ondisk.make import put
 from tests.unit.mesh.views.register.test_till_day import worked_example
@@ -37,8 +44,8 @@ def name_of(catalogue: bytes, number: int) -> str:
 
 def test_the_worked_z_report_comes_out_by_product_vat_and_tender() -> None:
     register, day = worked_example()
-    (one,) = reckoned(register.entries)
-    table = list(rows([("+Bar", one)], name_of, lambda time_ms: HOUR, EUR))
+    (one,) = sales_by_day(register.entries)
+    table = list(spreadsheet_rows([("+Bar", one)], name_of, lambda time_ms: HOUR, EUR))
     cells = [dict(zip(table[0], map(str, row), strict=True)) for row in table[1:]]
     assert {row["product"] for row in cells} == {"'=cmd|' /C calc'!A0"} and {row["register"] for row in cells} == {
         "'+Bar"
@@ -66,17 +73,17 @@ def test_parts_of_any_sale_come_to_its_lines_and_to_what_paid_it() -> None:
     for _ in range(500):
         gross = [chance.randint(-900, 2000) for _ in range(chance.randint(1, 5))]
         rates = [chance.choice((None, 550, 1000, 2000)) for _ in gross]
-        net = nets(list(zip(gross, rates, strict=True)))
+        net = net_amounts(list(zip(gross, rates, strict=True)))
         lines = tuple(
-            Line(LineKind.GOODS, 0, chance.choice((-2, 1, 3)), 0, 0, Reason.NONE, rate, amount, without)
+            OrderLine(LineKind.GOODS, 0, chance.choice((-2, 1, 3)), 0, 0, DiscountReason.NONE, rate, amount, without)
             for amount, rate, without in zip(gross, rates, net, strict=True)
         )
-        kinds = chance.sample([TenderKind.CASH, TenderKind.CARD, TenderKind.WRISTBAND], chance.randint(1, 3))
+        kinds = chance.sample([PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.WRISTBAND], chance.randint(1, 3))
         amounts = [chance.randint(-300, 900) for _ in kinds[1:]]
         amounts = [sum(gross) - sum(amounts), *amounts]
         tenders = tuple(Tender(kind, amount, b"") for kind, amount in zip(kinds, amounts, strict=True))
-        found = list(parts(SaleBody(1, bytes(16), Order(b"", 0, 0, 0, lines), tenders)))
-        by_line, by_tender = Counter[int](), Counter[TenderKind]()
+        found = list(split_by_method(SaleBody(1, bytes(16), Order(b"", 0, 0, 0, lines), tenders)))
+        by_line, by_tender = Counter[int](), Counter[PaymentMethod]()
         for line, kind, (quantity, amount, without) in found:
             at = next(number for number, one in enumerate(lines) if one is line)
             by_line.update({3 * at: quantity, 3 * at + 1: amount, 3 * at + 2: without or 0})
@@ -87,18 +94,18 @@ def test_parts_of_any_sale_come_to_its_lines_and_to_what_paid_it() -> None:
 
 
 def test_an_order_that_was_given_away_is_counted() -> None:
-    given = Line(LineKind.GOODS, 1, 2, 650, 1300, Reason.GIFT, 2000, 0, 0)
-    found = sums([(0, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ()))], name_of, lambda time_ms: HOUR)
+    given = OrderLine(LineKind.GOODS, 1, 2, 650, 1300, DiscountReason.GIFT, 2000, 0, 0)
+    found = group_sales([(0, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ()))], name_of, lambda time_ms: HOUR)
     ((place, one),) = found.items()
-    assert (place.tender, one.quantity, one.gross_minor) == (TenderKind.GIVEN, 2, 0)
-    assert divided([5, 5], [10]) == [[5], [5]]
+    assert (place.tender, one.quantity, one.gross_minor) == (PaymentMethod.GIVEN, 2, 0)
+    assert allocate_tenders([5, 5], [10]) == [[5], [5]]
 
 
 def test_a_close_that_signed_something_else_does_not_tie_out() -> None:
     register, _ = worked_example()
-    register.says(What.CLOSE, 8250, closing=Closing(1, 406, 412, 8300, 4611, 6674))
-    (one,) = reckoned(register.entries)
-    assert isinstance(one, Reckoned) and not one.ties_out
+    register.says(TillAction.CLOSE, 8250, closing=ClosingTotals(1, 406, 412, 8300, 4611, 6674))
+    (one,) = sales_by_day(register.entries)
+    assert isinstance(one, DaySales) and not one.ties_out
 
 
 def test_logs_of_a_device_that_was_started_every_day_for_years_stay_in_their_order() -> None:
@@ -122,28 +129,28 @@ def test_a_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, 
         venue.device("Bar B", Role.READER),
     )
     document, log = LogWriter(office, Lane.CONTROL), LogWriter(bar)
-    fields = DocumentFields("Field", "EUR", 2, ("field",), 5000, bytes(EVENT_BYTES), bytes(CARD_ID_KEY_BYTES))
-    document.append(Kind.VENUE_CHANGE, first_document(document.log_id, fields))
-    log.append(Kind.TILL, TillBody(What.FLOAT, 0, 1000).encode())
+    fields = ConfigFields("Field", "EUR", 2, ("field",), 5000, bytes(EVENT_BYTES), bytes(CARD_ID_KEY_BYTES))
+    document.append(Kind.VENUE_CHANGE, make_initial_change(document.log_id, fields))
+    log.append(Kind.TILL, TillBody(TillAction.FLOAT, 0, 1000).encode())
     for number in range(1, 5):
-        line = Line(LineKind.GOODS, 0, 1, 100, 0, 0, None, 100, None)
-        sale = SaleBody(number, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(TenderKind.CASH, 100, b""),))
+        line = OrderLine(LineKind.GOODS, 0, 1, 100, 0, 0, None, 100, None)
+        sale = SaleBody(number, bytes(16), Order(b"", 0, 0, 0, (line,)), (Tender(PaymentMethod.CASH, 100, b""),))
         log.append(Kind.SALE, sale.encode())
-    (one,) = reckoned(map(decode_entry, log.entries[1:]))
-    log.append(Kind.TILL, TillBody(What.CLOSE, 0, 1400, closing=one.day.closing).encode())
+    (one,) = sales_by_day(map(decode_entry, log.entries[1:]))
+    log.append(Kind.TILL, TillBody(TillAction.CLOSE, 0, 1400, closing=one.day.closing).encode())
     directory = other.write_directory(tmp_path / "bar-b")
-    store = RunStore(directory / REPLICA_FILE, Durability.PROCESS)
+    store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
     with store.transaction():
         put(store, document, 0, document.head_seq)
         put(store, log, 0, 2)
         put(store, log, 3 + missing, log.head_seq, branch=1)
     store.close()
-    (books,) = read_books(directory, "bar a").books
+    (books,) = read_journals(directory, "bar a").journals
     assert books.missing == missing
     assert [one.ties_out for one in books.days] == [not missing]
     assert books.days[0].day.sold_minor == 400 - 100 * missing
     said = CliRunner().invoke(report, [str(directory), "--of", "Bar A"])
     assert said.exit_code == (3 if missing else 0)
     assert ("NOT WHAT IT SIGNED" in said.output) == bool(missing)
-    with pytest.raises(NoRegister, match="'Bar A'"):
-        read_books(directory, "Bar C")
+    with pytest.raises(UnknownRegister, match="'Bar A'"):
+        read_journals(directory, "Bar C")

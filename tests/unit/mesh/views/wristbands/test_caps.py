@@ -7,11 +7,18 @@ from dataclasses import replace
 from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.core.offline_limits import Caps, StatedLimits
+from mesh.core.offline_limits import Caps, ConfiguredLimits
 from mesh.entries.tap_body import TapBody, decode_taps
-from mesh.entries.tap_validation import author_of, judge_taps
+from mesh.entries.tap_validation import author_of, validate_taps
 from mesh.entries.wristband_record import decode_record
-from mesh.views.wristbands.caps import NOTHING, Cap, Cash, CashView, beyond_text, exceeded
+from mesh.views.wristbands.caps import (
+    ZERO_TOTALS,
+    TillCap,
+    TillTotals,
+    TillTotalsView,
+    describe_cap_violation,
+    first_exceeded_cap,
+)
 from tests.factory import LogWriter, Venue, Wristband, seal
 
 VENUE = Venue()
@@ -19,15 +26,15 @@ TILL = VENUE.device("Till 3", Role.TILL, Role.READER)
 CAPS = Caps(top_up_minor=100, payout_minor=50, till_top_ups_minor=200, till_payouts_minor=120, copy_minor=0)
 
 
-def folded(*logs: LogWriter, twice: bool = False) -> CashView:
-    view = CashView()
+def folded(*logs: LogWriter, twice: bool = False) -> TillTotalsView:
+    view = TillTotalsView()
     entries = [(log, entry, identifier) for log in logs for entry, identifier in zip(log.entries, log.ids, strict=True)]
     for log, data, identifier in entries * (1 + twice):
         entry = decode_entry(data)
         if entry.kind == Kind.TAP:
             decoded = decode_taps([entry.body])
             view.open_log(log.log_id, log.device.certificate)
-            view.fold(log.log_id, [identifier], decoded, judge_taps(decoded, author_of(log.device.certificate)))
+            view.fold(log.log_id, [identifier], decoded, validate_taps(decoded, author_of(log.device.certificate)))
     return view
 
 
@@ -39,15 +46,15 @@ def topped_up(log: LogWriter, number: int, amount_minor: int, period: int = 0) -
     log.append(Kind.TAP, made.encode())
 
 
-def named(view: CashView, period: int = 0) -> list[tuple[str, Cap, int, int]]:
+def named(view: TillTotalsView, period: int = 0) -> list[tuple[str, TillCap, int, int]]:
     return [(one.device.name, one.cap, one.period, one.signed_minor) for one in view.beyond(CAPS, period)]
 
 
 def test_usual_caps_let_a_till_work_a_whole_night() -> None:
-    caps = StatedLimits().caps(5000)
+    caps = ConfiguredLimits().caps(5000)
     assert (caps.top_up_minor, caps.payout_minor) == (50_000, 50_000)
     assert (caps.till_top_ups_minor, caps.till_payouts_minor) == (10_000_000, 2_500_000)
-    assert StatedLimits(payout_cap_minor=7).caps(5000) == replace(caps, payout_minor=7)
+    assert ConfiguredLimits(payout_cap_minor=7).caps(5000) == replace(caps, payout_minor=7)
 
 
 def test_device_within_its_caps_is_not_named() -> None:
@@ -57,7 +64,7 @@ def test_device_within_its_caps_is_not_named() -> None:
     band.void(log, sale)
     band.top_up(log, 100)
     band.tap(log, Operation.PAYOUT, 50)
-    assert folded(log).signed([log.log_id], 0) == {0: Cash(100, 50, 200, 50)}
+    assert folded(log).signed([log.log_id], 0) == {0: TillTotals(100, 50, 200, 50)}
     assert named(folded(log)) == []
 
 
@@ -68,9 +75,9 @@ def test_device_is_named_for_one_tap_and_for_a_whole_period() -> None:
     for _ in range(3):
         band.tap(log, Operation.PAYOUT, 41)
     assert named(folded(log, twice=True)) == [
-        ("Till 3", Cap.TOP_UP, 0, 101),
-        ("Till 3", Cap.TILL_TOP_UPS, 0, 201),
-        ("Till 3", Cap.TILL_PAYOUTS, 0, 123),
+        ("Till 3", TillCap.TOP_UP, 0, 101),
+        ("Till 3", TillCap.TILL_TOP_UPS, 0, 201),
+        ("Till 3", TillCap.TILL_PAYOUTS, 0, 123),
     ]
 
 
@@ -78,7 +85,7 @@ def test_account_that_a_stolen_till_says_was_lost_counts_like_a_top_up() -> None
     log, lost, band = LogWriter(TILL), Wristband(VENUE, 1), Wristband(VENUE, 2)
     lost.issue(log, 1)
     band.reissue(log, lost, 5000)
-    assert named(folded(log))[0] == ("Till 3", Cap.TOP_UP, 0, 5000)
+    assert named(folded(log))[0] == ("Till 3", TillCap.TOP_UP, 0, 5000)
 
 
 def test_second_log_of_a_device_does_not_begin_anew() -> None:
@@ -87,7 +94,7 @@ def test_second_log_of_a_device_does_not_begin_anew() -> None:
         for number in range(3):
             topped_up(log, number, 50)
     assert named(folded(first)) == []
-    assert named(folded(second, first)) == [("Till 3", Cap.TILL_TOP_UPS, 0, 300)]
+    assert named(folded(second, first)) == [("Till 3", TillCap.TILL_TOP_UPS, 0, 300)]
 
 
 def test_each_period_has_its_own_cap_and_none_can_be_made_up() -> None:
@@ -96,7 +103,7 @@ def test_each_period_has_its_own_cap_and_none_can_be_made_up() -> None:
         topped_up(log, number, 100, period)
     assert named(folded(log), period=1) == []
     topped_up(log, 9, 1, period=63)
-    assert named(folded(log), period=1) == [("Till 3", Cap.TILL_TOP_UPS, 1, 201)]
+    assert named(folded(log), period=1) == [("Till 3", TillCap.TILL_TOP_UPS, 1, 201)]
 
 
 def test_device_without_the_role_of_a_till_moves_no_cash() -> None:
@@ -106,19 +113,21 @@ def test_device_without_the_role_of_a_till_moves_no_cash() -> None:
 
 
 def test_till_asks_the_same_rule_before_a_tap() -> None:
-    before = Cash(top_up_minor=500, till_top_ups_minor=150, till_payouts_minor=500)
-    assert exceeded(Operation.TOP_UP, 50, before, CAPS) is None  # what it paid out, or did wrong before, is no matter
-    assert exceeded(Operation.TOP_UP, 51, before, CAPS) is Cap.TILL_TOP_UPS
-    assert exceeded(Operation.TOP_UP, 101, NOTHING, CAPS) is Cap.TOP_UP
-    assert exceeded(Operation.PAYOUT, 1, before, CAPS) is Cap.TILL_PAYOUTS
-    assert exceeded(Operation.SALE, 5000, before, CAPS) is None
+    before = TillTotals(top_up_minor=500, till_top_ups_minor=150, till_payouts_minor=500)
+    assert (
+        first_exceeded_cap(Operation.TOP_UP, 50, before, CAPS) is None
+    )  # what it paid out, or did wrong before, is no matter
+    assert first_exceeded_cap(Operation.TOP_UP, 51, before, CAPS) is TillCap.TILL_TOP_UPS
+    assert first_exceeded_cap(Operation.TOP_UP, 101, ZERO_TOTALS, CAPS) is TillCap.TOP_UP
+    assert first_exceeded_cap(Operation.PAYOUT, 1, before, CAPS) is TillCap.TILL_PAYOUTS
+    assert first_exceeded_cap(Operation.SALE, 5000, before, CAPS) is None
 
 
 def test_whoever_looks_is_told_what_to_do() -> None:
     log = LogWriter(TILL)
     topped_up(log, 1, 1_000_000)
     (one, _) = folded(log).beyond(CAPS, 0)
-    assert beyond_text(one, Currency("EUR", 2)) == (
+    assert describe_cap_violation(one, Currency("EUR", 2)) == (
         "look at Till 3: it put EUR 10000.00 on a wristband in one tap, and a till may put EUR 1.00. Count its cash "
         "box. If it is not where it should be, or in wrong hands: tapmesh venue revoke 'Till 3'"
     )

@@ -6,17 +6,17 @@ from itertools import permutations
 
 import pytest
 
-from mesh.core.chain import check_run, parse_genesis
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Operation, Role
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 
 
-def view_of(venue: Venue, *logs: LogWriter) -> CardsView:
-    view = CardsView()
+def view_of(venue: Venue, *logs: LogWriter) -> WristbandsView:
+    view = WristbandsView()
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], venue.root))
-        view.fold(check_run(log.log_id, log.entries))
+        view.fold(validate_batch(log.log_id, log.entries))
     return view
 
 

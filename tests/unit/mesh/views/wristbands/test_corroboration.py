@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settlement.report import ledger_report, to_be_looked_at
-from gateway.settlement.results import NamedDevice
+from gateway.settlement.report import ledger_report, suspect_device_warning
+from gateway.settlement.results import ImplicatedDevice
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
-from mesh.core.chain import check_run, parse_genesis
+from gateway.settlement_api import OfferedBatch
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Role
-from mesh.views.wristbands.corroboration import uncorroborated, unexplained
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.corroboration import find_sole_witnesses, uncorroborated_taps
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 
 VENUE = Venue("Corroboration")
@@ -26,11 +26,11 @@ TILL, BAR, OTHER, LIAR = (
 
 def alone(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
     """Who is in this wristband's conflicts by its word alone."""
-    view, names = CardsView(), {log.log_id: log.device.certificate.name for log in logs}
+    view, names = WristbandsView(), {log.log_id: log.device.certificate.name for log in logs}
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
-        view.fold(check_run(log.log_id, log.entries))
-    return sorted(names[view.ref(card, fact).log_id] for fact in uncorroborated(view.account(card)))
+        view.fold(validate_batch(log.log_id, log.entries))
+    return sorted(names[view.ref(card, fact).log_id] for fact in uncorroborated_taps(view.account(card)))
 
 
 def test_tap_is_borne_out_once_another_device_has_read_what_came_of_it() -> None:
@@ -71,7 +71,7 @@ def test_ledger_names_the_reader_that_is_in_one_double_spend_after_another_by_it
             band.sell(other, 100)  # They have not heard of the conflict yet.
         made_up.sell(liar, 900)
     ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
-    ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+    ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
     named, report = ledger.named_devices(100), ledger_report(ledger)
     assert ledger.named_devices(3)[0].cards == 3
     ledger.close()
@@ -94,11 +94,11 @@ def test_ledger_names_the_reader_that_is_in_one_double_spend_after_another_by_it
 def test_bars_where_the_victims_go_next_are_not_taken_for_the_liar(
     alone: list[set[int]], found: dict[int, tuple[int, set[int]]]
 ) -> None:
-    named = unexplained(alone, few=8)
+    named = find_sole_witnesses(alone, few=8)
     assert {device: (one.cards, one.like) for device, one in named.items()} == found
 
 
 def test_who_is_told_to_look_is_told_where_why_and_what_then() -> None:
-    said = to_be_looked_at(NamedDevice("Bar A", 7, cards=12, alone=11))
+    said = suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11))
     assert all(part in said for part in ("Bar A", "12 wristbands", "in 11 of them", "tapmesh venue revoke 'Bar A'"))
-    assert "or at Bar B" in to_be_looked_at(NamedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))
+    assert "or at Bar B" in suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))

@@ -12,27 +12,27 @@ import pytest
 
 from gateway.settlement.ledger import Account
 from gateway.settlement.sqlite_store import SqliteLedger
-from gateway.settlement_api import OfferedRun
-from mesh.core.chain import check_run, parse_genesis
+from gateway.settlement_api import OfferedBatch
+from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.core.revocation import parse_statement
-from mesh.entries.rules import NEWEST
-from mesh.entries.tap_validation import Refusal
+from mesh.core.revocation import parse_revocation
+from mesh.entries.rules import RULES_LATEST
+from mesh.entries.tap_validation import TapRejection
 from mesh.entries.wristband_record import (
     PACKED_VERSION,
     RECORD_VERSION,
-    CardRecord,
+    WristbandRecord,
     key_id,
     parent_field,
     reader_field,
     record_hash,
 )
-from mesh.views.config.automerge_document import DocumentFields, Edit, first_document, make_change
-from mesh.views.wristbands.evidence import check_case, make_case
-from mesh.views.wristbands.view import CardStatus, CardsView
-from reader.card import Shown, seal
+from mesh.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.views.wristbands.evidence import make_proof, verify_proof
+from mesh.views.wristbands.view import WristbandStatus, WristbandsView
+from reader.card import ValidWristband, seal
 from tests.counter import MAC_KEY, World, greens
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 VENUE = Venue("Lying readers")
 TILL, BAR = VENUE.device("till", Role.TILL), VENUE.device("bar", Role.READER)
@@ -54,24 +54,24 @@ class Evening:
     def logs(self) -> list[LogWriter]:
         return [self.till, self.bar, self.liar, self.friend]
 
-    def seen(self, revoked: Iterable[VenueDevice] = ()) -> CardsView:
+    def seen(self, revoked: Iterable[EnrolledDevice] = ()) -> WristbandsView:
         """Everything merged, and nothing of these devices counted."""
-        view = CardsView()
+        view = WristbandsView()
         for log in self.logs:
             view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
-            view.fold(check_run(log.log_id, log.entries))
+            view.fold(validate_batch(log.log_id, log.entries))
         for device in revoked:
-            view.revoke(parse_statement(VENUE.revocation(device), VENUE.root))
+            view.revoke(parse_revocation(VENUE.revocation(device), VENUE.root))
         return view
 
-    def ruled(self, *revoked: VenueDevice) -> CardsView:
+    def ruled(self, *revoked: EnrolledDevice) -> WristbandsView:
         """The same with the usual cut, everything that is held, at an event of today's rules; in any order."""
         views = []
         for logs in permutations(self.logs):
-            view = CardsView()
-            view.rules = lambda: NEWEST
+            view = WristbandsView()
+            view.rules = lambda: RULES_LATEST
             statements = [
-                parse_statement(VENUE.revocation(log.device, (log, log.head_seq)), VENUE.root)
+                parse_revocation(VENUE.revocation(log.device, (log, log.head_seq)), VENUE.root)
                 for log in logs
                 if log.device in revoked
             ]
@@ -81,19 +81,19 @@ class Evening:
                 view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
                 for entries in (log.entries[1:], log.entries[:2], log.entries):
                     if entries:
-                        view.fold(check_run(log.log_id, entries))
+                        view.fold(validate_batch(log.log_id, entries))
             for statement in statements[1:]:
                 view.revoke(statement)
             views.append(view)
         assert len({(self.left(view), view.standing(self.band.card, *SHOWN).status) for view in views}) == 1
         return views[0]
 
-    def named(self, view: CardsView) -> list[set[str]]:
+    def named(self, view: WristbandsView) -> list[set[str]]:
         """Who signed the taps of each conflict."""
         names = {log.log_id: log.device.certificate.name for log in self.logs}
         return [{names[tap.log_id] for tap in conflict.taps} for conflict in view.conflicts(self.band.card)]
 
-    def left(self, view: CardsView) -> int:
+    def left(self, view: WristbandsView) -> int:
         return view.account(self.band.card).balance_minor
 
 
@@ -106,7 +106,7 @@ def test_one_lying_reader_can_hold_a_wristband_and_its_revocation_sets_it_free(m
     evening.band.sell(evening.bar, 650)
     from_the_logs.sell(evening.liar, 900)
     view = evening.seen()
-    assert view.standing(evening.band.card, bytes(32), bytes(8), bytes(16)).status is CardStatus.HELD
+    assert view.standing(evening.band.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
     assert (evening.named(view), evening.left(view)) == ([{"bar", "liar"}], 5000 - 650 - 900)
     ruled = evening.seen(revoked=[LIAR])
     assert (evening.named(ruled), evening.left(ruled)) == ([], 5000 - 650)
@@ -118,8 +118,8 @@ def test_two_that_collude_convict_an_honest_wristband_and_sign_the_proof_themsel
     evening = Evening(mac_key)
     evening.band.clone().sell(evening.liar, 900)
     evening.band.clone().sell(evening.friend, 800)
-    case = make_case(VENUE.root, [(log.entries[0], log.entries[1]) for log in (evening.liar, evening.friend)])
-    assert {tap.device.name for tap in check_case(case.data, VENUE.root).taps} == {"liar", "friend"}
+    case = make_proof(VENUE.root, [(log.entries[0], log.entries[1]) for log in (evening.liar, evening.friend)])
+    assert {tap.device.name for tap in verify_proof(case.data, VENUE.root).taps} == {"liar", "friend"}
     assert evening.named(evening.seen()) == [{"liar", "friend"}]
     one, both = evening.seen(revoked=[LIAR]), evening.seen(revoked=[LIAR, FRIEND])
     assert (evening.named(one), evening.left(one)) == ([], 5000 - 800), "the other's sale stands"
@@ -142,7 +142,7 @@ def test_what_a_revoked_reader_says_alone_holds_nobody_and_takes_nothing_with_th
     record = evening.band.record
     assert record is not None
     standing = view.standing(evening.band.card, record_hash(record.encode()), record.parent, bytes(16))
-    assert (standing.status, standing.consumed_by, standing.sibling) == (CardStatus.OPEN, None, None)
+    assert (standing.status, standing.consumed_by, standing.sibling) == (WristbandStatus.OPEN, None, None)
     evening.band.sell(evening.bar, 50)
     assert evening.left(evening.ruled(LIAR)) == 5000 - 650 - 50, "with the next purchase it is right again"
 
@@ -168,18 +168,20 @@ def test_ledger_books_by_the_new_rules_from_the_managers_word_on_also_what_came_
     lie = evening.band.clone()
     evening.band.sell(evening.bar, 650)
     lie.sell(evening.liar, 900)
-    first = first_document(office.log_id, DocumentFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16)))
+    first = make_initial_change(
+        office.log_id, ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
+    )
     office.append(Kind.VENUE_CHANGE, first)
     office.append(Kind.REVOCATION, VENUE.revocation(LIAR, (evening.liar, 1)))
     ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
 
     def accounts() -> dict[Account, int]:
-        ledger.accept([OfferedRun(*run) for log in [*evening.logs, office] for run in log.runs()])
+        ledger.accept([OfferedBatch(*run) for log in [*evening.logs, office] for run in log.runs()])
         return {account: amount for account, amount in ledger.totals().accounts.items() if amount}
 
     paid = {Account.TOP_UP_CASH: 5000, Account.VENUE_SALES: -1550}
     assert accounts() == {**paid, Account.CARD_LIABILITY: -3450}
-    office.append(Kind.VENUE_CHANGE, make_change([first], office.log_id, Edit(rules=NEWEST)))
+    office.append(Kind.VENUE_CHANGE, make_change([first], office.log_id, ConfigEdit(rules=RULES_LATEST)))
     assert accounts() == {**paid, Account.CARD_LIABILITY: -4350, Account.SUSPENSE: 900}
     assert ledger.conflicts(1) == []
     ledger.close()
@@ -206,12 +208,12 @@ def test_sale_of_money_that_never_was_stays_in_suspense_and_an_accomplice_adds_n
     evening.band.tap(evening.liar, Operation.TOP_UP, 100_000)
     evening.band.sell(evening.friend, 90_000)
     view = evening.seen()
-    assert view.refused() == {(evening.liar.log_id, 1): Refusal.ROLE}
+    assert view.refused() == {(evening.liar.log_id, 1): TapRejection.ROLE}
     assert (evening.named(view), evening.left(view)) == ([], 5000 - 90_000)
     together, alone = evening.logs, [evening.till, evening.friend]
     for name, logs in {"together": together, "alone": alone}.items():
         ledger = SqliteLedger(tmp_path / f"{name}.db", VENUE.root)
-        ledger.accept([OfferedRun(*run) for log in logs for run in log.runs()])
+        ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
         accounts = {account: amount for account, amount in ledger.totals().accounts.items() if amount}
         ledger.close()
         assert accounts == {Account.TOP_UP_CASH: 5000, Account.VENUE_SALES: -90_000, Account.SUSPENSE: 85_000}
@@ -225,7 +227,7 @@ def test_record_in_anothers_name_is_refused_with_signatures_and_taken_under_a_ma
     bar, framed, liar = world.counter("bar"), world.counter("framed"), world.device("liar", Role.READER)
     version = PACKED_VERSION if is_small else RECORD_VERSION
     chip = world.chip(0, is_small=is_small)
-    made_up = CardRecord(
+    made_up = WristbandRecord(
         card=chip.card,
         event=world.event,
         seq=9,
@@ -238,7 +240,7 @@ def test_record_in_anothers_name_is_refused_with_signatures_and_taken_under_a_ma
         version=version,
     )
     chip.slots[0] = seal(made_up, liar, MAC_KEY)
-    assert isinstance(bar.presented(chip).view, Shown) is is_small
+    assert isinstance(bar.presented(chip).view, ValidWristband) is is_small
     bar.sale(100)
     assert len(greens(bar.hold(chip))) == is_small
     assert framed.log.log_id not in world.view.writers(chip.card)

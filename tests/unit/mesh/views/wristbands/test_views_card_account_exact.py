@@ -9,17 +9,17 @@ from typing import Any, Final
 import pytest
 
 from mesh.core.kinds import Operation
-from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, MOVED_AWAY, TapFact
+from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, MOVED_AWAY, Transaction
 from mesh.entries.wristband_record import (
-    BadCardRecord,
-    CardRecord,
+    BadWristbandRecord,
+    WristbandRecord,
     decode_record,
     key_id,
     record_hash,
     writer_of,
 )
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.views.wristbands.account import Branches, CardAccount, settle_card
+from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
 
 SALE, TOP_UP = Operation.SALE, Operation.TOP_UP
 
@@ -38,20 +38,20 @@ def tap(
     number: int = 1,
     tap_id: int = 0,
     by: int = 1,
-) -> TapFact:
+) -> Transaction:
     """A fact whose entry id begins with `number`; its tap id is its own unless one is given."""
     own_id = bytes([tap_id or number]) * 16
-    return TapFact(consumed, written, own_id, bytes([number]) * 16, by, number, amount, operation, bytes([by]) * 4)
+    return Transaction(consumed, written, own_id, bytes([number]) * 16, by, number, amount, operation, bytes([by]) * 4)
 
 
 ISSUE: Final = tap(BLANK, state("a"), 5000, Operation.ISSUE, number=9)
 
 
-def settled(*facts: TapFact, not_counted: frozenset[bytes] = frozenset()) -> CardAccount:
+def settled(*facts: Transaction, not_counted: frozenset[bytes] = frozenset()) -> WristbandAccount:
     """The account, which no order of arrival and no repetition changes."""
-    accounts = [settle_card(order, not_counted) for order in permutations(facts)]
+    accounts = [compute_account(order, not_counted) for order in permutations(facts)]
     assert all(account == accounts[0] for account in accounts)
-    assert settle_card([*facts, *facts], not_counted) == accounts[0]
+    assert compute_account([*facts, *facts], not_counted) == accounts[0]
     return accounts[0]
 
 
@@ -59,7 +59,7 @@ def settled(*facts: TapFact, not_counted: frozenset[bytes] = frozenset()) -> Car
 
 
 def test_a_card_that_nobody_has_heard_of_has_nothing() -> None:
-    assert settle_card([]) == CardAccount(0, (), (), ())
+    assert compute_account([]) == WristbandAccount(0, (), (), ())
 
 
 @pytest.mark.parametrize("operation", list(Operation))
@@ -68,11 +68,11 @@ def test_each_operation_raises_or_lowers_the_account_by_its_amount(operation: Op
     fact = tap(BLANK, state("a"), 70, operation)
     assert fact.delta_minor == (70 if raises else -70)
     if operation is not Operation.VOID:
-        assert settle_card([fact]) == CardAccount(fact.delta_minor, (fact,), (), ())
+        assert compute_account([fact]) == WristbandAccount(fact.delta_minor, (fact,), (), ())
     assert (operation in CREDITS) is raises
 
 
-def void(sale: TapFact, amount: int, number: int, *, by: int = 1) -> TapFact:
+def void(sale: Transaction, amount: int, number: int, *, by: int = 1) -> Transaction:
     record = state(f"void {number}"), state(f"after void {number}")
     return tap(*record, amount, Operation.VOID, number=number, by=by)._replace(voided=sale.tap_id)
 
@@ -82,17 +82,17 @@ SOLD: Final = tap(state("a"), state("b"), 650, number=5)
 
 def test_a_void_counts_as_long_as_its_sale_does_and_nobody_voids_anothers() -> None:
     back = void(SOLD, 650, 1)
-    assert settled(SOLD, back) == CardAccount(0, (back, SOLD), (), ())
-    assert settled(back) == CardAccount(0, (), (back,), ())
-    assert settled(SOLD, back, not_counted=frozenset({SOLD.entry_id})) == CardAccount(0, (), (back, SOLD), ())
+    assert settled(SOLD, back) == WristbandAccount(0, (back, SOLD), (), ())
+    assert settled(back) == WristbandAccount(0, (), (back,), ())
+    assert settled(SOLD, back, not_counted=frozenset({SOLD.entry_id})) == WristbandAccount(0, (), (back, SOLD), ())
     strangers = void(SOLD, 650, 2, by=9)
-    assert settled(SOLD, strangers) == CardAccount(-650, (SOLD,), (strangers,), ())
+    assert settled(SOLD, strangers) == WristbandAccount(-650, (SOLD,), (strangers,), ())
     assert settled(ISSUE, void(ISSUE, 5000, 1)).balance_minor == 5000, "only a sale can be taken back"
 
 
 def test_all_voids_of_a_sale_together_take_back_no_more_than_it_was() -> None:
     parts = [void(SOLD, amount, number) for number, amount in ((1, 400), (2, 251), (3, 250))]
-    assert settled(SOLD, *parts) == CardAccount(0, (parts[0], parts[2], SOLD), (parts[1],), ())
+    assert settled(SOLD, *parts) == WristbandAccount(0, (parts[0], parts[2], SOLD), (parts[1],), ())
     nothing = void(SOLD, 0, 4)
     assert settled(SOLD, nothing).counted == (nothing, SOLD)
     assert settled(nothing).counted == (), "nothing is not taken back from nothing either"
@@ -100,8 +100,8 @@ def test_all_voids_of_a_sale_together_take_back_no_more_than_it_was() -> None:
 
 def test_voids_of_sales_that_were_posted_before_use_up_what_is_left_of_them() -> None:
     first, second = void(SOLD, 400, 1), void(SOLD, 400, 2)
-    assert settle_card([second], posted=[SOLD]).counted == (second,)
-    assert settle_card([second], posted=[SOLD, first]).counted == ()
+    assert compute_account([second], posted=[SOLD]).counted == (second,)
+    assert compute_account([second], posted=[SOLD, first]).counted == ()
 
 
 def test_a_reissue_leaves_the_old_wristband_and_a_correction_leaves_the_account() -> None:
@@ -115,7 +115,7 @@ def test_counted_taps_are_listed_by_entry_id() -> None:
         tap(state(one), state(other), 100, number=n) for one, other, n in (("a", "b", 3), ("b", "c", 1), ("c", "d", 2))
     ]
     account = settled(ISSUE, *facts)
-    assert account == CardAccount(4700, (facts[1], facts[2], facts[0], ISSUE), (), ())
+    assert account == WristbandAccount(4700, (facts[1], facts[2], facts[0], ISSUE), (), ())
 
 
 def test_of_two_entries_for_one_tap_id_the_smaller_id_is_counted_whatever_they_took() -> None:
@@ -123,20 +123,20 @@ def test_of_two_entries_for_one_tap_id_the_smaller_id_is_counted_whatever_they_t
         tap(state("a"), state("b"), 100, number=1, tap_id=7),
         tap(state("a"), state("c"), 900, number=2, tap_id=7),
     )
-    assert settled(ISSUE, less, more) == CardAccount(4900, (less, ISSUE), (more,), ())
+    assert settled(ISSUE, less, more) == WristbandAccount(4900, (less, ISSUE), (more,), ())
     swapped = less._replace(entry_id=bytes([3]) * 16)
-    assert settled(ISSUE, swapped, more) == CardAccount(4100, (more, ISSUE), (swapped,), ())
+    assert settled(ISSUE, swapped, more) == WristbandAccount(4100, (more, ISSUE), (swapped,), ())
 
 
 def test_one_tap_id_of_two_devices_is_two_taps() -> None:
     one = tap(state("a"), state("b"), 100, number=1, tap_id=7, by=1)
     other = tap(state("b"), state("c"), 200, number=2, tap_id=7, by=2)
-    assert settled(ISSUE, one, other) == CardAccount(4700, (one, other, ISSUE), (), ())
+    assert settled(ISSUE, one, other) == WristbandAccount(4700, (one, other, ISSUE), (), ())
 
 
 def test_one_write_under_two_tap_ids_is_one_debit() -> None:
     one, again = (tap(state("a"), state("b"), 100, number=number) for number in (1, 2))
-    assert settled(ISSUE, one, again) == CardAccount(4900, (one, ISSUE), (again,), ())
+    assert settled(ISSUE, one, again) == WristbandAccount(4900, (one, ISSUE), (again,), ())
 
 
 def test_one_record_written_over_two_others_is_two_writes() -> None:
@@ -149,9 +149,9 @@ def test_what_does_not_count_leaves_its_tap_id_and_its_write_to_the_next() -> No
     same_id = tap(state("a"), state("c"), 100, number=2, tap_id=7)
     same_write = tap(state("a"), state("b"), 30, number=3)
     account = settled(ISSUE, aborted, same_id, not_counted=frozenset({aborted.entry_id}))
-    assert account == CardAccount(4900, (same_id, ISSUE), (aborted,), ())
+    assert account == WristbandAccount(4900, (same_id, ISSUE), (aborted,), ())
     account = settled(ISSUE, aborted, same_write, not_counted=frozenset({aborted.entry_id}))
-    assert account == CardAccount(4970, (same_write, ISSUE), (aborted,), ())
+    assert account == WristbandAccount(4970, (same_write, ISSUE), (aborted,), ())
 
 
 def test_uncounted_taps_are_all_listed_by_entry_id() -> None:
@@ -166,12 +166,14 @@ def test_uncounted_taps_are_all_listed_by_entry_id() -> None:
 def test_two_sales_from_one_record_are_a_conflict_and_put_the_smaller_branch_at_risk_at_most() -> None:
     one, other = tap(state("a"), state("b"), 650, number=1), tap(state("a"), state("c"), 400, number=2)
     account = settled(ISSUE, one, other)
-    assert account == CardAccount(3950, (one, other, ISSUE), (), (Branches(state("a"), (one, other), (650, 400)),))
+    assert account == WristbandAccount(
+        3950, (one, other, ISSUE), (), (ConflictBranches(state("a"), (one, other), (650, 400)),)
+    )
     assert account.conflicts[0].at_risk_minor == 650
 
 
 def test_three_branches_put_all_but_the_smallest_at_risk() -> None:
-    assert Branches(state("a"), (), (300, 100, 200)).at_risk_minor == 500
+    assert ConflictBranches(state("a"), (), (300, 100, 200)).at_risk_minor == 500
     facts = [tap(state("a"), state("bcd"[n]), (300, 100, 200)[n], number=n + 1) for n in range(3)]
     [conflict] = settled(*facts).conflicts
     assert (conflict.facts, conflict.totals_minor) == (tuple(facts), (300, 100, 200))
@@ -186,7 +188,7 @@ def test_a_branch_is_worth_every_debit_that_descends_from_it_and_no_credit() -> 
     ]
     other = tap(state("a"), state("x"), 50, number=5)
     [conflict] = settled(one, *descends, other).conflicts
-    assert conflict == Branches(state("a"), (one, other), (123, 50))
+    assert conflict == ConflictBranches(state("a"), (one, other), (123, 50))
 
 
 def test_a_credit_at_the_head_of_a_branch_costs_nothing() -> None:
@@ -201,8 +203,8 @@ def test_a_conflict_inside_a_branch_is_named_too_and_its_debits_add_up() -> None
     left, right = tap(state("b"), state("d"), 5, number=3), tap(state("b"), state("e"), 7, number=4)
     conflicts = settled(one, other, left, right).conflicts
     assert conflicts == (
-        Branches(state("a"), (one, other), (112, 10)),
-        Branches(state("b"), (left, right), (5, 7)),
+        ConflictBranches(state("a"), (one, other), (112, 10)),
+        ConflictBranches(state("b"), (left, right), (5, 7)),
     )
 
 
@@ -215,7 +217,7 @@ def test_conflicts_are_listed_by_the_record_that_was_consumed_twice() -> None:
 def test_two_issues_of_one_card_are_a_conflict() -> None:
     again = tap(BLANK, state("b"), 100, Operation.ISSUE, number=1)
     [conflict] = settled(ISSUE, again).conflicts
-    assert conflict == Branches(BLANK, (again, ISSUE), (0, 0))
+    assert conflict == ConflictBranches(BLANK, (again, ISSUE), (0, 0))
 
 
 def test_records_that_lead_back_to_themselves_are_each_walked_once() -> None:
@@ -232,7 +234,7 @@ def test_records_that_lead_back_to_themselves_are_each_walked_once() -> None:
 
 # -- Records -------------------------------------------------------------------------------------------------------
 
-RECORD: Final = CardRecord(b"wristbnd", b"2031", 2, 3, 4, 5, 6, b"bar1", b"parent!!")
+RECORD: Final = WristbandRecord(b"wristbnd", b"2031", 2, 3, 4, 5, 6, b"bar1", b"parent!!")
 DATA: Final = b"\x01wristbnd2031" + bytes.fromhex("00000002 00000003 00000004 00000005 06") + b"bar1parent!!"
 
 
@@ -244,16 +246,16 @@ def test_a_record_is_these_42_bytes() -> None:
 
 @pytest.mark.parametrize("data", [DATA[:-1], DATA + b"\x00", b"", b"\x00" + DATA[1:], b"\x02" + DATA[1:]])
 def test_bytes_of_another_length_or_version_are_no_record(data: bytes) -> None:
-    with pytest.raises(BadCardRecord):
+    with pytest.raises(BadWristbandRecord):
         decode_record(data)
 
 
 @pytest.mark.parametrize("name", ["balance", "offline_spent"])
 def test_amounts_of_a_record_end_at_the_largest_amount(name: str) -> None:
-    values: dict[str, Any] = {field: getattr(RECORD, field) for field in CardRecord.__slots__}
-    largest, over = (CardRecord(**{**values, name: AMOUNT_MINOR_MAX + more}) for more in (0, 1))
+    values: dict[str, Any] = {field: getattr(RECORD, field) for field in WristbandRecord.__slots__}
+    largest, over = (WristbandRecord(**{**values, name: AMOUNT_MINOR_MAX + more}) for more in (0, 1))
     assert decode_record(largest.encode()) == largest
-    with pytest.raises(BadCardRecord):
+    with pytest.raises(BadWristbandRecord):
         decode_record(over.encode())
 
 

@@ -9,11 +9,11 @@ import pytest
 
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.core.revocation import parse_statement
+from mesh.core.revocation import parse_revocation
 from mesh.entries.tap_body import AbortBody, TapBody
 from mesh.entries.wristband_record import record_hash
 from mesh.views.membership.trust import TrustView
-from mesh.views.wristbands.view import CardsView
+from mesh.views.wristbands.view import WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 
@@ -23,14 +23,14 @@ BAR, OTHER = VENUE.device("bar", Role.READER), VENUE.device("other", Role.READER
 FILLER: Final = 999
 
 
-def opened(*logs: LogWriter) -> CardsView:
-    view = CardsView()
+def opened(*logs: LogWriter) -> WristbandsView:
+    view = WristbandsView()
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
     return view
 
 
-def view_of(*logs: LogWriter, length: int = 512) -> CardsView:
+def view_of(*logs: LogWriter, length: int = 512) -> WristbandsView:
     view = opened(*logs)
     for log in logs:
         for run in runs_of(log, length=length):
@@ -130,7 +130,7 @@ def test_an_abort_of_a_revoked_device_undoes_its_tap_only_inside_the_cut() -> No
     bar.abort(tap.tap_id, tap.written)
     view = view_of(till, bar)
     for number, (cut, expected) in enumerate(((2, 2000), (1, 1350), (0, 2000)), 1):
-        view.revoke(parse_statement(VENUE.revocation(BAR, (bar, cut), number=number), VENUE.root))
+        view.revoke(parse_revocation(VENUE.revocation(BAR, (bar, cut), number=number), VENUE.root))
         assert view.account(band.card).balance_minor == expected
 
 
@@ -189,7 +189,7 @@ def test_a_conflict_in_the_run_with_which_a_revoked_log_reaches_its_cut_is_repor
     band.sell(bar, 100)
     clone.sell(other, 200)
     view = view_of(till, bar)
-    view.revoke(parse_statement(VENUE.revocation(OTHER, (other, 1)), VENUE.root))
+    view.revoke(parse_revocation(VENUE.revocation(OTHER, (other, 1)), VENUE.root))
     view.open_log(other.log_id, parse_genesis(other.entries[0], VENUE.root))
     assert view.fold(runs_of(other)[0]) == [band.card]
 
@@ -255,7 +255,7 @@ def test_a_conflict_that_comes_to_light_when_a_tap_is_aborted_is_reported_then()
 def test_a_conflict_that_comes_to_light_by_a_revocation_is_reported_then() -> None:
     till, other, first, second, band, _ = displaced()
     view = view_of(till, other, first, second)
-    statement = parse_statement(VENUE.revocation(BAR, (second, 1)), VENUE.root)
+    statement = parse_revocation(VENUE.revocation(BAR, (second, 1)), VENUE.root)
     assert view.revoke(statement) == [band.card]
     assert view.revoke(statement) == []
 
@@ -264,7 +264,7 @@ def test_a_conflict_that_comes_to_light_when_a_revoked_log_reaches_its_cut_is_re
     till, other, first, second, band, _ = displaced()
     second.append(FILLER, b"")
     view = opened(till, other, first, second)
-    view.revoke(parse_statement(VENUE.revocation(BAR, (second, 2)), VENUE.root))
+    view.revoke(parse_revocation(VENUE.revocation(BAR, (second, 2)), VENUE.root))
     for run in (*runs_of(till), *runs_of(other), *runs_of(second, 0, 1)):
         assert view.fold(run) == []
     assert view.fold(runs_of(second, 2)[0]) == [band.card]
@@ -273,7 +273,7 @@ def test_a_conflict_that_comes_to_light_when_a_revoked_log_reaches_its_cut_is_re
 def test_what_others_said_to_the_same_trust_is_reported_when_it_is_looked_at_again() -> None:
     till, other, first, second, band, _ = displaced()
     trust = TrustView()
-    view = CardsView(trust)
+    view = WristbandsView(trust)
     for log in (till, other, first, second):
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
         view.fold(runs_of(log)[0])
@@ -296,6 +296,6 @@ def test_conflict_that_only_seemed_to_be_there_during_a_start_is_told_when_it_co
     view.forget_reports()
     assert view.contest(liar.log_id, 1) == []  # then it takes up what it knows about the liar's log
     assert view.look_again() == []
-    ruling = parse_statement(VENUE.revocation(OTHER, (liar, liar.head_seq)), VENUE.root)
+    ruling = parse_revocation(VENUE.revocation(OTHER, (liar, liar.head_seq)), VENUE.root)
     assert view.revoke(ruling) == [band.card]
     assert view.look_again() == []

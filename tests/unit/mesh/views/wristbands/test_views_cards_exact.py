@@ -12,11 +12,11 @@ from mesh.core.chain import parse_genesis
 from mesh.core.entry import entry_id
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.entries.tap_body import TapBody
-from mesh.entries.tap_validation import Refusal
-from mesh.entries.transaction import TapFact
+from mesh.entries.tap_validation import TapRejection
+from mesh.entries.transaction import Transaction
 from mesh.entries.wristband_record import key_id, record_hash
-from mesh.views.wristbands.account import CardAccount
-from mesh.views.wristbands.view import CardStanding, CardStatus, CardsView, Conflict, TapRef
+from mesh.views.wristbands.account import WristbandAccount
+from mesh.views.wristbands.view import Conflict, TapRef, WristbandStanding, WristbandStatus, WristbandsView
 from tests.factory import LogWriter, Venue, Wristband
 from tests.harness import runs_of
 
@@ -32,14 +32,14 @@ def short(record: bytes) -> bytes:
     return hashlib.sha256(record[:42]).digest()[:16]
 
 
-def opened(*logs: LogWriter) -> CardsView:
-    view = CardsView()
+def opened(*logs: LogWriter) -> WristbandsView:
+    view = WristbandsView()
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
     return view
 
 
-def view_of(*logs: LogWriter, length: int = 512) -> CardsView:
+def view_of(*logs: LogWriter, length: int = 512) -> WristbandsView:
     view = opened(*logs)
     for log in logs:
         for run in runs_of(log, length=length):
@@ -60,9 +60,9 @@ def reference(log: LogWriter, seq: int, tap: TapBody, band: Wristband) -> TapRef
     )
 
 
-def fact(log: LogWriter, seq: int, tap: TapBody, number: int) -> TapFact:
+def fact(log: LogWriter, seq: int, tap: TapBody, number: int) -> Transaction:
     """The fact of a tap, in the log that a view opened as its `number`th."""
-    return TapFact(
+    return Transaction(
         consumed=short(tap.witness) if tap.witness else bytes(16),
         written=short(tap.written),
         tap_id=tap.tap_id,
@@ -117,8 +117,8 @@ def test_a_held_card_says_why_and_what_consumed_the_record_shown() -> None:
     view = view_of(*CLONED.logs)
     shown = record_hash(CLONED.issued.written)
     first = CLONED.conflict().taps[0]
-    assert view.standing(CLONED.band.card, shown, bytes(8), OWN) == CardStanding(
-        CardStatus.HELD, (CLONED.conflict(),), consumed_by=first, sibling=None
+    assert view.standing(CLONED.band.card, shown, bytes(8), OWN) == WristbandStanding(
+        WristbandStatus.HELD, (CLONED.conflict(),), consumed_by=first, sibling=None
     )
     second = CLONED.conflict().taps[1]
     standing = view.standing(CLONED.band.card, shown, bytes(8), first.tap_id)
@@ -131,21 +131,23 @@ def test_an_open_card_shows_the_tap_that_already_consumed_its_record_or_its_pare
     card, issued, sold = CLONED.band.card, CLONED.issued.written, CLONED.sold
     spent = reference(CLONED.bar, 1, sold, CLONED.band)
     rolled_back = view.standing(card, record_hash(issued), bytes(8), OWN)
-    assert rolled_back == CardStanding(CardStatus.OPEN, (), consumed_by=spent, sibling=None)
+    assert rolled_back == WristbandStanding(WristbandStatus.OPEN, (), consumed_by=spent, sibling=None)
     copy = view.standing(card, record_hash(CLONED.copied.written), record_hash(issued)[:8], OWN)
-    assert copy == CardStanding(CardStatus.OPEN, (), consumed_by=None, sibling=spent)
+    assert copy == WristbandStanding(WristbandStatus.OPEN, (), consumed_by=None, sibling=spent)
     newest = view.standing(card, record_hash(sold.written), record_hash(issued)[:8], OWN)
-    assert newest == CardStanding(CardStatus.OPEN, (), None, None)
+    assert newest == WristbandStanding(WristbandStatus.OPEN, (), None, None)
     own = view.standing(card, record_hash(CLONED.copied.written), record_hash(issued)[:8], sold.tap_id)
-    assert own == CardStanding(CardStatus.OPEN, (), None, None)
+    assert own == WristbandStanding(WristbandStatus.OPEN, (), None, None)
 
 
 def test_a_card_nobody_has_heard_of_is_open_and_has_nothing() -> None:
     view = view_of(*CLONED.logs)
-    assert view.standing(b"stranger", bytes(32), bytes(8), OWN) == CardStanding(CardStatus.OPEN, (), None, None, None)
-    assert view.account(b"stranger") == CardAccount(0, (), (), ())
+    assert view.standing(b"stranger", bytes(32), bytes(8), OWN) == WristbandStanding(
+        WristbandStatus.OPEN, (), None, None, None
+    )
+    assert view.account(b"stranger") == WristbandAccount(0, (), (), ())
     assert not view.writes(b"stranger", bytes(32))
-    assert CardsView().counted() == set() and list(CardsView().cards()) == []
+    assert WristbandsView().counted() == set() and list(WristbandsView().cards()) == []
 
 
 def test_an_account_lists_every_fact_field_by_field() -> None:
@@ -213,11 +215,11 @@ def test_every_entry_that_counts_for_nothing_is_listed_with_its_place_and_its_re
     for length in (1, 2, 512):
         view = view_of(till, bar, length=length)
         assert view.refused() == {
-            (bar.log_id, 1): Refusal.ROLE,
-            (bar.log_id, 2): Refusal.MALFORMED,
-            (bar.log_id, 3): Refusal.MALFORMED,
-            (till.log_id, 2): Refusal.ROLE,
-            (bar.log_id, 5): Refusal.WRONG_BALANCE,
+            (bar.log_id, 1): TapRejection.ROLE,
+            (bar.log_id, 2): TapRejection.MALFORMED,
+            (bar.log_id, 3): TapRejection.MALFORMED,
+            (till.log_id, 2): TapRejection.ROLE,
+            (bar.log_id, 5): TapRejection.WRONG_BALANCE,
         }
         assert view.account(band.card).balance_minor == 1350
 
@@ -231,10 +233,10 @@ def test_of_two_refused_entries_at_one_seq_of_a_fork_the_same_reason_is_shown_in
     twin.append(Kind.TAP, b"garbage")
     for order in permutations((till, bar, twin)):
         view = view_of(*order)
-        assert view.refused() == {(bar.log_id, 1): Refusal.MALFORMED}
+        assert view.refused() == {(bar.log_id, 1): TapRejection.MALFORMED}
         for log in order:
             view.fold(runs_of(log)[0])
-        assert view.refused() == {(bar.log_id, 1): Refusal.MALFORMED}
+        assert view.refused() == {(bar.log_id, 1): TapRejection.MALFORMED}
 
 
 def test_a_card_of_which_only_refused_taps_are_known_is_no_card() -> None:

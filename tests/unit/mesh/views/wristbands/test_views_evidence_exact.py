@@ -12,15 +12,15 @@ from mesh.core.certificate import ForeignVenue
 from mesh.core.codec import TooLarge, encode
 from mesh.core.entry import BadSignature, decode_entry, entry_id
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.entries.tap_validation import CountedTap, author_of, read_tap
+from mesh.entries.tap_validation import ValidTap, author_of, read_tap
 from mesh.errors import PeerError
-from mesh.limits import CASE_BYTES_MAX, CASE_TAPS_MAX
-from mesh.views.wristbands.evidence import Case, NoCase, Witnessed, check_case, is_tap, make_case
-from tests.factory import LogWriter, Venue, VenueDevice, Wristband
+from mesh.limits import DOUBLE_SPEND_BYTES_MAX, DOUBLE_SPEND_TAPS_MAX
+from mesh.views.wristbands.evidence import DoubleSpendProof, InvalidProof, SignedTap, is_tap, make_proof, verify_proof
+from tests.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 VENUE: Final = Venue("Evidence exactly")
 TILL: Final = VENUE.device("till", Role.TILL)
-BARS: Final = [VENUE.device(f"bar {number}", Role.READER) for number in range(CASE_TAPS_MAX + 1)]
+BARS: Final = [VENUE.device(f"bar {number}", Role.READER) for number in range(DOUBLE_SPEND_TAPS_MAX + 1)]
 
 Pair = tuple[bytes, bytes]
 """Genesis and tap, raw."""
@@ -65,34 +65,34 @@ def test_a_case_shows_the_card_the_record_and_who_signed_what() -> None:
         entry = decode_entry(tap)
         certificate = log.device.certificate
         read = read_tap(entry.body, author_of(certificate), entry_id=entry_id(tap), log=0, seq=1)
-        assert isinstance(read, CountedTap)
-        expected.append(Witnessed(genesis, entry, certificate, read))
+        assert isinstance(read, ValidTap)
+        expected.append(SignedTap(genesis, entry, certificate, read))
     consumed = expected[0].tap.fact.consumed
-    case = check_case(case_of(TWO), VENUE.root)
-    assert case == Case(case_of(TWO), BAND.card, consumed, tuple(expected))
+    case = verify_proof(case_of(TWO), VENUE.root)
+    assert case == DoubleSpendProof(case_of(TWO), BAND.card, consumed, tuple(expected))
     assert [witness.tap.fact.seq for witness in case.taps] == [1, 1]
     assert {witness.device.name for witness in case.taps} <= {bar.certificate.name for bar in BARS}
 
 
 def test_a_case_is_the_same_bytes_whoever_makes_it_in_whatever_order() -> None:
     for order in permutations(PAIRS[:3]):
-        case = make_case(VENUE.root, order)
+        case = make_proof(VENUE.root, order)
         assert case.data == case_of(PAIRS[:3])
-        assert case == check_case(case.data, VENUE.root)
+        assert case == verify_proof(case.data, VENUE.root)
 
 
-@pytest.mark.parametrize("count", [2, 3, CASE_TAPS_MAX])
+@pytest.mark.parametrize("count", [2, 3, DOUBLE_SPEND_TAPS_MAX])
 def test_two_to_sixteen_taps_make_a_case(count: int) -> None:
-    assert len(check_case(case_of(PAIRS[:count]), VENUE.root).taps) == count
+    assert len(verify_proof(case_of(PAIRS[:count]), VENUE.root).taps) == count
 
 
 # -- What does not -------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("count", [0, 1, CASE_TAPS_MAX + 1])
+@pytest.mark.parametrize("count", [0, 1, DOUBLE_SPEND_TAPS_MAX + 1])
 def test_fewer_or_more_taps_make_none(count: int) -> None:
-    with pytest.raises(NoCase, match="2 to 16"):
-        check_case(case_of(PAIRS[:count]), VENUE.root)
+    with pytest.raises(InvalidProof, match="2 to 16"):
+        verify_proof(case_of(PAIRS[:count]), VENUE.root)
 
 
 @pytest.mark.parametrize(
@@ -109,37 +109,37 @@ def test_fewer_or_more_taps_make_none(count: int) -> None:
     ],
 )
 def test_bytes_of_another_shape_are_no_case(data: bytes) -> None:
-    with pytest.raises(NoCase, match="a case is"):
-        check_case(data, VENUE.root)
+    with pytest.raises(InvalidProof, match="a case is"):
+        verify_proof(data, VENUE.root)
 
 
 def test_a_case_of_another_venue_is_none_here_and_holds_there() -> None:
     other = Venue("Another")
-    with pytest.raises(NoCase, match="another venue"):
-        check_case(case_of(TWO), other.root)
-    with pytest.raises(NoCase, match="another venue"):
-        check_case(case_of(TWO, root=other.root.der), VENUE.root)
+    with pytest.raises(InvalidProof, match="another venue"):
+        verify_proof(case_of(TWO), other.root)
+    with pytest.raises(InvalidProof, match="another venue"):
+        verify_proof(case_of(TWO, root=other.root.der), VENUE.root)
 
 
 def test_a_case_longer_than_its_bound_is_not_decoded() -> None:
     with pytest.raises(TooLarge):
-        check_case(bytes(CASE_BYTES_MAX + 1), VENUE.root)
+        verify_proof(bytes(DOUBLE_SPEND_BYTES_MAX + 1), VENUE.root)
 
 
 @pytest.mark.parametrize("wrong", [[PAIRS[1][0]], [*PAIRS[1], b""], [PAIRS[1][0], "tap"], ["genesis", PAIRS[1][1]], 7])
 def test_each_tap_comes_with_its_genesis_and_nothing_else(wrong: object) -> None:
-    with pytest.raises(NoCase, match=r"\[genesis, tap\]"):
-        check_case(case_of([PAIRS[0], wrong]), VENUE.root)
+    with pytest.raises(InvalidProof, match=r"\[genesis, tap\]"):
+        verify_proof(case_of([PAIRS[0], wrong]), VENUE.root)
 
 
 def test_taps_the_other_way_round_are_no_case() -> None:
-    with pytest.raises(NoCase, match="order"):
-        check_case(case_of(TWO[::-1]), VENUE.root)
-    with pytest.raises(NoCase, match="order"):
-        check_case(case_of([PAIRS[0], PAIRS[2], PAIRS[1]]), VENUE.root)
+    with pytest.raises(InvalidProof, match="order"):
+        verify_proof(case_of(TWO[::-1]), VENUE.root)
+    with pytest.raises(InvalidProof, match="order"):
+        verify_proof(case_of([PAIRS[0], PAIRS[2], PAIRS[1]]), VENUE.root)
 
 
-def sold(band: Wristband, device: VenueDevice, number: int, amount: int = 50, tap_id: bytes | None = None) -> Pair:
+def sold(band: Wristband, device: EnrolledDevice, number: int, amount: int = 50, tap_id: bytes | None = None) -> Pair:
     log = LogWriter(device, number=number)
     band.tap(log, Operation.SALE, amount, tap_id=tap_id)
     return pair(log)
@@ -171,8 +171,8 @@ def issued_log() -> LogWriter:
 @pytest.mark.parametrize("other", [another_card, a_later_record, a_first_record])
 @pytest.mark.parametrize("beside", [1, 2])
 def test_honest_taps_of_other_records_accuse_nobody(other: Callable[[], Pair], beside: int) -> None:
-    with pytest.raises(NoCase, match="one record of one card"):
-        check_case(case_of(in_order(*PAIRS[:beside], other())), VENUE.root)
+    with pytest.raises(InvalidProof, match="one record of one card"):
+        verify_proof(case_of(in_order(*PAIRS[:beside], other())), VENUE.root)
 
 
 @pytest.mark.proves("S1.16")
@@ -181,14 +181,14 @@ def test_one_tap_written_twice_or_signed_twice_accuses_nobody() -> None:
     again = sold(BAND.clone(), BARS[0], 94, 60, tap_id=b"t" * 16)
     same_write = sold(BAND.clone(), BARS[0], 95, tap_id=b"u" * 16)
     for pairs in ([first, again], [first, same_write], [first, first], [PAIRS[5], first, again]):
-        with pytest.raises(NoCase, match="one tap"):
-            check_case(case_of(in_order(*pairs)), VENUE.root)
+        with pytest.raises(InvalidProof, match="one tap"):
+            verify_proof(case_of(in_order(*pairs)), VENUE.root)
 
 
 @pytest.mark.proves("M4")
 def test_two_devices_under_one_tap_id_are_two_taps() -> None:
     pairs = in_order(*(sold(BAND.clone(), bar, 96, 50, tap_id=b"t" * 16) for bar in BARS[:2]))
-    assert len(check_case(case_of(pairs), VENUE.root).taps) == 2
+    assert len(verify_proof(case_of(pairs), VENUE.root).taps) == 2
 
 
 def test_only_a_signed_tap_of_the_log_beside_it_is_evidence() -> None:
@@ -197,25 +197,25 @@ def test_only_a_signed_tap_of_the_log_beside_it_is_evidence() -> None:
     log.abort(tap.tap_id, tap.written)
     log.append(999, decode_entry(log.entries[1]).body)
     for seq in (2, 3, 0):
-        with pytest.raises(NoCase, match="not a tap of the log"):
-            check_case(case_of(in_order(PAIRS[0], pair(log, seq))), VENUE.root)
-    with pytest.raises(NoCase, match="not a tap of the log"):
-        check_case(case_of([PAIRS[0], (PAIRS[0][0], PAIRS[1][1])]), VENUE.root)
+        with pytest.raises(InvalidProof, match="not a tap of the log"):
+            verify_proof(case_of(in_order(PAIRS[0], pair(log, seq))), VENUE.root)
+    with pytest.raises(InvalidProof, match="not a tap of the log"):
+        verify_proof(case_of([PAIRS[0], (PAIRS[0][0], PAIRS[1][1])]), VENUE.root)
 
 
 def test_a_tap_that_counts_for_nothing_accuses_nobody_and_the_reason_is_said() -> None:
     till = LogWriter(TILL, number=98)
     BAND.clone().sell(till, 10)
-    with pytest.raises(NoCase, match="role does not allow"):
-        check_case(case_of(in_order(PAIRS[0], pair(till))), VENUE.root)
+    with pytest.raises(InvalidProof, match="role does not allow"):
+        verify_proof(case_of(in_order(PAIRS[0], pair(till))), VENUE.root)
 
 
 @pytest.mark.parametrize("lane", [Lane.CONTROL, Lane.TELEMETRY])
 def test_a_tap_in_a_log_that_is_not_for_money_accuses_nobody(lane: Lane) -> None:
     log = LogWriter(BARS[0], lane, number=98)
     BAND.clone().sell(log, 10)
-    with pytest.raises(NoCase, match=f"{lane.name.lower()} lane"):
-        check_case(case_of(in_order(PAIRS[0], pair(log))), VENUE.root)
+    with pytest.raises(InvalidProof, match=f"{lane.name.lower()} lane"):
+        verify_proof(case_of(in_order(PAIRS[0], pair(log))), VENUE.root)
 
 
 def flipped(data: bytes) -> bytes:
@@ -225,25 +225,25 @@ def flipped(data: bytes) -> bytes:
 def test_a_forged_signature_of_a_tap_or_of_a_genesis_accuses_nobody() -> None:
     forged_tap = (PAIRS[1][0], flipped(PAIRS[1][1]))
     with pytest.raises(BadSignature):
-        check_case(case_of(in_order(PAIRS[0], forged_tap)), VENUE.root)
+        verify_proof(case_of(in_order(PAIRS[0], forged_tap)), VENUE.root)
     log = LogWriter(BARS[0], number=99)
     log.entries[0] = flipped(log.entries[0])
     log.log_id = entry_id(log.entries[0])[:16]
     BAND.clone().sell(log, 10)
     with pytest.raises(BadSignature):
-        check_case(case_of(in_order(PAIRS[0], pair(log))), VENUE.root)
+        verify_proof(case_of(in_order(PAIRS[0], pair(log))), VENUE.root)
 
 
 def test_a_genesis_of_another_venue_accuses_nobody() -> None:
     stranger = LogWriter(Venue("Another").device("bar", Role.READER))
     BAND.clone().sell(stranger, 10)
     with pytest.raises(ForeignVenue):
-        check_case(case_of(in_order(PAIRS[0], pair(stranger))), VENUE.root)
+        verify_proof(case_of(in_order(PAIRS[0], pair(stranger))), VENUE.root)
 
 
 def test_a_case_that_does_not_hold_is_not_made() -> None:
     with pytest.raises(PeerError):
-        make_case(VENUE.root, [PAIRS[0]])
+        make_proof(VENUE.root, [PAIRS[0]])
 
 
 # -- Finding the tap -----------------------------------------------------------------------------------------------

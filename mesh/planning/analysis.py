@@ -7,44 +7,46 @@ from dataclasses import dataclass
 from math import inf, isinf
 from typing import Any, Final
 
-from mesh.planning.changes import Comparison, Effect, compare, count_of_venues
-from mesh.planning.clone import Sample
+from mesh.planning.changes import VariantComparison, VariantResult, compare, count_variants
+from mesh.planning.clone import CloneSample
 from mesh.planning.figures import (
-    Classes,
     CloneFigures,
+    CloneGroups,
     LastZone,
     Quantiles,
-    clone_classes,
-    draw,
+    draw_samples,
+    group_clones,
     last_zones,
 )
-from mesh.planning.plan import Plan
+from mesh.planning.plan import VenuePlan
 from mesh.planning.settle import MoneyFigures, money_figures
 
 FORMAT: Final = "tapmesh-plan/1"
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class PlanAnalysis:
     """What a run found out about a plan."""
 
-    plan: Plan
+    plan: VenuePlan
     seed: int
-    samples: tuple[Sample, ...]
-    classes: Classes
+    samples: tuple[CloneSample, ...]
+    groups: CloneGroups
     money: MoneyFigures
     last: tuple[LastZone, ...]
-    comparison: Comparison
+    comparison: VariantComparison
 
 
-def find_out(plan: Plan, seed: int, samples: int, progress: Callable[[float], None] = lambda part: None) -> Outcome:
+def analyse_plan(
+    plan: VenuePlan, seed: int, samples: int, progress: Callable[[float], None] = lambda part: None
+) -> PlanAnalysis:
     """Draw the clones and compare what would help; `progress` hears from 0 to 1 how much of the work is done."""
-    drawn: list[Sample] = []
-    for sample in draw(plan, seed, samples):
+    drawn: list[CloneSample] = []
+    for sample in draw_samples(plan, seed, samples):
         drawn.append(sample)
         if len(drawn) % 500 == 0:
             progress(len(drawn) / samples / 2)
-    venues = count_of_venues(plan, drawn)
+    venues = count_variants(plan, drawn)
     done = 0
 
     def step() -> None:
@@ -52,18 +54,18 @@ def find_out(plan: Plan, seed: int, samples: int, progress: Callable[[float], No
         done += 1
         progress(0.5 + done / venues / 2)
 
-    return Outcome(
+    return PlanAnalysis(
         plan=plan,
         seed=seed,
         samples=tuple(drawn),
-        classes=clone_classes(drawn),
+        groups=group_clones(drawn),
         money=money_figures(plan, drawn),
         last=last_zones(drawn),
         comparison=compare(plan, seed, drawn, step),
     )
 
 
-def warnings(plan: Plan) -> list[str]:
+def warnings(plan: VenuePlan) -> list[str]:
     """What an operator may not have meant, in sentences."""
     found = []
     if not any(zone.gateway for zone in plan.zones):
@@ -82,7 +84,7 @@ def warnings(plan: Plan) -> list[str]:
     return found
 
 
-def as_json(outcome: Outcome) -> dict[str, Any]:
+def as_json(outcome: PlanAnalysis) -> dict[str, Any]:
     """For programs. A time that is never reached is `{"seconds": null, "never": true}`."""
     money, comparison = outcome.money, outcome.comparison
     best, best_money, main = comparison.best_change, comparison.best_for_money, comparison.main_cause
@@ -92,9 +94,9 @@ def as_json(outcome: Outcome) -> dict[str, Any]:
         "samples": len(outcome.samples),
         "currency": outcome.plan.currency.code,
         "clones": {
-            "overall": _clones(outcome.classes.overall),
-            "same_zone": _clones(outcome.classes.same_zone),
-            "across_zones": _clones(outcome.classes.across_zones),
+            "overall": _clones(outcome.groups.overall),
+            "same_zone": _clones(outcome.groups.same_zone),
+            "across_zones": _clones(outcome.groups.across_zones),
         },
         "money": {
             "to_gateway": _times(money.to_gateway_s),
@@ -106,7 +108,7 @@ def as_json(outcome: Outcome) -> dict[str, Any]:
             "on_one_device_part": round(money.on_one_device, 6),
             "on_one_device_minor": money.on_one_device_minor,
         },
-        "last_to_know": [{"zone": last.zone, "part": round(last.part, 6)} for last in outcome.last],
+        "last_to_know": [{"zone": last.zone, "part": round(last.fraction, 6)} for last in outcome.last],
         "compared": comparison.clones,
         "as_planned": _effect(comparison.as_planned),
         "causes": [_effect(effect) for effect in comparison.causes],
@@ -133,7 +135,7 @@ def _clones(figures: CloneFigures | None) -> dict[str, Any] | None:
     }
 
 
-def _effect(effect: Effect) -> dict[str, Any]:
+def _effect(effect: VariantResult) -> dict[str, Any]:
     return {
         "what": effect.text,
         "every_reader": _times(effect.every_reader_s),

@@ -18,16 +18,16 @@ from mesh.core.fiscal_mark import FiscalMark, VerifiedMark, decode_mark, verify_
 from mesh.errors import PeerError
 from mesh.limits import FISCAL_CLAIMS_MAX
 
-_Weight: TypeAlias = tuple[tuple[int, int], bytes]
+_Precedence: TypeAlias = tuple[tuple[int, int], bytes]
 
 
-class FiscalMarksView:
+class FiscalAcknowledgementsView:
     """Folds bodies of FISCAL_MARK entries, in any order, any number of times."""
 
     def __init__(self, root: VenueRoot, is_revoked: Callable[[int], bool] = lambda serial: False) -> None:
         """`is_revoked` is asked about the serial number of whoever signed a mark, each time that it is to count."""
         self._root, self._is_revoked = root, is_revoked
-        self._claims: dict[int, dict[bytes, set[_Weight]]] = {}
+        self._claims: dict[int, dict[bytes, set[_Precedence]]] = {}
         """By register and the certificate that a mark shows: what is still to be verified."""
         self._verified: dict[int, dict[bytes, VerifiedMark]] = {}
         """The newest, by register and certificate."""
@@ -39,7 +39,7 @@ class FiscalMarksView:
         except PeerError:
             return
         known = self._verified.get(mark.register, {}).get(certificate)
-        if known is not None and _weight(known) >= (mark.place, body):
+        if known is not None and _precedence(known) >= (mark.place, body):
             return
         claims = self._claims.setdefault(mark.register, {})
         claims.setdefault(certificate, set()).add((mark.place, body))
@@ -50,7 +50,7 @@ class FiscalMarksView:
         """What is known of the register with this serial number; None where nothing is."""
         self._verify(register)
         found = [one for one in self._verified.get(register, {}).values() if not self._is_revoked(one.signer.serial)]
-        return max(found, key=_weight).mark if found else None
+        return max(found, key=_precedence).mark if found else None
 
     def registers(self) -> frozenset[int]:
         """Serial numbers that marks are about; :meth:`newest` says whether one of them holds."""
@@ -67,5 +67,5 @@ class FiscalMarksView:
                 break
 
 
-def _weight(verified: VerifiedMark) -> _Weight:
+def _precedence(verified: VerifiedMark) -> _Precedence:
     return verified.mark.place, verified.data

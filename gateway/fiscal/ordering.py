@@ -38,7 +38,7 @@ class MoneyLog:
 
 
 @dataclass(frozen=True, slots=True)
-class InOrder:
+class OrderedSales:
     """What can be declared, and what the rest waits for."""
 
     sales: tuple[tuple[Entry, SaleBody], ...]
@@ -46,7 +46,7 @@ class InOrder:
     """Logs of which a part, or all, has not arrived."""
 
 
-def in_order(logs: Iterable[MoneyLog], given_up: Collection[bytes] = (), last_receipt: int = 0) -> InOrder:
+def order_sales(logs: Iterable[MoneyLog], given_up: Collection[bytes] = (), last_receipt: int = 0) -> OrderedSales:
     """The SALE entries of one register, each sale once, up to the first that may have one missing before it.
 
     `given_up` are logs of which nothing more will come, because people said so: a register that burned. `last_receipt`
@@ -59,25 +59,25 @@ def in_order(logs: Iterable[MoneyLog], given_up: Collection[bytes] = (), last_re
     whole: dict[bytes, int] = {}
     sales: list[tuple[Entry, SaleBody]] = []
     seen = set[bytes]()
-    for log in _by_age(held):
+    for log in _sort_logs(held):
         missing = {head.log_id for head in log.genesis.known_heads if whole.get(head.log_id, -1) < head.seq}
         unknown = {log_id for log_id in missing if log_id not in held}
-        found, last_seq = _without_hole(log, is_given_up=log.log_id in given_up)
+        found, last_seq = _contiguous_sales(log, is_given_up=log.log_id in given_up)
         whole[log.log_id] = last_seq
         fresh = [(entry, sale) for entry, sale in found if sale.nonce not in seen]
         if fresh and fresh[0][1].number <= last_receipt + 1:
             missing -= unknown
         missing -= set(given_up)
         if missing and fresh:
-            return InOrder(tuple(sales), frozenset(missing))
+            return OrderedSales(tuple(sales), frozenset(missing))
         sales += fresh
         last_receipt = max(last_receipt, *(sale.number for _, sale in fresh)) if fresh else last_receipt
         seen.update(sale.nonce for _, sale in fresh)
     torn = {log_id for log_id, log in held.items() if _last_seq(log) > whole[log_id]}
-    return InOrder(tuple(sales), frozenset(torn.difference(given_up)))
+    return OrderedSales(tuple(sales), frozenset(torn.difference(given_up)))
 
 
-def _by_age(held: dict[bytes, MoneyLog]) -> Iterator[MoneyLog]:
+def _sort_logs(held: dict[bytes, MoneyLog]) -> Iterator[MoneyLog]:
     """Each log behind all that it names; what is left open is decided by the ids."""
     names = {log_id: [head.log_id for head in log.genesis.known_heads] for log_id, log in held.items()}
     sorter = TopologicalSorter({log_id: held.keys() & set(named) for log_id, named in names.items()})
@@ -92,7 +92,7 @@ def _last_seq(log: MoneyLog) -> int:
     return max((entry.seq for entry in log.entries), default=log.declared_seq)
 
 
-def _without_hole(log: MoneyLog, *, is_given_up: bool) -> tuple[list[tuple[Entry, SaleBody]], int]:
+def _contiguous_sales(log: MoneyLog, *, is_given_up: bool) -> tuple[list[tuple[Entry, SaleBody]], int]:
     """Its sales up to the first entry that is not here, and the seq before that one."""
     at: defaultdict[int, list[Entry]] = defaultdict(list)
     for entry in log.entries:
