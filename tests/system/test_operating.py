@@ -27,7 +27,9 @@ import pytest
 from tests.programs import PATIENCE_S, TREE
 from tests.system.test_namespaces import _may_make_namespaces
 
-PAGE: Final = TREE / "docs" / "OPERATING.md"
+DOCS: Final = TREE / "docs"
+PAGES: Final = [DOCS / link for link in re.findall(r"\((operating/.+?)\)", (DOCS / "OPERATING.md").read_text("utf-8"))]
+MANUAL: Final = "\n".join(page.read_text("utf-8") for page in PAGES)
 ADDRESSES: Final = {
     "office": "192.0.2.10",
     "settlement": "192.0.2.20",
@@ -63,7 +65,7 @@ class Block:
 def blocks() -> list[Block]:
     """What the page says to do, in order."""
     found = []
-    for match in _FENCE.finditer(PAGE.read_text(encoding="utf-8")):
+    for match in _FENCE.finditer(MANUAL):
         *machines, last = match["words"].split()
         running = last == "running"
         found.append(Block(match["what"], tuple(machines if running else [*machines, last]), running, match["text"]))
@@ -297,7 +299,7 @@ def test_night_goes_as_the_page_says_from_unpacking_to_closing(
 
 
 def test_page_has_something_for_every_machine_and_no_block_is_passed_over() -> None:
-    page = PAGE.read_text(encoding="utf-8")
+    assert sorted(PAGES) == sorted((DOCS / "operating").iterdir())
     assert {machine for block in blocks() for machine in block.machines} == set(ADDRESSES)
-    fences = re.findall(r"^```(\S.*)$", page, re.MULTILINE)
+    fences = re.findall(r"^```(\S.*)$", MANUAL, re.MULTILINE)
     assert len(fences) == len(blocks()), "every block with an info string is carried out"
