@@ -419,6 +419,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Heading": "ReportHeading",
         "NAME": "LABEL_WIDTH",
         "REASONS": "DISCOUNT_LABELS",
+        "TENDERS": "PAYMENT_LABELS",
         "fields": "z_report_fields",
         "lines": "z_report_lines",
     },

@@ -25,6 +25,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.definition import DisplayValue, EntryDefinition
+from mesh.entries.payment_methods import PaymentMethod as PaymentMethod  # noqa: PLC0414
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
@@ -66,17 +67,7 @@ TAKEAWAY: Final = 1
 """Places of an order: what is taken away may have another VAT."""
 
 
-class PaymentMethod(IntEnum):
-    """What an order was paid with."""
-
-    WRISTBAND = 0
-    CARD = 1
-    CASH = 2
-    VOUCHER = 3
-    GIVEN = 4
-
-
-_TENDER_KIND_MAX: Final = int(max(PaymentMethod))
+_METHOD_MAX: Final = int(max(PaymentMethod))
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +206,7 @@ def _parse_line_fields(*fields: Value) -> OrderLine:
 
 def _parse_tender(value: Value) -> Tender:
     match value:
-        case [kind, amount, bytes(reference)] if _is_within(kind, 0, _TENDER_KIND_MAX) and _is_amount(amount):
+        case [kind, amount, bytes(reference)] if _is_within(kind, 0, _METHOD_MAX) and _is_amount(amount):
             return Tender(PaymentMethod(kind), amount, reference)
         case _:
             raise BadSale("a tender is [kind, amount_minor, reference]")

@@ -17,7 +17,8 @@ from typing import Final, TypeVar
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
-from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.till import TillAction, decode_till
 from mesh.errors import PeerError
@@ -108,7 +109,7 @@ def _payments(sale: SaleBody) -> list[tuple[str, Subtotal]]:
     amounts = Counter[str]()
     for tender in sale.tenders:
         if tender.kind is not PaymentMethod.WRISTBAND:
-            method = "free" if tender.kind is PaymentMethod.GIVEN else tender.kind.name.lower()
+            method = PAYMENT_METHODS[tender.kind].status_key
             amounts[f"{method}_{'refund' if tender.amount_minor < 0 else 'sale'}"] += abs(tender.amount_minor)
     return [(name, Subtotal(1, amount)) for name, amount in amounts.items()]
 

@@ -19,7 +19,8 @@ from typing import Protocol, TypeVar
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane, Operation
-from mesh.entries.sale import DiscountReason, LineKind, PaymentMethod, SaleBody, decode_sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import DiscountReason, LineKind, SaleBody, decode_sale
 from mesh.entries.tap_body import decode_tap
 from mesh.entries.till import ClosingTotals, TillAction, TillBody, decode_till
 

@@ -16,10 +16,10 @@ from mesh.core.currency import Currency
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.core.text import escape_formula
-from mesh.entries.sale import LineKind, OrderLine, PaymentMethod, SaleBody, decode_sale
+from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.entries.sale import LineKind, OrderLine, SaleBody, decode_sale
 from mesh.entries.till import ClosingTotals
 from mesh.views.register.day import BusinessDay, business_days
-from mesh.views.register.z_report import TENDERS
 
 OPEN_AMOUNT_LABEL: Final = "typed amounts"
 COLUMNS: Final = (
@@ -160,7 +160,7 @@ def spreadsheet_rows(
             rate = "" if place.rate < 0 else f"{place.rate / 100:g}"
             vat = () if sold.net_minor is None else (sold.net_minor, sold.gross_minor - sold.net_minor)
             amounts = [format_plain_amount(amount, currency) for amount in (sold.gross_minor, *vat)]
-            what = (place.kind, escape_formula(place.product), rate, TENDERS[place.tender].lower())
+            what = (place.kind, escape_formula(place.product), rate, PAYMENT_LABELS[place.tender].lower())
             yield (
                 escape_formula(register),
                 z,

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
-from mesh.entries.sale import PaymentMethod, decode_sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
 from mesh.views.membership.trust import TrustView
 from mesh.views.register.voucher_number import is_voucher_number

@@ -8,24 +8,19 @@ from typing import Final
 
 from mesh.core.currency import Currency
 from mesh.entries.definition import DisplayValue
-from mesh.entries.sale import DiscountReason, PaymentMethod
+from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.entries.sale import DiscountReason
+from mesh.messages import _
 from mesh.views.register.day import BusinessDay, VatTotal
 
 WIDTH: Final = 48
 LABEL_WIDTH: Final = 20
 """A longer one takes what is free of the first column; else, in another language, it has a line of its own."""
-TENDERS: Final[Mapping[PaymentMethod, str]] = {
-    PaymentMethod.WRISTBAND: "Wristband",
-    PaymentMethod.CASH: "Cash",
-    PaymentMethod.CARD: "Card",
-    PaymentMethod.VOUCHER: "Voucher",
-    PaymentMethod.GIVEN: "Given",
-}
 DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
-    DiscountReason.STAFF: "Staff",
-    DiscountReason.GIFT: "Gifts",
-    DiscountReason.ARTIST: "Artists",
-    DiscountReason.SPILLED: "Spilled",
+    DiscountReason.STAFF: _("Staff"),
+    DiscountReason.GIFT: _("Gifts"),
+    DiscountReason.ARTIST: _("Artists"),
+    DiscountReason.SPILLED: _("Spilled"),
 }
 
 
@@ -55,50 +50,57 @@ def z_report_lines(
         return f"{name:<20}{said[over:]}" if has_room else f"{name}\n{'':<20}{said}"
 
     is_closed = day.drawer.counted_minor is not None
-    yield _justify(f"Z {day.z}" if is_closed else say("X: the day goes on"), heading.register)
-    yield say(f"Opened {_time_and_cashier(day.opened_ms, day.opened_by, heading)}")
+    yield _justify(f"Z {day.z}" if is_closed else say(_("X: the day goes on")), heading.register)
+    yield say(_("Opened {when}").format(when=_time_and_cashier(day.opened_ms, day.opened_by, heading)))
     if is_closed:
-        yield say(f"Closed {_time_and_cashier(day.closed_ms, day.closed_by, heading)}")
-    yield say(f"Receipts {day.first_receipt} - {day.last_receipt}" if day.receipts else "No receipts")
+        yield say(_("Closed {when}").format(when=_time_and_cashier(day.closed_ms, day.closed_by, heading)))
+    receipts = _("Receipts {first} - {last}").format(first=day.first_receipt, last=day.last_receipt)
+    yield say(receipts if day.receipts else _("No receipts"))
     yield ""
-    yield row(*map(say, ("TURNOVER", "incl. VAT", "net", "VAT")))
+    yield row(*map(say, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
     for rate, amount in _rates_descending(day):
         yield row(_rate_label(rate, say), money(amount.gross_minor), *_vat_columns(amount, money))
     yield row(
-        f" {say('Sum')}",
+        f" {say(_('Sum'))}",
         money(sum(one.gross_minor for one in day.rates.values())),
         *_vat_columns(_turnover(day), money),
     )
     if day.out or day.back or day.deposits_minor:
-        yield row(say("Deposits"), money(day.deposits_minor), "", say(f"{day.out} out, {day.back} back").rjust(9))
+        cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
+        yield row(say(_("Deposits")), money(day.deposits_minor), "", say(cups).rjust(9))
     if day.tips_minor:
-        yield row(say("Tips"), money(day.tips_minor))
-    yield row(say("RECEIPTS"), money(day.sold_minor), str(day.receipts))
+        yield row(say(_("Tips")), money(day.tips_minor))
+    yield row(say(_("RECEIPTS")), money(day.sold_minor), str(day.receipts))
     yield ""
-    yield say("PAID BY")
-    for kind, name in TENDERS.items():
+    yield say(_("PAID BY"))
+    for kind, name in PAYMENT_LABELS.items():
         one = day.tenders.get(kind)
         if one is not None and (one.in_minor or one.back_minor):
-            parts = f"  {say(f'{money(one.in_minor)} in, {money(one.back_minor)} back')}" if one.back_minor else ""
+            both = _("{received} in, {refunded} back").format(
+                received=money(one.in_minor), refunded=money(one.back_minor)
+            )
+            parts = f"  {say(both)}" if one.back_minor else ""
             yield row(f" {say(name)}", money(one.in_minor - one.back_minor)) + parts
-    yield row(f" {say('Sum')}", money(day.sold_minor))
+    yield row(f" {say(_('Sum'))}", money(day.sold_minor))
     if any(one.quantity for one in day.reduced.values()):
         yield ""
-        yield say("NOT PAID IN FULL")
+        yield say(_("NOT PAID IN FULL"))
         for reason, reduced in sorted(one for one in day.reduced.items() if one[1].quantity):
             yield row(f" {say(DISCOUNT_LABELS.get(reason, reason.name))}", money(reduced.minor), str(reduced.quantity))
     if {*day.cashiers} - {0}:
         yield ""
-        yield say("SOLD BY")
+        yield say(_("SOLD BY"))
         for number, served in sorted(day.cashiers.items()):
-            yield row(f" {(heading.name_of(number) or say('Nobody'))[:18]}", money(served.minor), str(served.receipts))
+            yield row(
+                f" {(heading.name_of(number) or say(_('Nobody')))[:18]}", money(served.minor), str(served.receipts)
+            )
     yield from _drawer_lines(day, row, money, say)
     if is_closed:
         yield ""
-        yield row(say("TOTAL SINCE THE FIRST"), "", say("absolute"))
+        yield row(say(_("TOTAL SINCE THE FIRST")), "", say(_("absolute")))
         closing = day.closing
-        yield row(f" {say('before')}", money(day.total_before_minor), money(day.absolute_before_minor))
-        yield row(f" {say('after')}", money(closing.total_minor), money(closing.absolute_minor))
+        yield row(f" {say(_('before'))}", money(day.total_before_minor), money(day.absolute_before_minor))
+        yield row(f" {say(_('after'))}", money(closing.total_minor), money(closing.absolute_minor))
 
 
 def _drawer_lines(
@@ -106,23 +108,23 @@ def _drawer_lines(
 ) -> Iterator[str]:
     drawer, cash = day.drawer, day.tenders[PaymentMethod.CASH]
     yield ""
-    yield say("DRAWER")
-    yield row(f" {say('Float')}", money(drawer.float_minor))
+    yield say(_("DRAWER"))
+    yield row(f" {say(_('Float'))}", money(drawer.float_minor))
     for name, amount in (
-        ("Cash sales", cash.in_minor),
-        ("Cash back", -cash.back_minor),
-        ("Top-ups", drawer.top_ups_minor),
-        ("Paid out", -drawer.paid_out_minor),
-        ("Put in", drawer.put_in_minor),
+        (_("Cash sales"), cash.in_minor),
+        (_("Cash back"), -cash.back_minor),
+        (_("Top-ups"), drawer.top_ups_minor),
+        (_("Paid out"), -drawer.paid_out_minor),
+        (_("Put in"), drawer.put_in_minor),
     ):
         if amount:
             yield row(f" {say(name)}", money(amount))
     for amount, note in drawer.taken_out:
-        yield row(f" {(note or say('Taken out'))[:18]}", money(-amount))
+        yield row(f" {(note or say(_('Taken out')))[:18]}", money(-amount))
     if drawer.counted_minor is not None:
-        yield row(f" {say('Expected')}", money(day.expected_minor))
-        yield row(f" {say('Counted')}", money(drawer.counted_minor))
-        yield row(f" {say('DIFFERENCE')}", money(drawer.counted_minor - day.expected_minor))
+        yield row(f" {say(_('Expected'))}", money(day.expected_minor))
+        yield row(f" {say(_('Counted'))}", money(drawer.counted_minor))
+        yield row(f" {say(_('DIFFERENCE'))}", money(drawer.counted_minor - day.expected_minor))
 
 
 def _justify(left: str, right: str) -> str:
@@ -141,7 +143,7 @@ def _rates_descending(day: BusinessDay) -> list[tuple[int | None, VatTotal]]:
 
 
 def _rate_label(rate: int | None, say: Callable[[str], str]) -> str:
-    return f" {say('no VAT stated')}" if rate is None else f" {rate / 100:g} %"
+    return f" {say(_('no VAT stated'))}" if rate is None else f" {rate / 100:g} %"
 
 
 def _turnover(day: BusinessDay) -> VatTotal:
