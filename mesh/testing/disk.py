@@ -1,35 +1,28 @@
-"""A simulated disk under SQLite: an APSW VFS whose power can be cut, and whose writes can fail, at any operation.
+"""A fault-injecting disk for SQLite: an APSW VFS that can lose power or return an error at any operation.
 
 ::
 
     with simulated_disk() as vfs:
-        disk = vfs.insert(Disk(cut_at=17))              # the power goes before the 17th operation
+        disk = vfs.insert(Disk(cut_at=17))              # lose power before the 17th operation
         try:
-            store = RunStore(path, Durability.POWER_CUT, vfs=vfs.name)
+            store = BatchStore(path, Durability.POWER_CUT, vfs=vfs.name)
             ...
         except TapmeshError:
             assert disk.is_off
-        store.close()                                   # a dead process lets go of its files
+        store.close()                                   # release the files, as a dying process would
         disk = vfs.insert(Disk(disk.after_power_cut(Fate.FLASH)))
 
-**Operations** are what can change the disk: create, write, truncate, sync, delete, and the sync of the directory; with
-`reads_count` also reads. They are numbered from 1. A cut comes *before* its operation, so the sweep over 1, 2, ...,
-n + 1 cuts everywhere: a write that was under way when the power went is pending at the next number, and a pending write
-may survive whole, in part, as garbage, or not at all (:class:`mesh.testing.medium.Fate`).
+**Operations** (:class:`Operation`) are numbered from 1. A power cut happens *before* its operation, so cutting at 1, 2,
+..., n + 1 covers every crash point: a write in progress is equivalent to an unsynced write at the next number, which
+may survive completely, partly, as garbage or not at all (:class:`mesh.testing.medium.Fate`).
 
-**Failures** (:class:`Failure`) let one operation fail, or it and everything after it. A failed sync behaves like
-Linux: the pages are called clean, some of them are on the medium, and a second sync succeeds. A full disk takes
-part of a write. After it, :meth:`Disk.next_process` is the same machine, still up, with a new process on it.
+**I/O errors** (:class:`Failure`) follow Linux. A failed sync marks the pages clean although only some are persisted,
+and a second sync succeeds. A full disk accepts part of a write.
 
-**What it is true to.** Sector size, ``psow`` and the rest of what the file system promises are asked of SQLite's own
-unix VFS, by the name that the program gave, so ``?psow=0`` has the effect that it has in production; so are locks and
-shared memory, through empty files at the real paths. As there, the directory is synced with the first sync of each
-journal or WAL that may create its file, and whether that failed is not looked at. `lies_about_sync` and
-`claims_powersafe` make a disk that promises what it does not keep: with either, a sweep must find losses, or the sweep
-is worth nothing.
-
-**Where it differs.** An error in a checkpoint that SQLite would keep to itself reaches the program, because APSW hands
-on every exception of a VFS. All chance comes from `seed`; what the program writes is the program's.
+**Fidelity.** Sector size, ``psow`` and other device characteristics come from SQLite's unix VFS, so ``?psow=0`` works
+as in production. Locks and shared memory use empty files at the real paths. As in the unix VFS, the first sync of a
+journal or WAL opened for creation also syncs the directory and ignores errors from that. Unlike in production,
+checkpoint errors that SQLite would suppress reach the program, because APSW propagates every VFS exception.
 """
 
 from __future__ import annotations
@@ -53,12 +46,12 @@ __all__ = ["Disk", "DiskVfs", "Error", "Failure", "Fate", "Image", "Operation", 
 
 _SYNCS_ITS_DIRECTORY: Final = apsw.SQLITE_OPEN_WAL | apsw.SQLITE_OPEN_MAIN_JOURNAL | apsw.SQLITE_OPEN_SUPER_JOURNAL
 _UNIX: Final = "unix"
-"""SQLite's own VFS by its name: the default one may be ours."""
+"""SQLite's built-in VFS. It is named explicitly because the default VFS may be the simulated one."""
 _vfs_numbers = itertools.count(1)
 
 
 class Operation(Enum):
-    """What is counted, with the code that SQLite's unix VFS gives for it when it fails."""
+    """A disk operation. The value is the error code that SQLite's unix VFS returns when it fails."""
 
     CREATE = apsw.SQLITE_CANTOPEN
     WRITE = apsw.SQLITE_IOERR_WRITE
@@ -70,7 +63,7 @@ class Operation(Enum):
 
 
 class Error(Enum):
-    """What the operating system answers."""
+    """The errno of an injected failure."""
 
     EIO = "EIO"
     ENOSPC = "ENOSPC"
@@ -78,7 +71,7 @@ class Error(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Operation number `at` fails; if it `lasts`, so does everything after it until the next process."""
+    """An I/O error at operation number `at`. With `lasts`, all later operations of the process fail too."""
 
     at: int
     error: Error
@@ -89,7 +82,7 @@ class Failure:
 
 
 class DiskFailed(apsw.IOError):
-    """The simulated disk refused an operation, or its power is off."""
+    """An operation failed because of an injected error or a power cut."""
 
     def __init__(self, text: str, code: int) -> None:
         super().__init__(text)
@@ -105,7 +98,17 @@ class CannotOpen(apsw.CantOpenError):
 
 
 class Disk:
-    """One disk under one life of a process."""
+    """A disk for the lifetime of one process.
+
+    Args:
+        image: The initial contents; empty by default.
+        seed: The source of all the disk's randomness.
+        cut_at: The number of the operation before which power is lost. May be changed later.
+        failure: The I/O error to inject. May be changed later.
+        reads_count: Also number reads, so that they can fail.
+        lies_about_sync: Make syncs do nothing. A sound crash test must then detect data loss.
+        claims_powersafe: Falsely advertise powersafe overwrite. A sound crash test must detect this too.
+    """
 
     def __init__(
         self,
@@ -123,38 +126,36 @@ class Disk:
         """Every operation so far, in order: number N is `history[N - 1]`."""
         self.is_off = False
         self.failed: list[Operation] = []
-        """What was refused because of `failure`."""
+        """The operations that `failure` made fail."""
         self.claims_powersafe = claims_powersafe
         self._rng = random.Random(seed)
         self.cut_at = cut_at
-        """Before which operation the power goes; may be set while programs run."""
         self.failure = failure
-        """What fails; may be set while programs run."""
         self._reads_count = reads_count
         self._lies_about_sync = lies_about_sync
         self._lock = threading.RLock()
 
     @property
     def operations(self) -> int:
-        """How many operations there were; the one that a cut came before is counted."""
+        """The number of operations so far, including one that a power cut prevented."""
         return len(self.history)
 
     # -- Between two lives -----------------------------------------------------------------------------------------
 
     def cut_power(self) -> None:
-        """From now on every operation fails, and nothing more reaches the medium."""
+        """Cut the power now. Every later operation raises :class:`DiskFailed`."""
         self.is_off = True
 
     def cut_power_in(self, operations: int) -> None:
-        """The power goes before the operation that many from now on: 1 is the next one."""
+        """Cut the power before the given operation, counted from now: 1 is the next."""
         self.cut_at = self.operations + operations
 
     def after_power_cut(self, fate: Fate) -> Image:
-        """What the next boot finds."""
+        """Return the contents that the next boot finds."""
         return self.medium.after_power_cut(fate, self._rng)
 
     def next_process(self) -> Medium:
-        """The machine stays up and a new process starts: nothing pending is lost, but what failed to sync may be."""
+        """Return the medium for a new process without a reboot. Only data whose sync failed may be lost."""
         for inode in self.medium.names.values():
             inode.forget_doubtful(self._rng)
         return self.medium
@@ -232,7 +233,7 @@ def _make_error(operation: Operation, error: Error, number: int) -> apsw.Error:
 
 
 class DiskVfs(apsw.VFS):
-    """The VFS through which SQLite reaches the disk that is inserted. Made by :func:`simulated_disk`."""
+    """The VFS that connects SQLite to the inserted disk. Create it with :func:`simulated_disk`."""
 
     def __init__(self, name: str, *, is_default: bool) -> None:
         self.name = name
@@ -241,7 +242,7 @@ class DiskVfs(apsw.VFS):
         super().__init__(name, _UNIX, makedefault=is_default)
 
     def insert(self, disk: Disk) -> Disk:
-        """Everything opened from now on is on this disk; whatever had files on the one before has closed them."""
+        """Use `disk` for all files opened from now on, and return it. No file may be open."""
         assert self.open_files == 0, "a process that is dead still has its files open: close its connections first"
         self.disk = disk
         return disk
@@ -266,12 +267,12 @@ class DiskVfs(apsw.VFS):
     def excepthook(
         self, etype: type[BaseException] | None, evalue: BaseException | None, etraceback: TracebackType | None
     ) -> bool:
-        """A second error while SQLite handles a first one: it has nobody to be told to, on a real disk as well."""
+        """Ignore an error raised while SQLite handles an earlier one. A real disk could not report it either."""
         return True
 
 
 class _File(apsw.VFSFile):
-    """An open file: contents on the simulated disk, locks and shared memory on an empty real file of its name."""
+    """An open file. Its contents are simulated; locks and shared memory use an empty real file at the same path."""
 
     def __init__(self, vfs: DiskVfs, name: str | apsw.URIFilename, flags: list[int]) -> None:
         path = name.filename() if isinstance(name, apsw.URIFilename) else name
@@ -325,13 +326,15 @@ class _File(apsw.VFSFile):
     def excepthook(
         self, etype: type[BaseException] | None, evalue: BaseException | None, etraceback: TracebackType | None
     ) -> bool:
-        """As for :class:`DiskVfs`."""
         return True
 
 
 @contextmanager
 def simulated_disk(*, is_default: bool = False) -> Iterator[DiskVfs]:
-    """A VFS with an empty disk in it. `is_default`: also for programs that name no VFS; never nest two of those."""
+    """Register a VFS with an empty disk for the duration of the block.
+
+    With `is_default`, connections that name no VFS use it too. Do not nest two default VFSs.
+    """
     vfs = DiskVfs(f"simulated-{next(_vfs_numbers)}", is_default=is_default)
     try:
         yield vfs

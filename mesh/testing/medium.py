@@ -1,8 +1,7 @@
-"""A disk's contents: what a program sees, what is on the medium, and what a power cut makes of the difference.
+"""A file system model with a page cache, independent of SQLite.
 
-Nothing here knows SQLite. Every write, truncation, creation and deletion is first *pending*: visible to every program,
-not yet on the medium. :meth:`Medium.sync` makes a file's pending changes durable; directory entries have a sync of
-their own (:meth:`Medium.sync_directory`), as on POSIX. :meth:`Medium.after_power_cut` says what the next boot finds.
+Writes, truncations, creations and deletions start out *pending*: visible to programs but not durable. As on POSIX, file
+contents (:meth:`Inode.sync`) and directory entries (:meth:`Medium.sync_directory`) are synced separately.
 """
 
 from __future__ import annotations
@@ -17,38 +16,36 @@ SECTOR_BYTES: Final = 512
 FLASH_SECTOR_BYTES: Final = 4096
 PERSISTED_SHARE: Final = 0.4
 GARBAGE_SHARE: Final = 0.2
-"""Of the flash sectors that were being written: so many are new, so many garbage, the rest as they were."""
+"""Probabilities that a flash sector being written ends up with the new data, or garbage. Otherwise it is unchanged."""
 
 Image: TypeAlias = Mapping[str, bytes]
-"""What a disk holds when the power comes back: contents by path."""
+"""File contents by path."""
 
 
 class Fate(Enum):
-    """What a power cut does to changes that were not synced yet."""
+    """The effect of a power cut on unsynced changes."""
 
     DROPPED = "dropped"
-    """None of them is there."""
+    """All changes are lost."""
     PREFIX = "prefix"
-    """The first so many are there, in the order in which they were made."""
+    """A random prefix of the changes survives."""
     REORDERED = "reordered"
-    """Each is there or not, whole."""
+    """Each change independently survives or is lost."""
     TORN = "torn"
-    """Each 512-byte sector of each of them is there or not."""
+    """Each 512-byte sector of each change independently survives or is lost."""
     FLASH = "flash"
-    """Each 4 KiB sector that one of them touches is as it was, as it was to be, or all garbage, neighbours included."""
+    """Each affected 4 KiB sector is old, new or entirely garbage, including bytes that the write did not cover."""
 
 
 @dataclass(frozen=True, slots=True)
 class FileWrite:
-    """Bytes put at an offset."""
-
     offset: int
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class FileResize:
-    """A file cut or grown (with zeros) to a size in bytes."""
+    """A truncation, or an extension with zeros, to `size` bytes."""
 
     size: int
 
@@ -58,13 +55,13 @@ FileChange: TypeAlias = FileWrite | FileResize
 
 @dataclass(slots=True)
 class Inode:
-    """One file, whatever its name: `visible` is `durable` with the `pending` changes made to it."""
+    """A file's contents. `visible` is `durable` with the `pending` changes applied."""
 
     durable: bytearray = field(default_factory=bytearray)
     visible: bytearray = field(default_factory=bytearray)
     pending: list[FileChange] = field(default_factory=list)
     doubtful: set[int] = field(default_factory=set)
-    """Flash sectors whose sync failed: the cache shows them, calls them clean, and may forget them."""
+    """Flash sectors whose sync failed. The page cache treats them as clean and may evict them."""
 
     def change(self, change: FileChange) -> None:
         self.pending.append(change)
@@ -76,7 +73,7 @@ class Inode:
         self.pending.clear()
 
     def sync_fails(self, rng: random.Random) -> None:
-        """As Linux does it: what was dirty is called clean, part of it is on the medium, and a later sync succeeds."""
+        """Fail a sync as Linux does: persist only some dirty sectors but mark all clean, so that a retry succeeds."""
         for change in self.pending:
             if isinstance(change, FileWrite):
                 sectors = list(_split_by_sector(change, FLASH_SECTOR_BYTES))
@@ -89,7 +86,7 @@ class Inode:
         self.pending.clear()
 
     def forget_doubtful(self, rng: random.Random) -> None:
-        """The cache lets some sectors go whose sync had failed: reads find again what is on the medium."""
+        """Evict some of the sectors whose sync failed, so that reads return their persisted contents."""
         truth = bytearray(self.durable)
         for change in self.pending:
             _apply(truth, change)
@@ -109,7 +106,7 @@ class Inode:
 
 
 class Medium:
-    """All files of one disk, and the directory that names them. Starts as a medium that was at rest."""
+    """All files and directory entries of one disk. The initial `image` is durable."""
 
     def __init__(self, image: Image | None = None) -> None:
         self.names = {path: Inode(bytearray(data), bytearray(data)) for path, data in (image or {}).items()}
@@ -131,11 +128,11 @@ class Medium:
         self._pending_names.clear()
 
     def at_rest(self) -> Image:
-        """Contents after everything that a program did has reached the medium."""
+        """Return the contents as if every change had been synced."""
         return {path: bytes(inode.visible) for path, inode in self.names.items()}
 
     def after_power_cut(self, fate: Fate, rng: random.Random) -> Image:
-        """What the next boot finds."""
+        """Return the contents that the next boot finds."""
         names = dict(self._durable_names)
         count = rng.randint(0, len(self._pending_names))
         for index, (path, inode) in enumerate(self._pending_names):
@@ -164,7 +161,6 @@ def _apply(content: bytearray, change: FileChange) -> None:
 
 
 def _split_by_sector(written: FileWrite, sector_bytes: int) -> Iterator[FileWrite]:
-    """The write, sector by sector."""
     at = 0
     while at < len(written.data):
         room = sector_bytes - (written.offset + at) % sector_bytes

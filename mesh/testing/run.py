@@ -1,4 +1,8 @@
-"""One run of one scenario and seed: the safety phase, the liveness phase, the checks, and what came of it."""
+"""Entry point of the venue simulator.
+
+A run injects faults while guests buy (the safety phase), heals the faults and waits for the devices to converge (the
+liveness phase), and then checks the invariants.
+"""
 
 from __future__ import annotations
 
@@ -17,16 +21,15 @@ from mesh.testing.venue_sim.world import World
 from reader.tap.events import TapNotice
 
 CONVERGENCE_POLL_S: Final = 1.0
-"""How often the liveness phase looks whether all have come together."""
 UNREPORTED_CHARGES_KEY: Final = "card_charged_unheard"
-"""Cards that were charged after all, which a register without power could not hear."""
+"""Counter of late bank card charges that a register missed because it lost power."""
 OPENING_DELAY_S: Final = 5.0
-"""From switching on to the first order."""
+"""The time from power-on to the first order."""
 
 
 @dataclass(frozen=True, slots=True)
 class SimulationResult:
-    """What one run came to. Equal runs have equal outcomes."""
+    """Invariant violations and statistics of one run. The same scenario and seed give an equal result."""
 
     scenario: str
     seed: int
@@ -34,23 +37,23 @@ class SimulationResult:
     violations: tuple[Violation, ...]
     simulated_s: float
     together_after_s: float | None
-    """From healing until everybody held the same."""
+    """Seconds from healing to convergence; None if the venue did not converge."""
     events: int
     entries: int
     paid: int
     declined: dict[str, int]
     checked: int
-    """How often a wristband was past a limit, and the settlement service was asked."""
+    """The number of online checks requested because a wristband reached an offline limit."""
     conflicts: int
     cards_copied: int
     fired: dict[str, int]
     open_taps: int
     copies: float
-    """How often an entry was sent to a device, on average, for each time it was new there."""
+    """Gossip redundancy: entries sent, divided by entries that were new to their receiver."""
 
     @property
     def holds(self) -> bool:
-        """Whether nothing was violated."""
+        """True if no invariant was violated."""
         return not self.violations
 
 
@@ -63,10 +66,13 @@ def play(
     before: Callable[[World], None] = lambda world: None,
     after: Callable[[World], None] = lambda world: None,
 ) -> SimulationResult:
-    """Run a scenario from a seed to its end, and examine it.
+    """Simulate a scenario with a seed and check the invariants. Violations are returned, not raised.
 
-    `tell` gets every line of the trace, `progress` the share of the simulated time that is over, now and then; `before`
-    may change the world before it is switched on, `after` when all is over and only the examination is left.
+    Args:
+        tell: Receives each line of the trace.
+        progress: Called periodically with the elapsed fraction of simulated time, from 0 to 1.
+        before: May modify the world before the devices boot.
+        after: May modify the world just before the invariants are checked.
     """
     with World(scenario, seed, tell=tell) as world:
         crowd = Crowd(world, scenario.people)
@@ -133,7 +139,7 @@ def _wait_for_convergence(world: World, progress: Callable[[float, World], None]
 
 
 def collect_result(world: World) -> SimulationResult:
-    """Examine a world that was run to its end."""
+    """Check the invariants of a finished simulation and gather its statistics."""
     violations = tuple(check_invariants(world))
     accepted = sum(device.accepted for device in world.devices.values())
     unheard = sum(len(device.card_terminal.unreported) for device in world.devices.values())

@@ -1,10 +1,10 @@
-"""A scenario: what a world is made of, who does what in it, and what goes wrong. Read from TOML.
+"""Scenario files: the devices, guests, faults and adversaries of a simulated venue, in TOML.
 
 ::
 
     name = "two-bars"
-    duration_s = 600          # how long things go wrong
-    settle_s = 120            # by then, after everything was healed, all must have come together
+    duration_s = 600          # length of the safety phase, in which faults are injected
+    settle_s = 120            # deadline for convergence after the faults are healed
 
     [[zones]]
     name = "north"
@@ -15,12 +15,12 @@
     count = 40
     taps_per_s = 1.0
 
-    [faults]                  # how often each kind of fault is let happen
+    [faults]                  # how often to inject each kind of fault
     power_cut = 2
     zone_down = 1
 
-Every value has a default but `name` and `zones`. What a kind of fault or an adversary does, and what must hold all the
-same, is said in docs/SIMULATOR.md. A scenario and a seed are a whole run.
+Dataclass fields are the TOML keys; only `name` and `zones` are required. A pair is a (minimum, maximum) range to draw
+from. docs/SIMULATOR.md describes every key, fault, action and adversary.
 """
 
 from __future__ import annotations
@@ -42,16 +42,16 @@ from mesh.replication.overlay import LINKS_WANTED
 
 @dataclass(frozen=True, slots=True)
 class LinkQuality:
-    """How good a network is."""
+    """Latency, loss and bandwidth of a network."""
 
     latency_ms: tuple[float, float] = (2.0, 8.0)
-    """Least and most, one way."""
+    """One-way latency."""
     loss: float = 0.0
-    """Share of parcels that stall: the first loss is made good after `stall_ms`, behind it everything waits."""
+    """Fraction of packets that are lost. Retransmission delays them, and all data behind them, by `stall_ms`."""
     stall_ms: float = 200.0
     rate_kbit_s: float = 50_000.0
     split: float = 0.2
-    """Share of parcels that arrive in two."""
+    """Fraction of deliveries that arrive in two reads."""
 
 
 SCENARIO_BYTES_MAX: Final = 64 * 1024
@@ -63,19 +63,19 @@ PROBABILITY_FIELDS: Final = (
     *("moves", "walks_away", "holds_again", "cancels"),
     *("other_ways", "gives_up", "returns", "card_trouble", "loses_power"),
 )
-"""Of what people do."""
+"""Fields of :class:`PeopleConfig` that must lie between 0 and 1."""
 ZONE_NAME_CHARS_MAX: Final = 16
-"""Names of devices and of ways between zones are made of it."""
+"""Zone names are short because device names and courier locations include them."""
 
 _T = TypeVar("_T")
 
 
 class BadScenario(LocalError):
-    """A scenario that cannot be meant; nothing was simulated."""
+    """The scenario is unreadable or invalid. Nothing was simulated."""
 
 
 class Fault(Enum):
-    """What may go wrong at a moment, by its name in a scenario."""
+    """A kind of injected fault. The value is its key under `[faults]`."""
 
     LINK_RESET = "link_reset"
     ONE_WAY = "one_way"
@@ -132,7 +132,7 @@ LEDGER_ACTIONS: Final = (
 
 
 class Adversary(Enum):
-    """Who behaves badly for the whole run, by the name in a scenario."""
+    """A kind of device that misbehaves for the whole run. The value is its key under `[adversaries]`."""
 
     EQUIVOCATOR = "equivocator"
     FORGER = "forger"
@@ -158,15 +158,15 @@ class ZoneConfig:
     tills: int = 1
     gateways: int = 0
     connected: bool = True
-    """Whether a backbone leads from it to the other zones; if not, only couriers do."""
+    """True if the backbone links this zone to the others. Otherwise only couriers and phones reach it."""
     up_s: tuple[float, float] = (0.0, 0.0)
     down_s: tuple[float, float] = (0.0, 0.0)
-    """How long its access point works and fails in turns, by chance between least and most; zeros: it works."""
+    """Alternating uptime and downtime of the access point. Zeros mean that it stays up."""
 
 
 @dataclass(frozen=True, slots=True)
 class CourierConfig:
-    """Somebody with a phone who walks a round."""
+    """An enrolled device that is carried around a fixed route of zones."""
 
     route: tuple[str, ...]
     dwell_s: float = 30.0
@@ -175,59 +175,59 @@ class CourierConfig:
 
 @dataclass(frozen=True, slots=True)
 class PhonesConfig:
-    """Staff whose phones carry sealed pieces of logs from zone to zone; each walks on to any other zone."""
+    """Staff phones that carry encrypted log chunks on a random walk between zones."""
 
     count: int = 0
     dwell_s: float = 60.0
     walk_s: float = 60.0
     rate_kbit_s: float = 20_000.0
     killed: float = 0.05
-    """Share of the stays in which the browser is killed."""
+    """Probability that the browser is killed during a stay in a zone."""
     emptied: float = 0.1
-    """Share of these in which what it stored is gone too."""
+    """Probability that a killed browser also loses its storage."""
 
 
 @dataclass(frozen=True, slots=True)
 class PeopleConfig:
-    """Who comes, what they spend, and how patient they are. Amounts are in cents."""
+    """Behaviour of guests and staff. Amounts are in cents."""
 
     count: int = 40
     taps_per_s: float = 1.0
     price_cents: tuple[int, int] = (300, 1200)
     top_up_cents: tuple[int, int] = (2000, 6000)
     moves: float = 0.05
-    """Chance that somebody changes zone before an order."""
+    """Probability that a guest changes zone before an order."""
     walks_away: float = 0.02
-    """Chance that somebody takes the wristband away in mid-tap."""
+    """Probability that a guest removes the wristband during a tap."""
     holds_again: float = 0.7
-    """Chance that somebody who is asked to hold the wristband again does."""
+    """Probability that a guest presents the wristband again when asked."""
     by_hour: tuple[float, ...] = ()
-    """The spend profile of a day: 24 factors of `taps_per_s`, the first for the hour in which the scenario begins."""
+    """Hourly multipliers of `taps_per_s`: none, or 24 starting with the scenario's first hour."""
     orders_max: int = 0
-    """The bars close for good after this many orders were paid; 0: they do not."""
+    """The number of paid orders after which the bars close; 0 for no limit."""
     cancels: float = 0.03
-    """Chance that an order is cancelled before the wristband comes."""
+    """Probability that an order is cancelled before the wristband is presented."""
     takes_back: float = 0.0
-    """Chance that staff takes a sale back at once."""
+    """Probability that staff voids a wristband sale immediately."""
     at_the_till: float = 0.0
-    """Chance that somebody goes to a till instead of buying: for a refund, for the rest in cash, or with a loss."""
+    """Probability that a guest visits a till instead of buying: for an issue, refund, payout or replacement."""
     other_ways: float = 0.07
-    """Share of the orders that are paid in cash, by card, or in parts."""
+    """Fraction of orders paid in cash, by bank card or by split payment."""
     gives_up: float = 0.08
-    """Chance, at each part that is still to be paid, that staff cancels such an order."""
+    """Probability that staff cancels a partially paid order, at each remaining payment."""
     returns: float = 0.25
-    """Chance that staff takes such a sale back at once."""
+    """Probability that staff voids an `other_ways` sale immediately."""
     card_trouble: float = 0.4
-    """Share of the requests that a card terminal declines, or answers too late or never."""
+    """Fraction of requests that a bank card terminal declines, or answers late or never."""
     loses_power: float = 0.2
-    """Chance that the power goes during one of the durable steps of such an order."""
+    """Probability of a power cut during one of the commits of an `other_ways` order."""
     clone_pace_s: tuple[float, float] = (5.0, 40.0)
-    """How soon a thief goes to the next bar."""
+    """The time between two purchases of a thief."""
 
 
 @dataclass(frozen=True, slots=True)
 class LimitsConfig:
-    """What the venue document says about taps, in cents and counts; what is left out is as usual."""
+    """Tap limits in the venue configuration. None selects the product's default."""
 
     per_tap_cap_cents: int = 5_000
     offline_ceiling_cents: int | None = None
@@ -237,14 +237,14 @@ class LimitsConfig:
 
 @dataclass(frozen=True, slots=True)
 class DiskConfig:
-    """How fast a device's flash is."""
+    """Speed of the devices' flash storage."""
 
     fsync_ms: tuple[float, float] = (2.0, 12.0)
 
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """See the module's docstring."""
+    """A simulated venue. A scenario and a seed determine a run completely."""
 
     name: str
     zones: tuple[ZoneConfig, ...]
@@ -258,34 +258,34 @@ class Scenario:
     network: LinkQuality = field(default_factory=LinkQuality)
     backbone: LinkQuality = field(default_factory=lambda: LinkQuality(latency_ms=(5.0, 30.0), rate_kbit_s=10_000.0))
     slow_links: int = 0
-    """Devices at the edge of the Wi-Fi: 200 kbit/s."""
+    """The number of devices with poor Wi-Fi reception (200 kbit/s)."""
     disk: DiskConfig = field(default_factory=DiskConfig)
     faults: Mapping[str, int] = field(default_factory=dict)
     fault_lasts_s: tuple[float, float] = (5.0, 60.0)
     adversaries: Mapping[str, int] = field(default_factory=dict)
     adversaries_at_once: int = 0
-    """How many of these kinds each seed draws to come; 0: all of them come."""
+    """The number of adversary kinds that each seed draws; 0 for all."""
     real_signatures: float = 0.0
-    """Share of the seeds that sign and verify with Ed25519; the others with a keyed hash."""
+    """Fraction of seeds that use Ed25519. The others use a faster keyed hash."""
     links_wanted: int = LINKS_WANTED
     gateway_poll_s: float = 1.0
     copies_max: float = 4.0
-    """How often an entry may arrive at a node, on average, in the safety phase of this scenario."""
+    """Upper bound on the average number of times that an entry is sent to a device."""
     actions: Mapping[str, int] = field(default_factory=dict)
-    """How often the operator performs each :class:`OperatorAction`."""
+    """The number of times that the operator performs each :class:`OperatorAction`."""
     actions_at_once: int = 0
-    """How many kinds of action each seed draws; 0 for all. A later action can mask what an earlier one broke."""
+    """The number of action kinds that each seed draws; 0 for all. A later action can mask an earlier one's damage."""
     liveness_s: float = 0.0
     """The time bound of the liveness check (:mod:`mesh.testing.invariants.liveness`); 0 disables the check."""
 
     @property
     def devices(self) -> int:
-        """Devices without adversaries' own."""
+        """The number of devices, including the office and excluding adversaries."""
         return sum(zone.readers + zone.tills + zone.gateways for zone in self.zones) + len(self.couriers) + 1
 
 
 def sample_scenario(scenario: Scenario, seed: int) -> Scenario:
-    """The scenario as this seed plays it: with the adversaries and operator actions that it draws."""
+    """Return the scenario with only the adversaries and operator actions that this seed draws."""
     return replace(
         scenario,
         adversaries=_sample(scenario.adversaries, scenario.adversaries_at_once, f"{scenario.name}/{seed}/who comes"),
@@ -300,7 +300,7 @@ def _sample(counts: Mapping[str, int], wanted: int, seed: str) -> Mapping[str, i
 
 
 def load_scenario(path: Path) -> Scenario:
-    """Read a scenario, or raise :class:`BadScenario` with what is wrong and what could be written instead."""
+    """Read a scenario file. Raises :class:`BadScenario` if it is unreadable or invalid."""
     try:
         data = path.read_bytes()
     except OSError as error:
@@ -316,7 +316,7 @@ def load_scenario(path: Path) -> Scenario:
 
 
 def parse_scenario(text: str) -> Scenario:
-    """The same from text."""
+    """Parse a scenario from TOML text. Raises :class:`BadScenario` if it is invalid."""
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -327,7 +327,7 @@ def parse_scenario(text: str) -> Scenario:
 
 
 def validate_scenario(scenario: Scenario) -> None:
-    """Raise :class:`BadScenario` where a value is out of range or names something that is not there."""
+    """Raise :class:`BadScenario` if a value is out of range or refers to an unknown name."""
     names = [zone.name for zone in scenario.zones]
     if not names or len(set(names)) != len(names):
         raise BadScenario("a scenario has at least one zone, and no two of the same name")
@@ -388,7 +388,7 @@ def _check_phones(phones: PhonesConfig, zones: list[str]) -> None:
 
 
 def _check_values(scenario: Scenario) -> None:
-    """Shares are from 0 to 1; what is divided by, or waited for again and again, is more than nothing."""
+    """Check that probabilities are at most 1, and that divisors and repeat intervals are positive."""
     people = scenario.people
     shares = {f"people.{name}": getattr(people, name) for name in PROBABILITY_FIELDS}
     shares["real_signatures"] = scenario.real_signatures
@@ -428,7 +428,7 @@ def _check_kinds(what: str, asked: Mapping[str, int], known: list[str]) -> None:
 
 
 def _parse_table(kind: type[_T], table: Mapping[str, object], where: str) -> _T:
-    """A dataclass from a TOML table; every key must be a field, every value of its type."""
+    """Build a dataclass from a TOML table, rejecting unknown keys and wrong types."""
     assert is_dataclass(kind)
     hints = get_type_hints(kind)
     known = {one.name: one for one in fields(kind)}
@@ -464,7 +464,7 @@ def _parse_value(hint: object, value: object, where: str) -> object:
         return tuple(_parse_value(kind, one, f"{where}[{at}]") for at, (kind, one) in items)
     if origin in {Union, UnionType}:
         return _parse_value(arguments[0], value, where)
-    if origin is not None:  # a mapping of counts; checked by name
+    if origin is not None:  # A mapping of counts, validated by `_check_kinds`.
         if not isinstance(value, dict):
             raise BadScenario(f"{where} is a table: [{where}]")
         return dict(value)

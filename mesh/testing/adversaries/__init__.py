@@ -1,15 +1,14 @@
-"""Devices that behave badly for a whole run, each kind as a scenario counts it (`[adversaries] forger = 1`).
+"""Byzantine devices for the venue simulator, selected by a scenario's `[adversaries]` table.
 
-Each is one device more, enrolled before doors like all others. All of them are bars that guests go to, but for the
-gateway. What each does is in its file; what must hold all the same is in :mod:`mesh.testing.invariants.checks`:
+Each adversary is an additional, properly enrolled device: a bar, except for the withholding gateway defined here. The
+invariants in :mod:`mesh.testing.invariants` must hold despite them. Start reading at `base`.
 
-* :mod:`two_faced`: the equivocator.
-* :mod:`signers`: the forger, the brancher.
-* :mod:`talkers`: the liar about its frontier, the silent announcer, the flooder.
-* :mod:`breakers`: the rule breaker; the puppet, whose signer remembers.
-* :mod:`swindler`: the swindler, who signs whatever might bring money.
-* :mod:`keys`: the revoked device that goes on; a backup put back and a card storage copied, which are no crimes.
-* here: the gateway that withholds logs.
+* `equivocator` shows different branches of its log to different peers.
+* `signers` forge sales and fork logs.
+* `gossip_liars` send false announcements and floods.
+* `protocol_violators` send invalid messages, or try to make the signer fork a log.
+* `swindler` signs well-formed but invalid transactions and accusations.
+* `keys` covers revoked devices, restored backups and cloned disks.
 """
 
 from __future__ import annotations
@@ -46,20 +45,20 @@ PROGRAMS: Final[dict[Adversary, type[AdversaryProcess]]] = {
     )
 }
 HONEST: Final = frozenset({Adversary.RESTORED_BACKUP, Adversary.CLONED_CARD_STORAGE, Adversary.PUPPET})
-"""Kinds whose device signs nothing that it should not: nobody may hold anything against it."""
+"""Kinds that never sign anything invalid, and so must never be accused."""
 NEEDS_GUESTS: Final = frozenset({Adversary.EQUIVOCATOR, Adversary.FORGER, Adversary.REVOKED, Adversary.PUPPET})
 GUESTS_EVERY_S: Final = (4.0, 12.0)
 HONEST_PEERS_MIN: Final = 2
 WITHHELD_SHARE: Final = 0.5
-"""Share of the logs that a dishonest gateway keeps to itself."""
+"""Fraction of logs that the withholding gateway does not forward."""
 
 
 def add_adversaries(world: World, crowd: Crowd) -> None:
-    """Make the scenario's adversaries a part of the world, before it is switched on."""
+    """Add the scenario's adversaries. Call this before `World.switch_on`."""
     if not world.adversaries:
         return
     chance = world.make_rng("adversaries")
-    # Where there is money on wristbands, and somebody else to lie to.
+    # Prefer zones with funded wristbands and honest peers to attack.
     zones = [zone.name for zone in world.scenario.zones if zone.readers and zone.tills]
     zones = zones or [zone.name for zone in world.scenario.zones]
     for kind, enrolled in world.adversaries:
@@ -78,15 +77,18 @@ def add_adversaries(world: World, crowd: Crowd) -> None:
 
 
 def _prevent_eclipse(world: World) -> None:
-    """Where a scenario has many liars in few devices, four links could be liars alone, and no protocol helps against
-    that; where they are few among many, rotation sees to it."""
+    """Give each device more links than its zone has adversaries.
+
+    In a small scenario all of a device's peers could otherwise be dishonest, which no protocol can overcome. In a large
+    venue, peer rotation prevents this.
+    """
     for device in world.devices.values():
         liars = sum(other.zone == device.zone and not other.is_honest for other in world.devices.values())
         device.links_wanted = max(device.links_wanted, liars + HONEST_PEERS_MIN)
 
 
 def _send_guests(world: World, crowd: Crowd, kind: Adversary, bar: SimDevice) -> None:
-    """Who can do nothing without having sold something gets a guest now and then, until it has done it."""
+    """Send guests to an adversary whose attack needs a sale, until the attack has fired."""
     chance = world.make_rng(f"guests of {bar.name}")
 
     def send() -> None:
@@ -99,7 +101,6 @@ def _send_guests(world: World, crowd: Crowd, kind: Adversary, bar: SimDevice) ->
 
 
 def _schedule_events(world: World, crowd: Crowd, kind: Adversary, device: SimDevice, elsewhere: str) -> None:
-    """What happens at a moment of the run."""
     match kind:
         case Adversary.EQUIVOCATOR:
             schedule_moves(world, device)
@@ -116,7 +117,7 @@ def _schedule_events(world: World, crowd: Crowd, kind: Adversary, device: SimDev
 
 
 def _gateway_zones(world: World) -> list[str]:
-    """Where honest gateways are: a venue whose only gateway withholds does not settle, and no check asks for it."""
+    """Return the zones with an honest gateway. Without one, nothing could be expected to settle."""
     zones = [d.zone for d in world.devices.values() if Role.GATEWAY in d.certificate.roles and d.is_honest]
     if not zones:
         raise BadScenario("a gateway that withholds is to be made good for by an honest one: there is none")

@@ -1,8 +1,7 @@
-"""What all crooked programs have in common: the honest one, and what they do besides.
+"""The base class of adversary processes.
 
-An adversary is an enrolled device with a valid certificate and its own keys. It runs the production core like
-everybody else, so that it is believed; what it lies about is in its own file, and goes over the same links in the same
-messages. New entries end with the safety phase, as sales do; lies on the wire go on.
+An adversary has a valid certificate and runs the production node, so peers accept it. Subclasses override individual
+methods to misbehave over ordinary links. They stop creating entries after the safety phase but keep lying to peers.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ from reader.card import seal
 
 
 def inflate_sale(tap: TapBody, device: EnrolledDevice, chance: random.Random) -> TapBody | None:
-    """The same sale for more money, sealed anew; None where there is nothing more to take."""
+    """Return the sale with a higher amount and a re-signed record; None if it is no sale or no balance is left."""
     record = decode_record(tap.written[:RECORD_BYTES])
     if tap.operation is not Operation.SALE or not record.balance:
         return None
@@ -40,11 +39,11 @@ def inflate_sale(tap: TapBody, device: EnrolledDevice, chance: random.Random) ->
 
 
 class AdversaryProcess(SimProcess):
-    """One running program of an adversary. `tricks` is its own source of chance."""
+    """A process with helpers for attacks, and a separate random generator for them."""
 
     kind: ClassVar[Adversary]
     publishes_fork_proofs: ClassVar[bool] = False
-    """Whether it signs proof of others' forks, as honest devices do."""
+    """True if the adversary reports forks, as honest devices do."""
 
     def __init__(
         self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
@@ -60,16 +59,16 @@ class AdversaryProcess(SimProcess):
         also: Callable[[MemoryStore], None] | None = None,
         done: Callable[[EntryBatch], None] = lambda run: None,
     ) -> None:
-        """Whoever lies about money writes no lines of what was sold."""
+        """Route the entry through `append`, which subclasses intercept, and drop the accompanying SALE entry."""
         (draft,) = (draft for draft in drafts if draft.kind != Kind.SALE)
         self.append(draft.lane, draft.kind, draft.body, also=also, done=done)
 
     def count_attack(self, count: int = 1) -> None:
-        """It has really done its bad thing, so often."""
+        """Record that the attack fired, for the faults-fired invariant."""
         self.simulation.fired[self.kind.value] += count
 
     def repeat(self, pause_s: tuple[float, float], work: Callable[[], None]) -> None:
-        """Do something again and again until the process ends or the venue is healed."""
+        """Call `work` at random intervals until the process or the safety phase ends."""
 
         def again() -> None:
             if self.alive and not self.simulation.is_healed:
@@ -79,12 +78,12 @@ class AdversaryProcess(SimProcess):
         self.world.clock.after(self.attack_rng.uniform(*pause_s), again)
 
     def money_head(self) -> tuple[bytes, Position] | None:
-        """The log that this process writes its sales to, and where it stands; None before its genesis."""
+        """Return the id and head of this process's money log, or None before it is opened."""
         head = self.logs.heads.get(Lane.MONEY)
         return None if head is None else (head.log_id, Position(head.seq, head.id))
 
     def sign_unchecked(self, log_id: bytes, seq: int, prev: bytes, kind: int, body: bytes) -> bytes:
-        """An entry at any seq, however often: the bare key remembers nothing."""
+        """Sign an entry at any seq, bypassing the signer's fork protection."""
         return sign_entry(
             self.enrolled.sign_raw,
             log_id=log_id,
@@ -96,7 +95,7 @@ class AdversaryProcess(SimProcess):
         )
 
     def sign_chain(self, before: Position | None, log_id: bytes, bodies: list[tuple[Kind, bytes]]) -> list[bytes]:
-        """Entries of these kinds and bodies behind `before`, or a whole log where that is None."""
+        """Sign consecutive entries that follow `before`, or that start a new log if it is None."""
         entries: list[bytes] = []
         seq, prev = (0, NO_PREV) if before is None else (before.seq + 1, before.id)
         for kind, body in bodies:
@@ -106,7 +105,7 @@ class AdversaryProcess(SimProcess):
         return entries
 
     def push(self, number: int, log_id: bytes, entries: list[bytes]) -> None:
-        """Send a run that nobody asked for: its author may."""
+        """Send an unsolicited batch, which only the log's author is allowed to do."""
         self._send(number, encode_message(BatchMessage(log_id, len(entries), encode_batch(entries), hops=0)))
 
     def live_links(self) -> list[int]:
@@ -114,5 +113,5 @@ class AdversaryProcess(SimProcess):
 
     def _execute(self, effect: Effect) -> None:
         if isinstance(effect, AppendProof) and not self.publishes_fork_proofs:
-            return  # nobody signs proof against himself, and it leaves that against others to others
+            return  # The proof might incriminate this device.
         super()._execute(effect)

@@ -1,9 +1,8 @@
-"""The equivocator: a bar that signs two entries at one seq of its money log, and shows each branch to some peers only.
+"""The equivocator: a bar that forks its money log and shows each branch to different peers.
 
-It has two faces, each a whole program with a frontier and stores of its own, so that each says, serves and compares
-what belongs to its branch. Every link belongs to one face. Both show the same log up to the fork. What follows is drawn
-for each fork: one entry against one entry (equal heights), a branch that stops, or two branches that both go on, one of
-them faster. The rival entry either denies the sale (an abort of its tap id) or claims another amount for it.
+The device runs two complete processes, the primary and its twin, each with its own frontier and stores. Every link is
+assigned to one of them, so each peer sees a consistent log. After the fork, the twin's *rival* entry for each sale
+either aborts the sale or claims a higher amount.
 """
 
 from __future__ import annotations
@@ -29,18 +28,17 @@ from mesh.testing.virtual.network import ConnectionEnd
 from mesh.testing.virtual.storage import SimStorage
 
 SALES_BEFORE_FORK: Final = (0, 1)
-"""So many honest sales come before the one at which the log forks. In a simulated minute some bars sell only twice."""
+"""The range is small because some bars sell only twice in a simulated minute."""
 DWELL_S: Final = (8.0, 20.0)
-"""How long it is in one zone, where it has to walk to the other."""
+"""The time spent in a zone before moving on."""
 
 
 def disconnected_zones(world: World) -> list[str]:
-    """Zones that only people join."""
     return [zone.name for zone in world.scenario.zones if not zone.connected]
 
 
 def schedule_moves(world: World, bar: SimDevice) -> None:
-    """Where zones are apart it carries one branch to each: two of one height, which nobody compares but by digest."""
+    """Move the bar between disconnected zones. Each gets one branch; at equal height, only digests reveal the fork."""
     chance, apart = world.make_rng(f"walks of {bar.name}"), disconnected_zones(world)
     if len(apart) < 2:
         return
@@ -54,7 +52,7 @@ def schedule_moves(world: World, bar: SimDevice) -> None:
 
 
 class BranchGrowth(Enum):
-    """How the two branches go on."""
+    """The growth of the twin's branch relative to the primary's."""
 
     EQUAL = auto()
     STOPS = auto()
@@ -62,10 +60,10 @@ class BranchGrowth(Enum):
 
 
 class TwinProcess(SimProcess):
-    """The second face: shows what it is given as its own log, and signs nothing by itself."""
+    """The process that serves the rival branch. It signs nothing itself."""
 
     def adopt(self, run: EntryBatch) -> None:
-        """Take a run of the own log that was signed elsewhere, as durable."""
+        """Store and publish a batch signed by the primary as this process's own."""
         self.storage.own.transact(lambda store: write_batches(store, [run]))
         self.own_logs.add(run.log_id)
         self.post(OwnAppended(run))
@@ -76,7 +74,7 @@ class TwinProcess(SimProcess):
 
 
 class Equivocator(AdversaryProcess):
-    """See the module's docstring. The second face's stores do not outlive the process; its branch is with others."""
+    """The primary process. The twin's stores are lost at a restart, after which only peers have its branch."""
 
     kind = Adversary.EQUIVOCATOR
 
@@ -91,9 +89,9 @@ class Equivocator(AdversaryProcess):
         self._twin_links: set[int] = set()
         self._growth = BranchGrowth.EQUAL
         self._honest_sales = self.attack_rng.randint(*SALES_BEFORE_FORK)
-        """How many are still to come before the log forks."""
+        """The number of sales left before the fork."""
         self._rival_head: Position | None = None
-        """The head of the second face's branch, once the log has forked."""
+        """The head of the twin's branch; None before the fork."""
 
     def start(self) -> None:
         super().start()
@@ -114,7 +112,7 @@ class Equivocator(AdversaryProcess):
         super().post(event)
 
     def _update_twin(self, run: EntryBatch) -> None:
-        """What the second face shows for what the first has just signed."""
+        """Give the twin the batch just appended or, from the fork on, its rivals."""
         kind, body = run.fields[-1][5], run.fields[-1][6]
         if self._rival_head is None and kind == Kind.TAP and not self._honest_sales:
             self._growth = self.attack_rng.choice(list(BranchGrowth))
@@ -137,7 +135,7 @@ class Equivocator(AdversaryProcess):
         self.count_attack(len(entries))
 
     def _make_rival(self, body: bytes) -> tuple[Kind, bytes]:
-        """The sale never was, or it was another amount."""
+        """Return an entry that aborts the sale or inflates its amount."""
         tap = decode_tap(body)
         rival = inflate_sale(tap, self.enrolled, self.attack_rng)
         if rival is None or self.attack_rng.random() < 0.5:
@@ -145,8 +143,7 @@ class Equivocator(AdversaryProcess):
         return Kind.TAP, rival.encode()
 
     def _assign_to_primary(self, end: ConnectionEnd) -> bool:
-        """Where it walks between zones that no network joins, each zone sees one face; else a face that nobody sees yet
-        is shown first, and then it is drawn."""
+        """Choose who serves a link: by zone if zones are disconnected, else whichever has no link, else randomly."""
         apart = disconnected_zones(self.simulation)
         if end.peer_zone in apart:
             return apart.index(end.peer_zone) % 2 == 0

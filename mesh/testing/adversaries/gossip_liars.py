@@ -1,4 +1,4 @@
-"""Adversaries that lie in what they say about logs: the liar about its frontier, the silent announcer, the flooder."""
+"""Adversaries that abuse the gossip protocol with false announcements, unanswered requests or floods."""
 
 from __future__ import annotations
 
@@ -31,23 +31,22 @@ from mesh.testing.virtual.network import ConnectionEnd
 from mesh.testing.virtual.storage import SimStorage
 
 LIE_PROBABILITY: Final = 0.4
-"""Share of what the liar says that is not true."""
 SEQ_EXCESS_MAX: Final = 1000
 VOLLEY_EVERY_S: Final = (0.2, 0.6)
 VOLLEYS_MAX: Final = 18
-"""Between two starts. A flood has no end, but what it does to the others shows after the first few."""
+"""The limit per process. The effects of a flood show after the first few volleys."""
 STORM_EVERY: Final = 6
-"""Of so many volleys one is a storm of wants, which no honest peer begins: the victim hangs up."""
+"""Every n-th volley is a request storm, which makes the victim disconnect."""
 UNKNOWN_LOGS: Final = 60
 DIGESTS: Final = 50
 LARGEST_ENTRIES_MAX: Final = 3
-"""They come back as one run. Eight would be 256 kB: more than a courier at 200 kbit/s takes in on a visit, for ever."""
+"""These entries travel as one batch. Eight (256 kB) would never fit in a courier's visit at 200 kbit/s."""
 LARGEST_KIND: Final = 4711
-"""No kind that anybody knows: stored, forwarded, counts for nothing."""
+"""An unassigned entry kind, which devices store and forward but do not interpret."""
 
 
 class FrontierLiar(AdversaryProcess):
-    """Claims heads that do not exist, hides heads that it has, tells and asks for digests of nothing; it does serve."""
+    """Announces nonexistent heads, hides real ones and sends random digests, but serves requests honestly."""
 
     kind = Adversary.FRONTIER_LIAR
 
@@ -60,7 +59,7 @@ class FrontierLiar(AdversaryProcess):
             self.count_attack()
 
     def _falsify(self, message: Message) -> Message | None:
-        """What it says instead; None: nothing."""
+        """Return the message to send instead, or None to drop it."""
         if self.attack_rng.random() >= LIE_PROBABILITY:
             return message
         match message:
@@ -80,7 +79,7 @@ class FrontierLiar(AdversaryProcess):
                 return message
 
     def _falsify_summary(self, log: LogSummary) -> list[LogSummary]:
-        """Nothing of this log, or one head more than there is."""
+        """Omit the log, or add a nonexistent head to it."""
         if not log.heads or self.attack_rng.random() < 0.5:
             return []
         heads = [*log.heads, self._invent_head(max(log.heads))][-BRANCHES_PER_LOG_MAX:]
@@ -94,7 +93,7 @@ class FrontierLiar(AdversaryProcess):
 
 
 class SilentAnnouncer(AdversaryProcess):
-    """Announces logs and heads like everybody else, as if they were all its own, and never serves a want."""
+    """Announces every log as if it were the author, and never serves a request."""
 
     kind = Adversary.SILENT_ANNOUNCER
 
@@ -104,17 +103,17 @@ class SilentAnnouncer(AdversaryProcess):
             branch = log.branches[effect.segments[-1].branch]
             self._send(number, encode_message(Announce(((effect.log_id, branch.head),), hops=0)))
             return
-        # Its own node is told the truth, so that it goes on wanting what others have.
+        # Report the real position to the local node, so that it keeps fetching from peers.
         located = self.store_of(effect.log_id).locate(effect.log_id, effect.segments, effect.locator)
         self.post_soon(Located(number, effect.log_id, effect.locator, located))
         self.count_attack()
 
 
 class Flooder(AdversaryProcess):
-    """Floods every link, as fast as the wire takes it, until it is hung up on; then it comes back.
+    """Floods every link until the peer disconnects, then reconnects.
 
-    With digests that are never the same, heads of logs that do not exist, wants of one log from its beginning over and
-    over, and own entries as large as an entry may be. All of it is well-formed; a storm of wants alone breaks a rule.
+    The flood consists of random digests, heads of nonexistent logs, maximum-size entries and repeated requests for a
+    whole log. All messages are well-formed; only the request storm violates the protocol.
     """
 
     kind = Adversary.FLOODER
@@ -145,7 +144,7 @@ class Flooder(AdversaryProcess):
         self.count_attack(len(messages))
 
     def _burst(self) -> list[Message]:
-        """What an honest peer might say, and would not say so often."""
+        """Return messages that are legal individually but excessive in number."""
         if self._large_entries < LARGEST_ENTRIES_MAX and not self.simulation.is_healed:
             self._large_entries += 1
             self.append(Lane.TELEMETRY, LARGEST_KIND, self.attack_rng.randbytes(ENTRY_BODY_BYTES_MAX))
@@ -154,7 +153,7 @@ class Flooder(AdversaryProcess):
         return [*digests, Announce(tuple(heads))]
 
     def _storm(self) -> list[Message]:
-        """More wants than anybody keeps open, all of the log that is longest here."""
+        """Return more requests for the longest log than a peer allows in flight."""
         log = max(self.node.frontier.logs.values(), key=lambda log: (max(log.heads()).seq, log.log_id))
         return [Want(log.log_id, max(log.heads()), ())] * (WANTS_IN_FLIGHT_PER_LINK_MAX + 1)
 

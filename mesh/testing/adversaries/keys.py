@@ -1,8 +1,7 @@
-"""Keys and stores that are not where they belong: the revoked device that goes on, the backup that was put back, the
-card storage that runs twice.
+"""Misplaced keys and storage: a revoked device that keeps selling, a restored backup and a cloned SD card.
 
-The last two are no adversaries in law. Whoever puts a backup back or copies a card has made a mistake that people make,
-and every start opens new logs, so nothing is signed twice: both devices stay honest here, and nobody may convict them.
+The last two are operator mistakes rather than attacks. Every start opens new logs, so no seq is signed twice. Those
+devices remain honest and must not be accused.
 """
 
 from __future__ import annotations
@@ -32,19 +31,19 @@ REVOKED_AT: Final = (0.3, 0.5)
 BACKUP_AT: Final = (0.2, 0.4)
 RESTORED_AFTER: Final = (0.1, 0.3)
 COPIED_AT: Final = (0.2, 0.5)
-"""Shares of the safety phase."""
+"""These four ranges are fractions of the safety phase."""
 RETRY_S: Final = 2.0
 OFFICE_POLL_S: Final = 0.25
-"""An office to which many liars talk is seldom idle, and for less than a second."""
+"""Polling is frequent because an office under attack is rarely idle for a whole second."""
 POWER_OFF_S: Final = 3.0
 FORK_PROBABILITY: Final = 0.5
-"""Chance that a sale of a bar whose key was stolen is the one that has a rival."""
+"""Probability, at each sale, that the stolen bar makes its one fork."""
 SAFE_REPLICAS: Final = 3
-"""With so many others holding an entry it must be there at the end, whatever one or two of them lose meanwhile."""
+"""An entry with this many other replicas must survive, even if faults destroy two of them."""
 
 
 class RevokedSeller(AdversaryProcess):
-    """A bar that the authority revoked and that will not hear of it: it sells, signs, and calls on everybody."""
+    """A stolen bar that ignores its revocation and keeps selling, signing and dialling peers."""
 
     kind = Adversary.REVOKED
 
@@ -80,7 +79,7 @@ class RevokedSeller(AdversaryProcess):
         super().append(lane, kind, body, also=also, done=signed)
 
     def _fork(self, run: EntryBatch) -> None:
-        """Whoever has the key signs a dearer sale at the same seq: the authority's cut will name one of the two."""
+        """Sign a more expensive sale at the same seq. The revocation cutoff will select one of the two."""
         self._has_forked = True
         rival = inflate_sale(decode_tap(run.fields[-1][6]), self.enrolled, self.attack_rng)
         links = self.live_links()
@@ -103,7 +102,7 @@ class RevokedSeller(AdversaryProcess):
 
 
 def schedule_revocation(world: World, bar: SimDevice) -> None:
-    """In mid-run the office publishes the authority's word: what it holds of the bar's logs counts, nothing else."""
+    """Make the office revoke the bar mid-run, with a cutoff at the entries that the office has received."""
 
     def revoke() -> None:
         office = world.office.process
@@ -125,7 +124,6 @@ def _record_revocation(world: World, bar: SimDevice, cut: dict[bytes, Position])
 
 
 def _heads_at_office(world: World, bar: SimDevice) -> dict[bytes, Position]:
-    """Every log of a device that is known at the office, up to where it is held there."""
     assert world.office.process is not None
     frontier = world.office.process.node.frontier
     logs = [log for log in frontier.logs.values() if log.genesis.certificate.serial == bar.certificate.serial]
@@ -136,7 +134,7 @@ def _heads_at_office(world: World, bar: SimDevice) -> dict[bytes, Position]:
 
 
 def schedule_restore(world: World, bar: SimDevice) -> None:
-    """Some time after a backup of own.db was taken, the power goes and the backup is put in its place."""
+    """Back up the bar's own.db, then later cut the power and restore the backup."""
 
     def take() -> None:
         if bar.process is None or not bar.storage.own.log_ids():
@@ -162,11 +160,7 @@ def schedule_restore(world: World, bar: SimDevice) -> None:
 
 
 def _taps_lost_by_restore(world: World, bar: SimDevice, backup: MemoryStore) -> set[bytes]:
-    """Tap ids of the sales that go with the newer store and that not enough others hold: those are lost to the venue.
-
-    Whoever puts a backup back destroys the only copy of them, as a fire would. Everything else comes back from peers,
-    and the checks ask for it.
-    """
+    """Return the tap ids that the backup lacks and too few peers store. All other taps must be recovered."""
     found: set[bytes] = set()
     own = bar.storage.own
     others = [other.storage for other in world.honest if other is not bar]
@@ -184,7 +178,7 @@ def _taps_lost_by_restore(world: World, bar: SimDevice, backup: MemoryStore) -> 
 
 
 def schedule_disk_clone(world: World, crowd: Crowd, bar: SimDevice, zone: str) -> None:
-    """The whole card storage of a running bar is copied, and a second box runs from the copy in some zone."""
+    """Clone the running bar's SD card mid-run, and boot a second device from it in `zone`."""
 
     def copy() -> None:
         if world.is_healed:

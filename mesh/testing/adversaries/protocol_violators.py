@@ -1,9 +1,8 @@
-"""Adversaries that break a rule of the protocol, an act at a time: the rule breaker, and the puppet with a good signer.
+"""Adversaries that violate the wire protocol or attack their own signer.
 
-Whoever is sent what no honest peer sends has to hang up: nothing else keeps what comes over links in bounds. So each
-act is looked at again some seconds later, and a link that is still there is written down
-(:class:`mesh.testing.venue_sim.ground_truth.GroundTruth`, `let_pass`). What the victim thinks of its own rules is not
-asked.
+A device must disconnect from a peer that violates the protocol, since nothing else bounds that peer's input. A few
+seconds after each violation, the adversary checks the link itself rather than the victim's state, and records it in
+`GroundTruth.tolerated_violations` if it is still open.
 """
 
 from __future__ import annotations
@@ -31,19 +30,20 @@ from mesh.testing.virtual.storage import SimStorage
 
 ATTACK_INTERVAL_S: Final = (1.0, 4.0)
 BAD_HELLO_PROBABILITY: Final = 0.4
-"""Share of the links that begin with something else than this venue's hello."""
 GRACE_S: Final = 0.8 * LINK_SILENCE_S_MAX
-"""So long after it was said, what breaks a rule has arrived, over any link that still works. Later a link that was kept
-has ended by its silence, and nobody can tell."""
+"""Long enough for delivery over any working link, but before the idle timeout would close the link anyway."""
 LARGE_FRAME_BYTES: Final = 100_000
 UNKNOWN_KIND: Final = 4711
 BRIDGES: Final = frozenset({Role.COURIER, Role.GATEWAY})
-"""Who links zones; said here once more because the rule itself is what is tried."""
+"""Roles that may link across zones. Duplicated from the product on purpose, because that rule is under test."""
 FORK_ATTEMPT_INTERVAL_S: Final = (2.0, 8.0)
 
 
 class RuleBreaker(AdversaryProcess):
-    """Sends what no honest peer sends, an act at a time, and is back a little after it was hung up on."""
+    """Commits one protocol violation per link at a time, and reconnects after being disconnected.
+
+    Each attack returns a description of the violation, or "" if the victim need not disconnect.
+    """
 
     kind = Adversary.RULE_BREAKER
 
@@ -52,14 +52,14 @@ class RuleBreaker(AdversaryProcess):
     ) -> None:
         super().__init__(world, enrolled, storage, zone, chance)
         self._bad_hellos: dict[int, bytes] = {}
-        """What is said instead of a hello, by link; afterwards nothing is said on it."""
+        """Bytes to send instead of `Hello`, by link. The link is muted afterwards."""
         self._mute: set[int] = set()
         self._awaiting_reaction: set[int] = set()
-        """Links on which an act waits for its answer: a second one would be answered for both."""
+        """Links with a pending violation. A second one could mask the victim's tolerance of the first."""
         self._unsolicited: dict[int, bytes] = {}
-        """The log that was last sent over a link though nobody had asked for it there."""
+        """The id of the log last sent unsolicited, by link."""
         self._requested: set[tuple[int, bytes | None]] = set()
-        """Logs that a peer asked for on a link."""
+        """The (link, log id) pairs that peers have requested."""
         self._attacks: tuple[Callable[[ConnectionEnd], str], ...] = (
             self._send_broken_chain,
             self._send_gap,
@@ -87,13 +87,13 @@ class RuleBreaker(AdversaryProcess):
                 self._awaiting_reaction.discard(end.number)
 
     def _expect_disconnect(self, end: ConnectionEnd, rule: str) -> None:
-        """A rule was broken on a link: look some seconds later whether the other end let it pass."""
+        """Record a tolerated violation if the link is still open after the grace period."""
         self.count_attack()
 
         def look() -> None:
             link = self.links.get(end.number)
             if end.in_flight or (link is not None and link.outbox.frames):
-                # A storm of wants over a slow link: what came behind it is not there yet.
+                # The violation may still be queued behind a request storm on a slow link.
                 self.world.clock.after(GRACE_S, look)
                 return
             self._awaiting_reaction.discard(end.number)
@@ -146,7 +146,7 @@ class RuleBreaker(AdversaryProcess):
         return self.sign_chain(None, b"", [(Kind.GENESIS, genesis), *(self._filler() for _ in range(entries - 1))])
 
     def _filler(self) -> tuple[Kind, bytes]:
-        """An entry that nobody makes anything of."""
+        """Return an entry that no view can decode."""
         return Kind.VENUE_CHANGE, self.attack_rng.randbytes(24)
 
     def _push(self, end: ConnectionEnd, entries: list[bytes]) -> None:
@@ -171,7 +171,7 @@ class RuleBreaker(AdversaryProcess):
         return "sent a run whose last entry nobody signed"
 
     def _send_non_canonical(self, end: ConnectionEnd) -> str:
-        """The last entry says its version in two bytes where one will do: the same value, another id."""
+        """Send an entry whose version is encoded in two bytes instead of one: the same value with a different id."""
         entries = self._fresh_log()
         log_id, prev = entry.entry_id(entries[0])[: entry.LOG_ID_BYTES], entry.entry_id(entries[-1])
         payload = entry.encode_payload(
@@ -193,7 +193,7 @@ class RuleBreaker(AdversaryProcess):
         return payload + self.enrolled.sign_raw(entry.SIGNATURE_DOMAIN + payload)
 
     def _send_foreign_log(self, end: ConnectionEnd) -> str:
-        """A log whose genesis names a certificate by an authority of the same name: a till, no less."""
+        """Send a log whose author has a till certificate from an impostor authority with the same venue name."""
         key, root = make_impostor_authority(self.simulation.authority.name)
         own = self.enrolled.certificate
         certificate = issue_device(
@@ -216,7 +216,7 @@ class RuleBreaker(AdversaryProcess):
         wants = [encode_message(Want(log.log_id, max(log.heads()), ()))] * (3 * WANTS_IN_FLIGHT_PER_LINK_MAX)
         self._send(end.number, b"".join(wants))
         self.count_attack()
-        return ""  # how many of them were open at once only the victim knows
+        return ""  # Only the victim knows how many requests were in flight at once.
 
     def _serve(self, number: int, effect: Serve) -> None:
         if not effect.pushed:
@@ -224,7 +224,7 @@ class RuleBreaker(AdversaryProcess):
         super()._serve(number, effect)
 
     def _send_unsolicited_batch(self, end: ConnectionEnd) -> str:
-        """A piece of somebody else's log that the peer has never asked for, and does not ask for meanwhile."""
+        """Send the start of another device's log that the peer has not requested."""
         others = [
             log.log_id
             for log in self.storage.replica.logs()
@@ -240,10 +240,10 @@ class RuleBreaker(AdversaryProcess):
 
 
 class CompromisedHost(AdversaryProcess):
-    """Its program is in somebody's hands, its key is not: that lies behind a signer which remembers.
+    """A device whose program is compromised but whose key is behind a signer with fork protection.
 
-    It asks for a second entry at the seq that was signed last, again and again, and shows peers whatever it gets. The
-    signer refuses; so the device stays honest in law, and nobody has anything against it.
+    The program repeatedly requests a second signature for the latest seq and would publish the result. The signer must
+    refuse, so the device never forks and must not be accused.
     """
 
     kind = Adversary.PUPPET

@@ -1,4 +1,4 @@
-"""Adversaries that sign what they should not: the forger and the brancher."""
+"""Adversaries that misuse their signing key to forge sales or fork logs."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ FORGES_EVERY_S: Final = (2.0, 10.0)
 BRANCHES_EVERY_S: Final = (1.0, 4.0)
 FORKS_AT_ONCE: Final = 4
 TRUNK_ENTRIES: Final = 8
-"""Entries of the log that is branched: room for forks below forks."""
+"""The length that the log must reach before forking, to leave room for earlier forks."""
 NEAR_HEAD_ENTRIES: Final = 2
 LOGS_MAX: Final = 12
-"""A venue has room for 65,536 logs; filling that up takes a liar hours, and a simulation all its time."""
+"""The number of extra logs to open. Exhausting the venue's limit of 65,536 would take too long to simulate."""
 
 
 class Forger(AdversaryProcess):
-    """Signs sales for wristbands that it has served, as if they had been presented again at its counter.
+    """Signs additional sales for wristbands that it has served, without the wristband being present.
 
-    It needs nobody's help for that: the sealed record that it wrote is in its own log. The forged tap consumes that
-    record, and so does the true one at the next bar: a conflict that names both bars, and holds an honest card.
+    The forged tap spends the signed record from the forger's own log. The guest's next real tap spends the same record,
+    which creates a conflict that names both bars and blocks an honest wristband.
     """
 
     kind = Adversary.FORGER
@@ -89,8 +89,7 @@ class Forger(AdversaryProcess):
 
 
 class Brancher(AdversaryProcess):
-    """Forks its money log at every seq, in as many branches as it can, hands out pieces without a beginning, and opens
-    as many logs as it can. Each peer gets others. Its sales go on beside that."""
+    """Sends each peer different forks, detached segments and new logs, while continuing to sell."""
 
     kind = Adversary.BRANCHER
 
@@ -114,7 +113,7 @@ class Brancher(AdversaryProcess):
             return
         chain = self.storage.own.read_entries(log_id, Segment(0, 0, head.seq))
         is_late = self.world.clock.now > self.simulation.scenario.duration_s / 2
-        # First near its head, until nobody has room for more branches, and then below all that they know.
+        # Fork near the head until the peers' branch limits are reached, then fork below every known fork.
         lowest = 1 if is_late else max(1, len(chain) - NEAR_HEAD_ENTRIES)
         for _ in range(FORKS_AT_ONCE):
             self._fork(self.attack_rng.choice(links), log_id, chain[: self.attack_rng.randint(lowest, len(chain))])
@@ -124,7 +123,7 @@ class Brancher(AdversaryProcess):
             self._open_log(self.attack_rng.choice(links))
 
     def _fork(self, number: int, log_id: bytes, chain: list[bytes]) -> None:
-        """One to three entries of a branch of its own, behind the beginning of the log."""
+        """Send `chain`, a prefix of the log, followed by one to three rival entries."""
         before = Position(len(chain) - 1, entry_id(chain[-1]))
         rivals = self.sign_chain(before, log_id, [self._filler() for _ in range(self.attack_rng.randint(1, 3))])
         self.push(number, log_id, (chain + rivals)[:BATCH_ENTRIES_MAX])

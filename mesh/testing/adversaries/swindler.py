@@ -1,7 +1,7 @@
-"""The swindler: a bar that signs whatever might bring money, or somebody else into trouble, and counts for nothing.
+"""The swindler: a bar that signs fraudulent transactions and false accusations.
 
-All of it is well-formed, properly chained and signed by its own key, so everybody takes it in and keeps it; that none
-of it counts is what :mod:`mesh.testing.invariants.audit` looks at, entry by entry.
+The batches are well-formed, correctly chained and signed, so peers store them. The views must reject their contents,
+which :mod:`mesh.testing.invariants.audit` verifies entry by entry.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ SWINDLES_EVERY_S: Final = (2.0, 6.0)
 AMOUNT_MAX: Final = 2_000
 SECOND_BRANCH_DELAY_S: Final = (5.0, 25.0)
 DETACHED_GAP: Final = 500
-"""How far behind what is known a piece of a log lies that hangs on nothing."""
+"""The minimum distance in seq between the log's head and a detached segment."""
 
 
 class Swindler(AdversaryProcess):
-    """See the module's docstring. Records to start from are in everybody's logs, its own replica among them."""
+    """Periodically attempts a random fraud, starting from a tap found in the replicated logs."""
 
     kind = Adversary.SWINDLER
 
@@ -72,7 +72,7 @@ class Swindler(AdversaryProcess):
             self.count_attack()
 
     def _pick_tap(self) -> TapBody | None:
-        """Somebody's sale or top-up, as it is in the logs; None until there is one."""
+        """Return a random tap from another device's log, or None if there is none yet."""
         logs = [log for log in self.storage.replica.logs() if 0 in {branch.number for branch in log.branches}]
         self.attack_rng.shuffle(logs)
         for log in logs:
@@ -84,7 +84,7 @@ class Swindler(AdversaryProcess):
         return None
 
     def _pick_honest_log(self) -> list[bytes]:
-        """A log of an honest device from its beginning, with two entries at least; empty if there is none."""
+        """Return a complete honest log with at least two entries, or an empty list if there is none."""
         liars = {device.certificate.serial for device in self.simulation.devices.values() if not device.is_honest}
         logs = [
             log
@@ -104,7 +104,7 @@ class Swindler(AdversaryProcess):
     def _make_tap(
         self, before: TapBody, operation: Operation, amount: int, balance: int, about: bytes = b""
     ) -> TapBody:
-        """A tap that consumes what another one wrote, and leaves this balance on the wristband."""
+        """Build a tap that spends the record written by `before` and leaves `balance`."""
         shown = decode_record(before.written[:RECORD_BYTES])
         record = WristbandRecord(
             card=shown.card,
@@ -130,7 +130,7 @@ class Swindler(AdversaryProcess):
             self.append(Lane.MONEY, Kind.TAP, tap.encode())
 
     def _top_up(self, before: TapBody) -> None:
-        """A bar raises a balance."""
+        """Sign a top-up without the till role."""
         amount = self.attack_rng.randint(1, AMOUNT_MAX)
         left = decode_record(before.written[:RECORD_BYTES]).balance
         self._sign_taps(self._make_tap(before, Operation.TOP_UP, amount, left + amount))
@@ -142,20 +142,20 @@ class Swindler(AdversaryProcess):
         )
 
     def _refund(self, before: TapBody) -> None:
-        """A bar gives back what it never took."""
+        """Sign a refund without the till role."""
         self._sign_taps(self._make_credit(before, Operation.REFUND))
 
     def _reissue(self, before: TapBody) -> None:
-        """A bar moves somebody's account."""
+        """Sign a reissue without the till role."""
         old = self._pick_tap() or before
         self._sign_taps(self._make_credit(before, Operation.REISSUE, old.written[:RECORD_BYTES]))
 
     def _void_foreign_sale(self, before: TapBody) -> None:
-        """A bar takes back what somebody else sold, or nobody."""
+        """Void a tap that another device made."""
         self._sign_taps(self._make_credit(before, Operation.VOID, before.tap_id))
 
     def _void_twice(self, before: TapBody) -> None:
-        """The first void is as good as any; the second is the swindle."""
+        """Void a sale twice. Only the first void is valid."""
         sale = self._make_sale(before)
         balance = decode_record(sale.written[:RECORD_BYTES]).balance + sale.amount_minor
         void = self._make_tap(sale, Operation.VOID, sale.amount_minor, balance, sale.tap_id)
@@ -163,7 +163,7 @@ class Swindler(AdversaryProcess):
         self._sign_taps(sale, void, again)
 
     def _wrong_balance(self, before: TapBody) -> None:
-        """A sale that takes less from the wristband than it takes from the account."""
+        """Sign a sale that debits the account but leaves the wristband's balance unchanged."""
         left = decode_record(before.written[:RECORD_BYTES]).balance
         self._sign_taps(self._make_tap(before, Operation.SALE, self.attack_rng.randint(1, AMOUNT_MAX), left))
 
@@ -176,13 +176,13 @@ class Swindler(AdversaryProcess):
         self._sign_taps(one, replace(one, tap_id=self.attack_rng.randbytes(TAP_ID_BYTES)))
 
     def _non_canonical_tap(self, before: TapBody) -> None:
-        """The operation in two bytes where one will do: the same tap, in an entry with another id."""
+        """Encode the operation in two bytes instead of one: the same tap with a different entry id."""
         body = self._make_sale(before).encode()
         at = 1 + 1 + TAP_ID_BYTES
         self.append(Lane.MONEY, Kind.TAP, body[:at] + b"\x18" + body[at:])
 
     def _abort_foreign_sale(self, before: TapBody) -> None:
-        """What another bar sold never was, says a log that claims to go on where the bar's own stood."""
+        """Sign an ABORT for another bar's sale, in a log that claims to continue that bar's log."""
         chain = self._pick_honest_log()
         taps = [entry.body for entry in map(decode_entry, chain) if entry.kind == Kind.TAP]
         if not taps:
@@ -197,7 +197,7 @@ class Swindler(AdversaryProcess):
     # -- Accusations -----------------------------------------------------------------------------------------------
 
     def _false_fork_proof(self, before: TapBody) -> None:
-        """Two entries at one seq of somebody's log, of which that device has signed one, or none."""
+        """Accuse an honest device of a fork, using one genuine entry and one with a random signature."""
         chain = self._pick_honest_log()
         if not chain:
             return
@@ -211,7 +211,7 @@ class Swindler(AdversaryProcess):
             self.append(Lane.CONTROL, Kind.FORK_PROOF, body)
 
     def _false_revocation(self, before: TapBody) -> None:
-        """The authority's word, signed by a bar."""
+        """Publish a revocation signed with this bar's key instead of the root key."""
         chain = self._pick_honest_log()
         if chain:
             serial = parse_genesis(chain[0], self.root).certificate.serial
@@ -221,7 +221,7 @@ class Swindler(AdversaryProcess):
     # -- Signatures ------------------------------------------------------------------------------------------------
 
     def _chain_with_a_bad_signature(self, before: TapBody, at: Position | None, log_id: bytes) -> list[bytes]:
-        """A tap that nobody signed, and an entry behind it that the author did sign."""
+        """Return a tap with an invalid signature, followed by a correctly signed entry."""
         nonce = self.attack_rng.randbytes(NONCE_BYTES)
         genesis = encode_genesis(self.enrolled.certificate.der, nonce, Lane.MONEY, [])
         entries = self.sign_chain(at, log_id, [] if at is not None else [(Kind.GENESIS, genesis)])
@@ -236,7 +236,7 @@ class Swindler(AdversaryProcess):
         self._push_log(self._chain_with_a_bad_signature(before, None, b""))
 
     def _second_branch_later(self, before: TapBody) -> None:
-        """Two branches of one height: everybody has long settled the first when the second comes."""
+        """Send two branches of equal height, the second after the first has been settled."""
         genesis = encode_genesis(self.enrolled.certificate.der, self.attack_rng.randbytes(NONCE_BYTES), Lane.MONEY, [])
         beginning = self.sign_chain(None, b"", [(Kind.GENESIS, genesis)])
         at, log_id = Position(0, entry_id(beginning[0])), entry_id(beginning[0])[:LOG_ID_BYTES]
@@ -256,7 +256,6 @@ class Swindler(AdversaryProcess):
             self.push(number, entry_id(entries[0])[:LOG_ID_BYTES], entries)
 
     def _bad_signature_in_detached_segment(self, before: TapBody) -> None:
-        """The same in a piece of the own log that hangs on nothing."""
         money = self.money_head()
         if money is None:
             return

@@ -1,4 +1,4 @@
-"""`tapmesh sim`: play a scenario from a seed, see whether every check holds, and make what does not hold small."""
+"""The `tapmesh sim` command: run a scenario, report invariant violations and optionally shrink a failing scenario."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ProgressCallback = Callable[[float, str], None]
 
 
 class BadSimOptions(LocalError):
-    """Options that do not go together, or say nothing that can be played."""
+    """The command line options are invalid or incompatible."""
 
 
 @click.command()
@@ -108,7 +108,6 @@ def _run(
     tries: int,
     jobs: int | None,
 ) -> SimReport:
-    """Everything that was asked for, and how long it took."""
     if seeds is not None and seed is not None:
         raise BadSimOptions("--seed is for one seed and --seeds for many: leave one of them out")
     if trace is not None and (seeds is not None or shrinks):
@@ -149,7 +148,7 @@ def _parse_seed_range(seeds: str) -> range:
 
 
 def _run_seed(scenario: Scenario, seed: int, named: str, trace: Path | None) -> SeedResult:
-    """One seed in this process, line by line if a trace is wanted."""
+    """Run one seed in this process, optionally writing its trace."""
     with (
         _progress_bar(f"{scenario.name}, seed {seed}") as told,
         _open_trace(trace) as tell,
@@ -172,7 +171,7 @@ def _run_seeds(scenario: Scenario, seeds: range, at_once: int) -> list[SeedResul
 
 
 def _shrink_failure(scenario: Scenario, failed: SeedResult, tries: int) -> ShrinkResult:
-    """The smallest scenario found that breaks one of the same things."""
+    """Search for a smaller scenario that reproduces at least one of the same failures."""
 
     def told(tried: int, what: str) -> None:
         progressed(tried / tries, f"run {tried} of at most {tries}: {what}")
@@ -188,7 +187,7 @@ def _shrink_failure(scenario: Scenario, failed: SeedResult, tries: int) -> Shrin
 
 @contextmanager
 def _add_replay_note(named: str, seed: int) -> Iterator[None]:
-    """An error of the program ends the command; its traceback then says how to see it again."""
+    """Add the replay command to the traceback of any exception."""
     try:
         yield
     except BaseException as error:
@@ -212,7 +211,7 @@ def _open_trace(path: Path | None) -> Iterator[Callable[[str], None] | None]:
 
 @contextmanager
 def _progress_bar(what: str) -> Iterator[ProgressCallback]:
-    """A bar on standard error where somebody watches; it is gone when the work is done."""
+    """Show a transient progress bar if standard error is a terminal."""
     if not sys.stderr.isatty():
         yield lambda part, text: None
         return

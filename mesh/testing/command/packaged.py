@@ -1,4 +1,4 @@
-"""The scenarios that come with the program, and how a person names one: `full-chaos`, or a file of one's own."""
+"""Lookup of scenarios by packaged name (`full-chaos`) or file path."""
 
 from __future__ import annotations
 
@@ -14,18 +14,17 @@ _FOLDER: Final = files("mesh.testing") / "scenarios"
 
 
 def list_packaged() -> dict[str, str]:
-    """Every packaged scenario by name, with what its first comment says about it."""
+    """Return each packaged scenario's description (its first comment line), by name."""
     found = {one.name.removesuffix(SUFFIX): one for one in _FOLDER.iterdir() if one.name.endswith(SUFFIX)}
     return {name: _first_comment(found[name].read_text(encoding="utf-8")) for name in sorted(found)}
 
 
 def read_packaged(name: str) -> str:
-    """The TOML of a packaged scenario."""
     return (_FOLDER / f"{name}{SUFFIX}").read_text(encoding="utf-8")
 
 
 def find_scenario(named: str) -> Scenario:
-    """The scenario that a person names: a packaged one, or a file. Raises :class:`BadScenario`."""
+    """Load a packaged scenario or a file. Raises :class:`BadScenario`."""
     names = list(list_packaged())
     if named in names:
         return parse_scenario(read_packaged(named))

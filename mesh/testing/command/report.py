@@ -1,4 +1,4 @@
-"""What `tapmesh sim` says about its runs: one JSON object for programs, or some lines for people."""
+"""Text and JSON output of `tapmesh sim`."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ FORMAT: Final = "tapmesh-sim/1"
 
 @dataclass(frozen=True, slots=True)
 class SimReport:
-    """All that one command played."""
+    """The results of one invocation."""
 
     source: str
-    """The scenario as it was given: a packaged name or a file."""
+    """The SCENARIO argument: a packaged name or a path."""
     scenario: Scenario
     results: list[SeedResult]
     real_s: float
@@ -35,7 +35,7 @@ class SimReport:
 
 
 def as_json(shown: SimReport) -> dict[str, Any]:
-    """The object of `--json`; a key that is there once stays."""
+    """Build the `--json` output. Keys may be added but never removed."""
     played = shown.results
     return {
         "format": FORMAT,
@@ -82,7 +82,6 @@ def _simulated_s(played: list[SeedResult]) -> float:
 
 
 def format_report(shown: SimReport) -> Iterator[str]:
-    """The lines that a person reads."""
     for one in shown.failed:
         yield f"{shown.source}, seed {one.seed}: not everything held"
         yield from (f"  {sentence}" for sentence in one.sentences())
@@ -128,7 +127,7 @@ def _format_counts(counts: Mapping[str, int]) -> str:
 
 
 def format_shrunk(shrunk: ShrinkResult, failed: SeedResult) -> str:
-    """A smaller scenario as a TOML file, whose comments say what it is and how to play it."""
+    """Format a shrunk scenario as TOML, with comments that name the failure and the replay command."""
     end = "the bound of runs ended the search; --tries allows more" if shrunk.out_of_tries else "nothing more could go"
     lines = [
         f"Breaks {', '.join(sorted(failed.broken))} with seed {failed.seed}. Saved as smaller.toml, it is played by",
@@ -139,5 +138,5 @@ def format_shrunk(shrunk: ShrinkResult, failed: SeedResult) -> str:
 
 
 def _toml(shrunk: ShrinkResult, seed: int) -> str:
-    # The name stays: chance is drawn from the name and the seed.
+    # Keep the scenario's name, because it seeds the random generators.
     return as_toml(replace(shrunk.scenario, seed=seed))

@@ -1,4 +1,4 @@
-"""A scenario as TOML, as a person would write it: what has its usual value is left out, but for the name."""
+"""Serialisation of scenarios to TOML, omitting default values."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _format_table(table: object) -> list[str]:
 
 
 def _non_default_fields(table: Any) -> Iterator[tuple[str, object]]:
-    """(name, value) of the fields that differ from their default, or have none."""
+    """Yield (name, value) for each field that differs from its default or has none."""
     for one in fields(table):
         value = getattr(table, one.name)
         usual = one.default if one.default_factory is MISSING else one.default_factory()
@@ -64,7 +64,6 @@ def _format_value(value: object) -> str:
 
 
 def _escape(letter: str) -> str:
-    """One character of a basic string of TOML."""
     if letter in {'"', "\\"}:
         return f"\\{letter}"
     return letter if letter.isprintable() else f"\\U{ord(letter):08x}"

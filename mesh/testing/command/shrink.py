@@ -1,10 +1,8 @@
-"""From a scenario that breaks a rule with some seed to a smaller one that still breaks it with that seed.
+"""Test case reduction: shrink a failing scenario while it keeps failing with the same seed.
 
-A seed that fails in a world of sixteen devices, thirty guests and twenty kinds of fault says little. Each *reduction*
-makes a scenario smaller in one way: without these faults, without that zone, with half of the guests, shorter. What
-still fails is kept and tried again; what does not fail any more is put back. When no reduction is left that could be
-kept, or the bound of runs is reached, that is the smallest one found. It is not the smallest one there is: each
-change also changes what chance does afterwards.
+The search is greedy, in the style of delta debugging. Each *reduction* removes something, such as a set of faults, a
+zone or half of the guests, and is repeated for as long as the failure persists. The search ends when no reduction helps
+or the run budget is spent. The result is only a local minimum, because every change also alters later random draws.
 """
 
 from __future__ import annotations
@@ -17,7 +15,6 @@ from typing import Any, Final, TypeAlias
 from mesh.testing.scenario import BadScenario, CourierConfig, Scenario, ZoneConfig, validate_scenario
 
 DEFAULT_TRIES: Final = 150
-"""How many runs a search may take, if nobody says otherwise."""
 DURATION_S_MIN: Final = 10.0
 
 Transform: TypeAlias = Callable[[Scenario], Scenario]
@@ -25,7 +22,7 @@ Transform: TypeAlias = Callable[[Scenario], Scenario]
 
 @dataclass(frozen=True, slots=True)
 class Reduction:
-    """One way to make a scenario smaller; where there is nothing to make smaller, the same scenario comes back."""
+    """A way to shrink a scenario. `change` returns an equal scenario if it does not apply."""
 
     description: str
     change: Transform
@@ -37,11 +34,11 @@ class ShrinkResult:
 
     scenario: Scenario
     tried: int
-    """Runs that the search took."""
+    """The number of runs used."""
     applied: tuple[str, ...]
-    """What was made smaller, in order."""
+    """Descriptions of the successful reductions, in order."""
     out_of_tries: bool
-    """The bound of runs ended the search; it may be possible to go on."""
+    """True if the run budget ended the search, so a smaller scenario may exist."""
 
 
 def shrink(
@@ -51,7 +48,7 @@ def shrink(
     tries: int = DEFAULT_TRIES,
     tell: Callable[[int, str], None] = lambda tried, what: None,
 ) -> ShrinkResult:
-    """The smallest scenario found of which `still_breaks` holds. `tell` hears, before each run, what is tried."""
+    """Minimise a scenario subject to `still_breaks`. `on_attempt` receives each run's number and reduction."""
     kept: list[str] = []
     failed: list[Scenario] = []
     tried, goes_on = 0, True
@@ -72,7 +69,7 @@ def shrink(
 
 
 def _apply(reduction: Reduction, scenario: Scenario) -> Scenario | None:
-    """The smaller scenario; None where the reduction changes nothing, or what is left makes no sense."""
+    """Return the reduced scenario, or None if it is unchanged or invalid."""
     smaller = reduction.change(scenario)
     if smaller == scenario:
         return None
@@ -87,7 +84,7 @@ def _apply(reduction: Reduction, scenario: Scenario) -> Scenario | None:
 
 
 def reductions(scenario: Scenario) -> Iterator[Reduction]:
-    """What can be tried on this scenario: what takes most away comes first."""
+    """Yield the candidate reductions, the most aggressive first."""
     faults, adversaries = list(scenario.faults), list(scenario.adversaries)
     if adversaries:
         yield Reduction("no adversaries", lambda now: replace(now, adversaries={}))
@@ -118,7 +115,7 @@ def reductions(scenario: Scenario) -> Iterator[Reduction]:
 
 
 def _noise_reductions() -> Iterator[Reduction]:
-    """What makes people and the network well behaved."""
+    """Yield the reductions that make people, disks and the network well behaved."""
     yield Reduction("no slow links", lambda now: replace(now, slow_links=0))
     usual = Scenario("usual", ())
     yield Reduction("a good network", lambda now: replace(now, network=usual.network, backbone=usual.backbone))
@@ -130,7 +127,7 @@ def _noise_reductions() -> Iterator[Reduction]:
 
 
 def _bisections(names: list[str]) -> Iterator[tuple[str, ...]]:
-    """All of them, then halves, quarters and so on down to each by itself."""
+    """Yield all names, then halves, quarters and so on, down to single names."""
     size = len(names)
     while size:
         yield from (tuple(names[at : at + size]) for at in range(0, len(names), size))
@@ -169,7 +166,7 @@ def _limit_phones(scenario: Scenario, count: int) -> Scenario:
 
 
 def _without_zone(scenario: Scenario, name: str) -> Scenario:
-    """The zone is gone, and nobody walks there any more; who would stand in one place is no courier."""
+    """Remove a zone from the venue and all routes, dropping couriers left with a single stop."""
     walks = [replace(one, route=tuple(stop for stop in one.route if stop != name)) for one in scenario.couriers]
     return replace(
         scenario,
@@ -179,7 +176,7 @@ def _without_zone(scenario: Scenario, name: str) -> Scenario:
 
 
 def _shorten(scenario: Scenario, part: float = 0.5) -> Scenario:
-    """The safety phase, not the bound of the liveness phase: what takes too long would take too long for less."""
+    """Shorten the safety phase only. A shorter `settle_s` would cause convergence failures of its own."""
     lasts = round(scenario.duration_s * part, 1)
     return scenario if lasts < DURATION_S_MIN else replace(scenario, duration_s=lasts)
 

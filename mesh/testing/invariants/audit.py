@@ -1,14 +1,13 @@
-"""What may count of the entries that a liar signed, worked out once more from their bytes, without any view.
+"""An independent re-validation of the adversaries' taps from their stored bytes.
 
-The views are what is tried: an oracle that asked them would believe whatever they believe. So each entry that a view
-counts is looked up in the store, and must pass here too:
+The views are under test, so the oracle must not rely on them. Every tap that a view accepts must pass these rules:
 
-* Its author is enrolled, has the role for the operation, and signed it; it is encoded in the one way there is.
-* The record written follows the record read: same card, seq one higher, its hash, the author's name, the right balance.
-* No two entries of its log at one seq below it or at it, and no bad signature: there the log is contested.
-* If its author was revoked: it is the cut's entry, or an ancestor of it by hash. That decides instead of a fork.
-* One debit for one tap id of one device, one for one write.
-* A void takes back a sale that counts, of the same device and card, and with the others no more than that.
+* Its author is enrolled, has the role for the operation and signed it. Its encoding is canonical.
+* The record written follows the record read: same wristband, next seq, and correct parent hash, writer and balance.
+* Its log has no fork or invalid signature at or before its seq.
+* If the author is revoked, the tap is the cutoff entry or one of its ancestors. This replaces the previous rule.
+* Each tap id of a device, and each wristband write, is debited once.
+* Voids refer to a valid sale of the same device and wristband, and together do not exceed it.
 """
 
 from __future__ import annotations
@@ -41,26 +40,26 @@ REQUIRED_ROLE: Final[dict[Operation, Role]] = {
 DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT})
 
 Cutoffs = Mapping[int, Mapping[bytes, Position]]
-"""By serial number of a revoked device: what counts of its logs, each up to a place; of others nothing."""
+"""The last trusted entry per log, by serial number of a revoked device. Unlisted logs are entirely untrusted."""
 
 
 @dataclass(slots=True)
 class _AuditedLog:
-    """Everything that one device holds of one log."""
+    """All entries of one log that a device stores."""
 
     author: SimDevice | None
-    """None: nobody whom the authority enrolled."""
+    """None if the author was never enrolled."""
     by_prefix: dict[bytes, Entry]
     untrusted_from: int | None
-    """The smallest seq with two entries, or with a bad signature."""
+    """The lowest seq with a fork or an invalid signature."""
     within_cutoff: frozenset[bytes] | None
-    """Ids of the cut's entry and of its ancestors; None where the author was not revoked."""
+    """Ids of the revocation cutoff entry and its ancestors; None if the author is not revoked."""
 
 
 def audit(device: SimDevice, view: WristbandsView, enrolled: Mapping[bytes, SimDevice], cuts: Cutoffs) -> Iterator[str]:
-    """A sentence for each tap that counts at a device and must not. `enrolled` is by the certificate's DER.
+    """Yield a message for each invalid tap that `view` accepts. `enrolled` is keyed by DER certificate.
 
-    The taps of honest devices are passed over: people saw those, and that is what they are compared with.
+    Taps of honest devices are skipped, because they are compared with the ground truth instead.
     """
     logs: dict[int, _AuditedLog] = {}
     ids = view.log_ids()
@@ -83,7 +82,7 @@ def audit(device: SimDevice, view: WristbandsView, enrolled: Mapping[bytes, SimD
 
 
 def is_signed_by_author(genesis: bytes, entry: bytes, enrolled: Mapping[bytes, SimDevice]) -> bool:
-    """Whether an entry was signed by whom its log's genesis names, and that is somebody of the venue."""
+    """Return True if `genesis` names an enrolled device, and that device signed both it and `entry`."""
     author = enrolled.get(_certificate_in(genesis))
     return author is not None and all(_is_signed(data, author.certificate.log_key) for data in (genesis, entry))
 
@@ -165,7 +164,7 @@ def _ancestors(entries: Mapping[bytes, Entry], cut: Position | None) -> frozense
 
 
 def _find_entry_defect(log: _AuditedLog, fact: Transaction) -> str:
-    """Why this entry may not count; empty if it may."""
+    """Return a clause that describes why the entry is invalid, or "" if it is valid."""
     entry = log.by_prefix.get(fact.entry_id)
     if log.author is None:
         return "whom the authority never enrolled"

@@ -1,7 +1,7 @@
-"""What must hold at the end of every run, each with a name. docs/SIMULATOR.md has a page on each.
+"""The invariants checked at the end of every venue simulation. docs/CHECKS.md gives their rationale and exclusions.
 
-Everything here compares what the logs and the ledger say with what people saw and what really happened
-(:class:`mesh.testing.venue_sim.ground_truth.GroundTruth`), which no log has had a part in.
+Each checker compares the logs, views and ledger with the independently recorded
+:class:`mesh.testing.venue_sim.ground_truth.GroundTruth`, and yields one message per violation.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from reader.card import BlankWristband, ValidWristband, card_id, read_card
 from reader.orders.saved_order import split_intent_rows
 
 BALANCE_SAMPLE_SIZE: Final = 5_000
-"""Cards whose balances are compared one by one, device by device."""
+"""The largest number of wristbands per device whose balances are compared individually."""
 
 
 class Invariant(Enum):
-    """The checkers, by the names that people read."""
+    """An invariant. The value is its name in reports."""
 
     DURABLE_BEFORE_VISIBLE = "durable-before-visible"
     NOTHING_ACKNOWLEDGED_IS_LOST = "nothing-acknowledged-is-lost"
@@ -55,7 +55,7 @@ class Invariant(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """One thing that does not hold."""
+    """A violated invariant, with a message that describes the violation."""
 
     check: Invariant
     sentence: str
@@ -65,12 +65,12 @@ class Violation:
 
 
 def check_invariants(world: World) -> list[Violation]:
-    """Every check over a world that has come together; empty if all hold."""
+    """Run every checker on a finished simulation."""
     return [Violation(check, sentence) for check, look in CHECKERS.items() for sentence in look(world)]
 
 
 def running_devices(world: World) -> list[SimDevice]:
-    """Who is up and can be reached by the others, if only by a courier."""
+    """Return the honest devices that are up."""
     return [device for device in world.honest if device.is_up]
 
 
@@ -89,7 +89,7 @@ def _check_durable_before_visible(world: World) -> Iterator[str]:
 
 
 def _check_nothing_lost(world: World) -> Iterator[str]:
-    """Every entry that was durable on an honest device is everywhere, unless the device is gone with its disk."""
+    """Check that surviving honest devices' entries are replicated everywhere, and that their approvals are logged."""
     for author in world.honest:
         if author.is_lost:
             continue
@@ -112,7 +112,7 @@ def _check_nothing_lost(world: World) -> Iterator[str]:
 
 
 def _check_money_conserved(world: World) -> Iterator[str]:
-    """Greens are the counted debits, to the cent; what was credited and not spent is what the cards have left."""
+    """Check that the approved payments match the valid transactions exactly, and that the ledger agrees."""
     views = _views(world)
     if not views:
         yield "no honest device is up"
@@ -128,7 +128,7 @@ def _check_money_conserved(world: World) -> Iterator[str]:
     for tap_id, paid in world.truth.paid.items():
         fact = by_tap.get(tap_id)
         if fact is None and (world.devices[paid.device].is_lost or tap_id in world.truth.lost_to_restore):
-            continue  # it was on that device only, and is lost with it
+            continue  # The only copy was lost with the device's disk.
         if tap_id in world.truth.refunded_in_ledger:
             if fact is not None:
                 yield f"{paid.device} gave {paid.amount_minor} of a cancelled order back, and it is still debited"
@@ -147,7 +147,7 @@ def _check_money_conserved(world: World) -> Iterator[str]:
 
 
 def _was_lost_before_display(world: World, tap_id: bytes) -> bool:
-    """Committed on a device that died for good before it could show it: nobody is left to show it."""
+    """Return True if the tap was committed on a device that failed permanently before showing the approval."""
     for device in world.devices.values():
         rows = device.storage.own.intents()
         _, half = split_intent_rows(rows) if device.is_lost else ([], None)
@@ -175,8 +175,8 @@ def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
     uncounted = [fact for card in view.cards() for fact in view.account(card).uncounted]
     contested_minor = _total(uncounted, SALE=1)
     if world.overflowing_logs():
-        # The service may have room for other branches of a liar than this device. It pays those from suspense; and what
-        # this device contests may lie before the first fork that the service holds, and is an ordinary sale there.
+        # The service may store different branches of an overflowing log than this device, and pays for those from
+        # suspense. A sale that is untrusted here may also precede the service's first fork, and be valid there.
         contested_minor += max(0, totals.accounts[Account.SUSPENSE])
     sales = -totals.accounts[Account.VENUE_SALES]
     if not sold - _total(uncounted, VOID=1, REFUND=1) <= sales <= sold + contested_minor:
@@ -189,7 +189,7 @@ def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
 
 
 def _total(facts: Iterable[Transaction], **signs: int) -> int:
-    """The amounts of these operations, each with its sign."""
+    """Sum the amounts of the named operations, each multiplied by its sign."""
     return sum(fact.amount_minor * signs.get(fact.named_operation.name, 0) for fact in facts)
 
 
@@ -197,7 +197,7 @@ def _total(facts: Iterable[Transaction], **signs: int) -> int:
 
 
 def _check_conflicts_proven(world: World) -> Iterator[str]:
-    """Each conflict that the merged logs show was proven, offline, at every device that is connected."""
+    """Check that every running device has a proof for every conflict in the merged logs."""
     views = _views(world)
     if not views:
         return
@@ -211,7 +211,7 @@ def _check_conflicts_proven(world: World) -> Iterator[str]:
 
 
 def _check_double_spends_detected(world: World, view: WristbandsView, in_conflict: set[bytes]) -> Iterator[str]:
-    """Every wristband that really bought twice with one state is in conflict, whatever a view made of it."""
+    """Check that the views report every double spend in the ground truth."""
     counted = {fact.tap_id for card in set(world.truth.double_spent.values()) for fact in view.account(card).counted}
     for (one, other), card in world.truth.double_spent.items():
         if card not in in_conflict and {one, other} <= counted:
@@ -223,7 +223,7 @@ def _check_double_spends_detected(world: World, view: WristbandsView, in_conflic
 
 
 def _lost_with_a_device(world: World, *tap_ids: bytes) -> bool:
-    """Whether one of these orders was on a device only that is gone, or was rolled back, with its disk."""
+    """Return True if any of the taps may have been lost with a failed device or a restored disk."""
     return any(
         world.devices[world.truth.paid[tap_id].device].is_lost or tap_id in world.truth.lost_to_restore
         for tap_id in tap_ids
@@ -231,7 +231,7 @@ def _lost_with_a_device(world: World, *tap_ids: bytes) -> bool:
 
 
 def _check_no_false_accusations(world: World) -> Iterator[str]:
-    """No card is held that was never copied nor lied about; no honest device is contested, revoked or hung up on."""
+    """Check that no honest wristband is blocked, and no honest device is distrusted, revoked or blamed."""
     views = _views(world)
     for conflict in views[0].all_conflicts() if views else ():
         named = {_author(world, tap.log_id) for tap in conflict.taps}
@@ -256,12 +256,9 @@ def _check_no_false_accusations(world: World) -> Iterator[str]:
 
 
 def _check_convergence(world: World) -> Iterator[str]:
-    """Byte-identical logs and equal views at every device that is connected.
+    """Check that all running devices have byte-identical logs and equal views.
 
-    Left out is nothing but the entries of logs of which a liar signed more branches than a device keeps
-    (:meth:`World.overflowing_logs`): each device may hold others of those. What follows from them for anybody's money
-    has to
-    be the same all the same.
+    The entries of :meth:`World.overflowing_logs` are exempt, but the resulting balances must still be equal.
     """
     devices = running_devices(world)
     if not devices:
@@ -299,13 +296,13 @@ def _summarise_state(device: SimDevice, overflowing: frozenset[bytes], compared:
 
 
 def _sample_wristbands(cards: WristbandsView) -> list[bytes]:
-    """Every card, or of many some: a balance is a function of facts and trust, which are compared whole."""
+    """Sample the wristbands. This suffices because balances derive from state that is compared in full."""
     every = sorted(cards.cards())
     return every[:: 1 + len(every) // BALANCE_SAMPLE_SIZE]
 
 
 def _check_redundancy(world: World) -> Iterator[str]:
-    """An entry enters a node once, or nearly: what was sent against what had to be."""
+    """Check the ratio of entries sent to entries that were new to their receiver."""
     accepted = sum(device.accepted for device in world.honest)
     sent = sum(world.truth.sent[device.name] for device in world.honest)
     if accepted and sent / accepted > world.scenario.copies_max:
@@ -316,7 +313,7 @@ def _check_redundancy(world: World) -> Iterator[str]:
 
 
 def _check_bounds(world: World) -> Iterator[str]:
-    """Nothing grew past its bound, whoever pushed."""
+    """Check the devices' resource use against :mod:`mesh.limits`."""
     for device in running_devices(world):
         process = device.process
         assert process is not None
@@ -338,7 +335,7 @@ def _check_bounds(world: World) -> Iterator[str]:
 
 
 def _check_rules_enforced(world: World) -> Iterator[str]:
-    """Whoever broke a rule on a link was hung up on; nobody has a link to a device that is known to be revoked."""
+    """Check that protocol violators, revoked devices, unenrolled authors and forged wristbands were rejected."""
     for device_name, liar, rule in sorted(set(world.truth.tolerated_violations)):
         yield f"{device_name} kept its link to {liar}, who {rule}"
     for device in running_devices(world):
@@ -357,8 +354,6 @@ def _check_rules_enforced(world: World) -> Iterator[str]:
 
 
 def _check_adversary_taps(world: World) -> Iterator[str]:
-    """Of what liars signed nothing counts that may not, worked out from the bytes
-    (:mod:`mesh.testing.invariants.audit`)."""
     devices = running_devices(world)
     if devices and any(not device.is_honest for device in world.devices.values()):
         process = devices[0].process
@@ -367,7 +362,7 @@ def _check_adversary_taps(world: World) -> Iterator[str]:
 
 
 def _check_evidence_signed(world: World) -> Iterator[str]:
-    """Whatever a device holds against anybody was signed by whom it accuses."""
+    """Check that every entry in a stored double-spend proof was signed by its claimed author."""
     enrolled = _devices_by_certificate(world)
     for device in running_devices(world):
         assert device.process is not None
@@ -377,7 +372,7 @@ def _check_evidence_signed(world: World) -> Iterator[str]:
 
 
 def _check_wristbands_readable(world: World) -> Iterator[str]:
-    """Whatever tears and power cuts did to it: every wristband that was never copied can be read at the end."""
+    """Check that torn writes and power cuts left every uncloned wristband readable."""
     for device in running_devices(world)[:1]:
         assert device.process is not None
         keys = device.process.views.devices.sealing_keys
@@ -390,8 +385,6 @@ def _check_wristbands_readable(world: World) -> Iterator[str]:
 
 
 def _check_offline_limits(world: World) -> Iterator[str]:
-    """No honest device let a wristband go further offline than the venue allows
-    (:mod:`mesh.testing.venue_sim.limit_oracle`)."""
     for name, wrong in world.truth.limit_violations:
         yield f"{name} {wrong}"
 
@@ -404,20 +397,18 @@ def _devices_by_certificate(world: World) -> dict[bytes, SimDevice]:
 
 
 def _check_faults_fired(world: World) -> Iterator[str]:
-    """A run in which something that was to go wrong never did proves nothing about it."""
+    """Check that every configured fault, adversary and action took effect; otherwise it was not tested."""
     for name, count in {**world.scenario.faults, **world.scenario.adversaries, **world.scenario.actions}.items():
         if count and not world.fired[name]:
             yield f"{name} was to happen {count} times and never did: lengthen the run, or leave it out"
 
 
 def _check_converged_in_time(world: World) -> Iterator[str]:
-    """Once all was healed, everything came together within the scenario's bound."""
     if world.converged_at is None:
         yield f"{world.scenario.settle_s:g} s after healing the venue had not come together: {world.describe_divergence()}"
 
 
 def _check_liveness(world: World) -> Iterator[str]:
-    """New sales settled and were acknowledged within the bound (:mod:`mesh.testing.invariants.liveness`)."""
     for problem in world.truth.stalled:
         yield f"after {world.scenario.liveness_s:g} s, {problem}"
 
@@ -459,7 +450,7 @@ def _all_transactions(view: WristbandsView) -> Iterator[Transaction]:
 
 
 def _logs_of(world: World, view: WristbandsView, wanted: Callable[[SimDevice], bool]) -> set[int]:
-    """The view's numbers of the logs that these devices write."""
+    """Return the view's internal numbers for the logs whose author satisfies `wanted`."""
     found = set()
     for number, log_id in view.log_ids().items():
         author = _author(world, log_id)
@@ -480,5 +471,5 @@ def _author(world: World, log_id: bytes) -> str:
 
 
 def count_open_taps(world: World) -> Tally[str]:
-    """Open taps by device: orders whose wristband never came back, amounts unknown."""
+    """Count the unresolved taps of each surviving device."""
     return Tally({d.name: n for d in world.devices.values() if (n := len(d.storage.own.intents())) and not d.is_lost})

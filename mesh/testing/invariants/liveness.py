@@ -1,7 +1,7 @@
 """The liveness check: after all faults and operator actions, the venue must still sell, settle and acknowledge.
 
-Equal logs do not prove this: every device may hold every receipt and still count nothing as settled. So a guest with a
-new wristband visits each bar, and the sale is followed to the ledger and back. See docs/checks/liveness.md.
+Equal logs do not prove this: every device may store every acknowledgement and still treat nothing as settled. So a
+guest with a new wristband visits each bar, and the sale is followed to the ledger and back. See docs/CHECKS.md.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from reader.card import ValidWristband, read_card
 
 TOP_UP_MINOR: Final = 10
 PRICE_MINOR: Final = 1
-"""Too small to need an online authorisation, which would renew the offline limits without a receipt."""
+"""Too small to need an online check, which would renew the offline limits without an acknowledgement."""
 FIRST_SERIAL: Final = 1 << 48
 """Above the chip serial numbers of all other wristbands."""
 
@@ -117,7 +117,7 @@ class LivenessProbe:
                     self._money_heads[log_id] = bar.name, max(log.heads()).seq
 
     def _unacknowledged(self, process: SimProcess) -> Iterator[str]:
-        """Guests move between bars, so every device needs the receipts for every bar, also for its older logs."""
+        """Guests move between bars, so every device needs the acknowledgements for all logs of every bar."""
         heads = self._money_heads.items()
         authors = {author for log_id, (author, seq) in heads if not process.is_settled(log_id, seq)}
         if authors:

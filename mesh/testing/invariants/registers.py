@@ -1,4 +1,4 @@
-"""What each register's log says, compared with its drawer, its card terminal and what was served."""
+"""The registers-agree invariant: each register's log matches its drawer, bank card terminal and served orders."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from reader.register.own_sales import newest_first
 
 
 def check_registers(world: World) -> Iterator[str]:
-    """Every register that is honest and there: not one that a backup or a copy of its disk took back in time."""
+    """Reconcile every running honest register, except those whose disk was restored or cloned."""
     crooked = {enrolled.certificate.name for _, enrolled in world.adversaries}
     for device in world.honest:
         if device.process is None or device.checkout is None or device.certificate.name in crooked:

@@ -1,4 +1,4 @@
-"""What the settlement service and its gateways must have at the end, compared with what the devices' own disks hold."""
+"""The settled-whole invariant: the ledger and its acknowledgements match the devices' logs."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from mesh.testing.venue_sim.world import World
 
 
 def check_settlement(world: World) -> Iterator[str]:
-    """The service holds every branch that a gateway holds, says of each honest log what is in it, and no receipt is in
-    a log of a gateway that the service did not sign."""
+    """Check that the ledger is complete, its totals are right, and gateways published only genuine acknowledgements."""
     gateways = [world.devices[name] for name in world.gateways if world.devices[name].is_honest]
     yield from _check_branches(world, [gateway for gateway in gateways if gateway.is_up])
     yield from _check_totals(world)
@@ -59,7 +58,7 @@ def _check_branches(world: World, gateways: list[SimDevice]) -> Iterator[str]:
 
 
 def _is_newer(lacks: set[Position], settled: set[Position]) -> bool:
-    """The log merely went on while the world was looked at: one head, and what is settled of it lies below."""
+    """Return True if an unforked log has merely grown beyond its settled head."""
     return len(lacks) == 1 and len(settled) == 1 and min(lacks).seq > min(settled).seq
 
 
@@ -80,8 +79,7 @@ def _check_totals(world: World) -> Iterator[str]:
 
 
 def _own_chain(device: SimDevice, log_id: bytes, last_seq: int) -> list[bytes]:
-    """An honest device's own log, from its own disk. What a backup or a copied card lacked came back from peers, and is
-    filed as a branch behind what was there."""
+    """Read an honest device's own log, including entries recovered from peers, which are stored as later branches."""
     own = device.storage.own
     stored = next(log for log in own.logs() if log.log_id == log_id)
     branches = sorted(stored.branches, key=lambda branch: branch.from_seq)

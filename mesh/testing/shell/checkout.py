@@ -1,8 +1,7 @@
-"""A bar's counter: the antenna that the real terminal asks, its screen, and the wristbands that people hold to it.
+"""The simulated NFC antenna, display and wristbands around the production tap loop.
 
-The chips' own profiles and what the emulator answers with talk to each other byte by byte (`reader.chips`), without air
-between them: a wristband can be pulled away, or the bar lose its power, in the middle of a write. What the screen shows
-counts as seen, if the bar has power.
+The production chip drivers exchange commands with the chip emulator (`reader.chips`) in memory. A wristband can be
+removed, or the power cut, at any byte of a write. A screen counts as seen if the machine has power.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from reader.display import lines as screens
 from reader.tap.events import Amber, Green, Screen, TapNotice
 
 EMPTY_POLL_S: Final = 0.25
-"""A poll that nothing answers; longer than a real one, so that hours cost less."""
+"""The duration of a poll with no wristband present. It is longer than in reality, to make idle time cheap."""
 EXCHANGE_S: Final = (0.004, 0.03)
 INFORMATIONAL: Final = frozenset(
     {
@@ -40,29 +39,28 @@ INFORMATIONAL: Final = frozenset(
         TapNotice.WAITED_TOO_LONG,
     }
 )
-"""Nothing to act upon: something else follows, or an order is over."""
+"""Notices that need no reaction from guests or staff."""
 
 
 class TearPoint(Enum):
-    """When a wristband leaves the antenna too early."""
+    """The step at which a tap is interrupted by removing the wristband."""
 
     READING = auto()
     WRITING = auto()
-    """Behind any byte of the write."""
     READING_BACK = auto()
     WRITING_WITHOUT_POWER = auto()
-    """It stays, and the bar's power goes in the middle of the write."""
+    """The reader loses power during the write instead."""
 
 
 @dataclass(slots=True)
 class EmulatedWristband:
-    """One wristband as an attendee wears it. A clone has another name and the same chip, uid and all."""
+    """A named chip image. A clone has a different name and an identical image, including the uid."""
 
     name: str
     image: CardImage
 
     def slots(self, event: bytes, card: bytes) -> set[bytes]:
-        """Everything that was ever in either of its slots, torn writes included, as a reader sees it."""
+        """Return every value that either slot has ever had, including torn writes."""
         memories = [*self.image.history, self.image.memory]
         return {slot for memory in memories for slot in sealed_slots(memory, card, event)}
 
@@ -71,11 +69,11 @@ class EmulatedWristband:
 
 
 class CheckoutHardware:
-    """Implements `reader.chips.profile.Antenna` and `reader.tap.commands.Display` for one life of one device."""
+    """Implements `reader.chips.profile.Antenna` and `reader.tap.commands.Display` for one process."""
 
     def __init__(self, machine: SimMachine, chance: random.Random, before_green: Callable[[Green], None]) -> None:
         self.screens: list[Screen] = []
-        """What was seen, in order."""
+        """The screens shown so far, in order."""
         self.tears = 0
         self._machine, self._rng, self._before_approval = machine, chance, before_green
         self._band: EmulatedWristband | None = None
@@ -88,9 +86,9 @@ class CheckoutHardware:
     def present(
         self, band: EmulatedWristband, pull: TearPoint | None = None, *, after_bytes: int | None = None
     ) -> None:
-        """Put a wristband onto the reader. What tears its write does so `after_bytes`, or where chance says.
+        """Put a wristband on the reader, optionally interrupting the tap at `pull`.
 
-        Everything that is written counts, also the zeros over what an earlier tear left.
+        A write is torn after `after_bytes`, or at a random byte. The count includes zeros that erase an earlier tear.
         """
         self._machine.note(f"{band.name} is held to it{f', pull {pull.name}' if pull else ''}")
         self._band, self._tear_point, self._bytes_left = band, pull, after_bytes
@@ -99,13 +97,13 @@ class CheckoutHardware:
         self._band = self._tear_point = None
 
     async def wait_for_screen(self, since: int, seconds: float) -> None:
-        """Wait until anything is shown from screen number `since` on."""
+        """Wait up to `seconds` for the screen with index `since`."""
         with trio.move_on_after(seconds):
             while len(self.screens) <= since:
                 await self._changed.wait()
 
     async def wait_for_verdict(self, since: int, seconds: float) -> Screen | None:
-        """The first screen from number `since` on that asks somebody to do something; None if none comes."""
+        """Return the first non-informational screen from index `since` on, or None after `seconds`."""
         with trio.move_on_after(seconds):
             while True:
                 for screen in self.screens[since:]:
@@ -175,7 +173,7 @@ class CheckoutHardware:
         return answer.data
 
     def _should_tear(self, chip: Chip, command: bytes, size: int) -> bool:
-        """A record is one write to an ISO-DEP chip, and one for each page to a small one: any of them may be torn."""
+        """Decide whether to tear this command. A record takes one write on ISO-DEP chips and one per page on NTAGs."""
         if self._bytes_left is not None:
             is_last = self._bytes_left <= size
             self._bytes_left -= 0 if is_last else size
@@ -198,7 +196,7 @@ class CheckoutHardware:
 
 
 def _tear_point_of(chip: Chip, command: bytes) -> TearPoint | None:
-    """At which moment of a tap a command is sent."""
+    """Return the step of a tap to which a chip command belongs."""
     if chip not in LAYOUTS:
         code, read, write, reads_all = command[1], INS_READ_BINARY, INS_UPDATE_BINARY, command[4] == FILE_BYTES
     else:

@@ -1,13 +1,12 @@
-"""Runs of trio that repeat exactly: time is virtual, and a seed decides which of the ready tasks goes first.
+"""Reproducible trio runs, with a mock clock and a seeded scheduler.
 
 ::
 
     result = run_deterministically(main, seed=17)
 
-Trio has no public way to this. The two private names it takes are used here and nowhere else, and put back afterwards;
-`tests/sim/test_shell_scheduling.py` turns red with the first release of trio in which they no longer do what they do
-now. Between two runs of one seed everything is equal as long as the program itself draws no chance, reads no clock,
-starts no thread and goes through no set in memory order.
+Trio has no public API for this. Only this module uses its two private names, and `tests/sim/test_shell_scheduling.py`
+fails if a trio release changes their behaviour. The program under test must not use unseeded randomness, real clocks or
+threads, or depend on set iteration order.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _Result = TypeVar("_Result")
 
 @contextmanager
 def deterministic_scheduling(seed: int) -> Iterator[None]:
-    """Within this block the order of ready tasks is `seed`'s, for every `trio.run` in this process."""
+    """Seed the order of runnable tasks for every `trio.run` in this process, within the block."""
     allowed, state = _run._ALLOW_DETERMINISTIC_SCHEDULING, _run._r.getstate()  # noqa: SLF001 - see above
     _run._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]  # noqa: SLF001 - Final, for trio's own use
     _run._r.seed(seed)  # noqa: SLF001

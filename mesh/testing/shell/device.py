@@ -1,7 +1,7 @@
-"""One device of a simulated venue through all its lives: opened, linked, selling; without power, and back again.
+"""A device of the shell simulator, restarted after every power cut or disk failure.
 
-Everything between the disk and the wire is the product: `open_device` with its stores, replica, verifier and prover,
-`Network` with its links, `TapLoop` with the tap machine over `DeviceJournal`. Only the machine under it is simulated.
+Everything between the disk and the transport is production code: `open_device` with its stores, verifier and prover,
+the network layer and the tap loop. Only the machine underneath is simulated.
 """
 
 from __future__ import annotations
@@ -32,11 +32,14 @@ from reader.tap.events import Green, Screen
 from reader.tap.venue_views import VenueViews
 
 BOOT_S: Final = (2.0, 20.0)
-"""From losing the power to running again."""
+"""The time from the end of a process to the next start."""
 
 
 class ShellDevice:
-    """:meth:`run` until cancelled. While it is up, `device` is there, and `terminal` too where it sells."""
+    """Supervises the production program on a simulated machine.
+
+    `device` is set while the program runs, as are `terminal` and `checkout` if the device sells.
+    """
 
     def __init__(
         self,
@@ -55,13 +58,13 @@ class ShellDevice:
         self.terminal: TapLoop | None = None
         self.checkout: CheckoutHardware | None = None
         self.screens: list[Screen] = []
-        """What was seen here in all lives."""
+        """The screens shown by earlier processes."""
         self.tears = 0
         self.reported_conflicts: set[bytes] = set()
-        """Cards whose conflict was told to people here."""
+        """Ids of the wristbands whose double spend this device has reported to staff."""
         self.changed = ChangeSignal()
         self.queue = trio.Lock()
-        """People at one counter take turns."""
+        """Serialises the guests at this checkout."""
         self._network, self._rng = air, chance
         self._scope = trio.CancelScope()
         self._restart_requested = False
@@ -73,23 +76,24 @@ class ShellDevice:
 
     @property
     def opened(self) -> Device:
-        """The device, which is up."""
+        """The running production device. Fails if it is down."""
         assert self.device is not None, f"{self.name} is not up"
         return self.device
 
     def command(self, command: Command) -> None:
-        """Staff types something; nobody notices where the board has no power."""
+        """Enter a staff command. It is dropped if the device is down."""
         if self._commands is not None and self.machine.is_on:
             self.machine.note(f"staff: {command}")
             self._commands.send_nowait(command)
 
     def all_screens(self) -> list[Screen]:
-        """What was seen here in all lives, this one included."""
+        """Return the screens shown by all processes, including the current one."""
         return [*self.screens, *(self.checkout.screens if self.checkout else ())]
 
     async def complete_orders(self, orders: Iterable[ScriptedOrder], patience_s: float) -> None:
-        """Have these paid, or taken back, one after the other and nobody else's in between, however often the power
-        goes; those that are left when it does not come back are not."""
+        """Complete the orders in sequence across power cuts. Skip an order if the device stays down for
+        `patience_s`.
+        """
         async with self.queue:
             for order in orders:
                 while await self.wait_until_up(patience_s):
@@ -103,7 +107,7 @@ class ShellDevice:
         return self.checkout is counter and self.machine.is_on
 
     async def wait_until_up(self, seconds: float) -> bool:
-        """Wait until the device works (and sells, if it does); False if it took too long."""
+        """Wait until the program is running. Return False on timeout."""
         with trio.move_on_after(seconds):
             while self.device is None or not self.machine.is_on:
                 await self.changed.wait()
@@ -111,7 +115,7 @@ class ShellDevice:
         return False
 
     async def run(self) -> None:
-        """One life after the other."""
+        """Run the program, restarting it whenever it ends, until cancelled."""
         while True:
             try:
                 await self._run_process()
@@ -130,7 +134,7 @@ class ShellDevice:
                 self.machine.boot()
 
     def restart(self) -> None:
-        """Stop the program as people do, and start it again."""
+        """Shut the program down cleanly and let :meth:`run` start it again."""
         self.machine.note("is stopped")
         self._restart_requested = True
         self._clear_process()
@@ -156,7 +160,7 @@ class ShellDevice:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._consume_notices, notices)
                     await nursery.start(network.run)
-                    # Nothing can have been sent yet: whoever dials takes longer than this.
+                    # No data can bypass the monitor, because no handshake completes this quickly.
                     device.links = MonitoredLinks(network, self.monitor, device)
                     if self.sells:
                         await self._open_checkout(device, nursery)

@@ -1,4 +1,4 @@
-"""What must be true of a simulated venue after an evening, and how long it may take until it is."""
+"""Convergence and end-of-run checks of the shell simulator."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from reader.tap.events import Balance, Red, Screen
 from reader.wristbands.authorisation import DeclineReason
 
 LIVENESS_S_MAX: Final = 180.0
-"""Of virtual time, until everybody holds the same: restarts of 20 s and retries of 10 s are in it."""
+"""The deadline for convergence in virtual time. It allows for 20 s restarts and 10 s retries."""
 POLL_S: Final = 0.5
 HONEST_DECLINES: Final = frozenset({DeclineReason.SPENT_ELSEWHERE, DeclineReason.NOT_ENOUGH_BALANCE})
-"""Why an honest guest may be told no."""
+"""The only acceptable reasons for declining an honest guest."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShellRunResult:
-    """What happened in a run that broke no rule."""
+    """Statistics of a run that violated no invariant."""
 
     seed: int
     trace_hash: str
-    """32 hexadecimal digits over (virtual time, device, what happened) of everything that happened."""
+    """A hash over the time, device and description of every event, as 32 hexadecimal digits."""
     devices: int
     virtual_s: float
     entries: int
@@ -44,11 +44,10 @@ class ShellRunResult:
     streams: int
     conflicts: int
     durability_checks: int
-    """How often what was shown was compared with what the disk would hold."""
 
 
 class FinalChecks:
-    """Looks at all devices of one venue together; the first of `boards` is the office."""
+    """Checks that span all devices. The first device must be the office."""
 
     def __init__(
         self, seed: int, boards: Sequence[ShellDevice], air: MemoryNetwork, trace: Trace, card_id_key: bytes
@@ -59,7 +58,7 @@ class FinalChecks:
         self._rng = random.Random(f"{seed}/reckoning")
 
     async def check_blocked_if_double_spent(self, band: EmulatedWristband) -> None:
-        """Whoever sells to a wristband that was spent twice says no, and why."""
+        """Check that every bar declines a double-spent wristband as blocked."""
         card = card_id(self._card_id_key, band.image.uid, band.image.serial)
         if card not in invariants.observed_double_spends(self._observed_sales()):
             return
@@ -74,7 +73,7 @@ class FinalChecks:
             )
 
     async def check_honest_balance(self, band: EmulatedWristband) -> None:
-        """An honest guest's wristband is as good as before, and shows what the venue's ledger says is left."""
+        """Check that an honest guest was never wrongly declined, and that the wristband's balance matches the logs."""
         bar = self._bars[0]
         card = card_id(self._card_id_key, band.image.uid, band.image.serial)
         screen = await present(bar, band)
@@ -93,7 +92,7 @@ class FinalChecks:
         )
 
     async def _aborted_minor(self, band: EmulatedWristband) -> int:
-        """What was written to a wristband by taps that were aborted afterwards, or whose end nobody knows."""
+        """Return the amount deducted on the wristband by taps that were aborted or are still unresolved."""
         device = self._boards[0].opened
         document = device.venue.document()
         assert document is not None
@@ -124,7 +123,7 @@ class FinalChecks:
         return sum(bar.tears + (bar.checkout.tears if bar.checkout else 0) for bar in self._bars)
 
     async def wait_for_convergence(self) -> None:
-        """Everybody is up, holds the same, has verified it, and has told its people of every conflict; or too late."""
+        """Wait until all devices are up with identical, verified logs and have reported every conflict, or fail."""
         twice = invariants.observed_double_spends(self._observed_sales())
         why = "nobody was asked"
         with trio.move_on_after(LIVENESS_S_MAX):

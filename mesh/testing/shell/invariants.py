@@ -1,13 +1,15 @@
-"""What must hold in a venue of simulated machines, while it runs and at its end.
+"""Invariants of the shell simulator.
 
-* *Durable before visible*: at everything a device hands to a link, and at every green light, what it shows of its own
-  logs is what its disk would hold if the power went at this moment (:class:`DurabilityMonitor`).
-* *Nobody sells to a record that is known there to be spent* (:class:`MonitoredVenue`).
-* *No acknowledged entry lost*: whatever was shown to others is in everybody's logs at the end.
-* *Every green is a counted debit*, to the cent, and nothing else is one.
-* *Each register agrees with its drawer and its card terminal* (:mod:`mesh.testing.venue_sim.cash_drawer`).
-* *Everybody holds the same bytes*, and makes the same of them.
-* *Each conflict surfaces at every device*, and no other wristband is held.
+Checked during the run:
+
+* Own entries are durable before they are sent or their tap is approved (:class:`DurabilityMonitor`).
+* No device approves a wristband record that it knows to be spent (:class:`MonitoredVenue`).
+
+Checked at the end, by :mod:`mesh.testing.shell.final_checks`:
+
+* All devices have identical logs and views, which include every entry that was ever published.
+* Approved taps match the valid transactions exactly, and each register matches its drawer and bank card terminal.
+* Every device reports every double spend, and no other wristband is blocked.
 """
 
 from __future__ import annotations
@@ -60,7 +62,7 @@ _TAP: Final = int(Kind.TAP)
 
 
 class InvariantError(AssertionError):
-    """A rule was broken: `rule` is one of the names above."""
+    """The invariant named by `rule` was violated."""
 
     def __init__(self, rule: str, what: str) -> None:
         super().__init__(f"{rule}: {what}")
@@ -74,19 +76,19 @@ def require(holds: bool, rule: str, what: str) -> None:
 
 @dataclass(slots=True)
 class DurabilityMonitor:
-    """Looks at one device from the side of everybody who cannot take back what they have seen."""
+    """Checks that everything a device publishes would survive a power cut at that instant."""
 
     machine: SimMachine
     scratch: DiskVfs
-    """For reading images, apart from the running device's files and locks."""
+    """A separate VFS for opening crash images without touching the device's files and locks."""
     directory: Path
-    """Where the images' lock files go."""
+    """The directory for the crash images' lock files."""
     published: dict[bytes, Position] = field(default_factory=dict)
-    """The newest entry of each of its logs that anybody may have seen."""
+    """The newest entry of each own log that a peer or guest may have seen."""
     checks: int = 0
 
     def check(self, device: Device, tap_id: bytes | None = None) -> None:
-        """The device is about to show what it has; with `tap_id` a green light too."""
+        """Check that own.db, without its unsynced writes, contains the device's log heads and the given tap."""
         heads = {
             log_id: max(branch.head for branch in device.node.frontier.logs[log_id].branches.values())
             for log_id in sorted(device.own_logs)
@@ -122,7 +124,7 @@ def _all_entries(store: BatchStore, heads: Mapping[bytes, Position]) -> list[byt
 
 
 class MonitoredLinks:
-    """Implements `mesh.ports.Links` around a device's own, and looks before anything goes out."""
+    """Wraps `mesh.ports.Links` to check durability before anything is sent."""
 
     def __init__(self, inner: Links, watch: DurabilityMonitor, device: Device) -> None:
         self._inner, self._monitor, self._device = inner, watch, device
@@ -152,16 +154,15 @@ class MonitoredLinks:
 
 
 class MonitoredVenue:
-    """Implements `reader.tap.ports.TapVenue` around a device's own, and remembers which wristbands it could have known
-    about.
+    """Wraps the tap loop's view of the venue to detect the approval of a spent wristband record.
 
-    What is known is read off the accounts of the merged logs, not off the standing that the terminal asks for.
+    Spent records are looked up in the accounts directly, independently of the answer given to the tap loop.
     """
 
     def __init__(self, inner: TapVenue, device: Device) -> None:
         self._inner, self._device = inner, device
         self._spent: set[bytes] = set()
-        """Tap ids of orders for which the wristband showed a record that this device knew to be spent."""
+        """Ids of taps that presented a record which this device knew to be spent."""
 
     def locked(self) -> AbstractContextManager[object]:
         return self._inner.locked()
@@ -202,7 +203,6 @@ class MonitoredVenue:
         return self._inner.poll_check(tap_id)
 
     def before_approval(self, green: Green) -> None:
-        """Somebody is about to be told that it is paid."""
         name = self._device.certificate.name
         known = not green.already_paid and green.intent.tap_id in self._spent
         require(not known, SPENT_RECORDS_DECLINED, f"{name} sells to a record that it knows to be spent")
@@ -210,18 +210,18 @@ class MonitoredVenue:
 
 @dataclass(frozen=True, slots=True)
 class ObservedSale:
-    """Money that a person saw move: a green light, or "PAID" after a restart."""
+    """A tap that a screen showed as approved."""
 
     tap_id: bytes
     card: bytes
     operation: Operation
     amount_minor: int
     consumed: bytes
-    """Hash of the record that was on the wristband before."""
+    """Hash of the wristband record before the tap."""
 
 
 def observed_sales(screens: Sequence[Screen]) -> dict[bytes, ObservedSale]:
-    """What people saw paid on one bar's screen, by tap id."""
+    """Return the approved taps, by tap id."""
     seen: dict[bytes, ObservedSale] = {}
     for screen in screens:
         if isinstance(screen, Green):
@@ -234,7 +234,7 @@ def observed_sales(screens: Sequence[Screen]) -> dict[bytes, ObservedSale]:
 
 
 def paid_after_restart(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation, int]]:
-    """What a screen called paid after a restart; it does not say which wristband."""
+    """Return the taps shown as paid after a restart. These screens do not identify the wristband."""
     return {
         screen.tap_id: (screen.operation, screen.amount_minor)
         for screen in screens
@@ -243,7 +243,7 @@ def paid_after_restart(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation
 
 
 def observed_partial_payments(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation, int]]:
-    """What wristbands paid of an order, or got back, as the screens of one bar said it of orders in parts."""
+    """Return the wristband payments and refunds shown as parts of split orders, by tap id."""
     rungs = [
         screen.order for screen in screens if isinstance(screen, Amber | OrderSettled) and screen.order is not None
     ]
@@ -261,7 +261,7 @@ def observed_partial_payments(screens: Sequence[Screen]) -> dict[bytes, tuple[Op
 def check_money(
     device: Device, seen: Mapping[bytes, ObservedSale], paid: Mapping[bytes, tuple[Operation, int]]
 ) -> None:
-    """What people saw is what the merged logs count, tap by tap and wristband by wristband."""
+    """Check that the payments shown match the valid transactions, per tap and per wristband."""
     counted: dict[bytes, tuple[Operation, int]] = {}
     for card in sorted(device.cards.cards()):
         account = device.cards.account(card)
@@ -291,12 +291,12 @@ def check_money(
 
 
 def observed_double_spends(seen: Mapping[bytes, ObservedSale]) -> set[bytes]:
-    """Cards of which one record was consumed by two greens."""
+    """Return the wristbands with a record that two approved taps spent."""
     return _consumed_twice((sale.card, sale.consumed, sale.tap_id) for sale in seen.values())
 
 
 def logged_double_spends(logs: Mapping[bytes, list[bytes]]) -> set[bytes]:
-    """Cards of which one record was consumed by two taps, read off the entries without any view."""
+    """Return the wristbands with a record that two logged taps spent, without using the views."""
     bodies = [decode_tap(entry.body) for log in logs.values() for entry in map(decode_entry, log) if entry.kind == _TAP]
     return _consumed_twice(
         (decode_record(body.written[:RECORD_BYTES]).card, _consumed_hash(body), body.tap_id) for body in bodies
@@ -314,7 +314,7 @@ def _consumed_hash(body: TapBody) -> bytes:
 
 
 def _consumed_twice(taps: Iterable[tuple[bytes, bytes, bytes]]) -> set[bytes]:
-    """From (card, hash of the record read, tap id)."""
+    """Find double-spent wristbands among (wristband id, hash of the record read, tap id) triples."""
     by_record: defaultdict[tuple[bytes, bytes], set[bytes]] = defaultdict(set)
     for card, consumed, tap_id in taps:
         by_record[card, consumed].add(tap_id)
@@ -322,7 +322,7 @@ def _consumed_twice(taps: Iterable[tuple[bytes, bytes, bytes]]) -> set[bytes]:
 
 
 async def read_all_logs(device: Device) -> dict[bytes, list[bytes]]:
-    """Every entry that a device holds, by log; an honest venue has no forks and no islands left."""
+    """Return a device's entries by log id, checking that there are no forks or detached segments."""
     logs: dict[bytes, list[bytes]] = {}
     for log_id, log in sorted(device.node.frontier.logs.items()):
         require(len(log.branches) == 1, SAME_BYTES, f"{device.certificate.name} holds {len(log.branches)} branches")
@@ -332,7 +332,7 @@ async def read_all_logs(device: Device) -> dict[bytes, list[bytes]]:
 
 
 def check_published_entries(logs: Mapping[bytes, list[bytes]], watches: Sequence[DurabilityMonitor]) -> None:
-    """Whatever anybody was shown is there; hash links answer for what is before it."""
+    """Check that every published head is in the final logs. The hash chain covers the entries before it."""
     for watch in watches:
         for log_id, head in watch.published.items():
             entries = logs.get(log_id, [])
@@ -344,7 +344,7 @@ def check_published_entries(logs: Mapping[bytes, list[bytes]], watches: Sequence
 
 
 def check_same_views(one: Device, other: Device) -> None:
-    """Cards, conflicts, contested logs and the venue document come out the same."""
+    """Check that two devices agree on accounts, conflicts, untrusted logs and the venue configuration."""
     cards = sorted(one.cards.cards())
     pairs = [
         (cards, sorted(other.cards.cards())),

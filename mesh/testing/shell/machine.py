@@ -1,12 +1,10 @@
-"""One board of a simulated venue: its disk, its power, its clocks and its chance, all from one seed.
+"""A simulated computer: disk, power, clocks, threads and randomness, all derived from one seed.
 
-:attr:`SimMachine.surroundings` is what `open_device` takes. Work "in a thread" happens in one go, somewhere between a
-start and an end that are moments of virtual time: what runs beside it sees the world before it or after it, as with a
-real thread that is not looked at half way. How long it takes goes by what it did: operations of the disk, and what it
-says itself (:meth:`SimMachine.spend_time`).
+:attr:`SimMachine.surroundings` injects these into `open_device`. Work submitted to a thread runs atomically, and then
+takes virtual time according to its disk operations and :meth:`SimMachine.spend_time`.
 
-When the power goes (between two pieces of work, or before any operation of the disk), nothing that the dead program
-still does gets out: its disk, its antenna, its screen and its wires ask :attr:`SimMachine.is_on`.
+Power can be lost between two jobs or before any disk operation. The disk, display and network streams check for power,
+so nothing that the program does while it is being cancelled has any effect.
 """
 
 from __future__ import annotations
@@ -32,19 +30,18 @@ CORES: Final = 2
 START_UNIX_MS: Final = 1_780_000_000_000
 CLOCK_OFFSET_MS_MAX: Final = 300_000
 THREAD_START_S: Final = (0.00005, 0.002)
-"""From asking for a thread to its beginning."""
 SYNC_S: Final = (0.001, 0.012)
 FREE_BYTES: Final = 8 * 1024**3
 OPERATION_S: Final = 0.00002
 CACHE_SURVIVAL_PROBABILITY: Final = 0.7
-"""Chance that a process that starts again reads from the cache what a failed sync left off the medium."""
+"""Probability that data from a failed sync is still in the page cache when the next process starts."""
 
 _Result = TypeVar("_Result")
 
 
 @dataclass(slots=True)
 class ChangeSignal:
-    """Wakes everybody who waits for a change; they look again."""
+    """A reusable event that wakes all current waiters."""
 
     _event: trio.Event = field(default_factory=trio.Event)
 
@@ -57,12 +54,10 @@ class ChangeSignal:
 
 
 class PowerLost(StorageError):
-    """The board has no power: what the program wanted to do did not happen."""
+    """A job did not run because the machine has no power."""
 
 
 class SimMachine:
-    """See the module's docstring. `seed` and the device's name decide everything that chance decides here."""
-
     def __init__(
         self,
         seed: int,
@@ -83,11 +78,11 @@ class SimMachine:
         self.failures = 0
         """Processes that ended because the disk failed."""
         self.sync_s = SYNC_S
-        """How long a sync takes now, at least and at most."""
+        """The current minimum and maximum duration of a sync."""
         self.free_bytes = FREE_BYTES
-        """What the disk says is free; it takes more all the same."""
+        """The free space reported to the program. It is not enforced."""
         self.on_power_cut: Callable[[], None] = lambda: None
-        """What ends the program that runs here: without power it is gone at once."""
+        """The callback that cancels the running program."""
         self._trace = trace
         self._thread_rng = random.Random(f"{seed}/{self.name}/threads")
         self._bytes_rng = random.Random(f"{seed}/{self.name}/bytes")
@@ -109,7 +104,6 @@ class SimMachine:
         return random.Random(f"{seed}/{self.name}/{what}").getrandbits(32)
 
     def note(self, what: str, data: bytes = b"") -> None:
-        """Put something that happened here into the trace."""
         self._trace.note(round(trio.current_time() * 1_000_000), self.name, what, data)
 
     # -- Power -----------------------------------------------------------------------------------------------------
@@ -119,30 +113,29 @@ class SimMachine:
         return not self.disk.is_off
 
     def cut_power(self) -> None:
-        """Now, between two pieces of work."""
         self.disk.cut_power()
         self.note("loses its power")
         self.on_power_cut()
 
     def cut_power_soon(self, operations: int) -> None:
-        """Before the disk's operation that is so many from now; whatever asks for it."""
+        """Cut the power before the given disk operation, counted from now."""
         self.disk.cut_at = self.disk.operations + operations
 
     def fail_soon(self, operations: int) -> None:
-        """The disk's operation that is so many from now fails, and what follows in this process; the machine stays up.
+        """Fail the given disk operation, counted from now, and all later operations of this process.
 
-        If only that one failed, closing the file would write out what it left behind.
+        If only one operation failed, closing the file would flush the data that it left behind.
         """
         self.disk.failure = Failure(self.disk.operations + operations, Error.EIO, lasts=True)
 
     @property
     def has_failed(self) -> bool:
-        """Whether the disk refused this process something: it has to end."""
+        """True if the current process got a disk error and therefore has to exit."""
         return bool(self.disk.failed)
 
     def next_process(self) -> None:
-        """Another process on the same machine, after one that ended because of its disk."""
-        # Within seconds the cache mostly still has all that it calls clean; later it has let some of that go.
+        """Prepare the disk for a new process after a disk error, without a reboot."""
+        # After a quick restart, the page cache has usually not evicted the pages whose sync failed.
         medium = self.disk.medium if self._power_rng.random() < CACHE_SURVIVAL_PROBABILITY else self.disk.next_process()
         seed = self._power_rng.getrandbits(32)
         self.disk = self.vfs.insert(Disk(medium, seed=seed, lies_about_sync=self._lies_about_sync))
@@ -150,7 +143,7 @@ class SimMachine:
         self.note("starts again after its disk failed")
 
     def boot(self) -> Fate:
-        """The power is back: put in the disk as the cut left it, by a fate that chance decides."""
+        """Restore power, applying a randomly chosen :class:`Fate` to the unsynced writes."""
         fate = self._power_rng.choice(list(Fate))
         image = self.disk.after_power_cut(fate)
         seed = self._power_rng.getrandbits(32)
@@ -160,13 +153,13 @@ class SimMachine:
         return fate
 
     def before_start(self) -> None:
-        """Before each start of the program: whether own.db is there is asked of the real disk, which has only locks."""
+        """Remove own.db's marker file. The program would compare it with the real own.db, which only holds locks."""
         self.directory.joinpath(OWN_FILE + MARKER_SUFFIX).unlink(missing_ok=True)
 
     # -- Threads ---------------------------------------------------------------------------------------------------
 
     def spend_time(self, seconds: float) -> None:
-        """Called by work in a thread: it took this long."""
+        """Add to the virtual duration of the current thread job."""
         self._elapsed_s += seconds
 
     async def _in_thread(
@@ -185,7 +178,7 @@ class SimMachine:
                 self._elapsed_s, before = 0.0, self.disk.operations
                 result = work()
                 await trio.sleep(self._elapsed_s + self._disk_s(before))
-            # As after a real thread: what was cancelled meanwhile hears of it now, and the work is done all the same.
+            # As with a real thread, cancellation does not interrupt the work.
             return result
         raise AssertionError("a limiter swallows no error")
 

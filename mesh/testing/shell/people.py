@@ -1,8 +1,4 @@
-"""People at the counters of a simulated venue: staff that rings up and answers, guests that pull away and come back.
-
-Nobody here decides about money. A visit is what both can see: an order, a wristband held for a while, and a screen that
-says what to do next.
-"""
+"""Guests and staff in the shell simulator. They ring up orders, present wristbands and react to the screen."""
 
 from __future__ import annotations
 
@@ -22,21 +18,21 @@ from reader.tap.phases import Armed
 
 VERDICT_TIMEOUT_S: Final = 4.0
 REMOVAL_S: Final = 0.8
-"""Long enough for two polls, so that the terminal notices that a wristband is gone."""
+"""Two polls, so that the reader detects that the wristband was removed."""
 PATIENCE_S: Final = 60.0
-"""How long somebody waits for a bar that has no power."""
+"""The time for which a guest waits at a bar that is down."""
 TRIES_MAX: Final = 6
 ABANDON_PROBABILITY: Final = 0.15
-"""Share of unfinished taps from which the guest walks away, and of those that staff cancels."""
+"""Probability that a guest walks away from an unfinished tap, and also that staff cancels it."""
 
 
 class VisitResult(Enum):
-    """How a visit ended, as the guest saw it."""
+    """The result of a visit as the guest saw it."""
 
     PAID = auto()
     DECLINED = auto()
     LEFT = auto()
-    """Without an answer, or with an unfinished tap."""
+    """The guest left without a result, possibly with the tap unfinished."""
 
 
 class _Step(Enum):
@@ -53,10 +49,10 @@ async def visit(
     cut_after_operations: int | None = None,
     gives_up: float = ABANDON_PROBABILITY,
 ) -> VisitResult:
-    """One order at one bar; `gives_up` is how likely a guest walks away from an unfinished tap, and staff cancels it.
+    """Ring up an order and present the wristband until there is a result or the guest leaves.
 
-    `cut_after_operations` takes the bar's power in mid-tap: at the so manieth operation of its disk after the wristband
-    was put down.
+    `pull` interrupts the first attempt. `cut_after_operations` cuts the power at that disk operation, counted from when
+    the wristband is first presented.
     """
     async with board.queue:
         if not await board.wait_until_up(PATIENCE_S):
@@ -76,7 +72,7 @@ async def visit(
 
 
 async def _ring_up(board: ShellDevice, order: NewOrder) -> None:
-    """Ring an order up and wait until the screen answers: a wristband that comes first is only looked at."""
+    """Enter an order and wait for the screen. A wristband presented earlier would only show its balance."""
     counter = board.checkout
     if counter is not None:
         since = len(counter.screens)
@@ -85,7 +81,7 @@ async def _ring_up(board: ShellDevice, order: NewOrder) -> None:
 
 
 async def present(board: ShellDevice, band: EmulatedWristband, pull: TearPoint | None = None) -> Screen | None:
-    """Hold a wristband until the screen says something; None if it says nothing, or has no power."""
+    """Present a wristband and return the resulting screen, or None on timeout or if the device is down."""
     counter = board.checkout
     if counter is None:
         return None
@@ -104,7 +100,7 @@ def _react(board: ShellDevice, screen: Screen | None, mood: float, gives_up: flo
         case Red():
             return VisitResult.DECLINED
         case Balance():
-            # No order is left: it was lost with the power, before anything was durable.
+            # The order was lost in a power cut before it became durable.
             return VisitResult.LEFT
         case Amber(notice=TapNotice.ASK_SERVED):
             board.command(Served())
@@ -123,19 +119,19 @@ def _react(board: ShellDevice, screen: Screen | None, mood: float, gives_up: flo
 
 
 async def resolve_open_taps(board: ShellDevice, bands: Sequence[EmulatedWristband]) -> None:
-    """After closing time: every wristband comes back to this bar, until the bar has no question left open."""
+    """Present every wristband again after closing, until the bar has no unresolved taps."""
     async with board.queue:
-        # Twice: an order that one wristband answers may stand before the question that another one does.
+        # Two passes are needed because one wristband's open order can hide the prompt for another.
         for band in [*bands, *bands]:
             await _resolve_wristband(board, band)
-        # What no wristband answered: an order that is given up, and the light that a power cut swallowed.
+        # Cancel any remaining order, and confirm an approval that a power cut hid.
         board.command(Cancel())
         board.command(Served())
         await trio.sleep(REMOVAL_S)
 
 
 async def _resolve_wristband(board: ShellDevice, band: EmulatedWristband) -> None:
-    """Hold a wristband until the bar has nothing to ask about it."""
+    """Present a wristband until the bar has no more prompts about it."""
     for _ in range(TRIES_MAX):
         is_up = await board.wait_until_up(PATIENCE_S)
         assert is_up and board.terminal is not None, "a board is up within a minute"

@@ -1,20 +1,17 @@
-"""A venue of real shells from a seed: `open_device`, its stores, its links and the tap terminal, under a mock clock.
+"""Entry point of the shell simulator, which runs the production I/O layer under trio's mock clock.
 
 ::
 
-    outcome = run_shell(17)
-    assert outcome.trace_hash == run_shell(17).trace_hash
+    result = run_shell(17)
+    assert result.trace_hash == run_shell(17).trace_hash
 
-One run is an evening of some minutes (:mod:`mesh.testing.shell.schedule`): three to five devices, top-ups, sales with
-wristbands that are pulled away, one cloned wristband sold on both sides of a partition, streams that are reset, and a
-bar that loses its power in mid-tap. Then everything heals, people come back once, and within a bounded time everybody
-must hold the same and agree. What is checked on the way and at the end is in :mod:`mesh.testing.shell.invariants`; a
-broken
-rule is a :class:`InvariantError`. A run in which a kind of fault did not happen at all fails too.
+A run (:mod:`mesh.testing.shell.schedule`) covers a few minutes with three to five devices. It includes top-ups, torn
+writes, connection resets, a power cut during a tap, and a clone spent on both sides of a partition. The faults are then
+healed, guests return once, and the devices must converge within a deadline. The run fails if it violates
+:mod:`mesh.testing.shell.invariants` or if a kind of fault never occurred.
 
-The pure simulator plays whole venues with hundreds of devices; this one has few, and everything between the disk and
-the wire is the product. Only TLS, TCP, mDNS and NFC are stood in for (docs/adr/0046-simulators.md).
-`python -m mesh.testing.shell SEED` plays one seed and prints its trace.
+Unlike the venue simulator, this one uses the real stores, links and tap loop. It replaces only the machine, TLS, TCP,
+mDNS and the NFC radio (docs/adr/0046-simulators.md).
 """
 
 from __future__ import annotations
@@ -40,10 +37,12 @@ def run_shell(
     lies_about_sync: bool = False,
     disk_fails: bool = False,
 ) -> ShellRunResult:
-    """Play one seed, or raise :class:`InvariantError`. `tell` is given each line of the trace as it comes.
+    """Simulate one seed. Raises :class:`InvariantError` on a violation.
 
-    With `disk_fails` a bar's disk refuses something now and then, and its program starts again on the same machine.
-    `lies_about_sync` gives every board a disk that syncs nothing, for seeing a rule broken.
+    Args:
+        tell: Receives each line of the trace.
+        lies_about_sync: Make syncs do nothing, to test that the durability check fails.
+        disk_fails: Also inject disk errors, after which the program restarts without a reboot.
     """
     with ExitStack() as open_things:
         directory = Path(open_things.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-")))
@@ -60,7 +59,7 @@ def run_shell(
 
 
 def _find_violation(error: BaseException) -> InvariantError | None:
-    """The first broken rule in a group of errors: what else came of it says less."""
+    """Return the first violation in an exception group. The other exceptions are usually its consequences."""
     match error:
         case InvariantError():
             return error

@@ -1,4 +1,4 @@
-"""One evening of a simulated venue, as its seed has it: who is there, and what happens to them."""
+"""The script of a shell simulation: its devices, guests and faults, randomised by the seed."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ SELLERS: Final = (
 NORTH: Final = "north"
 SOUTH: Final = "south"
 HONEST_GUESTS: Final = 6
-"""Wristbands of guests who cheat nobody; two more are cheats'."""
+"""Two further guests cheat: one rolls back a wristband, and one clones it."""
 START_MINOR: Final = 10_000
 CAP_MINOR: Final = 5_000
 CUT_OPERATIONS_MAX: Final = 24
-"""A tap takes about so many operations of the disk."""
+"""The approximate number of disk operations in a tap."""
 PARTS_OPERATIONS_MAX: Final = 60
-"""An order in three parts takes about so many."""
+"""The approximate number of disk operations in an order with three payments."""
 VOID_PROBABILITY: Final = 0.4
 CUTS_TRIED_MAX: Final = 5
 FAILURES_MAX: Final = 6
@@ -115,7 +115,7 @@ class ShellScenario:
         return ShellDevice(machine, self._network, watch, zone, sells=sells, chance=chance, staff=staff)
 
     def _make_wristband(self, number: int) -> EmulatedWristband:
-        """Every second evening every second one has a small chip; in half of those the copied one is among them."""
+        """Use NTAG213 for alternate wristbands on even seeds. In half of those, the cloned wristband is an NTAG."""
         chip = Chip.NTAG213 if self._seed % 2 == 0 and (number + self._seed // 2) % 2 else Chip.ISO_DEP
         return EmulatedWristband(f"band {number}", blank_image(derive_seed(self._seed, "band", number)[:8], chip))
 
@@ -141,7 +141,7 @@ class ShellScenario:
         return outcome
 
     async def _prepare_venue(self) -> None:
-        """The office publishes the venue; the till fills every wristband; everybody hears of both."""
+        """Publish the configuration and certificates, top up every wristband, and wait for replication."""
         assert await self._office.wait_until_up(LIVENESS_S_MAX)
         device = self._office.opened
         log_id = await device.open_lane(Lane.CONTROL)
@@ -149,7 +149,7 @@ class ShellScenario:
         for der in self._certificates:
             await device.append(Lane.CONTROL, Kind.DEVICE, der)
         await self._checks.wait_for_convergence()
-        # As over night. A clean end syncs what others sent; a power cut takes a bar back to it, not to nothing.
+        # A clean shutdown syncs the replicas, so that a later power cut cannot erase the configuration.
         for board in self._boards:
             board.restart()
         await self._checks.wait_for_convergence()
@@ -158,7 +158,7 @@ class ShellScenario:
         await self._checks.wait_for_convergence()
 
     async def _run_fault_phase(self) -> EmulatedWristband:
-        """Streams are reset, devices are apart, a bar loses its power; meanwhile guests buy. Returns the clone."""
+        """Run guests concurrently with resets, a partition and power cuts. Return the cloned wristband."""
         honest, (cheat, copied) = self._bands[:HONEST_GUESTS], self._bands[HONEST_GUESTS:]
         in_parts = honest.pop()
         unlucky = honest.pop() if self._disk_fails else None
@@ -191,7 +191,7 @@ class ShellScenario:
             await visit(bar, band, sale(chance.randint(50, 900)), chance, pull=pull if torn else None)
 
     async def _power_cut(self, band: EmulatedWristband) -> None:
-        """A bar loses its power in mid-tap: before some operation of its disk, or while the wristband is written."""
+        """Cut a bar's power during a tap: before a disk operation or during the wristband write."""
         chance = random.Random(f"{self._seed}/power")
         most, cuts = CUT_OPERATIONS_MAX, chance.randint(1, 2)
         for _ in range(CUTS_TRIED_MAX):
@@ -207,7 +207,7 @@ class ShellScenario:
                 break
 
     async def _pay_split_orders(self, band: EmulatedWristband) -> None:
-        """Orders that a wristband, cash and a card pay in turn; during one of them the power goes."""
+        """Pay two orders with combinations of wristband, cash and bank card, cutting the power during the first."""
         chance = random.Random(f"{self._seed}/parts")
         kinds: list[tuple[ScriptedPayment, ...]] = [
             (band, PayCash(100), PayCard()),
@@ -228,7 +228,7 @@ class ShellScenario:
             bar.machine.disk.cut_at = None
 
     async def _disk_failure(self, band: EmulatedWristband) -> None:
-        """A bar's disk refuses something in mid-tap, the program ends and is started again on the same machine."""
+        """Inject disk errors during taps. Each one ends the program, which restarts without a reboot."""
         chance = random.Random(f"{self._seed}/failing disk")
         for _ in range(FAILURES_MAX):
             await trio.sleep(chance.uniform(1.0, 10.0))
@@ -238,7 +238,7 @@ class ShellScenario:
             bar.machine.disk.failure = None
 
     async def _roll_back(self, band: EmulatedWristband) -> None:
-        """Somebody spends, puts an older state back onto the wristband, and spends at another bar; or tries to."""
+        """Buy, restore the wristband's earlier contents, and try to buy again."""
         chance = random.Random(f"{self._seed}/{band.name}")
         for _ in range(2):
             await trio.sleep(chance.uniform(0.0, 15.0))
@@ -249,14 +249,14 @@ class ShellScenario:
             await visit(chance.choice(self._bars), band, sale(chance.randint(50, 900)), chance)
 
     async def _ensure_torn_write(self, band: EmulatedWristband) -> None:
-        """Where no wristband was pulled away by chance, one is."""
+        """Tear a write if no tap has been interrupted yet."""
         for _ in range(TEARS_TRIED_MAX):
             if self._checks.tears():
                 break
             await visit(self._bars[0], band, sale(100), self._rng, pull=TearPoint.WRITING)
 
     async def _double_spend(self, copied: EmulatedWristband, clone: EmulatedWristband) -> None:
-        """One state of a wristband is spent at two bars that cannot hear of each other."""
+        """Spend the same wristband record on both sides of a network partition."""
         chance = random.Random(f"{self._seed}/clone")
         await trio.sleep(chance.uniform(5.0, 20.0))
         one, other = chance.sample(self._bars, 2)

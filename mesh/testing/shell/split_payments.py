@@ -1,8 +1,7 @@
-"""An order in parts at the real terminal, seen through by staff and guests who follow the screen, over every power cut.
+"""Scripted split payments against the production tap loop, resumed after every power cut.
 
-The virtual-time simulator has the same staff with more whims (:mod:`mesh.testing.venue_sim.split_payments`). Here each
-part is paid as it
-was agreed, so that a sweep can cut the power at every operation of the disk and compare what came of it.
+Unlike in :mod:`mesh.testing.venue_sim.split_payments`, staff makes no random choices, so a test can cut the power at
+each disk operation in turn and compare the results.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Confirm
 
 POLLS_MAX: Final = 60
 POLL_S: Final = 0.8
-"""Two polls of the terminal: it has done what was typed, and noticed that a wristband is gone."""
+"""Two polls of the tap loop: enough to process a command and detect a removed wristband."""
 VERDICT_TIMEOUT_S: Final = 4.0
 
 ScriptedPayment: TypeAlias = "EmulatedWristband | events.PayCash | events.PayCard | events.PayVoucher"
@@ -40,23 +39,22 @@ ScriptedPayment: TypeAlias = "EmulatedWristband | events.PayCash | events.PayCar
 
 @dataclass(frozen=True, slots=True)
 class RunningCheckout:
-    """A counter that has power, as whoever stands at it has it before them."""
+    """The checkout of a running process, as staff operates it."""
 
     terminal: TapLoop
     hardware: CheckoutHardware
     command: Callable[[Command], None]
-    """Staff types something."""
     is_up: Callable[[], bool] = lambda: True
 
 
 @dataclass(slots=True)
 class InstantCardTerminal:
-    """A card terminal that charges at once, and then may keep that to itself."""
+    """A bank card terminal that charges immediately but may fail to respond."""
 
     responds: Callable[[], bool] = lambda: True
     charged_minor: int = 0
     has_charged: bool = False
-    """What it shows of the newest request."""
+    """The result of the latest request, as shown on the display."""
 
     def charge(self, asked: events.RequestCardPayment, command: Callable[[Command], None]) -> None:
         self.charged_minor += asked.amount_minor
@@ -67,17 +65,16 @@ class InstantCardTerminal:
 
 @dataclass(slots=True)
 class SimCashier:
-    """One bar's, through all its lives."""
+    """A bar's staff, with the drawer and bank card terminal. They persist across restarts."""
 
     card_id_key: bytes
     drawer: SimCashDrawer = field(default_factory=SimCashDrawer)
     card_terminal: InstantCardTerminal = field(default_factory=InstantCardTerminal)
     cash_requested_minor: int = 0
-    """Cash that guests were asked for."""
     _seen: int = 0
 
     def read_new_screens(self, screens: Sequence[events.Screen]) -> list[events.Screen]:
-        """Look at what was shown since; `screens` are those of all lives."""
+        """Act on the screens not yet seen, and return them. `screens` must cover all of the device's processes."""
         new = list(screens[self._seen :])
         self._seen = len(screens)
         for screen in new:
@@ -88,7 +85,7 @@ class SimCashier:
         return card_id(self.card_id_key, band.image.uid, band.image.serial)
 
     async def reconcile(self, device: Device) -> list[str]:
-        """What the register's log says otherwise than the people at it."""
+        """Return the discrepancies between the register's log and the money handled."""
         logs = [device.node.frontier.logs[log_id] for log_id in device.own_logs]
 
         def read(store: BatchStore) -> list[Entry]:
@@ -101,21 +98,21 @@ class SimCashier:
 
 @dataclass(slots=True)
 class ScriptedOrder:
-    """One order, with what pays it in turn. A wristband pays `part_minor`, or as the last way all that is left."""
+    """An order and its payments. A wristband pays `part_minor`, or the remainder if it is the last payment."""
 
     amount_minor: int
     payments: Sequence[ScriptedPayment]
     part_minor: int = 0
     is_void: bool = False
-    """Staff takes the last sale back instead of ringing something up."""
+    """True to void the last sale instead of ringing up an order."""
     is_over: bool = False
     _nonces: set[bytes] = field(default_factory=set)
-    """It was rung up again where the power went before anything was kept."""
+    """The nonce of each attempt. An order lost in a power cut is rung up again."""
 
     async def complete(
         self, place: RunningCheckout, staff: SimCashier, screens: Callable[[], Sequence[events.Screen]]
     ) -> bool:
-        """Go on with it until a screen says that it is over; False if the power goes."""
+        """Continue the order until it is shown as complete. Return False if the process ends first."""
         place.terminal.ask_card_terminal = lambda asked: staff.card_terminal.charge(asked, place.command)
         for _ in range(POLLS_MAX):
             await trio.sleep(POLL_S)
@@ -128,7 +125,7 @@ class ScriptedOrder:
         raise AssertionError(f"staff cannot bring an order to its end: {place.terminal.machine.phase}")
 
     async def _step(self, place: RunningCheckout, staff: SimCashier) -> bool:
-        """The next thing that the screen asks for; True if nothing is left to be done."""
+        """Take the next action that the screen asks for. Return True if the order is finished."""
         machine = place.terminal.machine
         if any(one.committed for one in machine.open_intents) or (
             machine.partial is not None and machine.partial.order.is_settled
@@ -155,7 +152,7 @@ class ScriptedOrder:
         return False
 
     async def _pay(self, place: RunningCheckout, staff: SimCashier, rung: CheckoutOrder) -> None:
-        """What is still to be paid, or given back."""
+        """Make the next payment or refund."""
         self._nonces.add(rung.nonce)
         if rung.refunds_due:
             await self._refund(place, staff, rung)
@@ -193,7 +190,7 @@ class ScriptedOrder:
             place.command(others.get(rung.refunds_due[0].kind, events.PayCash()))
 
     async def _present(self, place: RunningCheckout, staff: SimCashier, card: bytes) -> None:
-        """The wristband that the screen asks for; where that is somebody's who left before, staff gives it up."""
+        """Present the requested wristband, or cancel if it belongs to an earlier guest."""
         band = next(
             (way for way in self.payments if isinstance(way, EmulatedWristband) and staff.wristband_id_of(way) == card),
             None,
@@ -208,7 +205,7 @@ class ScriptedOrder:
 
 
 def _completed_nonce(screen: events.Screen) -> bytes:
-    """The order that a screen calls paid, or given back, by its nonce; empty if none."""
+    """Return the nonce of the order that a screen shows as paid or refunded, or b"" if there is none."""
     match screen:
         case events.OrderSettled(order=rung) | events.Green(intent=Intent(order=CheckoutOrder() as rung)):
             return rung.nonce

@@ -1,14 +1,11 @@
-"""The air between simulated devices: streams in memory with latency, cut at any byte, stalled while devices are apart.
+"""An in-memory replacement for TCP, TLS and mDNS, with latency, partitions and resets.
 
-:class:`MemoryTransport` takes the place of `mesh.shell.net.transport.TlsTransport`. A handshake is the two certificates
-in the
-clear, checked against the venue's root by each side: who holds the key to one is not tested here, nor is anything else
-of TLS; the system tests have the real thing.
+The handshake exchanges certificates in plain text and validates them against the venue's root. Key possession and the
+rest of TLS are covered by the system tests.
 
-What is sent arrives in order, in pieces that chance cuts, after a latency that chance draws. Between devices that are
-*apart* nothing arrives, and nobody is told; it goes on where they are together again, as TCP does. A *reset* ends a
-stream behind a byte that chance picks: what was sent before it arrives. A device that loses its power falls silent, or
-its peers are told at once, as when a switch notices.
+Data arrives in order, in random segments and with random latency. A partition stalls streams without an error until it
+ends, as with TCP. A reset ends a stream at a random byte, after delivering everything before it. When a device loses
+power, its peers see either silence or a reset.
 """
 
 from __future__ import annotations
@@ -33,19 +30,15 @@ from mesh.testing.shell.machine import ChangeSignal, SimMachine
 LATENCY_S: Final = (0.0005, 0.02)
 SEGMENT_BYTES_MAX: Final = 16 * 1024
 WINDOW_BYTES: Final = 64 * 1024
-"""On the way one way; beyond this a sender waits."""
+"""The number of bytes in flight per direction at which the sender blocks."""
 DIAL_TIMEOUT_S: Final = (0.5, 3.0)
-"""How long dialling takes where nobody hears it."""
 DISCOVERY_DELAY_S: Final = (0.1, 1.3)
-"""From an announcement to those who hear it."""
 RESET_BYTES_MAX: Final = 40_000
 RESET_PROBABILITY: Final = 0.5
-"""Share of the streams that a reset ends, while there is trouble."""
+"""Probability that a new stream is given a reset point while resets are enabled."""
 
 
 class EndOfStream(Enum):
-    """What arrives behind the last byte."""
-
     CLOSED = "closed"
     RESET = "reset"
 
@@ -56,7 +49,7 @@ class SimHandshakeError(PeerError):
 
 @dataclass(slots=True)
 class _Pipe:
-    """One direction of a stream: what is under way, and when each piece arrives."""
+    """A stream's segments in flight in one direction, with their arrival times."""
 
     latency_s: float
     rng: random.Random
@@ -90,15 +83,15 @@ class _Pipe:
 
 @dataclass(slots=True)
 class _Duplex:
-    """What both ends of one stream share."""
+    """The state shared by both ends of a stream."""
 
     pipes: tuple[_Pipe, _Pipe]
     bytes_until_reset: int | None
-    """The reset comes behind so many bytes, both ways counted."""
+    """The bytes left, in both directions together, until a reset; None if none is planned."""
     is_reset: bool = False
 
     def reset(self) -> None:
-        """End the stream both ways behind what was sent."""
+        """Queue a reset in both directions, after the data already sent."""
         if not self.is_reset:
             self.is_reset = True
             for way in self.pipes:
@@ -106,14 +99,14 @@ class _Duplex:
 
 
 class MemoryStream(trio.abc.Stream):
-    """One end of a stream; `dialled` says which one."""
+    """An endpoint of a connection. `dialled` is True on the client side."""
 
     def __init__(self, air: MemoryNetwork, machine: SimMachine, peer: str, wire: _Duplex, *, dialled: bool) -> None:
         self.duplex = wire
         self.is_closed = False
         self._network, self._machine, self._peer = air, machine, peer
         self._disk = machine.disk
-        """Of the life that this end belongs to: the next one has other streams."""
+        """Each boot has a new disk object, so this stream stays dead after the power returns."""
         self._outgoing, self._incoming = wire.pipes if dialled else wire.pipes[::-1]
 
     @property
@@ -182,7 +175,7 @@ class MemoryStream(trio.abc.Stream):
         await trio.lowlevel.checkpoint()
 
     def close(self) -> None:
-        """The program at this end is through with it, or it is dead."""
+        """Close this end. Without power, the peer sees a reset or nothing."""
         if self.is_closed:
             return
         self.is_closed = True
@@ -200,8 +193,6 @@ class MemoryStream(trio.abc.Stream):
 
 
 class _MemoryListener(trio.abc.Listener[trio.abc.Stream]):
-    """Where streams to one device come in."""
-
     def __init__(self, air: MemoryNetwork, name: str) -> None:
         self.backlog, self._incoming = trio.open_memory_channel[MemoryStream](HANDSHAKES_MAX)
         self._network, self._name = air, name
@@ -216,14 +207,13 @@ class _MemoryListener(trio.abc.Listener[trio.abc.Stream]):
 
 
 class MemoryNetwork:
-    """Who can hear whom, and every stream between them."""
+    """The listeners, streams, announcements and partitions of a simulated venue."""
 
     def __init__(self, seed: int) -> None:
         self.listeners: dict[str, tuple[int, _MemoryListener, SimMachine]] = {}
         self.announced: dict[str, NodeAnnouncement] = {}
         self.changed = ChangeSignal()
         self.resets_enabled = False
-        """Whether new streams may end by a reset."""
         self.resets = 0
         self.streams = 0
         self._sides: dict[str, int] = {}
@@ -232,12 +222,12 @@ class MemoryNetwork:
         self._port = 7000
 
     def partition(self, sides: Iterable[Iterable[str]]) -> None:
-        """From now on only devices on one side hear each other."""
+        """Allow traffic only between devices on the same side. An empty list ends the partition."""
         self._sides = {name: number for number, side in enumerate(sides) for name in side}
         self.changed.set()
 
     def heal(self) -> None:
-        """Everybody hears everybody, and no new stream is reset."""
+        """End the partition and cancel all planned resets."""
         self.resets_enabled = False
         self.partition([])
         for end in self._ends:
@@ -247,7 +237,7 @@ class MemoryNetwork:
         return self._sides.get(one) != self._sides.get(other)
 
     def reset_some(self, share: float) -> None:
-        """Reset so many of the streams that are open, and one at least."""
+        """Reset a fraction of the open streams, and at least one."""
         ends = [end for end in self._ends if not end.is_closed and not end.duplex.is_reset]
         for end in self._rng.sample(ends, min(len(ends), max(1, round(share * len(ends))))):
             self.resets += 1
@@ -260,7 +250,7 @@ class MemoryNetwork:
         return BoundListeners([door], self._port)
 
     async def connect(self, machine: SimMachine, name: str, port: int) -> MemoryStream:
-        """Dial; `OSError` where nobody is, or nobody hears it."""
+        """Open a stream. Raises `OSError` if the peer is unreachable or not listening."""
         await trio.sleep(self._rng.uniform(*LATENCY_S))
         known = self.listeners.get(name)
         if self.is_partitioned(machine.name, name) or (known is not None and not known[2].is_on):
@@ -287,7 +277,7 @@ class MemoryNetwork:
         self.changed.set()
 
     async def discover(self, machine: SimMachine, send: trio.MemorySendChannel[DiscoveryEvent]) -> None:
-        """Tell a device of everybody within hearing, and again whenever somebody says something else."""
+        """Report each reachable device's announcement, and again whenever it changes."""
         told: dict[str, NodeAnnouncement] = {}
         while True:
             for name, said in sorted(self.announced.items()):

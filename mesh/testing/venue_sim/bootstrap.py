@@ -1,4 +1,4 @@
-"""What every device gets at its enrolment: the venue document, all certificates, and the first bundle key."""
+"""The bootstrap bundle that devices receive at enrolment: venue configuration, certificates and first bundle key."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CARD_ID_KEY: Final = bytes(16)
 
 
 class BootstrapLog:
-    """The office's control log as it is before doors."""
+    """The office's control log as it stands before the venue opens."""
 
     def __init__(
         self, office: EnrolledDevice, scenario: Scenario, devices: Sequence[EnrolledDevice], settlement: EnrolledDevice
@@ -65,7 +65,7 @@ class BootstrapLog:
         return entry
 
     def install_on(self, device: SimDevice) -> None:
-        """Put the log on a device's disk: the office's own store, or another's replica."""
+        """Write the log to own.db if the device is the office, otherwise to replica.db."""
         is_office = device.enrolled is self._office
         store = device.storage.own if is_office else device.storage.replica
         store.transact(lambda store: write_batches(store, self.batches))
@@ -74,7 +74,6 @@ class BootstrapLog:
 
 
 def make_venue_config(office: EnrolledDevice, scenario: Scenario) -> ConfigFields:
-    """The venue document of a scenario."""
     return ConfigFields(
         name=scenario.name[:64],
         currency="EUR",

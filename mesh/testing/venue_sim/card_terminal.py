@@ -1,7 +1,7 @@
-"""A bar's card terminal in virtual time. It has a battery, and really charges cards, whatever it says and to whom.
+"""A simulated bank card terminal that records what it actually charged.
 
-It says yes or no at once, mostly. Now and then it says nothing, or so late that nobody waits any more; then only its
-own display shows what it did. A register that lost its power meanwhile does not hear it.
+The terminal usually approves or declines promptly. Sometimes it responds late or never, and then only its display shows
+the result. It runs on a battery, so it completes a charge even if the register loses power and misses the response.
 """
 
 from __future__ import annotations
@@ -18,53 +18,48 @@ from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown
 
 RESPONSE_S: Final = (0.5, 2.5)
 LATE_RESPONSE_S: Final = (9.0, 30.0)
-"""Longer than staff waits."""
+"""Longer than staff waits before cancelling."""
 
 ChargeResponse: TypeAlias = CardCharged | CardNotCharged | CardResultUnknown
 
 
 class TerminalBehaviour(Enum):
-    """What a terminal does with a request."""
-
     CHARGES = "charges"
     DECLINES = "declines"
     CHARGES_SILENTLY = "charges silently"
     DECLINES_SILENTLY = "declines silently"
     DISCONNECTS = "hangs up"
-    """It charges, and the connection breaks."""
+    """The card is charged, but the connection breaks before the response."""
     CHARGES_LATE = "charges late"
 
 
 @dataclass(slots=True, eq=False)
 class ChargeAttempt:
-    """What it was asked, and what it shows of that."""
+    """A request to the terminal, with the result shown on its display."""
 
     amount_minor: int
     respond: Callable[[ChargeResponse], None]
     is_finished: bool = False
     has_charged: bool = False
     was_denied: bool = False
-    """Staff had said that it charged nothing, which was so then."""
+    """True if staff reported "not charged" while the request was still in progress."""
 
 
 class SimCardTerminal:
-    """One bar's."""
-
     def __init__(self, clock: VirtualClock, chance: random.Random) -> None:
         self._clock, self._rng = clock, chance
         self.failure_rate = 0.0
-        """Share of the requests that are not simply paid."""
+        """Fraction of requests with a behaviour other than `CHARGES`."""
         self.charged_minor = 0
-        """What it took from cards, less what it gave back to them."""
+        """Total charges minus refunds."""
         self.last_request: ChargeAttempt | None = None
-        """What its display shows."""
+        """The request shown on the display."""
         self.request_count = 0
         self.unreported: list[ChargeAttempt] = []
-        """Those that charged a card afterwards all the same, until somebody gives that back."""
+        """Charges that completed after staff reported "not charged", and that have not been refunded."""
 
     def charge(self, amount_minor: int, answer: Callable[[ChargeResponse], None]) -> None:
-        """Take this much, or give it back where it is less than nothing. While it is busy it says so, as the product's
-        card desk does."""
+        """Start a charge, or a refund if the amount is negative. As in production, a busy terminal declines."""
         if self.last_request is not None and not self.last_request.is_finished:
             answer(CardNotCharged(STILL_BUSY))
             return
@@ -96,15 +91,15 @@ class SimCardTerminal:
                 pass
 
     def charge_manually(self, amount_minor: int) -> None:
-        """Staff types it into the terminal."""
+        """Record an amount that staff typed directly into the terminal."""
         self.charged_minor += amount_minor
 
     def mark_reported(self, request: ChargeAttempt) -> None:
-        """Staff is asked again, for the power went before the register had kept their no; now they see the charge."""
+        """Record that staff saw a late charge when asked again, after a power cut lost their first answer."""
         if request in self.unreported:
             self.unreported.remove(request)
 
     def refund_late_charge(self) -> None:
-        """Staff has heard that it charged a card after all, and gives that money back."""
+        """Refund the newest unreported charge."""
         if self.unreported:
             self.charge_manually(-self.unreported.pop().amount_minor)

@@ -1,7 +1,7 @@
-"""What staff of one bar has in their hands: the drawer, the cash on the counter, and what was handed out.
+"""An independent record of a register's cash and served orders, shared by both simulators.
 
-It follows from what guests gave and what screens said, and from no log. Both simulators hold each register's log
-against it (:func:`reconcile_register`).
+The record is derived from what guests hand over and what screens show, never from logs. :func:`reconcile_register`
+compares the register's log with it.
 """
 
 from __future__ import annotations
@@ -21,23 +21,22 @@ from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
 
 @dataclass(slots=True)
 class SimCashDrawer:
-    """Amounts in the minor unit."""
+    """The cash and orders that one bar's staff handled. Amounts are in minor currency units."""
 
     cash_minor: int = 0
-    """What the drawer has more than when the doors opened."""
+    """Net cash added since opening."""
     on_counter_minor: int = 0
-    """Cash that a guest put down, and that no screen has named."""
+    """Cash that a guest has put down and that no screen has confirmed yet."""
     cash_by_order: dict[bytes, int] = field(default_factory=dict)
-    """By order: what of the drawer's cash is from it."""
+    """Cash in the drawer, by order nonce."""
     served: dict[bytes, int] = field(default_factory=dict)
-    """By order: what it came to, once a screen said that it was paid, or given back."""
+    """Totals of the orders shown as fully paid or refunded, by nonce."""
     approved_taps: set[bytes] = field(default_factory=set)
-    """Taps that a screen called paid."""
     refunded_orders: set[bytes] = field(default_factory=set)
-    """Orders that were cancelled after a part was paid."""
+    """Nonces of orders that were cancelled after a partial payment."""
 
     def on_screen(self, screen: Screen) -> int:
-        """Staff does with cash what the screen says; returns what they give back to cards on the terminal."""
+        """Move cash as the screen instructs. Return the amount that staff must refund on the bank card terminal."""
         match screen:
             case OrderSettled(order=rung):
                 self._record_payments(rung)
@@ -61,8 +60,7 @@ class SimCashDrawer:
             self.cash_minor += amount_minor * ((operation in CASH_IN_OPERATIONS) - (operation is Operation.PAYOUT))
 
     def _record_payments(self, rung: CheckoutOrder) -> None:
-        """What a screen calls paid in cash lies on the counter, and goes into the drawer; what it calls given back goes
-        to the guest."""
+        """Move confirmed cash from the counter to the drawer, and refunded cash from the drawer to the guest."""
         moves = _total_by_method(rung.payments, PaymentMethod.CASH) - self.cash_by_order.get(rung.nonce, 0)
         if moves > 0:
             moves = min(moves, self.on_counter_minor)
@@ -74,7 +72,7 @@ class SimCashDrawer:
             self.served[rung.nonce] = rung.total_minor
 
     def _refund(self, rung: CheckoutOrder) -> int:
-        """Once, also where the screen says so again after a power cut."""
+        """Refund a cancelled order's cash and return its bank card total. Idempotent: a restart repeats the screen."""
         if rung.nonce in self.refunded_orders:
             return 0
         self.refunded_orders.add(rung.nonce)
@@ -85,9 +83,10 @@ class SimCashDrawer:
 def reconcile_register(
     till: SimCashDrawer, cards_minor: int, entries: Sequence[Entry], half: SavedOrder | None
 ) -> Iterator[str]:
-    """What is wrong with a register's own money entries, oldest first, in words that follow its name.
+    """Yield each discrepancy in a register's log, as a phrase to follow the register's name.
 
-    `cards_minor` is what its card terminal took and the register could hear of; `half` is the order that it has open.
+    `entries` are its own money entries, oldest first. `cards_minor` is the bank card terminal's total, excluding
+    charges that the register could not have learned about.
     """
     sales = [decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE]
     parts = () if half is None or half.order.is_settled or half.is_aborted else half.order.payments
@@ -120,7 +119,7 @@ def _total_paid(sale: SaleBody) -> int:
 
 
 def _check_served_orders(till: SimCashDrawer, sales: Sequence[SaleBody]) -> Iterator[str]:
-    """Each order that a screen called paid has one SALE entry, and there is none besides."""
+    """Check that orders shown as paid correspond one to one to SALE entries."""
     sold = {sale.nonce: _total_paid(sale) for sale in sales}
     if len(sold) != len(sales):
         yield "sold one order twice"
@@ -138,7 +137,7 @@ def _check_served_orders(till: SimCashDrawer, sales: Sequence[SaleBody]) -> Iter
 def _check_wristband_debits(
     entries: Sequence[Entry], sales: Sequence[SaleBody], parts: Sequence[OrderPayment]
 ) -> Iterator[str]:
-    """What a wristband paid was sold, waits to be sold, or was given back: to the wristband, or in the ledger."""
+    """Check that every wristband debit belongs to a sale or the open order, or was voided or aborted."""
     taps = [decode_tap(entry.body) for entry in entries if entry.kind == Kind.TAP]
     ended = {tender.reference for sale in sales for tender in sale.tenders} | {part.reference for part in parts}
     ended |= {decode_abort(entry.body).tap_id for entry in entries if entry.kind == Kind.ABORT}

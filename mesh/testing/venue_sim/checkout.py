@@ -1,8 +1,6 @@
-"""A counter of a bar or a till in virtual time: the production counter, an antenna, and how long each step takes.
+"""Drives the production checkout (`reader.tap.checkout`) in virtual time, in place of `reader.program.tap_loop`.
 
-It runs `reader.tap.checkout`, as `reader.program.tap_loop` does with threads and a radio. A wristband may be taken
-away, or the
-power may go, at any moment of a tap: a write that was under way is torn after some byte.
+NFC reads and writes take time. Removing the wristband or cutting the power during a write tears it at a random byte.
 """
 
 from __future__ import annotations
@@ -52,7 +50,7 @@ StaffInput: TypeAlias = (
 
 @dataclass(slots=True)
 class _PendingWrite:
-    """A write that is on the air."""
+    """An NFC write in progress."""
 
     band: SimWristband
     slot: int
@@ -60,7 +58,7 @@ class _PendingWrite:
 
 
 class SimCheckout:
-    """One terminal of one process. `shown` is told every screen as it is seen."""
+    """The checkout of one process, with a simulated antenna."""
 
     def __init__(
         self, process: SimProcess, chance: random.Random, shown: Callable[[events.Screen], None], cards: SimCardTerminal
@@ -71,7 +69,7 @@ class SimCheckout:
         self._on_screen = shown
         self._card_terminal = cards
         self._card_responses: deque[tuple[ChargeResponse, int]] = deque()
-        """What the card terminal answered, by request."""
+        """Queued bank card terminal responses, each with its request number."""
         venue = self._venue = VenueViews(process.views, process.name_of, self._now_us, lambda: bool(process.links))
         process.on_remote_batch = venue.on_batch_received
         identity = ReaderIdentity(process.enrolled.certificate, process.enrolled, process.views.trust)
@@ -96,7 +94,7 @@ class SimCheckout:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the screen shows what it will show until somebody does something."""
+        """True if the checkout is waiting for input."""
         return not self._busy
 
     def _now_us(self) -> int:
@@ -105,7 +103,7 @@ class SimCheckout:
     # -- Staff and wristbands --------------------------------------------------------------------------------------
 
     def ring_up(self, operation: Operation, amount_minor: int, about: bytes = b"") -> bytes:
-        """Staff rings up an order; returns the tap id that was minted for it."""
+        """Start a wristband order and return its tap id."""
         order = new_basket(
             operation, amount_minor, self._rng.randbytes(NONCE_BYTES), self._process.wall_ms(), about=about
         )
@@ -113,12 +111,12 @@ class SimCheckout:
         return order.tap_id
 
     def ring_up_lines(self, lines: Sequence[OrderLine]) -> None:
-        """Staff rings up an order of these lines, for whatever pays it."""
+        """Start an order that any payment method can pay."""
         order = Order(b"", 0, 0, self._process.wall_ms(), tuple(lines))
         self._post(events.Arm(next_basket(CheckoutOrder(self._rng.randbytes(NONCE_BYTES), order))))
 
     def void_last(self) -> bytes:
-        """Staff takes the last sale back; returns the tap id that was minted for the void."""
+        """Start voiding the last sale and return the void's tap id."""
         tap_id = self._rng.randbytes(TAP_ID_BYTES)
         self._post(events.VoidLast(tap_id))
         return tap_id
@@ -127,7 +125,7 @@ class SimCheckout:
         self._post(answer)
 
     def present(self, band: SimWristband) -> None:
-        """A wristband is held to the antenna, and read if it stays long enough."""
+        """Put a wristband on the antenna. It is read if it stays long enough."""
         self.on_antenna = band
         self._activation += 1
         activation = self._activation
@@ -142,14 +140,14 @@ class SimCheckout:
         self._clock.after(self._rng.uniform(*READ_S), read)
 
     def _verify_acknowledgements(self, band: SimWristband) -> None:
-        """What a real reader does between taps for all logs; here it takes no time, and only those that matter."""
+        """Verify the acknowledgements relevant to this wristband. A real reader verifies all of them between taps."""
         terms = self._venue.terms()
         if terms is not None:
             for log_id in self._process.cards.writers(card_id(terms.card_id_key, band.serial, b"")):
                 self._process.views.receipts.verify(log_id)
 
     def remove_wristband(self) -> None:
-        """The wristband is gone; a write that was under way is torn."""
+        """Remove the wristband, tearing any write in progress."""
         self._activation += 1
         self.on_antenna = None
         self._tear()
@@ -166,14 +164,14 @@ class SimCheckout:
     # -- The machine -----------------------------------------------------------------------------------------------
 
     def _post(self, event: events.Event) -> None:
-        """Events that come while something is being done wait for their turn."""
+        """Queue an event, and process it now unless an effect is in progress."""
         if self._process.alive:
             self._inbox.append(event)
             if not self._busy:
                 self._drain()
 
     def _drain(self) -> None:
-        """Do what is pending, one thing after the other, up to one that takes time; then what happened meanwhile."""
+        """Run pending effects, then queued events, until none is left or an effect has to wait for I/O."""
         self._busy = True
         while self._checkout.pending or self._inbox or self._card_responses:
             if not self._checkout.pending:
@@ -195,14 +193,13 @@ class SimCheckout:
         self._busy = False
 
     def _on_card_response(self, request: int, said: ChargeResponse) -> None:
-        """Nobody hears it where the power went meanwhile."""
         if self._process.alive:
             self._card_responses.append((said, request))
             if not self._busy:
                 self._drain()
 
     def _record_partial_payment(self, intent: Intent) -> None:
-        """For whoever sees later that it was paid: the screen of a half-paid order names its taps only."""
+        """Report the intent to the ground truth, because screens identify partial payments only by tap id."""
         if intent.is_partial_payment:
             self._process.world.on_partial_payment(intent)
 
@@ -233,7 +230,7 @@ class SimCheckout:
                 self._read_back(slot)
 
     def _tick(self, tap_id: bytes) -> None:
-        """From when there may be something to say of an order, for as long as it waits."""
+        """Poll for timeouts and online check results while this order waits for a wristband."""
         if self._process.alive and self.machine.tap_id == tap_id and isinstance(self.machine.phase, Armed):
             if not self._busy:
                 self._checkout.tick()
@@ -243,7 +240,7 @@ class SimCheckout:
     # -- On the air ------------------------------------------------------------------------------------------------
 
     def _write_slot(self, slot: int, writes: Sequence[bytes]) -> None:
-        """Write these, one over the other: zeros first where a torn write left something."""
+        """Write each value to the slot in turn. A slot damaged by a torn write is zeroed first."""
         band, (data, *more) = self.on_antenna, writes
         if band is None:
             self._clock.after(0, lambda: self._finish_effect(events.WristbandLost()))
@@ -275,5 +272,5 @@ class SimCheckout:
 
 
 def stored_intents(own: MemoryStore) -> list[OpenIntent]:
-    """What a device keeps of taps under way, oldest first."""
+    """Return the write-ahead records of a device's unfinished taps, oldest first."""
     return decode_open_intents(split_intent_rows(own.intents())[0])

@@ -1,8 +1,7 @@
-"""A device of a world: what outlives its processes (disk, place, power), and how it looks for company.
+"""A simulated device: the disk, location and power state that outlive its processes.
 
-Its program is a :class:`mesh.testing.venue_sim.process.SimProcess`; whoever sells has a counter. A power cut ends the
-process, tears
-what was on the air, takes the newest unsynced writes, and lets every connection go silent.
+Each boot starts a `SimProcess`, a peer manager and, on bars and tills, a checkout. A power cut ends them, tears any NFC
+write in progress, loses unsynced disk writes and resets all connections.
 """
 
 from __future__ import annotations
@@ -27,48 +26,36 @@ from reader.tap.events import Screen
 
 
 class DeviceEnvironment(ProcessEnvironment, Protocol):
-    """What a device needs of its world besides what its process does."""
+    """The part of `World` that a device uses."""
 
     batch_pool: BatchPool
     devices: dict[str, SimDevice]
 
-    def make_process(self, device: SimDevice) -> SimProcess:
-        """A fresh process of a device."""
-        ...
+    def make_process(self, device: SimDevice) -> SimProcess: ...
 
     def peers(self, device: SimDevice, *, across: bool) -> list[SimDevice]:
-        """Devices that run and can be reached from this one now; those of other zones only where `across`."""
+        """Return the running devices that `device` can reach. Other zones are included only with `across`."""
         ...
 
-    def invalidate_zone_index(self) -> None:
-        """A device is in another zone now."""
-        ...
+    def invalidate_zone_index(self) -> None: ...
 
-    def on_screen(self, device: SimDevice, screen: Screen) -> None:
-        """A counter shows something."""
-        ...
+    def on_screen(self, device: SimDevice, screen: Screen) -> None: ...
 
-    def on_booted(self, device: SimDevice) -> None:
-        """A process has started."""
-        ...
+    def on_booted(self, device: SimDevice) -> None: ...
 
 
 @dataclass(slots=True)
 class RestartStats:
-    """How often a device was up and down."""
-
     boots: int = 0
     power_cuts: int = 0
     crashes: int = 0
     unreported_commits: int = 0
-    """Transactions that were on the disk though nobody had been told so."""
+    """Commits that survived a power cut although the process never saw them complete."""
     broken_durability_claims: int = 0
-    """Logs of others that a power cut took something of, after it was said that none could."""
+    """Replicated logs that lost entries in a power cut after the device had reported them durable."""
 
 
 class SimDevice:
-    """One enrolled device and its place in the world."""
-
     def __init__(
         self,
         world: DeviceEnvironment,
@@ -81,7 +68,7 @@ class SimDevice:
         quality: LinkQuality | None = None,
         name: str | None = None,
     ) -> None:
-        """`name` tells a second box with the same keys from the first; otherwise it is the certificate's."""
+        """`name` defaults to the certificate's. Set it to distinguish a clone that has the same keys."""
         self.world = world
         self.enrolled = enrolled
         self.name = enrolled.certificate.name if name is None else name
@@ -96,16 +83,14 @@ class SimDevice:
         self.process: SimProcess | None = None
         self.checkout: SimCheckout | None = None
         self.card_terminal = SimCardTerminal(world.clock, random.Random(f"{self.name} {chance.random()}"))
-        """The card terminal beside it, which has a battery."""
         self.program: Callable[..., SimProcess] = SimProcess
-        """What is started at a boot: an adversary has a program of its own."""
+        """The process class to start at boot. Adversaries replace it."""
         self.stats = RestartStats()
         self.is_lost = False
-        """Lost for good: it never comes back."""
+        """True if the device has failed permanently."""
         self.is_honest = True
         self.off_until = 0.0
         self.clock_offset_ms = 0
-        """How far its clock is off."""
         self.links_wanted = links_wanted
         self.peer_manager: SimPeerManager | None = None
 
@@ -120,7 +105,7 @@ class SimDevice:
 
     @property
     def accepted(self) -> int:
-        """Entries from elsewhere that were new to this device, over all its lives."""
+        """The number of new entries received, across all restarts."""
         return self._accepted + (0 if self.process is None else self.process.accepted)
 
     @property
@@ -134,7 +119,7 @@ class SimDevice:
     # -- Power -----------------------------------------------------------------------------------------------------
 
     def boot(self) -> None:
-        """Start the program from what the disk holds."""
+        """Start a process from the stored state, unless the device is running or lost."""
         if self.is_lost or self.process is not None:
             return
         process = self.process = self.world.make_process(self)
@@ -151,14 +136,14 @@ class SimDevice:
         self.world.on_booted(self)
 
     def power_cut(self, off_s: float | None) -> None:
-        """The power goes; it comes back after `off_s` seconds, or never."""
+        """Cut the power for `off_s` seconds, or permanently if None."""
         if self.process is None:
             return
         self.stats.power_cuts += 1
         if self.checkout is not None:
             self.checkout.on_power_loss()
         kept = self.process.claimed_durable
-        # Before the process ends: what it had asked for may have landed, and nobody was told.
+        # This must precede `_end_process`, which discards the commit in progress that may yet survive.
         self.stats.unreported_commits += self.storage.power_cut()
         self._end_process("power cut")
         heights = {log_id: self.storage.replica.height(log_id) for log_id in kept}
@@ -166,7 +151,7 @@ class SimDevice:
         self._schedule_boot(off_s)
 
     def crash(self, off_s: float = 2.0) -> None:
-        """The process ends and is started again, as a service manager does."""
+        """Kill the process and restart it after `off_s` seconds, as a service manager does."""
         if self.process is None:
             return
         self.stats.crashes += 1
@@ -203,12 +188,10 @@ class SimDevice:
     # -- Company ---------------------------------------------------------------------------------------------------
 
     def schedule_discovery(self) -> None:
-        """Somebody may have come, or the network is another: notice it."""
         if self.peer_manager is not None:
             self.peer_manager.schedule_discovery()
 
     def move_to(self, zone: str) -> None:
-        """The device is carried to another zone."""
         self.zone = zone
         self.world.invalidate_zone_index()
         self.peer_manager = None
@@ -219,11 +202,9 @@ class SimDevice:
             self._start_peer_manager(self.process)
 
     def _start_peer_manager(self, process: SimProcess) -> None:
-        """Begin where nobody is known."""
         self.peer_manager = SimPeerManager(self.world, self, process)
         self.peer_manager.schedule_discovery()
 
 
 def by_name(devices: Iterable[SimDevice]) -> list[SimDevice]:
-    """In an order that does not depend on memory."""
     return sorted(devices, key=lambda device: device.name)

@@ -1,8 +1,8 @@
-"""What goes wrong in a world: each kind of fault as a function that lets it happen once.
+"""Fault injection for the venue simulator.
 
-A fault *fires* when it really did something (a reset of a link that was there, a power cut of a device that was up).
-Faults are spread over the safety phase by chance; one that finds nothing to break tries again a little later. A run in
-which a scheduled kind never fired proves nothing about it, and fails.
+Faults are scheduled at random times in the safety phase. Each injector returns True if the fault *fired*, that is,
+found a target such as a live link or a running device. Otherwise it is retried. A run fails if a scheduled kind never
+fires, because that fault was not tested.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from mesh.testing.virtual.network import SimConnection
 
 FIRST_AT: Final = 0.1
 LAST_AT: Final = 0.85
-"""Faults are spread over this part of the safety phase."""
+"""Faults are scheduled between these fractions of the safety phase."""
 LONG_LAST_AT: Final = 0.4
 LONG_FAULTS: Final = frozenset({Fault.TORN_TWICE})
-"""What needs one visit after the other, and begins anew with somebody else when one comes to nothing: this part."""
+"""Faults that take several visits and may have to start over. They are scheduled before `LONG_LAST_AT`."""
 RETRY_S: Final = 2.0
 DEFERRED_FAULTS: Final = frozenset({Fault.WALK_AWAY, Fault.TORN_WRITE, Fault.TORN_TWICE, Fault.SETTLEMENT_POWER_CUT})
 SLOW_FACTOR: Final = (10.0, 100.0)
 
 
 class FaultInjector:
-    """Schedules the faults of a scenario, and ends each after its time."""
+    """Injects the `[faults]` of a scenario and ends each after a random duration."""
 
     def __init__(self, world: World, crowd: Crowd) -> None:
         self._world = world
@@ -65,7 +65,6 @@ class FaultInjector:
         }
 
     def schedule(self) -> None:
-        """Spread what the scenario asks for over the safety phase."""
         duration = self._world.scenario.duration_s
         for name, count in self._world.scenario.faults.items():
             happen = self._injectors[Fault(name)]
@@ -78,7 +77,7 @@ class FaultInjector:
         if self._world.is_healed:
             return
         if happen():
-            # What is only asked for here (of guests, of the service's disk) is counted when it happens.
+            # Deferred faults are only armed here, and are counted when they take effect.
             self._world.fired[fault.value] += fault not in DEFERRED_FAULTS
             self._world.trace.note(self._world.clock.now_us, "world", fault.value)
         else:
@@ -88,7 +87,7 @@ class FaultInjector:
         return self._rng.uniform(*self._world.scenario.fault_lasts_s)
 
     def _schedule_recovery(self, end: Callable[[], None]) -> None:
-        """After the fault's time; healing ends it in any case."""
+        """Call `end` when the fault expires, unless the world has been healed by then."""
         self._world.clock.after(self._draw_duration(), lambda: None if self._world.is_healed else end())
 
     def _pick_device(self, *, sells: bool = False) -> SimDevice | None:
@@ -237,12 +236,12 @@ class FaultInjector:
         return True
 
     def _expendable_readers(self) -> list[SimDevice]:
-        """Readers that work. Not those that something else is to happen to all night: it never would."""
+        """Return the running bars and tills, except adversaries, which must survive to play their part."""
         marked = {enrolled.certificate.name for _, enrolled in self._world.adversaries}
         return [d for d in self._world.devices.values() if d.is_up and d.sells and d.certificate.name not in marked]
 
     def _reader_lost(self) -> bool:
-        """A reader breaks for good. What only it holds is lost with it, and is named."""
+        """Destroy a reader, along with the entries that it has not replicated."""
         readers = self._expendable_readers()
         if len(readers) < 2:
             return False
@@ -250,7 +249,7 @@ class FaultInjector:
         return True
 
     def _reader_swapped(self) -> bool:
-        """A reader dies in mid-shift, and a spare one, enrolled before doors, takes its counter."""
+        """Destroy a reader and replace it with a pre-enrolled spare."""
         readers = self._expendable_readers()
         if len(readers) < 2:
             return False
@@ -265,7 +264,7 @@ class FaultInjector:
         return True
 
     def _forge_acknowledgement(self) -> bool:
-        """Somebody on the uplink answers in the service's place: with its signature, or with a stolen reader's key."""
+        """Inject a forged acknowledgement on the uplink, with a replayed signature or a stolen reader key."""
         bar = self._pick_device(sells=True)
         if bar is None or not self._world.gateways:
             return False

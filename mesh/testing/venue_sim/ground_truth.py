@@ -1,4 +1,4 @@
-"""What people at a venue saw and what really happened to them: the simulator's checks hold every log against it."""
+"""The test oracle: a record of what happened in a simulation, kept independently of the devices' logs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from reader.orders.intent import Intent
 
 @dataclass(frozen=True, slots=True)
 class ObservedPayment:
-    """A green light, or the notice after a restart that stands for one."""
+    """A payment that a screen showed as approved, immediately or after a restart."""
 
     device: str
     card: bytes
@@ -26,51 +26,50 @@ class ObservedPayment:
 
 @dataclass(slots=True)
 class GroundTruth:
-    """What people saw and what really happened, kept apart from every log: the oracle."""
+    """The observations that the invariants compare with the logs and the ledger."""
 
     paid: dict[bytes, ObservedPayment] = field(default_factory=dict)
-    """By tap id."""
+    """Approved payments, by tap id."""
     consumed: dict[bytes, bytes] = field(default_factory=dict)
-    """Which order was first to be paid with a state of a wristband, by 12 bytes of a hash over card and record."""
+    """The first tap id to spend each wristband record, keyed by a hash of wristband id and record."""
     double_spent: dict[tuple[bytes, bytes], bytes] = field(default_factory=dict)
-    """Pairs of orders, both shown as paid on honest devices, with one state of one wristband: its card."""
+    """The wristband id for each pair of tap ids that spent the same record at honest devices."""
     shown_twice: list[bytes] = field(default_factory=list)
     declined: Tally[str] = field(default_factory=Tally)
     notices: Tally[str] = field(default_factory=Tally)
     cloned_wristbands: set[bytes] = field(default_factory=set)
-    """Cards of which there was a copy or a rollback: these may be in conflict."""
+    """Ids of wristbands that were cloned, rolled back or lost, and so may legitimately be in conflict."""
     proven_conflicts: dict[str, dict[bytes, float]] = field(default_factory=dict)
-    """By device, when each card's conflict was first proven there."""
+    """The time of the first double-spend proof, by device name and wristband id."""
     blamed: list[tuple[str, str, str]] = field(default_factory=list)
-    """Who closed a link to whom, and why: (device, peer, reason)."""
+    """Links closed for a protocol violation, as (device, peer, reason)."""
     sent_before_durable: list[tuple[str, str]] = field(default_factory=list)
     sent: Tally[str] = field(default_factory=Tally)
-    """Entries put on wires, by receiving device."""
+    """The number of entries sent, by receiving device."""
     refused_for_network: int = 0
     lost_to_restore: set[bytes] = field(default_factory=set)
-    """Tap ids of orders whose entry was lost with a device's newer own store when an older backup was put back, before
-    two other devices had it for good. Nobody can bring those back, and no check asks for them."""
+    """Tap ids erased by restoring a backup before they were safely replicated. The invariants exempt them."""
     tolerated_violations: list[tuple[str, str, str]] = field(default_factory=list)
-    """Who kept a link over which a rule had been broken: (device, liar, what the liar did)."""
+    """Links kept open despite a protocol violation, as (device, adversary, violation)."""
     revoked: dict[int, dict[bytes, Position]] = field(default_factory=dict)
-    """The authority's words, once they are durable at the office: by serial number, the cut."""
+    """The cutoff of each revocation issued, by certificate serial number."""
     zone_names: dict[str, str] = field(default_factory=dict)
     """The new name of each renamed zone, by its name in the scenario."""
     edited_limits: defaultdict[str, set[int]] = field(default_factory=lambda: defaultdict(set))
     """Every value that an office set, by field of `ConfiguredLimits`."""
     stalled: list[str] = field(default_factory=list)
-    """What the liveness check was still waiting for when its time ran out."""
+    """The conditions that the liveness check was still waiting for at its deadline."""
     bands: list[SimWristband] = field(default_factory=list)
-    """Everybody's wristbands, as they left the box."""
+    """The guests' original wristbands, excluding clones and replacements."""
     forged_slots: set[bytes] = field(default_factory=set)
-    """What guests wrote onto wristbands by themselves."""
+    """Slot contents that guests wrote without a reader's key."""
     limit_violations: list[tuple[str, str]] = field(default_factory=list)
-    """Devices that let a wristband go on offline where they may not have, and what was wrong."""
+    """Taps approved beyond the offline limits, as (device, description)."""
     sold_to_forged: list[str] = field(default_factory=list)
-    """Devices that showed green for a wristband whose record no reader ever sealed."""
+    """Devices that approved a forged wristband record."""
     drawers: defaultdict[str, SimCashDrawer] = field(default_factory=lambda: defaultdict(SimCashDrawer))
-    """By device: what its staff had in their hands."""
+    """Cash drawers, by device name."""
     partial_payments: dict[bytes, Intent] = field(default_factory=dict)
-    """By tap id: what was begun to be written to wristbands that pay a part of an order, or get one back."""
+    """Wristband writes started to pay or refund part of an order, by tap id."""
     refunded_in_ledger: set[bytes] = field(default_factory=set)
-    """Taps that paid a part of an order which was cancelled: a screen said that the ledger gives it back."""
+    """Tap ids of partial payments that a screen showed as refunded in the ledger rather than to the wristband."""

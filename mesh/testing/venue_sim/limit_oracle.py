@@ -1,11 +1,11 @@
-"""Whether a tap was within its wristband's offline limits, worked out once more from the two records alone.
+"""An independent check of offline limits, based on the wristband records before and after a tap.
 
-The oracle knows which records the settlement service has really heard of, and what it has answered; the reader only
-what has come to it since. So it may be stricter than need be, and never more generous:
+The oracle knows everything that the settlement service has received and answered. A reader knows less, so it may be
+stricter than these rules but never more lenient:
 
-* An allowance begins anew only with a record that is settled, or about which the service has answered ALLOWED.
-* Otherwise what was spent, and how often, goes on from the record that was read.
-* Without such an answer a sale or a payout stays below the ceiling and the number of taps.
+* The offline counters reset only at a record that is settled, or for which an online check returned ALLOWED.
+* Otherwise the amount spent and the tap count continue from the record that was read.
+* Without an ALLOWED response, a sale or payout must stay within the spending ceiling and the tap limit.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ DEBITS = {Operation.SALE, Operation.PAYOUT}
 
 
 class SettlementHistory(Protocol):
-    """What the service of a world has heard of, and what it has allowed, by hashes of card records."""
+    """The wristband records, by hash, that the settlement service has settled or allowed."""
 
     allowed: set[bytes]
 
@@ -31,7 +31,7 @@ class SettlementHistory(Protocol):
 
 
 def find_limit_violation(intent: Intent, limits: LimitsConfig, service: SettlementHistory) -> str:
-    """What is wrong with a tap that went green; empty where nothing is."""
+    """Describe how an approved tap violated the offline limits; return "" if it did not."""
     if not intent.witness:
         return ""
     read, written = decode_record(intent.witness[:RECORD_BYTES]), decode_record(intent.written[:RECORD_BYTES])

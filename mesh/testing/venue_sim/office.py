@@ -1,7 +1,7 @@
-"""The `tapmesh venue` commands on a simulated office.
+"""The `tapmesh venue` commands on a simulated office (administration host).
 
-Key distribution, revocation cutoffs and document changes are production code. The certificate registry on the office's
-disk is not simulated. Unlike a real office, this one stays connected between commands.
+Key distribution, revocation cutoffs and configuration changes are production code. The certificate registry is not
+simulated. Unlike a real office, this one stays connected between commands.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 COMMIT_POLL_S: Final = 0.02
 PUBLISH_TIMEOUT_S: Final = 10.0
 REPLICAS_BEFORE_RESTORE: Final = 2
-"""One replica may still be lost to a fault."""
+"""Two replicas are required because a fault may still destroy one."""
 
 
 class CommandInterrupted(Exception):
@@ -103,7 +103,7 @@ class SimOffice:
         await self._run(command)
 
     async def enrol(self, device: EnrolledDevice) -> MemoryStore:
-        """Publish a new device's certificate and keys; return its starter."""
+        """Publish a new device's certificate and keys; return its bootstrap bundle."""
 
         async def command(manager: ManagerAdapter) -> None:
             await manager.append(Lane.CONTROL, Kind.DEVICE, device.certificate.der)
@@ -113,7 +113,7 @@ class SimOffice:
         return self._device.storage.own.copy()
 
     async def edit(self, edit: ConfigEdit) -> None:
-        """Change the venue document."""
+        """Change the venue configuration."""
 
         async def command(manager: ManagerAdapter) -> None:
             log_id = await manager.open_lane(Lane.CONTROL)

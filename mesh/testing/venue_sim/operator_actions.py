@@ -26,7 +26,7 @@ from mesh.views.config.automerge_document import ConfigEdit
 SECOND_OFFICE: Final = "second office"
 STARTS_AT: Final = (0.1, 0.8)
 PAUSE: Final = (0.01, 0.15)
-"""When an action starts, and the time between its steps, as shares of the safety phase."""
+"""An action's start time and the pause between its steps, as fractions of the safety phase."""
 SERVICE_DOWN_S: Final = (0.0, 3.0)
 NEXT_DEVICE_S: Final = (0.0, 3.0)
 
@@ -209,7 +209,7 @@ class SimOperator:
         return True
 
     async def _rename_zone(self) -> bool:
-        """Rename a zone in the venue document, then reconfigure and restart its devices one by one."""
+        """Rename a zone in the venue configuration, then reconfigure and restart its devices one by one."""
         if not self._to_rename:
             return False
         zone = self._to_rename.pop(self._rng.randrange(len(self._to_rename)))

@@ -1,8 +1,7 @@
-"""How a device of a world finds company: the product's policy (:mod:`mesh.replication.overlay`), and what carries it
-out here.
+"""Simulated discovery and dialling for the production peer selection policy (:mod:`mesh.replication.overlay`).
 
-Discovery tells of whoever runs and can be reached, and tells again when that one was started anew or is in another
-zone; it says nothing of a power cut. A handshake takes its trips; where nobody answers, dialling takes seconds.
+Discovery reports every running, reachable device, and reports it again after a restart or a change of zone. It does not
+report power cuts, so dialling a dead peer takes seconds to time out.
 """
 
 from __future__ import annotations
@@ -22,12 +21,11 @@ if TYPE_CHECKING:
     from mesh.testing.venue_sim.device import DeviceEnvironment, SimDevice
 
 DISCOVERY_DELAY_S: Final = (0.2, 1.0)
-"""How long it takes until a device notices that somebody came, or that the network is another."""
 DIAL_TIMEOUT_S: Final = (0.5, 3.0)
 
 
 class SimPeerManager:
-    """Of one running process in one place."""
+    """The peer manager of one process in one zone. A restart or move replaces it, which disables its timers."""
 
     def __init__(self, world: DeviceEnvironment, device: SimDevice, process: SimProcess) -> None:
         self._world, self._device, self._process = world, device, process
@@ -42,21 +40,21 @@ class SimPeerManager:
             is_transient=process.node.zone_bound,
         )
         self._discovered: dict[str, tuple[str, int]] = {}
-        """In which zone each device was when discovery told of it, by name, and after how many starts."""
+        """The zone and boot count of each peer when it was last reported, by name."""
         self._linked_at: dict[int, float] = {}
-        """When each link was made, by number."""
+        """The time at which each link was established, by link number."""
         self._dialled: set[int] = set()
         self._discovery_pending = False
         self._wake_at_us: int | None = None
 
     def schedule_discovery(self) -> None:
-        """Something changed: notice it, unless that is under way already."""
+        """Run discovery after a short delay, unless it is already scheduled."""
         if not self._discovery_pending:
             self._discovery_pending = True
             self._world.clock.after(self._device.rng.uniform(*DISCOVERY_DELAY_S), self._on_discovery_due)
 
     def handle(self, event: overlay_events.Event) -> None:
-        """Tell the policy of something, and carry out what follows."""
+        """Pass an event to the overlay and execute its effects."""
         if self._device.peer_manager is not self:
             return
         for effect in self.overlay.handle(event, self._world.clock.now):
@@ -71,7 +69,7 @@ class SimPeerManager:
         deadline = self.overlay.deadline()
         if deadline == math.inf:
             return
-        # Past the deadline in whole microseconds, as in a process.
+        # Round up, as `SimProcess._schedule_tick` does.
         moment = int(deadline * US_PER_S) + 2
         if moment != self._wake_at_us:
             self._wake_at_us = moment
@@ -88,7 +86,7 @@ class SimPeerManager:
         self._discover()
 
     def _discover(self) -> None:
-        """What discovery has to tell by now."""
+        """Report the peers that have appeared, restarted or moved since the last call."""
         if self._device.peer_manager is not self:
             return
         for name, (zone, _) in list(self._discovered.items()):
@@ -116,7 +114,7 @@ class SimPeerManager:
             self._world.clock.after(pause, lambda: self.handle(overlay_events.DialFailed(candidate)))
 
     def _finish_handshake(self, candidate: str, peer: SimDevice) -> None:
-        """The handshake is over: a link, if both ends let the other in."""
+        """Establish the link if both sides admit it."""
         device, other = self._device, peer.process
         if device.peer_manager is not self:
             return
@@ -142,21 +140,22 @@ class SimPeerManager:
         other.link_up(far)
 
     def admits_inbound(self, peer: SimDevice) -> bool:
-        """Whether a device that dialled is let in."""
         return self._admits(None, peer)
 
     def record_link(self, number: int, *, dialled: bool) -> None:
-        """A link begins."""
         self._linked_at[number] = self._world.clock.now
         if dialled:
             self._dialled.add(number)
 
     def resolve_inbound_duplicate(self, peer: SimDevice) -> bool:
-        """Whether a link that a device dialled may be, where there is one to its certificate already."""
         return self._resolve_duplicate(peer, dialled=False)
 
     def _resolve_duplicate(self, peer: SimDevice, *, dialled: bool) -> bool:
-        """As `Network._admit` of the shell: the newer link stays, but of two that crossed the one both prefer."""
+        """Close any existing link to the peer, or return False if that link wins.
+
+        As in production, the newer link wins, except that after simultaneous dials both sides keep the link dialled by
+        the smaller serial number.
+        """
         serial, now = peer.certificate.serial, self._world.clock.now
         is_smaller = self._device.certificate.serial < serial
         for number, link in list(self._process.links.items()):
@@ -175,12 +174,12 @@ class SimPeerManager:
 
 
 def may_link(one: SimDevice, other: SimDevice) -> bool:
-    """Whether both would keep a link to the other, by zones and roles."""
+    """Return True if the devices' zones and roles permit a link between them."""
     return accepts_zone(one.zone_name, _roles(one), other.zone_name, _roles(other))
 
 
 def is_bridge(device: SimDevice) -> bool:
-    """Whether a device has a role that links zones."""
+    """Return True if the device has a role that may link across zones."""
     return bool(device.certificate.roles & ACROSS_ZONES)
 
 

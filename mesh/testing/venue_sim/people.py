@@ -1,8 +1,7 @@
-"""The people of a world: who buys what where, who walks away in mid-tap, who is a thief, and what staff does about it.
+"""Simulated guests, thieves and staff: the workload of the venue simulator.
 
-An attendee has a wristband and goes to counters of the zone that he or she is in. Staff rings the order up, the
-wristband is held to the reader, and both wait for what the screen says. What then happens follows the screen, as it
-would at a bar: hold again or walk off, cancel, go to another counter, answer a question truthfully.
+A guest visits a checkout in their zone, staff rings up the order, and the guest presents the wristband. Both then react
+to the screen: they retry, cancel, answer a prompt, leave or try another checkout.
 """
 
 from __future__ import annotations
@@ -26,54 +25,54 @@ from reader.tap.events import Amber, Cancel, Green, NotServed, Red, Screen, Serv
 from reader.tap.phases import Unfinished, Writing
 
 PATIENCE_S: Final = 8.0
-"""After this long without an answer somebody gives up and goes."""
+"""The time after which a guest stops waiting for a result."""
 PRESENT_DELAY_S: Final = (0.3, 3.0)
-"""From the order to the wristband being there."""
+"""The time from ringing up an order to presenting the wristband."""
 RETRY_DELAY_S: Final = (0.4, 4.0)
 LAST_ROUND_PAUSE_S: Final = 0.5
 TAP_S: Final = 0.18
-"""About as long as a tap takes."""
+"""The approximate duration of a tap."""
 WRITE_POLL_S: Final = 0.003
 
 
 @dataclass(slots=True, eq=False)
 class Attendee:
-    """Somebody with a wristband. A thief has a copy of somebody else's."""
+    """A guest, or a thief with a cloned or found wristband."""
 
     name: str
     band: SimWristband
     zone: str
     balance_minor: int = 0
-    """As last seen on a screen."""
+    """The balance last seen on a screen."""
     is_busy: bool = False
     is_thief: bool = False
     is_probe: bool = False
     """Buys for the liveness check; staff never voids these sales."""
     unfinished_at: list[SimDevice] = field(default_factory=list)
-    """Counters that asked to hold the wristband again, and did not see it again yet."""
+    """Devices at which this guest left a tap unfinished."""
     planned_tears: list[tuple[int, int]] = field(default_factory=list)
-    """Between which bytes of a write the wristband is still to be taken away, each time at another bar."""
+    """Byte ranges in which to tear the guest's next writes, each at a different bar."""
 
 
 @dataclass(slots=True, eq=False)
 class CheckoutVisit:
-    """One order at one counter."""
+    """A guest's order at a checkout, paid with a single tap."""
 
     attendee: Attendee
     device: SimDevice
     operation: Operation
     amount_minor: int
     lost_record: bytes = b""
-    """Of a reissue: the record of the lost wristband."""
+    """For a reissue, the last record of the lost wristband."""
     tap_id: bytes = b""
     is_over: bool = False
     attempts: int = 0
     waits_for_check: bool = False
-    """The screen says when the settlement service has answered, and when it has not."""
+    """True if an online check is pending, which extends the guest's timeout."""
 
 
 class Crowd:
-    """Everybody at the venue; implements what the world tells people."""
+    """All people at the venue. Implements `ScreenObserver`."""
 
     def __init__(self, world: World, plan: PeopleConfig) -> None:
         self._world = world
@@ -86,12 +85,12 @@ class Crowd:
         ]
         world.truth.bands = [one.band for one in self.attendees]
         self.visits: dict[str, CheckoutVisit] = {}
-        """By device: who is at the counter."""
+        """The current visit at each device, by device name."""
         self.orders = 0
         self.turned_away = 0
         self._walks_due = 0
         self._tears_due = 0
-        """How many of the next guests take their wristband away in mid-tap, or in mid-write."""
+        """The numbers of injected `walk_away` and `torn_write` faults still waiting for a tap."""
         self.closing = False
         self.last_round_over = False
         self._peak_factor = max(plan.by_hour, default=1.0)
@@ -106,19 +105,17 @@ class Crowd:
                 (self._tills if is_till else self._sellers).setdefault(device.zone, []).append(device)
 
     def add_bar(self, bar: SimDevice) -> None:
-        """One more bar sells to whoever is in its zone."""
         self._sellers.setdefault(bar.zone, []).append(bar)
 
     def idle_with_balance(self) -> list[Attendee]:
-        """Who has some on the own wristband and nothing else to do."""
         return [one for one in self.attendees if one.balance_minor and not one.is_busy and not one.is_thief]
 
     def bars(self) -> list[SimDevice]:
-        """Of all zones, in an order that does not depend on memory."""
+        """Return the bars of all zones in a deterministic order."""
         return [bar for zone in sorted(self._sellers) for bar in self._sellers[zone]]
 
     def send_guest_to(self, bar: SimDevice) -> None:
-        """Somebody who has money and nothing else to do goes to this bar."""
+        """Start a sale at this bar for a random idle guest with a balance."""
         able = self.idle_with_balance()
         if able and not self.closing:
             guest = self.rng.choice(able)
@@ -126,7 +123,6 @@ class Crowd:
             self.visit(guest, [bar], Operation.SALE, price)
 
     def replace_checkout(self, dead: SimDevice, spare: SimDevice) -> None:
-        """A spare device stands where another one died."""
         for counters in (self._sellers, self._tills):
             at = counters.get(dead.zone, [])
             if dead in at:
@@ -135,16 +131,14 @@ class Crowd:
     # -- Orders ----------------------------------------------------------------------------------------------------
 
     def start_orders(self) -> None:
-        """From now on orders come, as many a second as the scenario says."""
         if self._config.taps_per_s > 0 and self.attendees:
             self._schedule_order()
 
     def stop_orders(self) -> None:
-        """Nobody orders any more."""
         self.closing = True
 
     def _schedule_order(self) -> None:
-        """The next guest, at the rate of the busiest hour; in others many are only imagined."""
+        """Schedule the next Poisson arrival at the peak rate. `_on_arrival` thins arrivals to the hour's rate."""
         if not self.closing:
             self._world.clock.after(self.rng.expovariate(self._config.taps_per_s * self._peak_factor), self._on_arrival)
 
@@ -155,7 +149,7 @@ class Crowd:
         hour = int(self._world.clock.now // 3600) % 24
         wanted = self._config.by_hour[hour] / self._peak_factor if self._config.by_hour else 1.0
         if wanted == 0.0 and not self.closing:
-            # Nobody comes before the next full hour.
+            # No orders this hour: skip to the next.
             self._world.clock.at((self._world.clock.now // 3600 + 1) * 3600, self._schedule_order)
             return
         self._schedule_order()
@@ -168,14 +162,14 @@ class Crowd:
             self.place_order(attendee)
 
     def _next_attendee(self) -> Attendee:
-        """Everybody comes equally often, in a new order each time round."""
+        """Pick attendees round-robin, reshuffling for each round."""
         if not self._turns:
             self._turns = list(self.attendees)
             self.rng.shuffle(self._turns)
         return self._turns.pop()
 
     def place_order(self, attendee: Attendee) -> None:
-        """One order of somebody: at a bar of the zone, or at a till if there is too little on the wristband."""
+        """Buy at a bar in the attendee's zone, or top up at a till if the balance is too low."""
         plan, chance = self._config, self.rng
         if chance.random() < plan.moves:
             attendee.zone = chance.choice(sorted(self._sellers))
@@ -189,12 +183,12 @@ class Crowd:
             self.visit(attendee, self._tills_for(attendee), Operation.TOP_UP, amount)
 
     def _tills_for(self, attendee: Attendee) -> Sequence[SimDevice]:
-        """Those of the zone, or where it has none, all."""
+        """Return the tills in the attendee's zone, or all tills if it has none."""
         anywhere = [till for zone in sorted(self._tills) for till in self._tills[zone]]
         return self._tills.get(attendee.zone) or anywhere
 
     def is_free(self, device: SimDevice) -> bool:
-        """Whether nobody else is at this counter, and it works."""
+        """Return True if the device's checkout is running and has no customer."""
         return (
             device.checkout is not None
             and device.name not in self.visits
@@ -209,7 +203,7 @@ class Crowd:
         amount_minor: int,
         about: bytes = b"",
     ) -> None:
-        """Go to one of these counters, if one is free and works."""
+        """Start an order at a random free device. The attendee is turned away if none is free."""
         free = [one for one in counters if self.is_free(one)]
         self.orders += 1
         if not free:
@@ -261,7 +255,7 @@ class Crowd:
             self._world.clock.after(self.rng.uniform(0.005, TAP_S), lambda: self._walk_off(visit, due))
 
     def _remove_during_write(self, visit: CheckoutVisit, left_s: float) -> None:
-        """Look every few milliseconds whether the write has begun."""
+        """Poll for up to `left_s` seconds until the write starts, then remove the wristband."""
         counter = visit.device.checkout
         if visit.is_over or counter is None or left_s <= 0.0:
             self._tears_due += not self.closing and not visit.attendee.planned_tears
@@ -271,27 +265,27 @@ class Crowd:
             self._world.clock.after(WRITE_POLL_S, lambda: self._remove_during_write(visit, left_s - WRITE_POLL_S))
 
     def walk_away(self) -> bool:
-        """The next guest takes the wristband away in mid-tap; what comes of it is counted when it happens."""
+        """Make the next guest remove the wristband during the tap."""
         self._walks_due += 1
         return True
 
     def tear_write(self) -> bool:
-        """The next guest takes the wristband away while it is written; counted when it happens."""
+        """Make the next guest remove the wristband during the write."""
         self._tears_due += 1
         return True
 
     def _count_planned_tear(self, guest: Attendee) -> None:
-        """At the bar where that was to be so; after the second one it has happened."""
+        """Complete one planned tear. The `torn_twice` fault fires with the last one."""
         guest.planned_tears.pop(0)
         self._world.fired[Fault.TORN_TWICE.value] += not guest.planned_tears
 
     def _walk_off(self, visit: CheckoutVisit, due: int) -> None:
-        """Somebody leaves in mid-tap; where the reader was faster, a walk that is due falls to the next guest."""
+        """Remove the wristband. If the tap has already finished, pass an injected fault on to the next guest."""
         if not self._remove_early(visit):
             self._walks_due += due
 
     def _remove_early(self, visit: CheckoutVisit) -> bool:
-        """The wristband is gone before the reader was through with it, if the reader has not been faster."""
+        """Interrupt a tap by removing the wristband. Return False if the tap has already finished."""
         counter = visit.device.checkout
         if visit.is_over or counter is None or counter.on_antenna is not visit.attendee.band:
             return False
@@ -306,7 +300,7 @@ class Crowd:
         return True
 
     def _on_timeout(self, visit: CheckoutVisit) -> None:
-        """No answer for too long (the reader died, or nothing happens): the guest goes."""
+        """Abandon a visit that has had no result for too long, for example because the reader is down."""
         if visit.waits_for_check and not visit.is_over:
             visit.waits_for_check = False
             self._world.clock.after(CHECK_TIMEOUT_S, lambda: self._on_timeout(visit))
@@ -330,7 +324,7 @@ class Crowd:
 
     @property
     def is_busy(self) -> bool:
-        """Whether staff is still busy with an order that is paid in parts."""
+        """True while a cash, bank card or split payment is in progress."""
         return bool(self.split_payments.open)
 
     def booted(self, device: SimDevice) -> None:
@@ -363,7 +357,7 @@ class Crowd:
             self._world.clock.after(self.rng.uniform(*self._config.clone_pace_s), lambda: self._steal(attendee))
 
     def _void(self, visit: CheckoutVisit) -> None:
-        """Wrong drink: staff takes the sale back, and the guest holds the wristband there once more."""
+        """Void the sale just paid, which takes a second tap."""
         if not visit.attendee.is_busy:
             self.visit(visit.attendee, [visit.device], Operation.VOID, visit.amount_minor)
 
@@ -386,8 +380,7 @@ class Crowd:
                 if visit is not None and visit.tap_id == tap_id:
                     self._end_visit(visit)
             case TapNotice.ASK_SERVED:
-                # Truthfully: goods are handed out when the screen was green, which it never was for this order; now and
-                # then staff has done it all the same.
+                # The order was never approved, but staff sometimes hands out the goods anyway.
                 counter.enter(Served() if self.rng.random() < 0.2 else NotServed())
             case TapNotice.HOLD_AGAIN | TapNotice.UNFINISHED_AT_START:
                 self._on_retry_prompt(device, visit, tap_id)
@@ -414,11 +407,11 @@ class Crowd:
             else:
                 self._abandon(visit)
         elif visit is None and self.rng.random() < 0.5 and device.checkout is not None:
-            # Nobody is there any more: staff gives the order up, or leaves it and rings up the next one.
+            # The guest has left. Staff cancels the order half of the time and otherwise leaves it open.
             device.checkout.enter(Cancel())
 
     def _abandon(self, visit: CheckoutVisit) -> None:
-        """The guest goes, perhaps to the next counter at once; staff gives the order up, or forgets about it."""
+        """Leave a tap unfinished. Staff may cancel it, and the guest may order again elsewhere."""
         attendee = visit.attendee
         attendee.unfinished_at.append(visit.device)
         counter = visit.device.checkout
@@ -435,11 +428,10 @@ class Crowd:
     # -- Thieves ---------------------------------------------------------------------------------------------------
 
     def _on_wristband_lost(self, band: SimWristband) -> None:
-        """Whoever has it may go on, and what its owner spent unseen may come to light: a conflict either way."""
+        """Permit a conflict on a lost wristband: a finder may use it, or the till may have missed earlier sales."""
         self._world.truth.cloned_wristbands.add(wristband_id_of(band))
 
     def add_thief(self, name: str, band: SimWristband, balance_minor: int) -> None:
-        """Somebody buys with a wristband that is another's: a copy, or one that was found."""
         thief = Attendee(name, band, self.rng.choice(sorted(self._sellers)), balance_minor, is_thief=True)
         self._steal(thief)
 
@@ -453,7 +445,7 @@ class Crowd:
     # -- The end of the night --------------------------------------------------------------------------------------
 
     def start_last_round(self) -> None:
-        """Whoever left an order unfinished comes back to that counter, one after the other; staff ends the rest."""
+        """Bring each guest back, one at a time, to the checkouts where they left a tap unfinished."""
         waiting = deque(
             (device, attendee) for attendee in self.attendees for device in attendee.unfinished_at if not device.is_lost
         )
@@ -477,5 +469,4 @@ class Crowd:
 
 
 def wristband_id_of(band: SimWristband) -> bytes:
-    """The id under which a wristband's taps are signed."""
     return card_id(CARD_ID_KEY, band.serial, b"")

@@ -1,12 +1,11 @@
-"""Staff phones that carry pieces of logs between zones: what `mesh/courier/phone.js` does, in virtual time.
+"""Simulated staff phones that carry encrypted log chunks between zones, as `mesh/courier/phone.js` does.
 
-A phone is no device: it has no key, no node and no link. It walks at random among the zones. Where it stays, one device
-that runs there answers it, by the product's own rules for what to hand over, to take and to drop
-(:mod:`mesh.courier.chunk_index`). Pieces go one after the other over a line with a rate. A phone may leave in the
-middle of
-one, its browser may be killed, and the browser's store may be emptied: a piece that broke off is begun again elsewhere.
+A phone has no keys and is not a replication peer. It walks randomly between zones. In each zone it contacts one running
+device, which plans its uploads, downloads and deletions with the production rules (:mod:`mesh.courier.chunk_index`).
+Chunks are transferred one at a time at a limited rate. The phone may leave, or its browser may be killed and lose its
+storage; an interrupted transfer starts over elsewhere.
 
-What is not played: HTTP, and what a device writes down about who carries what.
+HTTP and the devices' records of which phone carries which chunk are not simulated.
 """
 
 from __future__ import annotations
@@ -31,25 +30,23 @@ if TYPE_CHECKING:
     from mesh.testing.venue_sim.world import World
 
 POLL_S: Final = 1.0
-"""How often a phone asks whether there is news."""
 RECONNECT_S: Final = 0.5
-"""How soon it asks again where nobody answered."""
 
 
 @dataclass(slots=True)
 class CarriedChunk:
-    """One piece on a phone, and what the place that it is from said about it."""
+    """An encrypted chunk on a phone, with the metadata supplied by its source."""
 
     encrypted: bytes
     chunk: Chunk
     is_unsettled: bool
-    """It has money that no acknowledgement covers, as far as the phone was told."""
+    """True if, as far as the phone knows, the chunk contains unacknowledged payments."""
     is_locked: bool = False
-    """A device lacked its key, so the phone fetches it again."""
+    """True if a device lacked the key to decrypt it, so the phone downloads it again."""
 
 
 class SimChunkServer:
-    """One running process that answers phones, as `mesh.courier.server` and `mesh.courier.chunk_source` do."""
+    """Serves phones from a simulated process, like `mesh.courier.server` and `mesh.courier.chunk_source`."""
 
     def __init__(self, process: SimProcess, chance: Random) -> None:
         self.process = process
@@ -59,11 +56,11 @@ class SimChunkServer:
 
     @property
     def state(self) -> bytes:
-        """Changes whenever there may be news."""
+        """A digest that changes whenever the device's logs do."""
         return self.process.node.frontier.digest()
 
     def plan(self, held: Collection[ChunkName]) -> VisitPlan:
-        """What the phone should hand over, take and drop."""
+        """Return the chunks that the phone should upload, download and delete."""
         for log in list(self.process.node.frontier.logs.values()):
             for chain, path in self._index.unindexed_segments(log):
                 store = self.process.store_of(log.log_id)
@@ -85,7 +82,7 @@ class SimChunkServer:
         return self._index.is_known(name)
 
     def download(self, name: ChunkName) -> bytes | None:
-        """The parcel; None where there is no such piece any more."""
+        """Return the encrypted chunk, or None if it is no longer available."""
         log, store = self.process.node.frontier.logs.get(name.log_id), self.process.store_of(name.log_id)
         if log is None:
             return None
@@ -101,7 +98,7 @@ class SimChunkServer:
         return None
 
     def upload(self, name: ChunkName, parcel: bytes) -> None:
-        """A phone hands a parcel over; a `PeerError` where it is worth nothing."""
+        """Store a chunk from a phone. Raises `PeerError` if it is invalid or cannot be decrypted."""
         if not self._has_chunk(name):
             brought = self._keyring.decryptor(name, parcel)()
             if store_chunk(name, brought, self.process.node, self.process.post, self._keyring):
@@ -110,7 +107,7 @@ class SimChunkServer:
 
 @dataclass(frozen=True, slots=True)
 class ZoneStay:
-    """For how long a phone's page was open in one zone."""
+    """An interval during which a phone's page was open in a zone."""
 
     zone: str
     start_s: float
@@ -118,24 +115,22 @@ class ZoneStay:
 
 
 class SimPhone:
-    """One phone in somebody's pocket."""
-
     def __init__(self, world: World, name: str, places: dict[str, SimChunkServer]) -> None:
-        """`places` are by device, and all phones of a world share them."""
+        """`servers` is a cache by device name, shared by all phones."""
         self.name = name
         self._world, self._clock, self._config = world, world.clock, world.scenario.phones
         self._walk_rng = world.make_rng(f"steps of {name}")
-        """For where it goes and what befalls it, so that this does not hang on what is carried."""
+        """A separate generator, so that the route and the faults do not depend on the data carried."""
         self._rng = world.make_rng(name)
         self._servers = places
         self._zones = [zone.name for zone in world.scenario.zones]
         self._zone = self._walk_rng.choice(self._zones)
         self._arrived_at: float | None = None
-        """When it came to where it is and its page was opened; None while nothing is open."""
+        """The start of the current stay; None while the page is closed."""
         self._stays: list[ZoneStay] = []
         self._chunks: dict[ChunkName, CarriedChunk] = {}
         self._session = 0
-        """Counts how often the page was opened: what was under way before is dead."""
+        """Incremented when the page closes, to invalidate scheduled callbacks."""
         self._server: SimChunkServer | None = None
         self._state = b""
         self._uploads: deque[ChunkName] = deque()
@@ -145,12 +140,11 @@ class SimPhone:
 
     @property
     def stays(self) -> list[ZoneStay]:
-        """Where it was so far, in order."""
         now = [] if self._arrived_at is None else [ZoneStay(self._zone, self._arrived_at, self._clock.now)]
         return self._stays + now
 
     def arrive(self) -> None:
-        """In a zone: the page is opened, and kept open until the walk goes on, or the system wants its memory."""
+        """Enter a zone and keep the page open until the phone leaves or its browser is killed."""
         self._note(f"in {self._zone}")
         stays_s = self._walk_rng.uniform(0.5, 1.5) * self._config.dwell_s
         if self._walk_rng.random() < self._config.killed and not self._world.is_healed:
@@ -160,7 +154,7 @@ class SimPhone:
         self._poll(self._session)
 
     def _kill_browser(self) -> None:
-        """The browser is gone, and comes back at the next stop. What it stored is still there, or is not."""
+        """Close the page until the next zone, possibly clearing its storage."""
         self._end_session("phone_killed")
         if self._walk_rng.random() < self._config.emptied:
             self._chunks.clear()
@@ -184,7 +178,7 @@ class SimPhone:
     # -- Asking ------------------------------------------------------------------------------------------------------
 
     def _poll(self, opened: int) -> None:
-        """Ask whoever answers here, now and then, and follow the answer when there may be news."""
+        """Poll the zone's server, and request a new plan when its logs have changed."""
         if opened != self._session:
             return
         if self._server is None or not self._can_reach(self._server):
@@ -201,7 +195,7 @@ class SimPhone:
         return is_here and self._zone not in self._world.network.zones_down
 
     def _pick_server(self) -> SimChunkServer | None:
-        """A device of the zone that runs: an access point leads to one of them."""
+        """Pick a running honest device in the zone, as its access point would."""
         running = [device for device in self._world.honest if device.zone == self._zone and device.is_up]
         if not running or self._zone in self._world.network.zones_down:
             return None
@@ -235,7 +229,7 @@ class SimPhone:
     # -- Pieces, one after the other ---------------------------------------------------------------------------------
 
     def _next_transfer(self, opened: int, place: SimChunkServer, answer: VisitPlan) -> None:
-        """First all that is handed over, then what is taken, each as urgent as it is."""
+        """Start the next transfer: uploads before downloads, each in priority order."""
         if self._uploads:
             size_bytes = self._chunks[self._uploads[0]].chunk.size_bytes
         elif self._downloads:
@@ -249,7 +243,7 @@ class SimPhone:
         self._clock.after(takes_s, partial(self._finish_transfer, opened, place, answer))
 
     def _finish_transfer(self, opened: int, place: SimChunkServer, answer: VisitPlan) -> None:
-        """The last byte of a piece is there, if the phone and the place still are."""
+        """Complete a transfer, unless the page was closed or the server became unreachable."""
         if opened != self._session:
             return
         if not self._can_reach(place):
@@ -265,7 +259,7 @@ class SimPhone:
             except UnknownKey:
                 self._chunks[name].is_locked = True
             except PeerError:
-                del self._chunks[name]  # It is taken again wherever somebody has it.
+                del self._chunks[name]  # A valid copy can be downloaded later.
         else:
             self._download(place, self._downloads.popleft())
         self._next_transfer(opened, place, answer)
@@ -273,13 +267,12 @@ class SimPhone:
     def _download(self, place: SimChunkServer, piece: Chunk) -> None:
         name, parcel = piece.name, place.download(piece.name)
         if parcel is not None:
-            # An own entry must be on the device's disk first, as on a link. It is no copy for a device: count none.
+            # Check durable-before-visible as on a link. The count is 0 because phones do not add to redundancy.
             self._world.on_batch_sent(place.process.name, self.name, name.log_id, name.last_seq, 0)
             is_open = piece.money.has_money and not place.is_settled(name)
             self._chunks[name] = CarriedChunk(parcel, piece, is_open)
 
     def _round_trip_s(self) -> float:
-        """There and back within the zone."""
         return 2 * self._rng.uniform(*self._world.scenario.network.latency_ms) / 1000
 
     def _note(self, what: str) -> None:

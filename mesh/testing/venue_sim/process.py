@@ -1,8 +1,7 @@
-"""One running program of one device: the production node and views, and what carries their effects out in a world.
+"""A simulated device process: the production replication node and views, with their I/O performed in virtual time.
 
-What `mesh.shell.devices.device`, `links`, `own_logs`, `prover` and `verifier` do with threads, sockets and SQLite is
-done here
-in virtual time. Nothing is decided here: every rule is the core's, the views', or the tap machine's.
+This module replaces the threads, sockets and SQLite of `mesh.shell.devices`. It only executes effects; all protocol
+decisions are made by production code.
 """
 
 from __future__ import annotations
@@ -40,45 +39,39 @@ from reader.orders.intent import Intent
 
 READ_BACK_S: Final = (0.001, 0.02)
 START_UNIX_MS: Final = 1_780_000_000_000
-"""The time of day at which every world begins."""
+"""The wall-clock time at which every simulation starts."""
 
 
 class ProcessEnvironment(Protocol):
-    """What a process needs of its world."""
+    """The part of `World` that a process uses."""
 
     clock: VirtualClock
     trace: Trace
     network: SimNetwork
     sharing: InternPool
 
-    def on_conflict_proven(self, device: str, conflict: Conflict) -> None:
-        """A conflict is proven on a device, offline."""
-        ...
+    def on_conflict_proven(self, device: str, conflict: Conflict) -> None: ...
 
     def on_peer_blamed(self, device: str, peer: str, reason: str) -> None:
-        """A device closed a link because its peer broke a rule."""
+        """Record that a device closed a link because of a protocol violation."""
         ...
 
-    def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None:
-        """Something happened to a link of a device."""
-        ...
+    def notify_peer_manager(self, device: str, event: overlay_events.Event) -> None: ...
 
-    def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None:
-        """A device puts part of a log on a wire."""
-        ...
+    def on_batch_sent(self, device: str, to: str, log_id: bytes, last_seq: int, count: int) -> None: ...
 
     def on_partial_payment(self, intent: Intent) -> None:
-        """A wristband is about to pay a part of an order, or to get one back."""
+        """Record that a wristband is about to pay, or be refunded, part of an order."""
         ...
 
     def on_batch_stored(self, device: str, run: EntryBatch, *, is_own: bool) -> None:
-        """A device holds entries that it did not hold before: its own, on its disk, or somebody else's."""
+        """Record that a device committed its own entries or accepted new ones from a peer."""
         ...
 
 
 @dataclass(slots=True)
 class _Append:
-    """Entries of one lane for one commit; they are signed after the commit before it."""
+    """Entries of one lane to commit atomically. They are signed only after the preceding commit."""
 
     drafts: Sequence[EntryDraft]
     also: Callable[[MemoryStore], None] | None
@@ -92,7 +85,7 @@ class _Link:
 
 
 class SimProcess:
-    """From a start to a power cut, a crash or the end of the world."""
+    """A device's program, from boot until a power cut, a crash or the end of the simulation."""
 
     def __init__(
         self, world: ProcessEnvironment, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
@@ -117,21 +110,21 @@ class SimProcess:
         self.peak_outbox_bytes = 0
         self.peak_jobs = 0
         self.accepted = 0
-        """Entries from elsewhere that were new."""
+        """The number of new entries received."""
         self.clock_offset_ms = 0
         self.on_remote_batch: Callable[[EntryBatch], None] = lambda run: None
-        """Told of every run of others' entries as it comes."""
+        """Called for each newly received batch."""
         self.signer = InMemorySigner(enrolled)
         self.logs = OpenLogs(enrolled.certificate.der, self.signer, [])
         self._appends: deque[_Append] = deque()
         self._appending = False
         self.claimed_durable: dict[bytes, int] = {}
-        """Up to where this process told authors that their logs would survive a power cut."""
+        """The highest seq of each replicated log that this process has reported as durable."""
         self._unsynced_logs: set[bytes] = set()
         self._sleeps_until = math.inf
         self._dispatch_depth = 0
         self._links_to_flush: dict[int, ConnectionEnd] = {}
-        """Links on which something is to be sent once all that follows from one event has been carried out."""
+        """Links with output to send once all effects of the current event have been executed."""
 
     # -- Start and end ---------------------------------------------------------------------------------------------
 
@@ -140,7 +133,7 @@ class SimProcess:
         return self.views.cards
 
     def start(self) -> None:
-        """Put the device together from its disk, as `open_device` does."""
+        """Load the stored state, as `open_device` does."""
         loaded = load_stores(self, self.storage.own, self.storage.replica)
         self.logs.earlier.extend(loaded.own_heads)
         for case in loaded.proofs:
@@ -155,20 +148,20 @@ class SimProcess:
             self.storage.sync_soon()
 
     def end(self) -> None:
-        """The process is gone: whatever it had asked for finds nobody."""
+        """Stop the process and cancel its pending commits."""
         self.alive = False
         self.storage.cancel_pending()
 
     @property
     def is_busy(self) -> bool:
-        """Something is on its way to the disk, or was not verified yet."""
+        """True while commits or signature verifications are pending."""
         return self.storage.is_committing or bool(self._appends) or bool(self.verifier.waiting)
 
     def fold(self, run: EntryBatch, genesis: Genesis) -> list[bytes]:
         return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
 
     def is_settled(self, log_id: bytes, seq: int) -> bool:
-        """Whether a receipt covers this entry, after the verification that a real reader does between taps."""
+        """Return True if a valid settlement acknowledgement covers the entry."""
         self.views.receipts.verify(log_id)
         return self.views.receipts.covers(log_id, seq)
 
@@ -179,7 +172,7 @@ class SimProcess:
     # -- Events and effects ----------------------------------------------------------------------------------------
 
     def post(self, event: events.Event) -> None:
-        """Feed the node one event and carry out its effects."""
+        """Pass an event to the node and execute its effects."""
         if not self.alive:
             return
         self._dispatch_depth += 1
@@ -223,7 +216,6 @@ class SimProcess:
                 pass
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync, link: int) -> None:
-        """A peer was met, or holds the same."""
         if isinstance(effect, events.InSync):
             self.synced_at[link] = self.world.clock.now
             self.world.notify_peer_manager(self.name, overlay_events.LinkInSync(link))
@@ -250,7 +242,7 @@ class SimProcess:
             self.storage.write_replica(work)
 
     def _on_replica_synced(self) -> None:
-        """Everything that was accepted so far would survive a power cut."""
+        """Tell the node that all entries accepted so far are durable."""
         grown, self._unsynced_logs = self._unsynced_logs, set()
         known = heights(self.node.frontier, grown)
         self.claimed_durable |= known
@@ -266,7 +258,7 @@ class SimProcess:
         if not self.alive:
             return
         if effect.log_id in self.own_logs and self.storage.is_committing:
-            # What somebody else signed with this device's key is on its way to own.db.
+            # Entries of our own log that came from a peer are still being committed to own.db.
             self.world.clock.after(READ_BACK_S[1], lambda: self._read_back(effect))
             return
         store = self.store_of(effect.log_id)
@@ -282,15 +274,14 @@ class SimProcess:
     # -- Time ------------------------------------------------------------------------------------------------------
 
     def _schedule_tick(self) -> None:
-        """Tick when the node asked to be woken."""
         deadline = self.node.deadline()
         if deadline < self._sleeps_until:
             self._sleeps_until = deadline
-            # Past the deadline in whole microseconds, never a part of one before it: that would wake nothing, for ever.
+            # Round up. Waking a fraction of a microsecond early would reschedule the same timer forever.
             self.world.clock.at_us(int(deadline * US_PER_S) + 2, lambda: self._wake(deadline))
 
     def _wake(self, asked_for: float) -> None:
-        """The deadline that was asked for is here, unless an earlier one came since, or it was put off."""
+        """Tick the node, unless this timer was superseded or the deadline was postponed."""
         if self._sleeps_until == asked_for:
             self._sleeps_until = math.inf
             if self.world.clock.now >= self.node.deadline():
@@ -309,7 +300,9 @@ class SimProcess:
         also: Callable[[MemoryStore], None] | None = None,
         done: Callable[[EntryBatch], None] = lambda run: None,
     ) -> None:
-        """Sign and store an entry; `done` when it is durable, which is also when peers may hear of it."""
+        """Sign and commit an entry, running `also` in the same transaction. Once durable, publish it and call
+        `done`.
+        """
         self._append_soon(_Append([EntryDraft(lane, kind, body)], also, done))
 
     def append_all(
@@ -319,7 +312,7 @@ class SimProcess:
         also: Callable[[MemoryStore], None] | None = None,
         done: Callable[[EntryBatch], None] = lambda run: None,
     ) -> None:
-        """The same with several entries of one lane: after a power cut all are there, or none."""
+        """Like :meth:`append`, for several entries of one lane in one atomic commit."""
         self._append_soon(_Append(drafts, also, done))
 
     def _append_soon(self, append: _Append) -> None:
@@ -328,7 +321,7 @@ class SimProcess:
             self._append_next()
 
     def append_genesis(self, lane: Lane) -> None:
-        """Open the log of a lane, before there is anything to write."""
+        """Open a lane's log ahead of its first entry."""
         self.append(lane, Kind.GENESIS, b"")
 
     def _append_next(self) -> None:
@@ -357,17 +350,16 @@ class SimProcess:
             self._append_next()
 
     def wall_ms(self) -> int:
-        """What this device believes the time of day to be, in milliseconds since 1970."""
         return max(0, START_UNIX_MS + self.clock_offset_ms + self.world.clock.now_us // 1000)
 
     def write_own(self, work: Callable[[MemoryStore], None], done: Callable[[], None] = lambda: None) -> None:
-        """One durable transaction in own.db without an entry."""
+        """Commit a transaction to own.db without appending an entry."""
         self.storage.commit(work, done)
 
     # -- Links -----------------------------------------------------------------------------------------------------
 
     def link_up(self, end: ConnectionEnd) -> None:
-        """A handshake is over; the end is this process's."""
+        """Take ownership of an established connection."""
         self.links[end.number] = _Link(end)
         self.world.trace.note(self.world.clock.now_us, self.name, f"link to {end.peer.name}")
         self.post(events.LinkUp(end.number, end.peer))
@@ -383,13 +375,13 @@ class SimProcess:
             self.world.notify_peer_manager(self.name, overlay_events.LinkClosed(number))
 
     def disconnect(self, number: int, reason: str) -> None:
-        """End a link by choice. The node forgets it first: behind a bye nothing may be said."""
+        """Close a link gracefully. The node is told first, so that it sends nothing after `Bye`."""
         self.post(events.LinkDown(number))
         self._send(number, encode_message(Bye(reason)))
         self._close(events.Close(number, reason, blame_peer=False))
 
     def next_packet(self, number: int) -> bytes | None:
-        """Every frame that waits and what is pushed, or else the next piece of the most urgent log."""
+        """Return all queued frames and eager pushes, or else the next batch of the highest-priority log."""
         link = self.links.get(number)
         if link is None or not self.alive:
             return None
@@ -412,12 +404,11 @@ class SimProcess:
             self.post_soon(located)
 
     def on_moved(self, zone: str) -> None:
-        """The device was carried into another zone."""
         self.world.trace.note(self.world.clock.now_us, self.name, f"moved to {zone}")
         self.post(events.ZoneChanged(zone))
 
     def zone_of(self, number: int) -> str:
-        """Where the peer of a link was when it was made."""
+        """Return the peer's zone at the time the link was established."""
         return self.links[number].end.peer_zone
 
     def _send(self, number: int, data: bytes) -> None:
@@ -437,7 +428,7 @@ class SimProcess:
             self._pump()
 
     def _pump(self) -> None:
-        """As the tasks that write to links: they run when an event is over, and send all that it brought at once."""
+        """Flush the links unless an event is being handled. Like the real writer tasks, this coalesces its output."""
         while self._links_to_flush and not self._dispatch_depth:
             self.world.network.pump(self._links_to_flush.pop(next(iter(self._links_to_flush))))
 
@@ -453,7 +444,7 @@ class SimProcess:
             self.world.on_peer_blamed(self.name, link.end.peer.name, effect.reason)
         link.outbox.close()
         self.links[effect.link] = link
-        self.world.network.pump(link.end)  # the goodbye
+        self.world.network.pump(link.end)  # Flush the `Bye` message.
         self.links.pop(effect.link, None)
         self.world.network.close(link.end)
         self.world.notify_peer_manager(self.name, overlay_events.LinkClosed(effect.link, effect.blame_peer))

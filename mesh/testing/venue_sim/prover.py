@@ -1,5 +1,4 @@
-"""How a simulated process proves the conflicts that its views surface, as `mesh.shell.devices.prover` does on a
-device."""
+"""Builds double-spend proofs in a simulated process, like `mesh.shell.devices.prover`."""
 
 from __future__ import annotations
 
@@ -16,31 +15,28 @@ if TYPE_CHECKING:
     from mesh.testing.venue_sim.process import SimProcess
 
 RETRY_S: Final = 0.02
-"""Until an entry that is being written can be read."""
 
 
 class SimProver:
-    """One for each process."""
-
     def __init__(self, process: SimProcess) -> None:
         self.proven: set[bytes] = set()
-        """Cards whose conflict is proven here: in this process, or by a case that own.db holds."""
+        """Ids of wristbands with a proof, built by this process or loaded from own.db."""
         self.proofs = DoubleSpendProofs(process.root)
         self._process = process
 
     def add_proof(self, case: DoubleSpendProof) -> None:
-        """A case that is in own.db, or is about to be."""
+        """Register a proof that is stored in own.db or about to be."""
         self.proofs.remember(case)
         self.proven |= {tap.tap.card for tap in case.taps}
 
     def prove_conflicts(self, cards: Iterable[bytes]) -> None:
-        """These cards have a conflict now and had none before: prove it from signed entries alone, and keep that."""
+        """Build and store proofs for wristbands that have a new conflict."""
         for card in cards:
             for conflict in self._process.cards.conflicts(card):
                 if self._process.storage.is_committing and any(
                     tap.log_id in self._process.own_logs for tap in conflict.taps
                 ):
-                    # Perhaps an entry of this device's own that came back from peers: it is not in own.db yet.
+                    # An entry of our own log that was recovered from a peer may not be readable yet.
                     self._process.world.clock.after(RETRY_S, partial(self._retry, card))
                     break
                 self._prove(card, conflict)
@@ -71,6 +67,6 @@ class SimProver:
             process.write_own(partial(MemoryStore.put_evidence, digest=digest, body=new.data))
 
     def _prove_remaining(self, card: bytes, conflict: Conflict) -> None:
-        """The node has heard which taps were never signed; see :meth:`mesh.device.proofs.DoubleSpendProofs.prove`."""
+        """Retry after the node has distrusted taps with invalid signatures, which may leave a different conflict."""
         if self._process.alive and conflict not in self._process.cards.conflicts(card):
             self.prove_conflicts([card])

@@ -1,7 +1,7 @@
-"""The settlement service of a world, and the gateways that forward to it: real ledger, real sender, virtual time.
+"""The production ledger and gateway sender, connected by a simulated uplink.
 
-The ledger is the product's, in SQLite on a simulated disk whose power can be cut inside a transaction. HTTP and TLS are
-left to the system tests; requests and answers here are the same values.
+The ledger uses real SQLite, optionally on a simulated disk that loses power mid-transaction. Requests and responses are
+passed as objects; HTTP and TLS are covered by the system tests.
 """
 
 from __future__ import annotations
@@ -45,34 +45,33 @@ from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.coroutines import Suspend, run_coroutine
 
 UPLINK_LATENCY_S: Final = (0.02, 0.15)
-"""One way between a gateway and the service, over the venue's uplink."""
+"""One-way latency between a gateway and the service."""
 TIMEOUT_S: Final = 3.0
-"""After this long without an answer a gateway calls the service unreachable."""
 VERIFY_PAUSE_S: Final = 0.2
 
 
 Forgery = Callable[[bytes], bytes]
-"""From a true receipt to one that says more."""
+"""A function that turns a genuine acknowledgement into a forged one."""
 FORGED_EXCESS: Final = 1000
 
 
 class UplinkError(PeerError):
-    """The service did not answer."""
+    """The settlement service is unreachable."""
 
 
 class SimSettlementService:
-    """The service: its ledger and its disk, up or down."""
+    """The settlement service. `ledger` is None while it is down."""
 
     def __init__(
         self, clock: VirtualClock, chance: random.Random, enrolled: EnrolledDevice, directory: Path, *, power_cuts: bool
     ) -> None:
-        """With `power_cuts` the ledger lies on a simulated disk, which is slower."""
+        """`power_cuts` puts the ledger on a simulated disk, which is slower."""
         self.clock = clock
         self.enrolled = enrolled
         self.ledger: SqliteLedger | None = None
         self.power_cuts = 0
         self.on_power_cut: Callable[[], None] = lambda: None
-        """Told when it did: asked for is not happened."""
+        """Called when a requested power cut takes effect."""
         self.starts = 0
         self._backups = 0
         self._rng = chance
@@ -83,19 +82,19 @@ class SimSettlementService:
         self._verifying = False
         self._off_s = 0.0
         self._settled_records: set[bytes] = set()
-        """Hashes of the card records whose tap the ledger has taken."""
+        """Hashes of the wristband records written by taps that the ledger accepted."""
         self.allowed: set[bytes] = set()
-        """Hashes of the card records about which the service has answered ALLOWED."""
+        """Hashes of the wristband records for which an online check returned ALLOWED."""
         self.signed: set[bytes] = set()
-        """SHA-256 of each receipt that the service has signed."""
+        """SHA-256 of each acknowledgement that the service has signed."""
         self.forgeries: deque[Forgery] = deque()
-        """What somebody on the uplink makes of the receipts in the next answers."""
+        """Forgeries to inject into the next responses, one per response."""
         if self._vfs is not None:
             self._vfs.insert(self._disk)
         self.start()
 
     def start(self) -> None:
-        """Open the ledger from what the disk holds."""
+        """Open the ledger unless the service is already running."""
         if self.ledger is None:
             vfs = None if self._vfs is None else self._vfs.name
             root = self.enrolled.venue.root
@@ -105,7 +104,6 @@ class SimSettlementService:
             self._verify_soon()
 
     def close(self) -> None:
-        """The end of the world."""
         if self.ledger is not None:
             self.ledger.close()
         self._resources.close()
@@ -138,7 +136,7 @@ class SimSettlementService:
             shutil.copyfile(backup, self._path)
 
     def cut_power(self, off_s: float) -> None:
-        """The power goes inside one of the next transactions, and comes back later."""
+        """Cut the power during one of the next transactions, and restart after `off_s` seconds."""
         if self._vfs is None or self.ledger is None or self._disk.is_off:
             return
         self._disk.cut_power_in(self._rng.randint(1, 12))
@@ -180,7 +178,7 @@ class SimSettlementService:
         return settlement_api.UploadResponse(ledger.epoch, tuple(outcomes), self._sign(states))
 
     def _record_settled(self, entries: Iterable[bytes]) -> None:
-        """For the oracle: which records the service has heard of, read off the entries themselves."""
+        """Note the wristband records that these entries wrote, for the offline limit oracle."""
         for data in entries:
             entry = decode_entry(data)
             if entry.kind == Kind.TAP:
@@ -188,9 +186,9 @@ class SimSettlementService:
                     self._settled_records.add(record_hash(decode_tap(entry.body).written))
 
     def has_settled(self, record: bytes) -> bool:
-        """Whether the ledger has taken the tap that wrote the record with this hash."""
+        """Return True if the ledger accepted the tap that wrote the record with this hash, or cannot be asked."""
         if record not in self._settled_records and self.ledger is not None:
-            # What was on the disk before a power cut though nobody had been told so.
+            # A transaction may have survived a power cut without a response.
             self._rescan_ledger(self.ledger)
         return record in self._settled_records or self.ledger is None
 
@@ -255,7 +253,7 @@ class SimSettlementService:
 
 
 def forge_acknowledgement(true: bytes, impostor: EnrolledDevice | None) -> bytes:
-    """A receipt for entries that the service never saw: under the true one's signature, or signed by an impostor."""
+    """Inflate an acknowledgement to cover unsettled entries. Reuse its signature unless `impostor` signs it."""
     receipt = decode_acknowledgement(true)
     more = replace(
         receipt,
@@ -271,8 +269,6 @@ def forge_acknowledgement(true: bytes, impostor: EnrolledDevice | None) -> bytes
 
 @dataclass(slots=True)
 class SimGatewayStats:
-    """What a gateway did."""
-
     stored: int = 0
     known: int = 0
     refused: int = 0
@@ -281,7 +277,7 @@ class SimGatewayStats:
 
 
 class SimGateway:
-    """The sender of one gateway's process; it ends with it. Implements `LocalLogs` and `LedgerUpstream`."""
+    """Runs the production sender for the lifetime of a gateway process. Implements `LocalLogs`."""
 
     def __init__(
         self,
@@ -299,9 +295,9 @@ class SimGateway:
         self._has_uplink = reaches
         self._poll_s = poll_s
         self._connected_to: int | None = None
-        """Which start of the service the open connection belongs to."""
+        """The service's start count when the connection was opened; None while disconnected."""
         self.withholds: Callable[[bytes], bool] | None = None
-        """Which logs a dishonest gateway does not forward; None in an honest one."""
+        """A predicate for the log ids that a dishonest gateway does not forward; None if it is honest."""
         line, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
         epochs = EpochTracker(process.views, process.root, line.succession, publish, lambda: self._clock.now)
         self.sender = Sender(self, line, process.root, chance, self._on_notice, lambda: self._clock.now, epochs=epochs)
@@ -332,11 +328,11 @@ class SimGateway:
                 pass
 
     def remaining(self) -> int:
-        """Entries held here that are not known to be upstream."""
+        """Return the number of local entries that are not known to be upstream."""
         return self.sender.remaining()
 
     async def cross_uplink(self) -> None:
-        """One way over the uplink; raises :class:`UplinkError` where it is down."""
+        """Wait for one message to cross the uplink, or raise :class:`UplinkError`."""
         connected_to, self._connected_to = self._connected_to, None  # Any failure closes the connection.
         if not self._has_uplink():
             await Suspend(lambda resume: self._clock.after(TIMEOUT_S, resume))
@@ -386,7 +382,7 @@ class SimGateway:
 
 
 class SimUplink:
-    """The way to the service and back; implements `LedgerUpstream`."""
+    """Implements `Upstream`, with latency and possible loss in both directions."""
 
     def __init__(self, gateway: SimGateway, settlement: SimSettlementService) -> None:
         self._gateway = gateway
@@ -401,7 +397,7 @@ class SimUplink:
     async def post_runs(self, runs: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         await self._gateway.cross_uplink()
         answer = self._settlement.post_runs(runs)
-        # The answer may be lost: the ledger holds the entries then, and the gateway sends them again.
+        # If the response is lost, the gateway resends entries that the ledger already has.
         await self._gateway.cross_uplink()
         return answer
 

@@ -1,8 +1,7 @@
-"""Orders that something else than one wristband pays, in virtual time: cash, cards, several wristbands, any mix.
+"""Randomised cash, bank card and split payments in the venue simulator.
 
-Staff and guests see such an order through, also over a power cut: they look at the screen, and do what it says. What
-they did with money in their hands is written down as they know it (:mod:`mesh.testing.venue_sim.cash_drawer`), never
-read off a log.
+Staff polls the screen and follows it until the order is complete, even across power cuts. The money that they handle is
+recorded independently of the logs, in :mod:`mesh.testing.venue_sim.cash_drawer`.
 """
 
 from __future__ import annotations
@@ -32,23 +31,19 @@ if TYPE_CHECKING:
     from mesh.testing.venue_sim.people import Attendee, Crowd
 
 POLL_S: Final = (0.3, 1.2)
-"""Between two looks of staff at the screen."""
 CARD_TIMEOUT_S: Final = 6.0
-"""How long they wait for a card terminal."""
 PRESENT_S: Final = 0.6
-"""How long a wristband is held."""
+"""The time for which a wristband stays on the reader."""
 INITIAL_CREDIT: Final = 0.5
 POWER_OFF_S: Final = (1.0, 4.0)
 TAP_ATTEMPTS_MAX: Final = 3
 ORDER_ATTEMPTS_MAX: Final = 3
 LEAVE_PROBABILITY: Final = 0.1
-"""Share of looks at an unfinished tap in which its guest walks off with the wristband."""
+"""Probability, at each poll, that a guest walks away from an unfinished tap."""
 BANKNOTES_MINOR: Final = (500, 1000, 2000)
 
 
 class PaymentStep(Enum):
-    """What pays a part of an order."""
-
     CASH = "cash"
     PARTIAL_CASH = "some cash"
     CARD = "a bank card"
@@ -73,25 +68,24 @@ WRISTBAND_STEPS: Final = frozenset({PaymentStep.BAND, PaymentStep.PARTIAL_BAND, 
 
 @dataclass(slots=True, eq=False)
 class SimOrder:
-    """One order at one counter, until nothing of it is open."""
+    """An order in progress, with its remaining payment steps."""
 
     device: SimDevice
     guests: list[Attendee]
     lines: tuple[OrderLine, ...] = ()
     steps: deque[PaymentStep] = field(default_factory=deque)
     is_over: bool = False
-    """A screen said so: what was ordered can be handed out, or was cancelled."""
+    """True once a screen has shown the order as completed or cancelled."""
     void_afterwards: bool = False
-    """Staff takes it back once it is paid."""
     order_attempts: int = 0
     tap_attempts: int = 0
     card_requested_at: float = 0.0
     earlier_card_requests: int = 0
-    """How often the card terminal had been asked before this one."""
+    """The bank card terminal's request count before this order's latest request."""
 
 
 class SplitPaymentDriver:
-    """Begins such orders instead of some others, and sees them through."""
+    """Replaces a fraction of single-tap orders with other payment sequences, and drives them to completion."""
 
     def __init__(self, crowd: Crowd, world: World, plan: PeopleConfig) -> None:
         self._crowd, self._world, self._config = crowd, world, plan
@@ -100,12 +94,12 @@ class SplitPaymentDriver:
         self._turns: list[Sequence[PaymentStep]] = []
         self._adversary_names = {enrolled.certificate.name for _, enrolled in world.adversaries}
         self.open: dict[str, SimOrder] = {}
-        """By device."""
+        """The order in progress at each device, by device name."""
 
     # -- How it begins ---------------------------------------------------------------------------------------------
 
     def maybe_start(self, guest: Attendee, bars: Sequence[SimDevice]) -> bool:
-        """Whether this order is one of those: in turns, so that some come in every run."""
+        """Start an order and return True if one is due. Credit accumulates per guest, so even short runs get some."""
         self._credit += self._config.other_ways
         free = [bar for bar in bars if self._crowd.is_free(bar) and bar.certificate.name not in self._adversary_names]
         if self._credit < 1.0 or not free or guest.planned_tears:
@@ -124,7 +118,7 @@ class SplitPaymentDriver:
         return True
 
     def _next_sequence(self, guest: Attendee) -> Sequence[PaymentStep]:
-        """Each way comes equally often; whoever has nothing on the wristband takes the next that needs none."""
+        """Pick payment sequences round-robin, skipping those with a wristband if the guest has no balance."""
         if not self._turns:
             self._turns = self._rng.sample(PAYMENT_SEQUENCES, len(PAYMENT_SEQUENCES))
         able = [ways for ways in self._turns if guest.balance_minor or not WRISTBAND_STEPS & set(ways)]
@@ -134,7 +128,7 @@ class SplitPaymentDriver:
         return ways
 
     def _draw_lines(self) -> tuple[OrderLine, ...]:
-        """A drink or two, perhaps with cups that come back; now and then these alone."""
+        """Draw a purchase, a purchase with a cup deposit refund, or a deposit refund alone."""
         price, chance = self._rng.randint(*self._config.price_cents), self._rng.random()
         cups = OrderLine(LineKind.CUP_BACK, 0, -2, 100, 0, 0, None, -200, None)
         if chance < 0.1:
@@ -156,7 +150,7 @@ class SplitPaymentDriver:
             deal.device.checkout.ring_up_lines(deal.lines)
 
     def _schedule_power_cut(self, device: SimDevice, steps: int) -> None:
-        """During one of the next durable steps, so that it lands or not, and nobody sees the screen behind it."""
+        """Cut the power during the n-th commit from now. The commit may survive, but its screen is never shown."""
         left = steps
 
         def begins(takes_s: float) -> None:
@@ -172,7 +166,6 @@ class SplitPaymentDriver:
     # -- What staff does -------------------------------------------------------------------------------------------
 
     def _poll(self, deal: SimOrder) -> None:
-        """Staff looks at the screen, and does the next thing."""
         counter = deal.device.checkout
         if deal.device.is_lost or (counter is not None and counter.is_idle and self._step(deal, counter)):
             del self.open[deal.device.name]
@@ -182,7 +175,7 @@ class SplitPaymentDriver:
         self._schedule_poll(deal)
 
     def _step(self, deal: SimOrder, counter: SimCheckout) -> bool:
-        """One thing; True if nothing is left to be done."""
+        """Take the next action that the screen asks for. Return True if the order is finished."""
         machine = counter.machine
         if any(one.committed for one in machine.open_intents) or (
             machine.partial is not None and machine.partial.order.is_settled
@@ -206,7 +199,7 @@ class SplitPaymentDriver:
         return False
 
     def _on_idle(self, deal: SimOrder, counter: SimCheckout) -> bool:
-        """No order is there: it is over, or the power went before anything of it was kept."""
+        """Void a completed order, or ring up again an order lost in a power cut. Return True if it is finished."""
         if deal.is_over:
             if deal.void_afterwards and not self._world.is_healed:
                 deal.void_afterwards = deal.is_over = False
@@ -215,13 +208,12 @@ class SplitPaymentDriver:
                 return False
             return True
         if deal.order_attempts >= ORDER_ATTEMPTS_MAX or not deal.lines or self._world.is_healed:
-            self._world.truth.drawers[deal.device.name].on_counter_minor = 0  # The guest takes it back.
+            self._world.truth.drawers[deal.device.name].on_counter_minor = 0  # The guest takes the cash back.
             return True
         self._ring_up(deal)
         return False
 
     def _continue_payment(self, deal: SimOrder, counter: SimCheckout, basket: Basket) -> None:
-        """An order waits to be paid, or to be given back."""
         rung = basket.order
         if rung is None or basket.card:
             self._refund_to_wristband(deal, counter, basket)
@@ -235,13 +227,13 @@ class SplitPaymentDriver:
         elif rung.payments and self._rng.random() < self._config.gives_up and not self._world.is_healed:
             counter.enter(events.Cancel())
         elif rung.payments and self._rng.random() < self._config.gives_up:
-            counter.ring_up(Operation.SALE, 100)  # The next guest is impatient: one order has to be over first.
+            counter.ring_up(Operation.SALE, 100)  # The checkout must refuse a new order while this one is open.
         else:
             way = deal.steps.popleft() if deal.steps else PaymentStep.CASH
             self._pay(deal, counter, way if rung.remaining_minor > 0 else PaymentStep.CASH, rung)
 
     def _refund_to_wristband(self, deal: SimOrder, counter: SimCheckout, basket: Basket) -> None:
-        """Onto the wristband that paid, if it is still there."""
+        """Present the wristband that paid, or cancel if its guest has left."""
         deal.tap_attempts += 1
         band = next((one for one in deal.guests if card_of(one) == basket.card), None)
         if band is None or deal.tap_attempts > TAP_ATTEMPTS_MAX + len(deal.guests):
@@ -281,7 +273,7 @@ class SplitPaymentDriver:
                     self._present(counter, guest)
 
     def _present(self, counter: SimCheckout, guest: Attendee) -> None:
-        """For a moment; now and then too short."""
+        """Present the guest's wristband, sometimes too briefly."""
         counter.present(guest.band)
         too_early = self._rng.random() < self._config.walks_away and not self._world.is_healed
         held_s = self._rng.uniform(0.01, 0.15) if too_early else PRESENT_S
@@ -293,7 +285,7 @@ class SplitPaymentDriver:
         self._world.clock.after(held_s, away)
 
     def _retry_tap(self, deal: SimOrder, counter: SimCheckout, card: bytes) -> None:
-        """The screen asks for the same wristband. Its guest may have gone, and comes back at the end of the night."""
+        """Present the wristband again, or cancel. A guest who leaves instead returns in the last round."""
         deal.tap_attempts += 1
         guest = next((one for one in deal.guests if card_of(one) == card), None)
         if guest is not None and self._rng.random() < LEAVE_PROBABILITY and not self._world.is_healed:
@@ -307,7 +299,7 @@ class SplitPaymentDriver:
             self._present(counter, guest)
 
     def _report_card_result(self, deal: SimOrder, counter: SimCheckout) -> None:
-        """Staff says what the card terminal shows, as it is now."""
+        """Enter the result shown on the bank card terminal, sometimes without waiting for it to finish."""
         cards = deal.device.card_terminal
         request = cards.last_request if cards.request_count > deal.earlier_card_requests else None
         if request is None:
@@ -322,7 +314,7 @@ class SplitPaymentDriver:
     # -- What people see -------------------------------------------------------------------------------------------
 
     def on_screen(self, device: SimDevice, screen: events.Screen) -> None:
-        """Whether an order is over."""
+        """Track order completion, and refund late bank card charges."""
         deal = self.open.get(device.name)
         match screen:
             case events.Amber(notice=events.TapNotice.CHARGED_AFTER_ALL):
@@ -339,7 +331,7 @@ class SplitPaymentDriver:
                 pass
 
     def resume_abandoned(self, device: SimDevice) -> None:
-        """A screen asks about an order that nobody thinks of any more."""
+        """Take over an order that a screen asks about although no simulated guest is attending to it."""
         if device.name not in self.open and device.certificate.name not in self._adversary_names:
             self._begin(
                 SimOrder(
@@ -353,5 +345,4 @@ class SplitPaymentDriver:
 
 
 def card_of(guest: Attendee) -> bytes:
-    """The id under which a guest's taps are signed."""
     return card_id(CARD_ID_KEY, guest.band.serial, b"")

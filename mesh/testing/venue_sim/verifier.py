@@ -1,4 +1,4 @@
-"""How a simulated process checks the signatures below the tips, as `mesh.shell.devices.verifier` does on a device."""
+"""Deferred signature verification in a simulated process, like `mesh.shell.devices.verifier`."""
 
 from __future__ import annotations
 
@@ -14,22 +14,20 @@ if TYPE_CHECKING:
     from mesh.testing.venue_sim.process import SimProcess
 
 VERIFY_AFTER_S: Final = 1.0
-"""Signatures below the tips are checked when the device is not busy catching up."""
+"""Only the last signature of a batch is verified on arrival. The others wait this long."""
 
 PendingBatch: TypeAlias = tuple[bytes, int, int, tuple[bytes, ...]]
-"""A stored run: its log id, branch, first seq and entries."""
+"""A stored batch, as (log id, branch, first seq, entries)."""
 
 
 class SimVerifier:
-    """One for each process."""
-
     def __init__(self, process: SimProcess) -> None:
         self.waiting: list[PendingBatch] = []
         self._process = process
         self._is_due = False
 
     def enqueue(self, runs: Iterable[PendingBatch] = ()) -> None:
-        """Check these runs in a while, with all that come until then."""
+        """Queue batches, and schedule a verification pass unless one is pending."""
         self.waiting.extend(runs)
         if self.waiting and not self._is_due:
             self._is_due = True

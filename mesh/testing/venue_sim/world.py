@@ -1,13 +1,7 @@
-"""A whole venue in virtual time, from a scenario and a seed: devices, network, people, faults, settlement.
+"""The state of a venue simulation: clock, network, devices, settlement service and ground truth.
 
-::
-
-    with World(load_scenario(path), seed=7) as world:
-        world.play()             # the safety phase: people buy, things go wrong
-        world.come_together()    # the liveness phase: all is healed, and within a bound all must be the same
-        found = examine(world)   # mesh.testing.invariants.checks
-
-Nothing here reads a clock or draws chance but from the seed; the same seed is the same run, byte for byte.
+:func:`mesh.testing.run.play` adds people, faults and adversaries and runs the phases. Time is virtual and all
+randomness derives from the scenario name and the seed, so a run is reproducible byte for byte.
 """
 
 from __future__ import annotations
@@ -57,7 +51,7 @@ INTERN_CLEAR_S: Final = 1800.0
 
 
 class World:
-    """See the module's docstring."""
+    """A simulated venue. Use it as a context manager, which undoes its patches and removes its temporary files."""
 
     def __init__(
         self,
@@ -76,17 +70,16 @@ class World:
         self.sharing = InternPool()
         self.truth = GroundTruth()
         self.fired: Tally[str] = Tally()
-        """How often each kind of fault, and each adversary, has really done something."""
+        """The number of times that each kind of fault, action and adversary took effect."""
         self.network = SimNetwork(self.clock, self.make_rng("network"), scenario.network, scenario.backbone)
         self.uplink_down = False
         self.is_healed = False
         self.observers: list[Callable[[str, EntryBatch, bool], None]] = []
-        """Told of every run that a device took in: its name, the run, and whether it is the device's own."""
+        """Callbacks for each newly stored batch, given the device name, the batch and whether it is the author."""
         """The safety phase is over: nothing goes wrong any more."""
         self.people: ScreenObserver | None = None
         self.phones: list[SimPhone] = []
         self.converged_at: float | None = None
-        """When, after healing, everybody held the same."""
         self.healed_at = 0.0
         self._resources = ExitStack()
         real = self.make_rng("signatures").random() < scenario.real_signatures
@@ -119,7 +112,7 @@ class World:
         self.adversaries = [
             (Adversary(kind), self._enrol_adversary(kind, at)) for kind, at in _expand_counts(scenario.adversaries)
         ]
-        """Who is enrolled before doors like everybody else, and then behaves badly (mesh.testing.adversaries)."""
+        """The enrolled identities for which :mod:`mesh.testing.adversaries` creates devices."""
         enrolled = (
             [d.enrolled for d in self.devices.values()] + self._spares + [device for _, device in self.adversaries]
         )
@@ -128,7 +121,7 @@ class World:
             self.bootstrap.install_on(device)
 
     def _clear_interned(self) -> None:
-        """What views share stays shared; what nobody has any more is let go."""
+        """Periodically clear the views' intern table, so that objects no longer in use are freed."""
         self.sharing.known.clear()
         self.clock.after(INTERN_CLEAR_S, self._clear_interned)
 
@@ -141,7 +134,7 @@ class World:
         self._resources.close()
 
     def make_rng(self, what: str) -> random.Random:
-        """A source of chance of its own for each part, so that one more draw in one does not change all others."""
+        """Create a generator for one component, so that an extra draw in it does not affect the others."""
         return random.Random(f"{self.scenario.name}/{self.seed}/{what}")
 
     # -- Devices ---------------------------------------------------------------------------------------------------
@@ -168,7 +161,7 @@ class World:
         return self.add_device(self.authority.device(name, *roles), zone)
 
     def add_device(self, enrolled: EnrolledDevice, zone: str, name: str | None = None) -> SimDevice:
-        """A device of the venue, switched off; `name` for a second box with the keys of another."""
+        """Add a device without booting it. `name` distinguishes a clone that has another device's keys."""
         name = enrolled.certificate.name if name is None else name
         device = SimDevice(
             self,
@@ -190,7 +183,7 @@ class World:
         return self.authority.device(f"{kind.replace('_', ' ')} {at + 1}", role)
 
     def take_spare(self, zone: str, *roles: Role) -> SimDevice | None:
-        """A device that was enrolled before doors and lies in a drawer; None when the drawer is empty."""
+        """Add a pre-enrolled spare with these roles; return None if none is left."""
         found = next((one for one in self._spares if one.certificate.roles == frozenset(roles)), None)
         if found is None:
             return None
@@ -200,7 +193,7 @@ class World:
         return device
 
     def set_boot_hook(self, name: str, then: Callable[[SimDevice, SimProcess], None]) -> None:
-        """What else begins with each start of a device: an adversary's doings."""
+        """Call `hook` each time that the named device boots."""
         self._boot_hooks[name] = then
 
     def make_process(self, device: SimDevice) -> SimProcess:
@@ -236,14 +229,13 @@ class World:
         return [
             other
             for other in (self.devices.values() if across else near)
-            if other.certificate.serial != device.certificate.serial  # neither itself nor a copy of itself
+            if other.certificate.serial != device.certificate.serial  # Also excludes its clones.
             and other.is_up
             and self.network.can_reach(device, other)
             and may_link(device, other)
         ]
 
     def _devices_by_zone(self) -> dict[str, list[SimDevice]]:
-        """Who is where; looked up anew after somebody has moved or come."""
         if self._zones is None:
             self._zones = {}
             for device in self.devices.values():
@@ -254,10 +246,7 @@ class World:
         self._zones = None
 
     def network_changed(self, zone: str | None = None) -> None:
-        """Connections that are not carried any more break; whoever lacks company looks for it.
-
-        Where only one zone changed, only its devices do, and those that link zones.
-        """
+        """Reset unreachable connections and trigger discovery: everywhere, or only in `zone` and on gateways."""
         self.network.reset_unreachable(self.devices.__getitem__)
         near = self.devices.values() if zone is None else self._devices_by_zone().get(zone, ())
         for device in near:
@@ -296,7 +285,7 @@ class World:
         self.truth.partial_payments[intent.tap_id] = intent
 
     def _record_partial_payments(self, device: SimDevice, screen: Screen) -> None:
-        """What a screen says of the wristbands that paid a part of an order, or got one back."""
+        """Record the wristband payments and refunds that a screen lists for a split order."""
         rung = screen.order if isinstance(screen, Amber | OrderSettled) else None
         for part in () if rung is None else rung.payments:
             if part.reference in self.truth.partial_payments and part.reference not in self.truth.paid:
@@ -310,7 +299,7 @@ class World:
     def _record_payment(self, device: SimDevice, intent: Intent) -> None:
         tap_id = intent.tap_id
         if tap_id in self.truth.paid:
-            # "PAID: serve" again, after a restart or for a wristband that came back: the same order, no second debit.
+            # An approval is shown again after a restart or a repeated tap. It is not a second debit.
             self.truth.shown_twice.append(tap_id)
             return
         paid = ObservedPayment(device.name, intent.card, intent.operation, intent.amount_minor, self.clock.now)
@@ -321,7 +310,7 @@ class World:
                 self.truth.limit_violations.append((device.name, wrong))
             consumed = [(intent.card, intent.witness[:RECORD_BYTES])]
             if intent.operation is Operation.REISSUE:
-                # The lost wristband's account is moved, as if the wristband had been there.
+                # A reissue also spends the lost wristband's last record.
                 consumed.append((decode_record(intent.about).card, intent.about))
             for card, record in consumed:
                 first = self.truth.consumed.setdefault(hashlib.sha256(card + record).digest()[:12], tap_id)
@@ -361,14 +350,14 @@ class World:
     # -- Phases ----------------------------------------------------------------------------------------------------
 
     def switch_on(self) -> None:
-        """Everybody is switched on within the first seconds, and whoever carries something begins to walk."""
+        """Schedule the boots, the periodic access point outages, and the walks of couriers and phones."""
         chance = self.make_rng("switching on")
         for device in list(self.devices.values()):
             self.clock.after(chance.uniform(0.0, POWER_ON_S), device.boot)
         for zone in self.scenario.zones:
             if zone.down_s[0] > 0:
                 rhythm = self.make_rng(f"rhythm of {zone.name}")
-                # Zones begin somewhere in their rhythm, not all at once.
+                # Start each zone at a random point in its cycle.
                 self.clock.after(
                     rhythm.uniform(0.0, zone.up_s[1] + zone.down_s[1]), partial(self._take_zone_down, zone, rhythm)
                 )
@@ -398,14 +387,14 @@ class World:
             self.clock.after(device.rng.uniform(0.5, 1.5) * dwell_s, leave)
 
         def leave() -> None:
-            # Between two zones nobody is reached.
+            # A courier is offline between zones.
             device.move_to(f"{IN_TRANSIT} from {route[at % len(route)]}")
             self._walk(device, route, at + 1, dwell_s, walk_s)
 
         self.clock.after(device.rng.uniform(0.5, 1.5) * walk_s if at else POWER_ON_S, arrive)
 
     def heal(self) -> None:
-        """Everything that went wrong is put right; who is lost for good stays lost."""
+        """End the safety phase and repair all faults. Permanently lost devices stay lost."""
         self.is_healed = True
         self.healed_at = self.clock.now
         self.trace.note(self.clock.now_us, "world", "heal")
@@ -423,7 +412,7 @@ class World:
         self.network_changed()
 
     def has_converged(self) -> bool:
-        """Whether every honest device is up, idle, and holds what all others hold, and settlement has it all."""
+        """Return True if all honest devices are up and idle with identical logs, and everything is settled."""
         honest = [device for device in self.honest if not device.is_lost]
         if any(device.process is None or device.process.is_busy for device in honest):
             return False
@@ -434,7 +423,6 @@ class World:
         return all(gateway.remaining() == 0 for gateway in self.running_gateways())
 
     def running_gateways(self) -> list[SimGateway]:
-        """The senders of honest gateways that run now."""
         return [
             gateway
             for name, gateway in self.gateways.items()
@@ -442,7 +430,6 @@ class World:
         ]
 
     def describe_divergence(self) -> str:
-        """What keeps the venue from being together, in words."""
         honest = [device for device in self.honest if not device.is_lost]
         down = [device.name for device in honest if device.process is None]
         busy = [device.name for device in honest if device.process is not None and device.process.is_busy]
@@ -458,10 +445,9 @@ class World:
         return {digest_without(frontier, self.overflowing_logs()) for frontier in frontiers}
 
     def overflowing_logs(self) -> frozenset[bytes]:
-        """Logs of which a liar signed more branches than an honest device keeps.
+        """Return the logs that an adversary forked into more branches than a device stores.
 
-        What overflows stays where it was received, and is named there (docs/adr/0040): of these logs, and
-        of no others, two devices may hold different branches.
+        Excess branches are not replicated (docs/adr/0040), so honest devices may differ in these logs, and only these.
         """
         liars = {device.certificate.serial for device in self.devices.values() if not device.is_honest}
         return frozenset(
@@ -474,7 +460,7 @@ class World:
 
 
 def digest_without(frontier: Frontier, without: frozenset[bytes]) -> bytes:
-    """What the digest of a frontier would be if it held nothing of some logs; equal for equal sets of the rest."""
+    """Return a digest of a frontier that ignores the logs in `without`."""
     if not without:
         return frontier.digest()
     logs = (frontier.logs[log_id].summary() for log_id in sorted(frontier.logs.keys() - without))
@@ -486,7 +472,7 @@ def _expand_counts(counts: Mapping[str, int]) -> Iterator[tuple[str, int]]:
 
 
 class ScreenObserver(Protocol):
-    """What the world tells the people in it; :class:`mesh.testing.venue_sim.people.Crowd` has it."""
+    """The interface through which the world notifies :class:`mesh.testing.venue_sim.people.Crowd`."""
 
     @property
     def is_busy(self) -> bool: ...

@@ -1,4 +1,4 @@
-"""A wristband in a world: two slots that may be written in part, copied, and put back to what they were."""
+"""A simulated wristband chip with two record slots, supporting torn writes, cloning and rollback."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ HISTORY_MAX: Final = 8
 
 @dataclass(slots=True, eq=False)
 class SimWristband:
-    """One chip. Two with the same serial number are one card to every reader: one is a copy."""
+    """A chip. Readers cannot distinguish two chips with the same serial number."""
 
     name: str
     serial: bytes
     slots: list[bytes] = field(default_factory=lambda: [BLANK_SLOT, BLANK_SLOT])
     history: list[tuple[bytes, bytes]] = field(default_factory=list)
-    """What it held before its newest writes, the oldest first: what a rollback puts back."""
+    """The contents before each recent write, oldest first."""
     tears: int = 0
     tear_offsets: list[int] = field(default_factory=list)
-    """After how many bytes the next torn writes stop; where nothing is said, chance says."""
+    """Byte offsets that override the random offsets of the next torn writes."""
 
     @property
     def content(self) -> tuple[bytes, bytes]:
         return self.slots[0], self.slots[1]
 
     def begin_write(self) -> None:
-        """Remember what is there before a write."""
+        """Save the current contents for a later rollback."""
         self.history.append(self.content)
         del self.history[:-HISTORY_MAX]
 
@@ -36,17 +36,16 @@ class SimWristband:
         self.slots[slot] = data
 
     def tear(self, slot: int, data: bytes, count: int) -> None:
-        """The write was torn after `count` bytes: those are new, the rest is as it was."""
+        """Write only the first `count` bytes, leaving the rest of the slot unchanged."""
         count = min(self.tear_offsets.pop(0), len(data)) if self.tear_offsets else count
         self.tears += count < len(data)
         self.slots[slot] = data[:count] + self.slots[slot][count:]
 
     def clone(self) -> SimWristband:
-        """A second chip with the same serial number and content."""
         return SimWristband(f"copy of {self.name}", self.serial, list(self.slots), list(self.history))
 
     def roll_back(self, steps: int) -> bool:
-        """Put back what it held `steps` writes ago; False where nothing older is known."""
+        """Undo the last `steps` writes. Return False if the history is too short."""
         if steps > len(self.history):
             return False
         self.slots[:] = self.history[-steps]

@@ -1,4 +1,4 @@
-"""What goes wrong with wristbands where a scenario wants it: copied, put back, forged, or torn by two bars in a row."""
+"""Wristband faults: cloning, rollback, forgery, and consecutive torn writes at two bars."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from mesh.testing.venue_sim.world import World
 from reader.card import ValidWristband, read_card
 
 TEAR_RANGES: Final = ((RECORD_BYTES, SIGNED_RECORD_BYTES - 1), (31, 33))
-"""Behind the whole record, which so names the bar that wrote it; and within the four bytes that do (card_record)."""
+"""Byte ranges of the two tears: after a complete record, then inside the four bytes that identify its writer."""
 NEXT_BAR_S: Final = 2.0
 BARS_TRIED_MAX: Final = 5
 FORGED_MINOR: Final = 10_000
 
 
 class WristbandFaults:
-    """Each returns whether it could be done: it needs somebody who has money and nothing else to do."""
+    """Fault injectors. Each returns False if no suitable guest is available yet."""
 
     def __init__(self, world: World, crowd: Crowd) -> None:
         self._world, self._crowd, self._rng = world, crowd, crowd.rng
 
     def clone(self) -> bool:
-        """A copy of a wristband that has money on it goes into a thief's pocket; False if there is none yet."""
+        """Give a thief a clone of a wristband that has a balance."""
         rich = self._crowd.idle_with_balance()
         if not rich:
             return False
@@ -35,7 +35,7 @@ class WristbandFaults:
         return True
 
     def roll_back(self) -> bool:
-        """Somebody puts an older content back onto the own wristband; False if nobody can yet."""
+        """Make a guest restore older contents to their wristband and buy with it."""
         able = [one for one in self._crowd.attendees if not one.is_busy and not one.is_thief]
         able = [one for one in able if len(one.band.history) > 2]
         if not able:
@@ -49,13 +49,13 @@ class WristbandFaults:
         return True
 
     def forge_balance(self) -> bool:
-        """Somebody writes a larger balance onto the own wristband, with a phone and without anybody's key."""
+        """Make a guest write a higher balance to their wristband without a key, and buy with it."""
         able = self._crowd.idle_with_balance()
         bars = [bar for bar in self._crowd.bars() if bar.process is not None]
         if not able or not bars:
             return False
         first = self._rng.choice(able)
-        # Whoever listens to a bar and a wristband knows which record it goes by; a torn one may look like a newer one.
+        # Find the current record as a bar would, since a torn slot can look newer. An eavesdropper could learn this.
         known = [bar.process.views.devices.sealing_keys for bar in bars if bar.process is not None]
         read = ((one, read_card(one.band.content, keys)) for one in (first, *able) for keys in known)
         found = next(((one, card) for one, card in read if isinstance(card, ValidWristband)), None)
@@ -72,7 +72,7 @@ class WristbandFaults:
         return True
 
     def tear_twice(self) -> bool:
-        """Somebody's wristband is torn by one bar, and over the same record by another, in the middle of its name."""
+        """Tear a write at one bar, then tear another bar's write to the same slot."""
         copied = self._world.truth.cloned_wristbands
         able = [
             one
@@ -96,7 +96,7 @@ class WristbandFaults:
             guest.planned_tears.clear()
             guest.band.tear_offsets.clear()
             if not torn and not self._crowd.closing:
-                # A bar that has broken, or a card that is held: somebody else, elsewhere.
+                # The bars were down or the wristband is blocked. Start over with another guest.
                 self._world.clock.after(NEXT_BAR_S, self._retry_tear_twice)
             return
         bars = [bar for bar in self._crowd.bars() if bar not in guest.unfinished_at]

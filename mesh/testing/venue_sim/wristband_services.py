@@ -1,7 +1,6 @@
-"""What people do with a wristband beside buying: have it issued, take a sale back, get money back, cash out, lose it.
+"""Wristband operations other than sales and top-ups: issue, void, refund, payout and reissue.
 
-Staff does at a till what the till lets it: a lost wristband is replaced by its account, worked out from the till's own
-logs as the program does. Whoever finds the lost one tries to buy with it.
+As in production, a till computes a lost wristband's balance from its local logs. A finder may then try to spend it too.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ if TYPE_CHECKING:
     from mesh.testing.venue_sim.people import Attendee, CheckoutVisit, Crowd
 
 FOUND_PROBABILITY: Final = 0.5
-"""Share of lost wristbands that somebody picks up and tries."""
+"""Probability that somebody finds a lost wristband and tries to buy with it."""
 
 
 class WristbandServices:
-    """Decides who does what; the crowd carries it out. Where a scenario has none of it, no chance is taken."""
+    """Chooses the operations for the crowd to perform. Draws no random numbers if the scenario disables them."""
 
     def __init__(
         self, crowd: Crowd, plan: PeopleConfig, chance: random.Random, lost: Callable[[SimWristband], None]
@@ -42,7 +41,7 @@ class WristbandServices:
         self._replaced = 0
 
     def should_void(self, visit: CheckoutVisit) -> bool:
-        """Whether staff takes back what was just paid; the guest still stands there."""
+        """Decide whether staff immediately voids the sale just paid."""
         return (
             self._config.takes_back > 0
             and visit.operation is Operation.SALE
@@ -51,7 +50,7 @@ class WristbandServices:
         )
 
     def maybe_visit_till(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:
-        """Whether somebody goes to a till about money that is there, or was."""
+        """Possibly send the attendee to a till instead of a bar. Return True if so."""
         if not self._config.at_the_till or attendee.is_thief or self._rng.random() >= self._config.at_the_till:
             return False
         if attendee.band.content == (BLANK_SLOT, BLANK_SLOT):
@@ -86,7 +85,7 @@ class WristbandServices:
 
 
 def _load_statement(process: SimProcess, card: bytes) -> AccountStatement:
-    """As `reader.register.reissue` has it, from a store that does not make anybody wait."""
+    """Compute an account statement, like `reader.register.reissue` but synchronously."""
     read = [
         record
         for tap in missing_writes(process.cards, card)

@@ -1,11 +1,11 @@
-"""A venue's authority and what it issues, in memory: real keys and certificates, the same for the same names.
+"""An in-memory certificate authority with deterministic keys.
 
 ::
 
-    venue = Venue()
+    venue = VenueAuthority()
     till, bar = venue.device("till", Role.TILL), venue.device("bar A", Role.READER)
 
-For simulators and tests: whoever knows the names knows the private keys.
+For simulators and tests only: the private keys are derived from the names.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from mesh.core.signing import Domain, EquivocationGuard, encode_statement
 
 
 def derive_seed(*parts: object) -> bytes:
-    """32 bytes that stand for these names: keys, nonces and ids of a world that is the same in every run."""
+    """Derive 32 reproducible bytes for a key, nonce or id."""
     return hashlib.sha256("\x1f".join(map(str, parts)).encode()).digest()
 
 
 class VenueAuthority:
-    """An authority and what it issued. Two venues of different names are strangers to each other."""
+    """A venue's root CA. Different names give unrelated authorities."""
 
     def __init__(self, name: str = "Test venue") -> None:
         self.name = name
@@ -43,7 +43,7 @@ class VenueAuthority:
         self._serial = 1
 
     def device(self, name: str, *roles: Role) -> EnrolledDevice:
-        """Enrol a device; each call makes another one, with other keys."""
+        """Enrol a new device. Each call creates new keys, even for the same name."""
         self._serial += 1
         link_key = Ed25519PrivateKey.from_private_bytes(derive_seed(self.name, name, self._serial, "link"))
         log_key = SigningKey(derive_seed(self.name, name, self._serial, "log"))
@@ -59,15 +59,15 @@ class VenueAuthority:
         return EnrolledDevice(self, certificate, link_key, log_key)
 
     def revoke(self, device: EnrolledDevice, cut: Mapping[bytes, Position], *, number: int = 1) -> bytes:
-        """The authority's statement about a device: what of these logs counts, each up to a place; of others nothing.
+        """Return the signed body of a REVOCATION entry.
 
-        It is the body of a REVOCATION entry, which anybody may carry.
+        `cut` maps log ids to their last trusted entry. The device's other logs become entirely untrusted.
         """
         return sign_revocation(self._key.sign, serial=device.certificate.serial, number=number, cut=dict(cut))
 
 
 def make_impostor_authority(name: str) -> tuple[Ed25519PrivateKey, VenueRoot]:
-    """Another authority that calls its venue by the same name, with its key."""
+    """Return the key and root certificate of an unrelated authority that uses the same venue name."""
     key = Ed25519PrivateKey.from_private_bytes(derive_seed(name, "another authority"))
     return key, parse_venue_root(issue_root(key, venue=name, serial=1))
 
@@ -83,18 +83,18 @@ class EnrolledDevice:
 
     @property
     def public_key(self) -> bytes:
-        """The log key, as the Signer port names it."""
+        """The public log key, under the name that the `Signer` protocol requires."""
         return self.certificate.log_key
 
     def sign(self, domain: Domain, message: bytes) -> bytes:
         return self.sign_raw(encode_statement(domain, message))
 
     def sign_raw(self, message: bytes) -> bytes:
-        """The bare key, which remembers nothing: tests sign forks with it."""
+        """Sign arbitrary bytes, without domain separation or fork protection."""
         return self.log_key.sign(message).signature
 
     def write_directory(self, directory: Path) -> Path:
-        """Lay the device out on disk as `mesh.shell.identity.keys.load_identity` reads it."""
+        """Write the key and certificate files that `mesh.shell.identity.keys.load_identity` reads."""
         directory.mkdir(parents=True)
         log_key = Ed25519PrivateKey.from_private_bytes(bytes(self.log_key))
         for file_name, key in (("link.key", self.link_key), ("log.key", log_key)):
@@ -112,7 +112,7 @@ class EnrolledDevice:
 
 
 class InMemorySigner:
-    """Signs a device's entries by the product's rules. Unlike the product's signer it may be forked with a world."""
+    """An entry signer with the production fork protection. Unlike the production signer, it survives `os.fork`."""
 
     def __init__(self, device: EnrolledDevice) -> None:
         self._key = device.sign_raw

@@ -1,13 +1,13 @@
-"""Virtual time: what happens next, in order, and nothing in between.
+"""A discrete-event scheduler with virtual time.
 
 ::
 
-    clock = Clock()
+    clock = VirtualClock()
     clock.after(0.25, tick)
     clock.run_until(60.0)
 
-Time is whole microseconds, so that it is the same number on every platform. What is due at one moment happens in the
-order in which it was asked for.
+Time is kept in integer microseconds so that it is identical on every platform. Callbacks due at the same time run in
+the order in which they were scheduled.
 """
 
 from __future__ import annotations
@@ -22,22 +22,19 @@ Callback: TypeAlias = Callable[[], None]
 
 
 class VirtualClock:
-    """A discrete-event loop on a heap."""
-
     def __init__(self) -> None:
         self.now_us = 0
         self.events_run = 0
-        """How many actions there were."""
         self._sequence = 0
         self._queue: list[tuple[int, int, Callback]] = []
 
     @property
     def now(self) -> float:
-        """Seconds since the beginning."""
+        """Seconds since the start of the simulation."""
         return self.now_us / US_PER_S
 
     def at_us(self, moment_us: int, action: Callback) -> None:
-        """Let something happen at a moment; what should have happened already happens now."""
+        """Schedule a callback at an absolute time. A time in the past means now."""
         self._sequence += 1
         heapq.heappush(self._queue, (max(moment_us, self.now_us), self._sequence, action))
 
@@ -48,7 +45,7 @@ class VirtualClock:
         self.at_us(self.now_us + round(pause_s * US_PER_S), action)
 
     def run_until(self, moment_s: float) -> None:
-        """Let everything happen that is due up to a moment, which is the time then."""
+        """Run every callback due up to `moment_s`, and advance the clock to that time."""
         end_us = round(moment_s * US_PER_S)
         due = self._queue
         while due and due[0][0] <= end_us:

@@ -1,8 +1,7 @@
-"""Driving a coroutine of the product in virtual time: it awaits what the world lets happen, and nothing else.
+"""A minimal coroutine runner for virtual time.
 
-Some of the product's shell is written as coroutines that only await what they were given (the gateway's sender, over
-its `LocalLogs` and `LedgerUpstream`). In a world they are given awaitables of this module, and run without an event
-loop.
+Some production coroutines, such as the gateway's sender, await only their injected dependencies. If those are built on
+this module's awaitables, the coroutines run without trio.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from mesh.testing.virtual.clock import VirtualClock
 _Result = TypeVar("_Result")
 
 Subscribe: TypeAlias = Callable[[Callable[[], None]], None]
-"""Given what is to be called when the wait is over."""
+"""A function that registers the callback which resumes a coroutine."""
 
 
 class Suspend:
-    """Awaitable: over when what it subscribed to calls back."""
+    """An awaitable that completes when the callback passed to `subscribe` is called."""
 
     def __init__(self, subscribe: Subscribe) -> None:
         self.subscribe = subscribe
@@ -42,7 +41,7 @@ async def wait_for(clock: VirtualClock, condition: Callable[[], object], poll_s:
 def run_coroutine(
     coroutine: Coroutine[Suspend, None, _Result], alive: Callable[[], bool], done: Callable[[_Result], None]
 ) -> None:
-    """Run a coroutine from wait to wait; `done` with what it returns. It is dropped when nobody is alive to go on."""
+    """Start a coroutine and pass its result to `done`. It is closed instead of resumed once `alive()` is false."""
 
     def step() -> None:
         if not alive():

@@ -1,9 +1,7 @@
-"""What one node of a world worked out need not be worked out again for the next: pure functions, remembered.
+"""Memoisation of decoding and validation across simulated nodes.
 
-Three hundred nodes receive the same runs. Splitting and checking a run (:mod:`mesh.core.chain`), or reading a message
-or a receipt, is a pure function of its bytes, so that its result can be shared; what a node then does with it is its
-own. The names that the node and its views call are exchanged for as long as the block lasts; a test says that they are
-still called so.
+Hundreds of nodes receive the same batches, messages and acknowledgements. Decoding them is a pure function of the
+bytes, so the nodes can share the results. The functions are patched by name in the modules that call them.
 """
 
 from __future__ import annotations
@@ -21,7 +19,6 @@ from mesh.replication.messages import Message, decode_message
 from mesh.views.settlement import acknowledgements
 
 CACHE_SIZE: Final = 4096
-"""Runs whose checked form is remembered, the newest; and so many receipts."""
 
 SHORT_FRAME_BYTES: Final = 1024
 
@@ -54,14 +51,14 @@ class _BatchCache:
 
 
 def _make_cached_decoder() -> Callable[[bytes], Message]:
-    """A node says most things to all its neighbours alike; what is long is said to one."""
+    """Cache short frames only: those are broadcast to all peers, whereas long frames go to one."""
     remembered = lru_cache(CACHE_SIZE)(decode_message)
     return lambda frame: remembered(frame) if len(frame) <= SHORT_FRAME_BYTES else decode_message(frame)
 
 
 @contextmanager
 def shared_decoding() -> Iterator[_BatchCache]:
-    """Until the block ends, a run that one node has checked is not checked again for another."""
+    """Replace the decoding functions with cached versions for the duration of the block."""
     runs = _BatchCache()
     shared = [
         (node, "split_batch", runs.split),

@@ -1,12 +1,11 @@
-"""A network in virtual time: zones, what lies between them, and connections that behave as badly as connections do.
+"""A simulated network of TCP-like connections in virtual time.
 
-A connection is two *wires*, one each way. A wire carries bytes in order, at a rate, after a latency that is drawn anew
-for each parcel; a lost packet is what TCP makes of it, a stall of everything behind it. It may be reset: some of the
-bytes that were on their way arrive, cut at any byte, and each side hears of the end at its own time. It may be silent
-one way, as a radio is that hears and is not heard: nothing arrives, and nobody is told.
+Each direction of a connection delivers bytes in order, at a limited rate and with a random latency per packet. Packet
+loss appears as head-of-line blocking. A reset delivers a random prefix of the bytes in flight, and each side detects it
+at a different time. A direction can also be silenced, which drops data without any error.
 
-Who can reach whom is a matter of zones. Devices in one zone share its access point; what lies between zones is the
-venue's backbone. Either may be down, and single pairs may be cut.
+Devices in a zone share its access point, and a backbone joins the zones. Either can be down, and individual pairs of
+devices can be blocked.
 """
 
 from __future__ import annotations
@@ -23,34 +22,30 @@ from mesh.testing.scenario import LinkQuality
 from mesh.testing.virtual.clock import US_PER_S, VirtualClock
 
 WINDOW_BYTES: Final = 128 * 1024
-"""How much is on a wire at once: what a socket's buffers take."""
+"""The limit on bytes in flight per direction, modelling socket buffers."""
 RESET_DETECTION_S: Final = 2.0
-"""At most this long after a reset, each side notices by itself."""
+"""The longest time until each side detects a reset."""
 IN_TRANSIT: Final = "on the way"
-"""How the places between zones begin, where a courier walks: no network leads there."""
+"""Prefix of the pseudo-zone of a courier between two zones. No network reaches it."""
 HANDSHAKE_TRIPS: Final = 2
-"""TCP and TLS 1.3 before the first byte of ours."""
+"""Round trips for TCP and TLS 1.3 before application data can flow."""
 
 
 class ConnectionHandler(Protocol):
-    """The device's side of a connection; a process that is gone has none."""
+    """The process that owns a connection end. `number` identifies the end."""
 
-    def receive(self, number: int, data: bytes) -> None:
-        """Bytes arrived, in order."""
-        ...
+    def receive(self, number: int, data: bytes) -> None: ...
 
-    def on_disconnected(self, number: int) -> None:
-        """The connection is gone."""
-        ...
+    def on_disconnected(self, number: int) -> None: ...
 
     def next_packet(self, number: int) -> bytes | None:
-        """What to put on the wire next, while it takes more; None where there is nothing to say."""
+        """Return the next bytes to send, or None if there are none. Called while the window has room."""
         ...
 
 
 @dataclass(slots=True, eq=False)
 class ConnectionEnd:
-    """One side of a connection."""
+    """A connection's endpoint, with the state of its outgoing direction."""
 
     number: int
     owner: str
@@ -61,30 +56,28 @@ class ConnectionEnd:
     other: ConnectionEnd = field(init=False)
     up: bool = True
     in_flight: deque[tuple[int, bytes]] = field(default_factory=deque)
-    """Parcels, each with when it arrives."""
+    """Packets as (arrival time in microseconds, data)."""
     in_flight_bytes: int = 0
     busy_until_us: int = 0
-    """When the wire has taken what was put on it so far."""
+    """The time at which all queued packets will have been transmitted."""
     last_arrival_us: int = 0
-    """When the newest parcel arrives: none overtakes another."""
+    """Arrival time of the newest packet. Later packets cannot arrive before it."""
     pumping: bool = False
     silent: bool = False
-    """Nothing of what this side says arrives."""
+    """True if everything sent from this end is dropped."""
 
 
 @dataclass(slots=True, eq=False)
 class SimConnection:
-    """Two ends, by what they pass."""
-
     quality: LinkQuality
     zones: frozenset[str]
-    """The zones it runs through: one, or two across the backbone."""
+    """The zones of both ends: one, or two if the connection crosses the backbone."""
     ends: tuple[ConnectionEnd, ConnectionEnd] = field(init=False)
     broken: bool = False
 
 
 class NetworkHost(Protocol):
-    """Where a device is and whether anybody can be reached there."""
+    """A device's location in the network."""
 
     @property
     def name(self) -> str: ...
@@ -97,14 +90,12 @@ class NetworkHost(Protocol):
 
     @property
     def network_quality(self) -> LinkQuality | None:
-        """Of the device's own link (a phone at the edge of the Wi-Fi); None: that of the network."""
+        """The quality of the device's own link if it has poor reception, otherwise None."""
         ...
 
 
 @dataclass(slots=True)
 class NetworkStats:
-    """What happened on the network."""
-
     connections: int = 0
     packets: int = 0
     bytes: int = 0
@@ -114,7 +105,7 @@ class NetworkStats:
 
 
 class SimNetwork:
-    """All connections of a world."""
+    """All connections and partitions of a simulated venue."""
 
     def __init__(self, clock: VirtualClock, chance: random.Random, quality: LinkQuality, backbone: LinkQuality) -> None:
         self._clock = clock
@@ -125,18 +116,17 @@ class SimNetwork:
         self.zones_down: set[str] = set()
         """Zones whose access point is off."""
         self.isolated_zones: set[str] = set()
-        """Zones whose way to the backbone is down."""
+        """Zones that are disconnected from the backbone."""
         self.blocked_pairs: set[frozenset[str]] = set()
-        """Devices that do not reach each other, by name."""
+        """Pairs of device names that cannot reach each other."""
         self.connections: dict[SimConnection, None] = {}
         self.observers: list[Callable[[bytes], None]] = []
-        """Told of whatever is put on a wire: whole frames, each behind its length."""
+        """Callbacks for every packet sent. A packet consists of complete length-prefixed frames."""
         self._last_number = 0
 
     # -- Who reaches whom ------------------------------------------------------------------------------------------
 
     def can_reach(self, one: NetworkHost, other: NetworkHost) -> bool:
-        """Whether a connection between two devices can be made, or stay, now."""
         if self.blocked_pairs and frozenset((one.name, other.name)) in self.blocked_pairs:
             return False
         zones = {one.zone, other.zone}
@@ -147,7 +137,7 @@ class SimNetwork:
         )
 
     def reset_unreachable(self, host_of: Callable[[str], NetworkHost]) -> None:
-        """The network changed: connections that it no longer carries go silent both ways, and are found dead later."""
+        """Reset every connection whose ends can no longer reach each other."""
         for connection in list(self.connections):
             one, other = connection.ends
             if not self.can_reach(host_of(one.owner), host_of(other.owner)):
@@ -156,7 +146,7 @@ class SimNetwork:
     # -- Connections -----------------------------------------------------------------------------------------------
 
     def handshake_s(self, one: NetworkHost, other: NetworkHost) -> float:
-        """How long it takes until a connection that is dialled now can be opened."""
+        """Draw the duration of a handshake between two hosts."""
         return HANDSHAKE_TRIPS * 2 * self._latency_us(self._quality(one, other)) / US_PER_S
 
     def open(
@@ -164,7 +154,7 @@ class SimNetwork:
         one: tuple[NetworkHost, ConnectionHandler, DeviceCertificate],
         other: tuple[NetworkHost, ConnectionHandler, DeviceCertificate],
     ) -> tuple[ConnectionEnd, ConnectionEnd]:
-        """The handshake is over: both ends, each with its peer's certificate."""
+        """Create an established connection and return its ends in argument order."""
         zones = frozenset((one[0].zone, other[0].zone))
         connection = SimConnection(self._quality(one[0], other[0]), zones)
         near = ConnectionEnd(self._next_number(), one[0].name, one[1], other[2], other[0].zone_name, connection)
@@ -185,7 +175,7 @@ class SimNetwork:
         return self._last_number
 
     def pump(self, end: ConnectionEnd) -> None:
-        """Put onto the wire what its owner has to say, as far as the wire takes it; more when that has arrived."""
+        """Send packets from the end's handler until it has none or the window is full."""
         if end.pumping:
             return
         end.pumping = True
@@ -219,7 +209,7 @@ class SimNetwork:
         return round(1000 * self._rng.uniform(least, most))
 
     def _deliver(self, end: ConnectionEnd) -> None:
-        """Whatever waited behind a stall is read at once."""
+        """Deliver all packets that are due, coalescing those that queued behind a lost one."""
         if not end.in_flight or end.connection.broken:
             return
         parcels = []
@@ -240,7 +230,7 @@ class SimNetwork:
         return len(data) > 1 and self._rng.random() < end.connection.quality.split
 
     def close(self, end: ConnectionEnd) -> None:
-        """Its owner ends a connection: what is on the wire still arrives, then the other side hears of it."""
+        """Close gracefully: the peer receives the data in flight and is then notified."""
         if not end.up:
             return
         end.up = False
@@ -248,7 +238,7 @@ class SimNetwork:
         self._clock.at_us(moment, lambda: self._notify_closed(end.other))
 
     def reset(self, connection: SimConnection) -> None:
-        """The connection breaks: of what is on its wires some arrives, up to any byte, and nothing after that."""
+        """Break a connection, delivering only a random prefix of the bytes in flight."""
         if connection.broken:
             return
         connection.broken = True
@@ -272,5 +262,4 @@ class SimNetwork:
             self.connections.pop(end.connection, None)
 
     def silence(self, end: ConnectionEnd) -> None:
-        """From now on nothing of what this side says arrives; nobody is told."""
         end.silent = True

@@ -1,14 +1,10 @@
-"""Signatures that cost little, for worlds with hundreds of nodes: the primitive is exchanged, the code above it stays.
+"""Faster signatures for simulations, by patching libsodium's primitives in `nacl.bindings`.
 
-An Ed25519 signature costs 25 microseconds and its verification 60; three hundred nodes that each verify every entry
-spend most of a run on that. :func:`cheap_signatures` puts a keyed hash in the place of libsodium's two functions, for
-as long as its block lasts: whoever signs with another key, or signs something else, is found out as before. What was
-really signed (certificates, which come from another library) still verifies, really.
+Ed25519 takes 25 microseconds to sign and 60 to verify, which dominates a run with 300 nodes. :func:`cheap_signatures`
+substitutes a keyed hash that still detects a wrong key or a modified message. Real signatures, such as those on
+certificates, continue to verify. :func:`shared_verification` keeps Ed25519 and caches successful verifications.
 
-:func:`shared_verification` keeps the real primitive and remembers which signatures it found good: what one node of a
-simulated venue verified need not be computed again for the next. A share of the seeds runs with it.
-
-Both exchange attributes of `nacl.bindings`, which PyNaCl's own classes and ours look up at each call; a test says so.
+Patching works because PyNaCl and tapmesh both look the functions up on every call.
 """
 
 from __future__ import annotations
@@ -25,7 +21,6 @@ import nacl.exceptions
 SIGNATURE_BYTES: Final = 64
 PUBLIC_KEY_BYTES: Final = 32
 CACHE_SIZE: Final = 1 << 16
-"""Signatures whose verification is remembered."""
 
 _ed25519_sign = nacl.bindings.crypto_sign
 _ed25519_open = nacl.bindings.crypto_sign_open
@@ -36,7 +31,7 @@ def _tag(message: bytes, public_key: bytes) -> bytes:
 
 
 def _hash_sign(message: bytes, secret_key: bytes) -> bytes:
-    """As `crypto_sign`: signature and message. A libsodium secret key ends with its public key."""
+    """Return signature and message, like `crypto_sign`. A libsodium secret key ends with its public key."""
     return _tag(message, secret_key[PUBLIC_KEY_BYTES:]) + message
 
 
@@ -54,14 +49,14 @@ def _hash_open(signed: bytes, public_key: bytes) -> bytes:
 
 @contextmanager
 def cheap_signatures() -> Iterator[None]:
-    """Sign and verify with a keyed hash until the block ends. Never in anything that sells."""
+    """Sign and verify with a keyed hash within the block. Anyone can forge these: never use them in production."""
     with _patch_primitives(_hash_sign, _hash_open):
         yield
 
 
 @contextmanager
 def shared_verification() -> Iterator[None]:
-    """Real signatures; each is verified once for the whole process."""
+    """Use Ed25519 within the block, but verify each signature only once for all nodes."""
     with _patch_primitives(_ed25519_sign, _cached_open):
         yield
 

@@ -1,9 +1,10 @@
-"""A device's disk in virtual time: transactions that take as long as a flash card does, and what a power cut leaves.
+"""Commit latency and crash behaviour of a simulated device's two databases.
 
-Whole transactions are the grain here: SQLite's own promise, which :mod:`mesh.testing.disk` checks byte by byte under
-the real stores. own.db commits one transaction after the other, each with its fsync; one that is under way when the
-power goes has landed or has not. replica.db shows a transaction at once and is synced `REPLICA_SYNC_S` later; a power
-cut takes back any number of the newest unsynced ones.
+own.db stores the device's own logs and commits one fsynced transaction at a time. A transaction interrupted by a power
+cut may or may not survive. replica.db stores other devices' logs. Its writes are visible immediately and synced
+`REPLICA_SYNC_S` later; a power cut rolls back a random number of the newest unsynced ones.
+
+Transactions are assumed to be atomic. The tests built on :mod:`mesh.testing.disk` verify that for the real stores.
 """
 
 from __future__ import annotations
@@ -23,16 +24,14 @@ StoreUpdate: TypeAlias = Callable[[MemoryStore], None]
 
 @dataclass(slots=True)
 class DiskHealth:
-    """What is wrong with a disk just now."""
-
     slowdown: float = 1.0
-    """Commits take this many times as long."""
+    """Multiplier for the commit latency."""
     full: bool = False
 
 
 @dataclass(slots=True)
 class SimStorage:
-    """Both stores of one device. It outlives every process."""
+    """Both databases of one device. They persist across restarts."""
 
     clock: VirtualClock
     rng: random.Random
@@ -42,19 +41,19 @@ class SimStorage:
     replica: MemoryStore = field(init=False)
     health: DiskHealth = field(default_factory=DiskHealth)
     on_failure: Callable[[], None] = lambda: None
-    """Told when a commit fails: the process must end."""
+    """Called when a commit fails. The callback must end the process."""
     on_commit_start: Callable[[float], None] = lambda takes_s: None
-    """Told of each commit, and how long it will take."""
+    """Called with the duration of each commit, in seconds, as it starts."""
     on_sync: Callable[[], None] = lambda: None
-    """Told when all that was put into replica.db would survive a power cut."""
+    """Called when all writes to replica.db are durable."""
     bootstrap: MemoryStore | None = None
-    """The starter that the device keeps in its directory."""
+    """The bootstrap bundle that the device received at enrolment."""
     commits: int = 0
     peak_waiting: int = 0
     _waiting: deque[tuple[StoreUpdate, Callable[[], None]]] = field(default_factory=deque)
     _committing: bool = False
     _generation: int = 0
-    """Counts power cuts and process ends: what was asked for before one is nobody's any more."""
+    """Incremented when a process ends, to invalidate its scheduled callbacks."""
     _unsynced: list[list[Callable[[], None]]] = field(default_factory=list)
     _sync_is_due: bool = False
 
@@ -64,7 +63,7 @@ class SimStorage:
     # -- own.db ----------------------------------------------------------------------------------------------------
 
     def commit(self, work: StoreUpdate, done: Callable[[], None]) -> None:
-        """One durable transaction in own.db; `done` is called when it survives a power cut."""
+        """Queue a transaction on own.db, and call `done` once it is durable."""
         self._waiting.append((work, done))
         self.peak_waiting = max(self.peak_waiting, len(self._waiting))
         if not self._committing:
@@ -72,7 +71,6 @@ class SimStorage:
 
     @property
     def is_committing(self) -> bool:
-        """Whether something was asked for that is not durable yet."""
         return self._committing
 
     def _start_commit(self) -> None:
@@ -99,12 +97,12 @@ class SimStorage:
     # -- replica.db ------------------------------------------------------------------------------------------------
 
     def write_replica(self, work: StoreUpdate) -> None:
-        """One transaction in replica.db: there at once, durable later."""
+        """Apply a transaction to replica.db now and schedule a sync."""
         self._unsynced.append(self.replica.transact(work))
         self.sync_soon()
 
     def sync_soon(self) -> None:
-        """Sync replica.db in a while, with all that is put until then."""
+        """Schedule a sync of replica.db unless one is pending."""
         if not self._sync_is_due:
             self._sync_is_due = True
             life = self._generation
@@ -120,13 +118,13 @@ class SimStorage:
     # -- Ends ------------------------------------------------------------------------------------------------------
 
     def cancel_pending(self) -> None:
-        """Nothing that was asked for is done any more; what was written stays."""
+        """Drop the queued commits of a process that ended. Completed writes are kept."""
         self._generation += 1
         self._waiting.clear()
         self._committing = self._sync_is_due = False
 
     def power_cut(self) -> bool:
-        """What was under way has landed or has not; replica.db loses a tail. Returns whether something had landed."""
+        """Apply a power cut. Return True if an interrupted commit to own.db survived."""
         landed = False
         if self._committing and not self.health.full and self.rng.random() < 0.5:
             work, _ = self._waiting[0]
@@ -141,6 +139,6 @@ class SimStorage:
         return landed
 
     def lose_replica(self) -> None:
-        """replica.db is damaged: it is set aside, and rebuilt from the starter and from peers."""
+        """Reset replica.db to the bootstrap bundle, as a device does after quarantining a corrupt file."""
         self.replica = MemoryStore(self.batch_pool) if self.bootstrap is None else self.bootstrap.copy()
         self._unsynced.clear()

@@ -1,8 +1,8 @@
-"""A device's store in memory: what `mesh.shell.storage.store.BatchStore` does, and what a power cut leaves of it.
+"""An in-memory replacement for `mesh.shell.storage.store.BatchStore`.
 
-Stored runs form chains that are never changed, only put behind one another, and two stores that hold the same runs
-share them: three hundred nodes hold three days of a festival in the memory of a few. Each transaction says how it is
-undone, so that a cut can take back whatever no sync has made durable.
+Each log branch is an immutable linked list of batches. The nodes are interned, so stores with the same batches share
+them and 300 replicas of a three-day festival need the memory of a few. Each transaction returns an undo log, which lets
+a simulated power cut roll back unsynced writes.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _MEMORY_PATH: Final = Path("memory")
 
 
 class BatchNode:
-    """One stored run and, through `before`, every run of its branch below it. Never changed once it is there."""
+    """A stored batch, linked to the preceding batch of its branch."""
 
     __slots__ = ("_ids", "_successors", "entries", "first_seq", "last_seq", "previous", "tip_id")
 
@@ -41,13 +41,12 @@ class BatchNode:
 
     @property
     def ids(self) -> tuple[bytes, ...]:
-        """The ids of its entries, worked out once for whoever holds it."""
         if self._ids is None:
             self._ids = tuple(map(entry_id, self.entries))
         return self._ids
 
     def extend(self, first_seq: int, last_seq: int, tip_id: bytes, entries: Sequence[bytes]) -> BatchNode:
-        """The piece with these entries behind this one; the same one for whoever stores the same."""
+        """Return the interned successor node with these entries."""
         found = self._successors.get(tip_id)
         if found is None or found.first_seq != first_seq:
             found = BatchNode(self, first_seq, last_seq, tip_id, tuple(entries))
@@ -56,13 +55,12 @@ class BatchNode:
 
 
 class BatchPool:
-    """Where the chains of one world begin."""
+    """The interned first nodes of all branches in a simulation."""
 
     def __init__(self) -> None:
         self._first: dict[tuple[int, bytes], BatchNode] = {}
 
     def first_node(self, run: EntryBatch) -> BatchNode:
-        """The piece that begins a branch with this run."""
         key = (run.first_seq, run.tip_id)
         found = self._first.get(key)
         if found is None:
@@ -83,7 +81,7 @@ class _Branch:
     """Every signature below this seq has been checked."""
 
     def nodes_from(self, first_seq: int) -> list[BatchNode]:
-        """The stored runs that reach `first_seq` or lie after it, in order."""
+        """Return the batches that end at or after `first_seq`, oldest first."""
         found: list[BatchNode] = []
         piece = self.tail
         while piece is not None and piece.last_seq >= first_seq and piece.last_seq >= self.from_seq:
@@ -93,7 +91,7 @@ class _Branch:
 
 
 class MemoryStore:
-    """One file of a device; implements `mesh.ports.Store` and what a start reads of a store."""
+    """A database of logs. Implements `mesh.ports.Store` and the queries used at startup."""
 
     path = _MEMORY_PATH
 
@@ -105,10 +103,9 @@ class MemoryStore:
         self._evidence: dict[bytes, bytes] = {}
         self._statements: dict[bytes, bytes] = {}
         self._undo: list[Callable[[], None]] | None = None
-        """How the transaction under way is taken back; None outside of one."""
+        """The undo log of the current transaction; None outside a transaction."""
 
     def copy(self) -> MemoryStore:
-        """Another file with the same content: a backup, or a copied card."""
         other = MemoryStore(self._pool)
         other._genesis = dict(self._genesis)
         other._logs = {log_id: dict(branches) for log_id, branches in self._logs.items()}
@@ -119,7 +116,7 @@ class MemoryStore:
     # -- Transactions ----------------------------------------------------------------------------------------------
 
     def transact(self, work: Callable[[MemoryStore], None]) -> list[Callable[[], None]]:
-        """Do some work at once; returns what takes it back, to be called in reverse."""
+        """Run `work` as a transaction. Return its undo steps, which must be called in reverse order."""
         undo: list[Callable[[], None]] = []
         self._undo = undo
         try:
@@ -197,7 +194,7 @@ class MemoryStore:
         self._set_branch(log_id, branch, replace(self._logs[log_id][branch], attached=True, parent=parent))
 
     def mark_verified(self, log_id: bytes, branch: int, below_seq: int) -> None:
-        """Every signature of a branch below this seq has been checked."""
+        """Record that all signatures of a branch below `below_seq` are verified."""
         held = self._logs[log_id].get(branch)
         if held is not None and held.verified_to < below_seq:
             self._set_branch(log_id, branch, replace(held, verified_to=below_seq))
@@ -270,7 +267,7 @@ class MemoryStore:
         )
 
     def unverified(self) -> list[tuple[bytes, int, int, tuple[bytes, ...]]]:
-        """(log id, branch, first seq, entries) of stored runs whose signatures were not all checked, in order."""
+        """Return (log id, branch, first seq, entries) for each batch with unverified signatures, in order."""
         return [
             (log_id, number, piece.first_seq, piece.entries)
             for log_id, branches in self._logs.items()
@@ -279,7 +276,7 @@ class MemoryStore:
         ]
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
-        """As many whole stored runs from `segment.first_seq` on as fit one frame; None where nothing is left."""
+        """Read as many stored batches from the start of `segment` as fit in one frame; None if there are none."""
         branch = self._logs.get(log_id, {}).get(segment.branch)
         entries: list[bytes] = []
         size, next_seq, cut = 0, segment.first_seq, False
@@ -306,7 +303,7 @@ class MemoryStore:
         return entries
 
     def read_at(self, log_id: bytes, seq: int) -> list[bytes]:
-        """Every entry held at one seq of a log, in whatever branches."""
+        """Return the entries at `seq` in all branches of a log."""
         found: list[bytes] = []
         for branch in self._logs.get(log_id, {}).values():
             pieces = branch.nodes_from(seq)
@@ -334,16 +331,15 @@ class MemoryStore:
         )
 
     def height(self, log_id: bytes) -> int | None:
-        """The highest seq that is held of a log; None where nothing is."""
+        """Return the highest stored seq of a log, or None if it has no entries."""
         tails = [branch.tail.last_seq for branch in self._logs.get(log_id, {}).values() if branch.tail is not None]
         return max(tails, default=None)
 
     def ids_of(self, log_id: bytes) -> frozenset[bytes]:
-        """The ids of the entries that are held of one log."""
         return _entry_ids(self._logs.get(log_id, {}))
 
     def entry_ids(self) -> dict[bytes, frozenset[bytes]]:
-        """What is held, by log: the ids of its entries. For comparing stores byte by byte."""
+        """Return the entry ids of each log. Ids are hashes, so equal ids imply equal bytes."""
         return {log_id: _entry_ids(branches) for log_id, branches in self._logs.items()}
 
 

@@ -1,7 +1,7 @@
-"""The trace hash: one number for everything that happened in a run, in order.
+"""A running hash over all events of a simulation, for detecting nondeterminism.
 
-Two runs of one seed have the same hash, on every machine, Python and hash seed; where they differ, something read a
-clock, drew chance from outside the seed, or went through a set in memory order.
+A seed must give the same hash on every machine, Python version and `PYTHONHASHSEED`. A difference means that some code
+read a real clock, used unseeded randomness or depended on set iteration order.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ _HEAD: Final = struct.Struct(">QII")
 
 
 class Trace:
-    """Collects what happens. `tell`, if given, is also told each line, for looking into one seed."""
+    """The event log of one run. `on_line` optionally receives each event as a line of text."""
 
     def __init__(self, tell: Callable[[str], None] | None = None) -> None:
         self._digest = hashlib.blake2b(digest_size=16)
         self._on_line = tell
 
     def note(self, now_us: int, who: str, what: str, data: bytes = b"") -> None:
-        """Something happened to `who`; `data` are the bytes that it was about."""
+        """Record an event, with the bytes that it concerns."""
         text = f"{who}\x1f{what}".encode()
         self._digest.update(_HEAD.pack(now_us, len(text), len(data)))
         self._digest.update(text)
