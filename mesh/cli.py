@@ -1,6 +1,7 @@
-"""`tapmesh`: one command whose subcommands are entry points, so that it imports neither reader nor gateway.
+"""The `tapmesh` command.
 
-A subcommand is loaded when it is named. One that is broken or missing shows as such and does not take the others along.
+Subcommands are entry points and are loaded on demand. This package therefore imports neither `reader` nor `gateway`,
+and a broken subcommand does not affect the others.
 """
 
 from __future__ import annotations
@@ -12,9 +13,8 @@ from typing import Any, Final
 
 import click
 
-from mesh.commands.examples import with_examples
+from mesh.commands.help import COMMANDS_BY_ROLE, with_examples
 from mesh.commands.output import exit_on_error
-from mesh.commands.overview import COMMANDS_BY_ROLE
 from mesh.errors import LocalError
 from mesh.redaction import redact, redact_address
 from mesh.version import VERSION
@@ -28,18 +28,17 @@ class CommandUnavailable(LocalError):
 
 
 class LazyGroup(click.Group):
-    """A click group over entry points; `found` maps names to them, by default those installed."""
+    """A click group that loads its commands from entry points. `found` overrides the installed ones, by name."""
 
     def __init__(self, *arguments: Any, found: Mapping[str, EntryPoint] | None = None, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self._found = found
+        self._points = found
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Names of all subcommands, without loading any."""
         return sorted({*self.commands, *self._entry_points()})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Load one subcommand; where that fails, a command that says so."""
+        """Load a subcommand. If that fails, return a placeholder that reports the error when run."""
         point = self._entry_points().get(cmd_name)
         if point is None:
             return super().get_command(ctx, cmd_name)
@@ -70,7 +69,7 @@ class LazyGroup(click.Group):
                     formatter.write_dl(rows)
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the subcommand; errors of ours become a paragraph and an exit code."""
+        """Run the subcommand, turning tapmesh errors into exit codes and redacting secrets from usage errors."""
         addresses = [argument for argument in ctx.args if "://" in argument]
         try:
             with exit_on_error():
@@ -85,9 +84,9 @@ class LazyGroup(click.Group):
             raise click.UsageError(message, error.ctx) from None
 
     def _entry_points(self) -> Mapping[str, EntryPoint]:
-        if self._found is None:
-            self._found = {point.name: point for point in entry_points(group=COMMANDS_GROUP)}
-        return self._found
+        if self._points is None:
+            self._points = {point.name: point for point in entry_points(group=COMMANDS_GROUP)}
+        return self._points
 
 
 def _disable_summary_truncation(command: click.Command) -> None:
@@ -102,7 +101,7 @@ def _placeholder_command(name: str, reason: str) -> click.Command:
     def fail(**_ignored: object) -> None:
         raise CommandUnavailable(
             f"'tapmesh {name}' cannot be loaded ({reason}). Nothing was changed. The other commands still work; "
-            f"install the program again, with its dependencies, to get this one back."
+            "reinstall tapmesh with its dependencies to repair this one."
         )
 
     arguments = click.Argument(["anything"], nargs=-1, type=click.UNPROCESSED)

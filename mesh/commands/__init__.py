@@ -1,1 +1,4 @@
-"""The commands that every device has: one file a command, and what several of them share."""
+"""Commands for the venue office and for any device, one module per command or command group.
+
+:mod:`mesh.cli` loads them. Start with :mod:`.output` (errors and exit codes) and :mod:`.venue`.
+"""

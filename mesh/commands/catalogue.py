@@ -1,4 +1,4 @@
-"""`tapmesh catalogue`: what the bars sell, from the spreadsheet that people have."""
+"""`tapmesh catalogue`: publish and show the price list."""
 
 from __future__ import annotations
 
@@ -9,8 +9,11 @@ from typing import Final
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY
-from mesh.commands.document_warnings import chip_amount_lines
+from mesh.commands.office_warnings import chip_amount_lines
+from mesh.commands.options import (
+    FILE,
+    venue_option,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
 from mesh.core.currency import Currency
@@ -24,64 +27,63 @@ from mesh.spreadsheets.prices import TaxRules, read_prices
 from mesh.views.config.automerge_document import ConfigEdit, FiscalCountry
 
 PRICES_GROUP: Final = "tapmesh.prices"
-_VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 
 
 @click.group()
 def catalogue() -> None:
-    """What the bars sell, and for how much."""
+    """Manage the price list."""
 
 
 @catalogue.command()
-@click.argument("prices", type=click.Path(path_type=Path, dir_okay=False))
-@_VENUE
+@click.argument("prices", type=FILE)
+@venue_option
 @network_options
 def publish(prices: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
-    """Sell by the list in PRICES from now on, at every bar that can be reached; the others hear of it from them.
+    """Publish the CSV file PRICES as the new price list.
 
-    One line of PRICES names the columns: product and price, and vat and category if wanted. Save it from the
-    spreadsheet as CSV. Prices include VAT. It takes the place of the list before; an order that is rung up already
-    keeps its price.
+    The header row must have the columns product and price; vat and category are optional. Prices include VAT. The list
+    replaces the previous one, but open orders keep their prices. Reachable bars get it at once and pass it on.
 
     \b
+    Example:
       tapmesh catalogue publish prices.csv --venue ./event
     """
     with exit_on_error():
-        known = trio.run(known_prices, venue)
+        current = trio.run(known_prices, venue)
         data = read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
-        sold = trio.run(record_prices, venue, read_prices(data, known.currency, _fiscal_rules(known.fiscal)))
-        echo(_summarise_changes(known.lists, sold))
-        highest = {"the highest price": max((product.price_minor for product in sold.products), default=0)}
+        published = trio.run(record_prices, venue, read_prices(data, current.currency, _fiscal_rules(current.fiscal)))
+        echo(_summarise_changes(current.lists, published))
+        highest = {"the highest price": max((product.price_minor for product in published.products), default=0)}
         for line in chip_amount_lines(trio.run(edit_document, venue, ConfigEdit()), highest):
             echo(line)
-        unheard = "No bar was reached, so none sells by it yet"
-        try_publish(venue, peers, interface, mdns=mdns, news="list", unheard=unheard)
+        if_unreached = "No bar was reached, so none has the new prices yet"
+        try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 
 
 @catalogue.command()
-@_VENUE
+@venue_option
 def show(venue: Path) -> None:
-    """Show the price list as the office knows it."""
+    """Show the office's current price list."""
     with exit_on_error():
-        known = trio.run(known_prices, venue)
-        if not known.lists:
-            echo("There is no price list yet: bars sell amounts that are typed. See 'tapmesh catalogue publish --help'")
+        current = trio.run(known_prices, venue)
+        if not current.lists:
+            echo("There is no price list yet: staff enter amounts manually. See 'tapmesh catalogue publish --help'")
             return
-        if len(known.lists) > 1:
+        if len(current.lists) > 1:
             echo(
-                f"{len(known.lists)} lists were published at once. Every bar sells by this one until somebody "
-                f"publishes the right one again:"
+                f"{len(current.lists)} lists were published concurrently. Every bar uses this one until the correct "
+                "list is published again:"
             )
-        for product in known.lists[0].products:
-            echo(_format_product(product, known.currency))
+        for product in current.lists[0].products:
+            echo(_format_product(product, current.currency))
 
 
 def _fiscal_rules(fiscal: FiscalCountry | None) -> TaxRules:
-    """What the tax office of this venue would refuse: found now, and never while a guest waits."""
+    """Load the country's price list rules, so that violations are caught now rather than during a sale."""
     if fiscal is None:
         return lambda prices: ()
-    (found,) = entry_points(group=PRICES_GROUP, name=fiscal.value)
-    rules: TaxRules = found.load()
+    (entry_point,) = entry_points(group=PRICES_GROUP, name=fiscal.value)
+    rules: TaxRules = entry_point.load()
     return rules
 
 
@@ -93,9 +95,9 @@ def _format_product(product: Product, currency: Currency) -> str:
 
 def _summarise_changes(before: tuple[Catalogue, ...], after: Catalogue) -> str:
     if before and before[0].digest == after.digest:
-        return f"The list is what is sold by already: {len(after.products)} products."
-    known = {product.number: product for one in before for product in one.products}
-    new = sum(product.number not in known for product in after.products)
-    changed = sum(product.number in known and known[product.number] != product for product in after.products)
-    gone = len(known.keys() - {product.number for product in after.products})
-    return f"{len(after.products)} products: {new} new, {changed} changed, {gone} no longer sold."
+        return f"The price list is unchanged: {len(after.products)} products."
+    previous = {product.number: product for price_list in before for product in price_list.products}
+    new = sum(product.number not in previous for product in after.products)
+    changed = sum(product.number in previous and previous[product.number] != product for product in after.products)
+    removed = len(previous.keys() - {product.number for product in after.products})
+    return f"{len(after.products)} products: {new} new, {changed} changed, {removed} no longer sold."

@@ -1,4 +1,4 @@
-"""`tapmesh device`: what is done on the device itself: make keys, take the authority's answer, take newer starters."""
+"""`tapmesh device`: file-based enrolment and maintenance, run on the device itself."""
 
 from __future__ import annotations
 
@@ -7,39 +7,38 @@ from pathlib import Path
 import click
 
 from mesh.commands.history import history_command
+from mesh.commands.options import (
+    DIRECTORY,
+    FILE,
+    dir_option,
+    existing_dir_option,
+    signer_option,
+)
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.quarantine import set_aside
 from mesh.commands.settings import settings_command
-from mesh.core.certificate import DeviceCertificate
+from mesh.core.certificate import DeviceCertificate, parse_venue_root
 from mesh.core.device_name import plain_name
 from mesh.core.enrolment import parse_bootstrap_bundle
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device
-from mesh.shell.identity.keys import load_identity
+from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.office.venue import accept_response
 from mesh.shell.service.bootstrap_import import submit_bootstrap
-from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.storage.bootstrap import import_bootstrap
+from mesh.shell.storage.quarantine import quarantine_replica
 from mesh.shell.system.files import read_file
 from mesh.shell.system.lock import StoreInUse
-
-DIRECTORY = DeviceDirectory()
-FILE = click.Path(path_type=Path, dir_okay=False)
-SIGNER = click.option(
-    "--signer",
-    metavar="PKCS11-URI",
-    help="Make the key that signs sales inside a token, for example "
-    "'pkcs11:token=bar-a?module-path=/usr/lib/softhsm/libsofthsm2.so&pin-source=/etc/tapmesh/pin'.",
-)
 
 
 @click.group()
 def device() -> None:
-    """Make this device a member of a venue by files: request, accept, load. With a code: 'tapmesh join'."""
+    """Enrol this device by file, inspect it or repair its store.
+
+    To enrol over the network with a join code, use 'tapmesh join'.
+    """
 
 
-device.add_command(set_aside)
 device.add_command(settings_command)
 device.add_command(history_command)
 
@@ -48,57 +47,60 @@ device.add_command(history_command)
 @click.option(
     "--dir", "directory", type=DIRECTORY, required=True, help="New directory for this device's keys and data."
 )
-@click.option("--name", required=True, help="What people call the device, for example 'Bar A'.")
-@SIGNER
+@click.option("--name", required=True, help="Device name, for example 'Bar A'.")
+@signer_option
 def request(directory: Path, name: str, signer: str | None) -> None:
-    """Make this device's keys, and a request for the venue's authority to sign.
+    """Generate this device's keys and an enrolment request.
 
-    The private keys stay in the directory; with --signer the one that signs sales is made in the token and cannot be
-    read from it. Carry the request to the authority; it is no secret.
+    Private keys never leave the device directory, or the token if --signer is given. The request is not secret. Take it
+    to the venue office and pass it to 'tapmesh venue enrol --request'.
     """
     with exit_on_error():
-        made = make_device(directory, plain_name(name), token=None if signer is None else parse_token_uri(signer))
-    echo(f"{made.name!r} has keys of its own: fingerprint {made.fingerprint}")
-    echo(f"Carry {directory / REQUEST_FILE} to the authority; both sides compare that fingerprint.")
+        enrolment_request = make_device(
+            directory, plain_name(name), token=None if signer is None else parse_token_uri(signer)
+        )
+    echo(f"Generated keys for {enrolment_request.name!r}: fingerprint {enrolment_request.fingerprint}")
+    echo(f"Take {directory / REQUEST_FILE} to the venue office, and check that it shows the same fingerprint.")
 
 
 @device.command()
 @click.argument("answer", type=FILE)
-@click.option("--dir", "directory", type=DIRECTORY, required=True, help="The device's directory.")
+@dir_option
 def accept(answer: Path, directory: Path) -> None:
-    """Take the authority's ANSWER and become a member of its venue.
+    """Complete enrolment with the office's response file ANSWER.
 
-    Compare the venue's fingerprint with the one the authority shows: who gives the answer chooses the venue.
+    Compare the printed venue fingerprint with the office's: this file decides which venue the device trusts.
     """
     with exit_on_error():
-        data = read_file(answer, bytes_max=ENROLMENT_BYTES_MAX, meaning="an authority's answer")
+        data = read_file(answer, bytes_max=ENROLMENT_BYTES_MAX, meaning="the enrolment response")
         accepted, entries = accept_response(directory, data)
     echo(f"Enrolled: {describe_device(accepted.certificate)}")
-    echo(f"Venue fingerprint {accepted.root.fingerprint}; {entries} entries of the venue are here before doors.")
+    echo(f"Venue fingerprint {accepted.root.fingerprint}; imported {entries} entries.")
 
 
 @device.command()
 @click.argument("starter", type=FILE)
-@click.option("--dir", "directory", type=DIRECTORY, required=True, help="The device's directory.")
+@dir_option
 def load(starter: Path, directory: Path) -> None:
-    """Take a newer STARTER: limits, revocations, and the devices enrolled since this one was.
+    """Import the bootstrap bundle STARTER.
 
-    A device that runs goes on selling and takes it at once; its neighbours hear of it.
+    The bundle comes from 'tapmesh venue starter' and contains current limits, revocations and device certificates. A
+    running device applies it without interrupting sales and passes it on to its peers.
     """
     with exit_on_error():
-        data = read_file(starter, bytes_max=ENROLMENT_BYTES_MAX, meaning="a starter")
-        identity, runs = load_identity(directory), parse_bootstrap_bundle(data)
+        data = read_file(starter, bytes_max=ENROLMENT_BYTES_MAX, meaning="the bootstrap bundle")
+        identity, batches = load_identity(directory), parse_bootstrap_bundle(data)
         try:
-            entries = import_bootstrap(identity, runs)
+            entries = import_bootstrap(identity, batches)
         except StoreInUse:
             entries = submit_bootstrap(directory, data)
-    echo(f"{entries} new entries." if entries else "Nothing new: this device has all of it.")
+    echo(f"{entries} new entries." if entries else "Nothing new: this device is up to date.")
 
 
 @device.command()
-@click.option("--dir", "directory", type=DIRECTORY, required=True, help="The device's directory.")
+@dir_option
 def show(directory: Path) -> None:
-    """Show who this device is."""
+    """Show this device's name, roles and fingerprints."""
     with exit_on_error():
         identity = load_identity(directory)
     echo(describe_device(identity.certificate))
@@ -106,6 +108,23 @@ def show(directory: Path) -> None:
 
 
 def describe_device(certificate: DeviceCertificate) -> str:
-    """One line about a device, for people."""
     roles = ", ".join(sorted(role.value for role in certificate.roles)) or "no role"
     return f"{certificate.name!r} ({roles}), fingerprint {certificate.fingerprint}"
+
+
+@device.command("set-aside")
+@existing_dir_option
+def set_aside(directory: Path) -> None:
+    """Quarantine a damaged replica.db and salvage its readable entries.
+
+    The damaged file is renamed, never deleted. An intact file is left alone, as is own.db, which stores this device's
+    own sales.
+    """
+    with exit_on_error():
+        root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
+        result = quarantine_replica(directory, root)
+    salvaged = f"{result.salvaged.entries:,} entries of {result.salvaged.logs:,} logs"
+    echo(f"Restart this device to resume selling. {salvaged} could be read and are in the new")
+    echo("replica.db; peers will send the rest when they connect.")
+    echo(f"{result.path.name} is the damaged file. Keep it until the venue is settled: it may hold the only copy of")
+    echo("a lost device's sales.")

@@ -1,4 +1,4 @@
-"""`tapmesh doctor`: READY, or what is missing and what to do."""
+"""`tapmesh doctor`: run readiness checks on a device. Other packages add checks through entry points."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ from typing import Final
 
 import click
 
+from mesh.commands.options import (
+    dir_option,
+)
 from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo
 from mesh.core.kinds import Role
 from mesh.shell.doctor import device, network
 from mesh.shell.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
-from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.system.output import Json
 
 CHECKS_GROUP: Final = "tapmesh.checks"
@@ -34,31 +36,25 @@ _BUILT_IN_CHECKS: Final[tuple[DoctorCheck, ...]] = (
 
 
 @click.command()
-@click.option(
-    "--dir",
-    "directory",
-    type=DeviceDirectory(),
-    required=True,
-    help="The device's directory.",
-)
-@click.option("--device", "device_path", help="The NFC device [default: the one in the settings, else usb].")
-@click.option("--no-network", is_flag=True, help="Look at the device only, not at what is around it.")
-@click.option("--json", "in_json", is_flag=True, help="One JSON object, for programs.")
+@dir_option
+@click.option("--device", "device_path", help="NFC reader to check [default: from the settings, else usb].")
+@click.option("--no-network", is_flag=True, help="Skip the network checks.")
+@click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 @click.pass_context
 def doctor(context: click.Context, directory: Path, device_path: str | None, no_network: bool, in_json: bool) -> None:
-    """Say READY, or what is missing and what to do. Changes nothing; the device's program may run meanwhile.
+    """Check that a device is ready, and explain how to fix any problem.
 
-    Exit code 0 only if READY; 4 if a disk or a file on it is at fault; else 2.
+    Read-only; safe while the device is running. Exit code: 0 if READY, 4 for a disk or file fault, otherwise 2.
 
     \b
       tapmesh doctor --dir /var/lib/tapmesh/bar-a
       tapmesh doctor --dir ./bar-a --device tty:USB0:pn532
       tapmesh doctor --dir ./courier --no-network --json
     """
-    patient = ExaminedDevice(directory, device_path, time.time())
+    examined = ExaminedDevice(directory, device_path, time.time())
     checks: list[Diagnosis] = []
-    for check_up in _load_checks(patient, no_network=no_network):
-        for check in check_up(patient):
+    for run_check in _load_checks(examined, no_network=no_network):
+        for check in run_check(examined):
             checks.append(check)
             if not in_json:
                 _print_check(check)
@@ -67,21 +63,21 @@ def doctor(context: click.Context, directory: Path, device_path: str | None, no_
         report: dict[str, Json] = {"ready": ready, "checks": [_check_fields(check) for check in checks]}
         echo(json.dumps(report, ensure_ascii=False))
     else:
-        bad = sum(check.severity is Severity.BAD for check in checks)
-        echo(READY if ready else f"{NOT_READY}: {bad} of {len(checks)} things must be put right")
+        failed = sum(check.severity is Severity.BAD for check in checks)
+        echo(READY if ready else f"{NOT_READY}: {failed} of {len(checks)} checks failed")
     if not ready:
         context.exit(EXIT_STORAGE if any(check.storage for check in checks) else EXIT_LOCAL)
 
 
-def _load_checks(patient: ExaminedDevice, *, no_network: bool) -> Iterator[DoctorCheck]:
+def _load_checks(examined: ExaminedDevice, *, no_network: bool) -> Iterator[DoctorCheck]:
     yield from _BUILT_IN_CHECKS
     for point in entry_points(group=CHECKS_GROUP):
         try:
             yield point.load()
         except _LOAD_ERRORS as error:
             text, name = f"its check cannot be loaded ({type(error).__name__}: {error})", point.name
-            yield lambda patient: [Diagnosis(name, Severity.BAD, text, "install the program again")]  # noqa: B023
-    if not no_network and not patient.has_role(Role.SETTLEMENT):
+            yield lambda examined: [Diagnosis(name, Severity.BAD, text, "install the program again")]  # noqa: B023
+    if not no_network and not examined.has_role(Role.SETTLEMENT):
         yield network.check_network
 
 

@@ -1,4 +1,4 @@
-"""`tapmesh exposure`: before the gates open, the most that copied wristbands and a stolen device can cost a venue."""
+"""`tapmesh exposure`: an upper bound on the loss from cloned wristbands or a stolen device."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ import click
 import trio
 from rich.console import Console
 
+from mesh.commands.options import (
+    FILE,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.plan import split_assignment, with_readers
 from mesh.core.currency import Currency
@@ -31,37 +34,34 @@ from mesh.views.config.document import VenueConfig
 
 WRISTBANDS_MAX: Final = 1_000_000
 EXAMPLE_CAP: Final = 50
-"""In whole units of the currency: the example where somebody has set no limit at all."""
-_FILE: Final = click.Path(path_type=Path, dir_okay=False)
+"""The per-tap cap suggested when no limit is set, in major currency units."""
 
 
 @click.command()
-@click.argument("plan_file", metavar="[PLAN.toml]", required=False, type=_FILE)
-@click.option("--example", is_flag=True, help="Print an example PLAN.toml, with comments, and end.")
-@click.option(
-    "--venue", type=click.Path(path_type=Path, file_okay=False), help="Take the limits of this event's venue document."
-)
-@click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="A bar area, or its number of readers.")
-@click.option("--balance", metavar="AMOUNT", help="What if copied wristbands held no more?  [default: no such limit]")
-@click.option("--per-tap-cap", metavar="AMOUNT", help="The most a tap may take  [default: the ceiling]")
-@click.option("--ceiling", metavar="AMOUNT", help="The most a wristband spends offline  [default: 3 times the cap]")
-@click.option("--taps", type=click.IntRange(0), metavar="NUMBER", help="The most taps it makes offline  [default: 30]")
-@click.option("--velocity", metavar="TAPS/TIME", help="The most taps in a short time  [default: 12/10m]")
-@click.option("--wristbands", type=click.IntRange(1, WRISTBANDS_MAX), help="Different ones copied  [default: 10]")
-@click.option("--noticed", metavar="TIME", help="Until readers hear of each other's taps  [default: 1h]")
-@click.option("--pace", metavar="TIME", help="From tap to tap of a copy  [default: 1m]")
-@click.option("--revoked", metavar="TIME", help="Until readers hear that a device is stolen  [default: as --noticed]")
-@click.option("--sales-per-reader-minute", type=float, metavar="NUMBER", help="At the peak  [default: 1.5]")
-@click.option("--tills", type=click.IntRange(0), default=1, show_default=True, help="Tills that pay out.")
-@click.option("--plot", type=_FILE, metavar="FILE.svg", help="Write the plot too.")
-@click.option("--json", "in_json", is_flag=True, help="Print one JSON object and nothing else.")
+@click.argument("plan_file", metavar="[PLAN.toml]", required=False, type=FILE)
+@click.option("--example", is_flag=True, help="Print a commented example PLAN.toml and exit.")
+@click.option("--venue", type=click.Path(path_type=Path, file_okay=False), help="Event directory to read limits from.")
+@click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers in a zone; repeatable.")
+@click.option("--balance", metavar="AMOUNT", help="Highest balance on a cloned wristband.  [default: unlimited]")
+@click.option("--per-tap-cap", metavar="AMOUNT", help="Maximum amount per tap.  [default: the ceiling]")
+@click.option("--ceiling", metavar="AMOUNT", help="Maximum offline spend per wristband.  [default: 3 times the cap]")
+@click.option("--taps", type=click.IntRange(0), metavar="NUMBER", help="Offline taps per wristband.  [default: 30]")
+@click.option("--velocity", metavar="TAPS/TIME", help="Maximum taps per time window.  [default: 12/10m]")
+@click.option("--wristbands", type=click.IntRange(1, WRISTBANDS_MAX), help="Wristbands cloned.  [default: 10]")
+@click.option("--noticed", metavar="TIME", help="Delay until taps reach the other readers.  [default: 1h]")
+@click.option("--pace", metavar="TIME", help="Time between a clone's taps.  [default: 1m]")
+@click.option("--revoked", metavar="TIME", help="Delay until a revocation reaches readers.  [default: --noticed]")
+@click.option("--sales-per-reader-minute", type=float, metavar="NUMBER", help="Peak sales rate.  [default: 1.5]")
+@click.option("--tills", type=click.IntRange(0), default=1, show_default=True, help="Number of tills that pay out.")
+@click.option("--plot", type=FILE, metavar="FILE.svg", help="Also save a plot as SVG.")
+@click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 def exposure(
     plan_file: Path | None, venue: Path | None, plot: Path | None, *, example: bool, in_json: bool, **options: Any
 ) -> None:
-    """What is the worst that copied wristbands, or a stolen device, can cost while the whole venue is offline?
+    """Estimate the worst-case loss from clones or a stolen device while the venue is offline.
 
-    Describe the venue by the file of 'tapmesh plan', by options, or by both; --venue takes the limits that its readers
-    really have. The answer is a bound, and says which limit it hangs on and what half of it would leave.
+    Describe the venue with a 'tapmesh plan' file, with options, or both. --venue uses an event's actual limits. The
+    result is an upper bound. It names the limit that determines the loss, and the effect of halving that limit.
 
     \b
     Examples:
@@ -73,117 +73,120 @@ def exposure(
         click.echo(EXAMPLE, nl=False)
         return
     with exit_on_error():
-        written = _load_draft(plan_file, options)
-        document = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
-        if document is not None:
-            written = replace(written, currency=document.currency.code)
+        draft = _load_draft(plan_file, options)
+        config = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
+        if config is not None:
+            draft = replace(draft, currency=config.currency.code)
         if plot is not None:
             require_plot_file(plot)
-        plan = written.plan()
+        plan = draft.plan()
         zones = sum(zone.readers > 0 for zone in plan.zones)
-        threat = _build_clone_threat(written, plan, options, document)
-        found = compute_exposure(threat, zones, plan.readers)
-        stolen = _build_theft_threat(threat, written, plan, document, options["tills"])
+        threat = _build_clone_threat(draft, plan, options, config)
+        clones = compute_exposure(threat, zones, plan.readers)
+        stolen = _build_theft_threat(threat, draft, plan, config, options["tills"])
         if plot is not None:
-            save_plot(found, plan.currency, plot)
-        _print_result(found, stolen, plan.currency, plot, in_json=in_json)
+            save_plot(clones, plan.currency, plot)
+        _print_result(clones, stolen, plan.currency, plot, in_json=in_json)
 
 
 def _print_result(
-    found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, plot: Path | None, *, in_json: bool
+    clones: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, plot: Path | None, *, in_json: bool
 ) -> None:
     if in_json:
-        echo(json.dumps(as_json(found, stolen, currency), indent=2))
+        echo(json.dumps(as_json(clones, stolen, currency), indent=2))
         return
-    show(found, stolen, currency, Console(highlight=False))
+    show(clones, stolen, currency, Console(highlight=False))
     if plot is not None:
         echo(f"The plot is in {plot}.")
 
 
 def _load_draft(path: Path | None, options: dict[str, Any]) -> PlanDraft:
-    written = PlanDraft()
+    draft = PlanDraft()
     if path is not None:
-        written = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan")).draft
+        draft = read_plan(str(path), read_file(path, bytes_max=PLAN_BYTES_MAX, meaning="the plan")).draft
     for text in options["zones"]:
-        written = with_readers(written, *split_assignment("--zone", text, "main=12"))
-    if not written.zones:
+        draft = with_readers(draft, *split_assignment("--zone", text, "main=12"))
+    if not draft.zones:
         raise BadPlan(
-            "There is no venue yet: give each zone and its readers, as --zone main=12 --zone forest=4, or a file. "
-            "'tapmesh exposure --example > venue-plan.toml' writes one to begin with"
+            "There is no venue yet: pass a plan file, or list the zones as in --zone main=12 --zone forest=4. "
+            "'tapmesh exposure --example > venue-plan.toml' writes a template"
         )
     amounts = {key: options[key] for key in ("balance", "per_tap_cap") if options[key] is not None}
-    copies = written.copies
-    noticed_s = copies.noticed_s if options["noticed"] is None else parse_length(options["noticed"])
-    revoked_s = copies.revoked_s if options["revoked"] is None else parse_length(options["revoked"])
-    wristbands = options["wristbands"] or copies.wristbands
-    pace_s = written.thief.pace_s if options["pace"] is None else parse_length(options["pace"])
+    clones = draft.copies
+    noticed_s = clones.noticed_s if options["noticed"] is None else parse_length(options["noticed"])
+    revoked_s = clones.revoked_s if options["revoked"] is None else parse_length(options["revoked"])
+    wristbands = options["wristbands"] or clones.wristbands
+    pace_s = draft.thief.pace_s if options["pace"] is None else parse_length(options["pace"])
     return replace(
-        written,
-        amounts={**written.amounts, **amounts},
+        draft,
+        amounts={**draft.amounts, **amounts},
         copies=CloneAssumptions(wristbands, noticed_s, revoked_s),
-        sales_per_reader_minute=options["sales_per_reader_minute"] or written.sales_per_reader_minute,
-        thief=replace(written.thief, pace_s=pace_s),
+        sales_per_reader_minute=options["sales_per_reader_minute"] or draft.sales_per_reader_minute,
+        thief=replace(draft.thief, pace_s=pace_s),
     )
 
 
 def _build_clone_threat(
-    written: PlanDraft, plan: VenuePlan, options: dict[str, Any], document: VenueConfig | None
+    draft: PlanDraft, plan: VenuePlan, options: dict[str, Any], config: VenueConfig | None
 ) -> CloneThreat:
-    cap, stated, ceiling = plan.money.per_tap_cap_minor, written.limits, written.ceiling
-    if document is not None:
-        stated, ceiling = document.stated, None
+    cap, configured, ceiling = plan.money.per_tap_cap_minor, draft.limits, draft.ceiling
+    if config is not None:
+        configured, ceiling = config.stated, None
         if options["per_tap_cap"] is None:
-            cap = document.per_tap_cap_minor
+            cap = config.per_tap_cap_minor
     ceiling = options["ceiling"] or ceiling
     if ceiling is not None:
-        stated = replace(stated, offline_ceiling_minor=parse_plan_amount(plan.currency, "ceiling", ceiling))
+        configured = replace(configured, offline_ceiling_minor=parse_plan_amount(plan.currency, "ceiling", ceiling))
     if options["taps"] is not None:
-        stated = replace(stated, offline_taps_max=options["taps"])
+        configured = replace(configured, offline_taps_max=options["taps"])
     if options["velocity"] is not None:
         taps, window_s = parse_velocity(options["velocity"])
-        stated = replace(stated, velocity_taps_max=taps, velocity_window_s=window_s)
-    _validate_bounds(stated, written.copies)
-    usual_cap = EXAMPLE_CAP * 10**plan.currency.exponent
-    most = cap or stated.offline_ceiling_minor
+        configured = replace(configured, velocity_taps_max=taps, velocity_window_s=window_s)
+    _validate_bounds(configured, draft.copies)
+    example_cap = EXAMPLE_CAP * 10**plan.currency.exponent
+    effective_cap = cap or configured.offline_ceiling_minor
     threat = CloneThreat(
-        limits=stated.with_cap(usual_cap if most is None else most),
-        per_tap_cap_minor=usual_cap if most is None else most,
+        limits=configured.with_cap(example_cap if effective_cap is None else effective_cap),
+        per_tap_cap_minor=example_cap if effective_cap is None else effective_cap,
         balance_minor=None if options["balance"] is None else plan.money.balance_minor,
-        wristbands=written.copies.wristbands,
-        noticed_s=written.copies.noticed_s,
+        wristbands=draft.copies.wristbands,
+        noticed_s=draft.copies.noticed_s,
         pace_s=plan.thief.pace_s,
     )
-    if most is None:
-        would_be = plan.currency.format(threat.exposure_minor(plan.readers))
+    if effective_cap is None:
+        example_loss = plan.currency.format(threat.exposure_minor(plan.readers))
         raise BadPlan(
-            f"No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap {EXAMPLE_CAP} "
-            f"{threat.wristbands} copied wristbands could cost up to {would_be}. --venue takes the limits of an event"
+            "No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap "
+            f"{EXAMPLE_CAP} {threat.wristbands} copied wristbands could cost up to {example_loss}. --venue takes the "
+            "limits of an event"
         )
     return threat
 
 
 def _build_theft_threat(
-    threat: CloneThreat, written: PlanDraft, plan: VenuePlan, document: VenueConfig | None, tills: int
+    threat: CloneThreat, draft: PlanDraft, plan: VenuePlan, config: VenueConfig | None, tills: int
 ) -> StolenDeviceExposure:
-    """The same limits and venue; without a venue document nobody knows which chips it takes."""
-    revoked_s = threat.noticed_s if written.copies.revoked_s is None else written.copies.revoked_s
-    takes_all = document is None or document.takes_small_chips
+    """Model a stolen device under the same limits. Without a venue configuration, assume every chip is accepted."""
+    revoked_s = threat.noticed_s if draft.copies.revoked_s is None else draft.copies.revoked_s
+    accepts_all_chips = config is None or config.takes_small_chips
     return StolenDeviceExposure(
         limits=threat.limits,
         per_tap_cap_minor=threat.per_tap_cap_minor,
         readers=plan.readers,
         sales_per_reader_minute=plan.money.sales_per_reader_minute,
         revoked_s=revoked_s,
-        chips=tuple(ChipKind) if takes_all else (ChipKind.ISO_DEP,),
+        chips=tuple(ChipKind) if accepts_all_chips else (ChipKind.ISO_DEP,),
         tills=tills,
-        stated=DEFAULT_LIMITS if document is None else document.stated,
+        stated=DEFAULT_LIMITS if config is None else config.stated,
     )
 
 
-def _validate_bounds(stated: ConfiguredLimits, copies: CloneAssumptions) -> None:
-    for key, (least, most) in BOUNDS.items():
-        value = getattr(stated, key)
-        if value is not None and not least <= value <= most:
-            raise BadPlan(f"{key.removesuffix('_minor').replace('_', ' ')} goes from {least} to {most}, not {value}")
-    if not 1 <= copies.wristbands <= WRISTBANDS_MAX:
-        raise BadPlan(f"from 1 to {WRISTBANDS_MAX} wristbands can be copied, not {copies.wristbands}")
+def _validate_bounds(configured: ConfiguredLimits, clones: CloneAssumptions) -> None:
+    for key, (minimum, maximum) in BOUNDS.items():
+        value = getattr(configured, key)
+        if value is not None and not minimum <= value <= maximum:
+            raise BadPlan(
+                f"{key.removesuffix('_minor').replace('_', ' ')} must be from {minimum} to {maximum}, not {value}"
+            )
+    if not 1 <= clones.wristbands <= WRISTBANDS_MAX:
+        raise BadPlan(f"from 1 to {WRISTBANDS_MAX} wristbands can be copied, not {clones.wristbands}")

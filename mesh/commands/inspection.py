@@ -1,17 +1,18 @@
-"""What commands have in common that look at a device's directory, once or again and again."""
+"""Helpers for the read-only commands that inspect a device directory."""
 
 from __future__ import annotations
 
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import click
 
 from mesh.commands.output import echo
-from mesh.errors import LocalError
+from mesh.errors import LocalError, StorageError
 from mesh.shell.system.output import Json
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
@@ -20,22 +21,21 @@ _HOME_AND_CLEAR: Final = "\x1b[H\x1b[J"
 
 
 class NoDirectory(LocalError):
-    """There is no such directory, or it is not one."""
+    """The device directory was not given, does not exist or is inaccessible."""
 
 
-def inspection_options(*, again: str, unit: str = "") -> Callable[[_Command], _Command]:
-    """The arguments `place`, `directory`, `follow` (which says it `again`) and `as_json` (in this `unit`)."""
+class PartlyUnreadableStore(StorageError):
+    """Part of a store could not be read, so the output is incomplete."""
+
+
+def inspection_options(*, refresh: str, unit: str = "") -> Callable[[_Command], _Command]:
+    """Add DIR (as `place`), `--dir`, `--follow` and `--json`. `refresh` and `unit` complete their help texts."""
 
     def decorate(command: _Command) -> _Command:
         for option in (
-            click.option("--json", "as_json", is_flag=True, help=f"One JSON object a line, for programs{unit}."),
-            click.option("--follow", is_flag=True, help=f"Say it again {again}, until interrupted."),
-            click.option(
-                "--dir",
-                "directory",
-                type=click.Path(path_type=Path),
-                help="The device's directory; or say it alone.",
-            ),
+            click.option("--json", "as_json", is_flag=True, help=f"Print one JSON object per line{unit}."),
+            click.option("--follow", is_flag=True, help=f"Refresh {refresh}, until interrupted."),
+            click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR."),
             click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False),
         ):
             command = option(command)
@@ -44,33 +44,42 @@ def inspection_options(*, again: str, unit: str = "") -> Callable[[_Command], _C
     return decorate
 
 
-def resolve_device_directory(place: Path | None, directory: Path | None) -> Path:
-    """The directory that was given, in one way or the other; :class:`NoDirectory` where there is none."""
-    where = place or directory
-    if where is None:
-        raise NoDirectory("which device? Say its directory, alone or as --dir DIR; nothing was changed")
+def resolve_device_directory(argument: Path | None, option: Path | None) -> Path:
+    """Return the directory given as DIR or with `--dir`, or raise :class:`NoDirectory`."""
+    directory = argument or option
+    if directory is None:
+        raise NoDirectory("no device directory was given: pass DIR or --dir DIR; nothing was changed")
     try:
-        is_there = where.is_dir()
+        exists = directory.is_dir()
     except PermissionError as error:
-        raise NoDirectory(f"{where} belongs to another user, who alone may ask; nothing was changed") from error
-    if not is_there:
         raise NoDirectory(
-            f"there is no directory {where}: nothing can be said about a device there, and nothing was changed. Say "
-            f"the one that 'tapmesh reader run --dir' or the like is given"
+            f"{directory} belongs to another user: run this command as that user; nothing was changed"
+        ) from error
+    if not exists:
+        raise NoDirectory(
+            f"there is no directory {directory}, and nothing was changed. Pass the directory that the device runs "
+            "with, as in 'tapmesh reader run --dir'"
         )
-    return where
+    return directory
 
 
 def print_json(document: Mapping[str, Json]) -> None:
-    """One line, for programs."""
     echo(json.dumps(document, ensure_ascii=False))
 
 
 def print_lines(lines: Iterable[str], *, follow: bool) -> None:
-    """For people: on a screen that is followed each time takes the place of the last, elsewhere it comes below."""
+    """Print a report. With `follow`, redraw a terminal, or separate reports by a blank line in a pipe."""
     if follow and sys.stdout.isatty():
         click.echo(_HOME_AND_CLEAR, nl=False)
     for line in lines:
         echo(line)
     if follow and not sys.stdout.isatty():
         echo("")
+
+
+def format_time(time_ms: int, pattern: str, *, zone: tzinfo | None = UTC) -> str:
+    """Format a timestamp from a log in `zone` (None: local time). Devices can sign times that are out of range."""
+    try:
+        return datetime.fromtimestamp(time_ms / 1000, zone).astimezone(zone).strftime(pattern)
+    except (ValueError, OverflowError, OSError):
+        return f"{time_ms} ms"

@@ -1,4 +1,4 @@
-"""Joining by code: `tapmesh join` on the device; `tapmesh venue enrol --from`, `welcome` and `codes` in the office."""
+"""Enrolment by join code: `tapmesh join` on the device; `venue enrol --from`, `welcome` and `codes` at the office."""
 
 from __future__ import annotations
 
@@ -12,7 +12,14 @@ from typing import Final
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY, FILE, SIGNER, describe_device
+from mesh.commands.device import describe_device
+from mesh.commands.options import (
+    DIRECTORY,
+    interface_option,
+    out_option,
+    signer_option,
+    venue_option,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import sync_registry, warn_if_restored
 from mesh.commands.running import run_interruptible
@@ -39,7 +46,6 @@ from mesh.views.config.automerge_document import ConfigEdit
 
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 _HOUR_S: Final = 3600
-_INTERFACE = click.option("--interface", help="Use only the network interface with this IPv4 address.")
 _COMMAND_BY_ROLE: Final = {
     Role.READER: "reader",
     Role.GATEWAY: "gateway",
@@ -56,19 +62,18 @@ _COMMAND_BY_ROLE: Final = {
     type=DIRECTORY,
     default=DEVICE_DIRECTORY,
     show_default=True,
-    help="Directory for this device's keys and data; made if it is not there.",
+    help="Directory for this device's keys and data; created if missing.",
 )
-@click.option("--at", type=EndpointType(), help="Where the office is, if it is not found by itself.")
-@SIGNER
-@_INTERFACE
+@click.option("--at", type=EndpointType(), help="Address of the office, if mDNS does not find it.")
+@signer_option
+@interface_option
 def join(
     code: tuple[str, ...], directory: Path, at: Endpoint | None, signer: str | None, interface: str | None
 ) -> None:
-    """Make this device a member of the venue that printed CODE.
+    """Enrol this device in the venue that issued CODE.
 
-    Its keys are made here and never leave; with --signer the one that signs sales is made in the token. Start
-    'tapmesh venue welcome' on the authority's machine first; both machines need one network. If anything breaks on the
-    way, the same command goes on from there.
+    First start 'tapmesh venue welcome' at the office, on the same network. Private keys are generated on this device
+    and never leave it. If enrolment is interrupted, run the same command again to resume.
 
     \b
       tapmesh join 6APD5-JFDCC-90NR6-D7GJ1-358BN
@@ -77,106 +82,116 @@ def join(
     with exit_on_error():
         parsed = parse_code(" ".join(code))
         token = None if signer is None else parse_token_uri(signer)
-        tell = partial(click.echo, err=True)
+        report_progress = partial(click.echo, err=True)
         joined = run_interruptible(
-            partial(join_venue, parsed, directory, at=at, interface=interface, tell=tell, token=token)
+            partial(join_venue, parsed, directory, at=at, interface=interface, tell=report_progress, token=token)
         )
     _print_join_result(joined, directory)
 
 
 def _print_join_result(joined: JoinResult, directory: Path) -> None:
     echo(f"Joined: {describe_device(joined.certificate)}")
-    brought = f"{joined.entries} new entries of the venue" if joined.entries else "nothing new: all of it was here"
-    echo(f"Venue fingerprint {joined.venue_fingerprint}; {brought}.")
+    imported = (
+        f"{joined.entries} new entries of the venue" if joined.entries else "nothing new: this device is up to date"
+    )
+    echo(f"Venue fingerprint {joined.venue_fingerprint}; {imported}.")
     programs = [name for role, name in _COMMAND_BY_ROLE.items() if role in joined.certificate.roles] or ["node"]
     zone = "" if joined.zone or programs[0] == "settlement" else " --zone ZONE"
     echo(f"Next: tapmesh doctor --dir {directory}, then: tapmesh {programs[0]} run --dir {directory}{zone}")
 
 
-# -- In the office -----------------------------------------------------------------------------------------------------
+# -- Office commands ---------------------------------------------------------------------------------------------------
 
 
 def enrol_from_csv(venue: Path, source: Path, page: Path | None, hours: float | None, *, anew: bool) -> None:
-    """Make codes for every device of a list and print them; see `tapmesh venue enrol --from`."""
+    """Issue and print a join code for each device in the CSV file `source`. `anew` replaces unused codes."""
     if page is not None:
         require_absent(page)
     office = open_office(venue)
-    document = trio.run(edit_document, venue, ConfigEdit())
-    places = read_device_list(
-        read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices"), document.zones
+    config = trio.run(edit_document, venue, ConfigEdit())
+    assignments = read_device_list(
+        read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices"), config.zones
     )
     now_s = time.time()
     until_s = None if hours is None else int(now_s + hours * _HOUR_S)
-    invited = office.invite(places, until_s=until_s, now_s=now_s, anew=anew)
-    made = [(one.place, one.code) for one in invited if one.code is not None]
-    if page is not None and made:
-        html = render_code_sheet(document.name, office.authority.root.fingerprint, made)
+    invitations = office.invite(assignments, until_s=until_s, now_s=now_s, anew=anew)
+    issued = [(invitation.place, invitation.code) for invitation in invitations if invitation.code is not None]
+    if page is not None and issued:
+        html = render_code_sheet(config.name, office.authority.root.fingerprint, issued)
         write_new_file(page, html.encode("utf-8"), private=True)
-    for one in invited:
-        echo(_format_invitation(one))
-    echo(f"{len(made)} codes for {len(invited)} devices. Each is good once, for the device that it names.")
-    for line in _mismatch_lines(invited, venue):
+    for invitation in invitations:
+        echo(_format_invitation(invitation))
+    echo(f"{len(issued)} codes for {len(invitations)} devices. Each works once, for the named device only.")
+    for line in _mismatch_lines(invitations, venue):
         echo(line)
-    if page is not None and made:
-        echo(f"To print: {page}. Who holds that page can join as these devices: keep it like a bunch of keys.")
-    if made:
+    if page is not None and issued:
+        echo(f"To print: {page}. Keep it safe: anyone who has that page can join as these devices.")
+    if issued:
         echo(f"Next: tapmesh venue welcome --venue {venue}; then on each device: tapmesh join CODE")
 
 
-def _mismatch_lines(invited: Sequence[InvitationResult], venue: Path) -> Iterator[str]:
-    """Devices that run as something else than the list says, and how to change that."""
-    for one in invited:
-        was, place = one.joined_as, one.place
-        if was is not None and was.roles != place.roles:
-            yield f"{was.name} differs from the list: enrolled as {_format_roles(was)}, the list says {_format_roles(place)}."
-            yield "  Nothing was changed. Roles are in its certificate, so it has to join anew: let it run until"
-            yield f"  'tapmesh status' says 'no money', stop it, tapmesh venue retire {was.name!r} --venue {venue},"
-            yield "  give this list again, and join with the new code in a new directory."
-        if was is not None and was.zone != place.zone and place.zone is not None:
-            toml = json.dumps(place.zone, ensure_ascii=False)
-            yield f"{was.name} differs from the list: it joined for {_format_zone(was)}, the list says {_format_zone(place)}."
+def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Iterator[str]:
+    """Describe enrolled devices whose roles or zone differ from the CSV file, and how to change them."""
+    for invitation in invitations:
+        enrolled, listed = invitation.joined_as, invitation.place
+        if enrolled is not None and enrolled.roles != listed.roles:
+            yield (
+                f"{enrolled.name} differs from the list: enrolled as {_format_roles(enrolled)}, the list says "
+                f"{_format_roles(listed)}."
+            )
+            yield "  Nothing was changed. Roles are in its certificate, so it must enrol again: let it run until"
+            yield (
+                f"  'tapmesh status' says 'no money', stop it, tapmesh venue retire {enrolled.name!r} --venue {venue},"
+            )
+            yield "  import this list again, and join with the new code in a new directory."
+        if enrolled is not None and enrolled.zone != listed.zone and listed.zone is not None:
+            toml = json.dumps(listed.zone, ensure_ascii=False)
+            yield (
+                f"{enrolled.name} differs from the list: it joined for {_format_zone(enrolled)}, the list says "
+                f"{_format_zone(listed)}."
+            )
             yield f"  Nothing was changed. Write zone = {toml} into its device.toml, and start it again."
 
 
-def _format_zone(place: DeviceAssignment) -> str:
-    return f"zone {place.zone}" if place.zone else "no zone"
+def _format_zone(assignment: DeviceAssignment) -> str:
+    return f"zone {assignment.zone}" if assignment.zone else "no zone"
 
 
-def _format_roles(place: DeviceAssignment) -> str:
-    return ", ".join(sorted(role.value for role in place.roles))
+def _format_roles(assignment: DeviceAssignment) -> str:
+    return ", ".join(sorted(role.value for role in assignment.roles))
 
 
-def _format_invitation(one: InvitationResult) -> str:
-    if one.code is not None:
-        return f"{one.code}  {_format_device(one.place)}"
-    why = (
+def _format_invitation(invitation: InvitationResult) -> str:
+    if invitation.code is not None:
+        return f"{invitation.code}  {_format_device(invitation.place)}"
+    reason = (
         "is enrolled already"
-        if one.standing is JoinCodeStatus.JOINED
+        if invitation.standing is JoinCodeStatus.JOINED
         else "has a code already (--new-codes replaces it)"
     )
-    return f"{'-':<29}  {one.place.name} {why}"
+    return f"{'-':<29}  {invitation.place.name} {reason}"
 
 
 @click.command()
-@click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
+@venue_option
 @click.option(
     "--listen",
     type=EndpointType(),
     default=f"{EVERY_INTERFACE}:{WELCOME_PORT}",
     show_default=True,
-    help="Where to listen; port 0 lets the system choose.",
+    help="Address to listen on; port 0 picks a free port.",
 )
-@click.option("--mdns/--no-mdns", default=True, help="Let devices find this office by themselves [default: yes].")
-@_INTERFACE
-@click.option("--until-all-joined", is_flag=True, help="End when every open code was used.")
-@click.option("--json", "as_json", is_flag=True, help="Say what happens as one JSON object a line.")
+@click.option("--mdns/--no-mdns", default=True, help="Advertise this office over mDNS [default: yes].")
+@interface_option
+@click.option("--until-all-joined", is_flag=True, help="Exit once every open code has been used.")
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 def welcome(
     venue: Path, listen: Endpoint, mdns: bool, interface: str | None, until_all_joined: bool, as_json: bool
 ) -> None:
-    """Take devices in that join with their codes, until stopped (Ctrl-C).
+    """Enrol devices that present a join code, until interrupted.
 
-    Run it on the authority's machine, on a network that reaches the devices, and only while devices join. Nobody who
-    listens on that network, or stands in between, learns a code or can use one.
+    Run this at the office, on the devices' network, and only during enrolment. An eavesdropper or man in the middle can
+    neither learn nor use a code.
     """
     if interface is not None and listen.host == EVERY_INTERFACE:
         listen = Endpoint(interface, listen.port)
@@ -188,10 +203,10 @@ def welcome(
 
 
 @click.command()
-@click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
-@click.option("--withdraw", metavar="NAME", help="Make the open code for this name void.")
+@venue_option
+@click.option("--withdraw", metavar="NAME", help="Invalidate this device's unused code.")
 def codes(venue: Path, withdraw: str | None) -> None:
-    """Show what became of every join code, or withdraw one whose paper was lost."""
+    """List the status of all join codes, or withdraw a lost one."""
     with exit_on_error():
         sync_registry(venue)
         office = open_office(venue)
@@ -204,15 +219,18 @@ def codes(venue: Path, withdraw: str | None) -> None:
             echo(f"{code_status(line, issued, now_s).value:<14} {_format_device(line.place)}")
 
 
-def _format_device(place: DeviceAssignment) -> str:
-    return f"{place.name} ({_format_roles(place)}){f' in {place.zone}' if place.zone else ''}"
+def _format_device(assignment: DeviceAssignment) -> str:
+    return f"{assignment.name} ({_format_roles(assignment)}){f' in {assignment.zone}' if assignment.zone else ''}"
 
 
 @click.command()
-@click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
-@click.option("--out", type=FILE, required=True, help="New file to write.")
+@venue_option
+@out_option
 def root(venue: Path, out: Path) -> None:
-    """Write the venue's root certificate: with it anyone can check logs and cases. It is no secret."""
+    """Export the venue's root certificate.
+
+    The certificate is public. Anyone can use it to verify logs and double-spend proofs.
+    """
     with exit_on_error():
         identity = load_identity(venue / MANAGER_DIRECTORY)
         source = identity.directory / "root.pem"

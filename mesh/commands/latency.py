@@ -1,4 +1,4 @@
-"""`tapmesh latency`: how fast taps were at every reader of the venue, and what made the slowest slow, from its logs."""
+"""`tapmesh latency`: tap latency percentiles and their causes, read from the replicated telemetry logs."""
 
 from __future__ import annotations
 
@@ -11,13 +11,19 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import inspection_options, print_json, print_lines, resolve_device_directory
+from mesh.commands.inspection import (
+    PartlyUnreadableStore,
+    inspection_options,
+    print_json,
+    print_lines,
+    resolve_device_directory,
+)
 from mesh.commands.output import exit_on_error
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.entries.latency import TAIL_QUANTILE, LatencyStats
 from mesh.entries.latency_body import CAUSES, STAGES, Measure
-from mesh.errors import LocalError, StorageError
+from mesh.errors import LocalError
 from mesh.shell.storage.read_only import inspect_directory
 from mesh.shell.system.output import Json
 from mesh.views.monitoring.latency import LatencyView, ReaderLatency
@@ -26,7 +32,7 @@ FOLLOW_INTERVAL_S: Final = 2.0
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
 TOTALS: Final = (Measure.TOTAL, Measure.OWN, Measure.REFUSED, Measure.UNFINISHED)
 FINGERPRINT_DIGITS_SHOWN: Final = 8
-"""Of namesakes; so many tell a device apart here too."""
+"""Digits shown for readers that share a name, and the shortest prefix that `--reader` accepts."""
 LABELS: Final = {
     Measure.TOTAL: "whole tap",
     Measure.OWN: "our share",
@@ -42,25 +48,21 @@ LABELS: Final = {
 }
 
 
-class NotWhole(StorageError):
-    """Something in the store could not be read; the figures are of the rest."""
-
-
 class ReaderLookupError(LocalError):
-    """No reader with taps is called so, or several are."""
+    """The name or fingerprint matches no measured reader, or several."""
 
 
 @click.command()
-@click.option("--reader", "words", metavar="NAME", help="Only this reader's taps; a fingerprint will do for NAME.")
-@inspection_options(again="whenever there is news", unit="; milliseconds")
-def latency(words: str | None, place: Path | None, directory: Path | None, follow: bool, as_json: bool) -> None:
-    """Say how fast taps are: by stage, by reader, and what held up the slowest.
+@click.option("--reader", "query", metavar="NAME", help="Show one reader, by name or fingerprint.")
+@inspection_options(refresh="whenever the figures change", unit=", with times in milliseconds")
+def latency(query: str | None, place: Path | None, directory: Path | None, follow: bool, as_json: bool) -> None:
+    """Show tap latency by stage and by reader, and the causes of the slowest taps.
 
-    Reads the logs that the device holds, its own and others'; changes nothing, also while it runs. Readers tell of
-    their taps ten seconds after the first, then ever more rarely, every ten minutes in the end, and when stopped.
+    Covers every reader whose logs the device in DIR stores. Readers report ten seconds after their first tap, then at
+    growing intervals of up to ten minutes, and on shutdown. Read-only; safe while the device is running.
 
-    A whole tap ended green. Unfinished are those after which the order still waited: the wristband was gone too early,
-    or the settlement service or staff had to answer first.
+    'whole tap' measures approved taps. 'unfinished taps' left the order open: the wristband was removed too early, or
+    the reader had to wait for staff or the settlement service.
 
     \b
       tapmesh latency /var/lib/tapmesh/bar-a
@@ -68,95 +70,96 @@ def latency(words: str | None, place: Path | None, directory: Path | None, follo
       tapmesh latency ./gateway --follow
     """
     with exit_on_error():
-        where = resolve_device_directory(place, directory)
+        path = resolve_device_directory(place, directory)
         try:
-            for report in _poll_reports(where, follow=follow):
-                _print_report(report, words, as_json=as_json, follow=follow)
+            for report in _poll_reports(path, follow=follow):
+                _print_report(report, query, as_json=as_json, follow=follow)
         except KeyboardInterrupt:
             return
 
 
 class LatencyReport:
-    """What the logs say at one moment."""
+    """A snapshot of the latency statistics, for the venue and per reader."""
 
     def __init__(self, venue: LatencyStats, readers: list[ReaderLatency]) -> None:
         self.venue, self.readers = venue, readers
 
     def fields(self) -> dict[str, Json]:
-        """For programs."""
         return {
             **_count_fields(self.venue),
             "venue": _quantile_fields(self.venue),
-            "readers": [_reader_fields(one) for one in self.readers],
+            "readers": [_reader_fields(reader) for reader in self.readers],
             "tail": _tail_fields(self.venue),
         }
 
-    def find_reader(self, words: str) -> ReaderLatency:
-        """The one that is called so, or has a fingerprint that begins so; raises `ReaderLookupError`."""
-        digits = words.replace(" ", "")
-        found = [one for one in self.readers if same_device_name(one.device.name, words)] or [
-            one
-            for one in self.readers
+    def find_reader(self, query: str) -> ReaderLatency:
+        """Look up a reader by name or fingerprint prefix, or raise :class:`ReaderLookupError`."""
+        digits = query.replace(" ", "")
+        matches = [reader for reader in self.readers if same_device_name(reader.device.name, query)] or [
+            reader
+            for reader in self.readers
             if len(digits) >= FINGERPRINT_DIGITS_SHOWN
-            and one.device.fingerprint.replace(" ", "").startswith(digits.lower())
+            and reader.device.fingerprint.replace(" ", "").startswith(digits.lower())
         ]
-        match found:
-            case [one]:
-                return one
+        match matches:
+            case [reader]:
+                return reader
             case []:
-                others = ", ".join(repr(_reader_label(one, self.readers)) for one in self.readers)
+                others = ", ".join(repr(_reader_label(reader, self.readers)) for reader in self.readers)
                 raise ReaderLookupError(
-                    f"no taps of a reader called {words!r} were measured in the logs held here (measured were those of "
-                    f"{others or 'nobody'}). A reader tells of its first ten seconds later"
+                    f"this device has no measurements for a reader called {query!r} (available: {others or 'none'}). "
+                    "A reader first reports ten seconds after its first tap"
                 )
             case _:
-                fingerprints = ", ".join(one.device.fingerprint for one in found)
+                fingerprints = ", ".join(reader.device.fingerprint for reader in matches)
                 raise ReaderLookupError(
-                    f"several devices were called {words!r}: say the fingerprint of one, {fingerprints}"
+                    f"several devices are called {query!r}: specify a fingerprint, one of {fingerprints}"
                 )
 
 
 def read_report(directory: Path, view: LatencyView) -> LatencyReport:
-    """Fold what `directory` holds into `view`, and say what it says now; raises `NotWhole` where that was not all."""
-    look = inspect_directory(directory)
-    logs = look.logs()
-    trust = look.trust(logs, look.untrusted_from(logs))
+    """Fold the stored telemetry logs into `view` and return a snapshot, or raise :class:`PartlyUnreadableStore`."""
+    inspector = inspect_directory(directory)
+    logs = inspector.logs()
+    trust = inspector.trust(logs, inspector.untrusted_from(logs))
     for log in logs:
         if log.genesis is not None and log.genesis.lane is Lane.TELEMETRY:
-            for run in look.batches(log):
-                view.fold(run, log.genesis)
-    if look.problems:
-        raise NotWhole(
-            f"{'; '.join(look.problems)}. Figures of taps cannot be told from this store; that says nothing about "
-            f"money: 'tapmesh log verify' does"
+            for batch in inspector.batches(log):
+                view.fold(batch, log.genesis)
+    if inspector.problems:
+        raise PartlyUnreadableStore(
+            f"{'; '.join(inspector.problems)}. Latency cannot be computed from this store. Run 'tapmesh log verify' "
+            "to check whether payments are affected"
         )
     return LatencyReport(view.venue(trust.counts), view.readers(trust.counts))
 
 
 def _poll_reports(directory: Path, *, follow: bool) -> Iterator[LatencyReport]:
     view = LatencyView()
-    told = None
+    previous = None
     while True:
         report = read_report(directory, view)
         fields = report.fields()
-        if fields != told:
-            told = fields
+        if fields != previous:
+            previous = fields
             yield report
         if not follow:
             return
         time.sleep(FOLLOW_INTERVAL_S)
 
 
-def _print_report(report: LatencyReport, words: str | None, *, as_json: bool, follow: bool) -> None:
-    one = None if words is None else report.find_reader(words)
+def _print_report(report: LatencyReport, query: str | None, *, as_json: bool, follow: bool) -> None:
+    reader = None if query is None else report.find_reader(query)
     if as_json:
-        print_json(report.fields() if one is None else {**_reader_fields(one), "tail": _tail_fields(one.latency)})
+        print_json(
+            report.fields() if reader is None else {**_reader_fields(reader), "tail": _tail_fields(reader.latency)}
+        )
         return
-    lines = report_lines(report) if one is None else reader_lines(one)
-    latency = report.venue if one is None else one.latency
+    lines = report_lines(report) if reader is None else reader_lines(reader)
+    latency = report.venue if reader is None else reader.latency
     if latency.taps:
-        # Here, because only this needs the library that draws.
-        from mesh.latency_plot import latency_plot  # noqa: PLC0415
+        # Imported late: only the plot needs plotille.
+        from mesh.commands.latency_plot import latency_plot  # noqa: PLC0415
 
         columns = shutil.get_terminal_size().columns
         lines += ["", latency_plot(latency, columns, colours=sys.stdout.isatty())]
@@ -164,20 +167,24 @@ def _print_report(report: LatencyReport, words: str | None, *, as_json: bool, fo
 
 
 def report_lines(report: LatencyReport) -> list[str]:
-    """The tables that people read: the whole venue by stage, and whole taps by reader."""
     venue = report.venue
     if not venue.distributions:
-        return ["No taps were measured in the logs held here: a reader tells of its first ten seconds later."]
-    lines = [*_tables(venue), "", "Readers, whole tap (--reader NAME says one by stage)"]
+        return ["No taps were measured in this device's logs. A reader first reports ten seconds after its first tap."]
+    lines = [*_tables(venue), "", "Readers, whole tap (--reader NAME shows one by stage)"]
     lines += [
-        _format_row(f"  {_reader_label(one, report.readers)}", one.latency, Measure.TOTAL) for one in report.readers
+        _format_row(f"  {_reader_label(reader, report.readers)}", reader.latency, Measure.TOTAL)
+        for reader in report.readers
     ]
     return lines + _tail_lines(venue)
 
 
-def reader_lines(one: ReaderLatency) -> list[str]:
-    """The same tables of one reader."""
-    return [f"{one.device.name}, {one.device.fingerprint}", "", *_tables(one.latency), *_tail_lines(one.latency)]
+def reader_lines(reader: ReaderLatency) -> list[str]:
+    return [
+        f"{reader.device.name}, {reader.device.fingerprint}",
+        "",
+        *_tables(reader.latency),
+        *_tail_lines(reader.latency),
+    ]
 
 
 def _tables(latency: LatencyStats) -> list[str]:
@@ -198,7 +205,6 @@ def _tables(latency: LatencyStats) -> list[str]:
 
 
 def measure_label(measure: Measure) -> str:
-    """What people call it."""
     return LABELS.get(measure, measure.name.lower().replace("_", " "))
 
 
@@ -208,9 +214,9 @@ def _tail_lines(venue: LatencyStats) -> list[str]:
         return []
     slow_ms = venue.quantile_us(Measure.TOTAL, TAIL_QUANTILE) / 1000
     lines = ["", f"What made the slowest taps slow (the slowest of each 64, where it took {slow_ms:.0f} ms or longer)"]
-    for one in tail:
-        each_ms = one.excess_us / one.taps / 1000
-        lines.append(f"  {one.taps:>5} x {measure_label(one.measure)}, {each_ms:.0f} ms more than usual")
+    for cause in tail:
+        each_ms = cause.excess_us / cause.taps / 1000
+        lines.append(f"  {cause.taps:>5} x {measure_label(cause.measure)}, {each_ms:.0f} ms more than usual")
     return lines
 
 
@@ -219,14 +225,13 @@ def _format_row(name: str, latency: LatencyStats, measure: Measure) -> str:
     return f"{name:<34}{latency.count(measure):>8}{values}"
 
 
-def _reader_label(one: ReaderLatency, readers: list[ReaderLatency]) -> str:
-    """A name, with the fingerprint where several devices had it."""
-    namesakes = sum(other.device.name == one.device.name for other in readers)
-    return one.device.name if namesakes == 1 else f"{one.device.name} {one.device.fingerprint[:9]}"
+def _reader_label(reader: ReaderLatency, readers: list[ReaderLatency]) -> str:
+    """Return the reader's name, plus a fingerprint prefix if the name is ambiguous."""
+    namesakes = sum(other.device.name == reader.device.name for other in readers)
+    return reader.device.name if namesakes == 1 else f"{reader.device.name} {reader.device.fingerprint[:9]}"
 
 
 def _count_fields(latency: LatencyStats) -> dict[str, Json]:
-    """How many taps ended green, how many red, and how many neither."""
     return {
         "taps": latency.taps,
         "refused": latency.count(Measure.REFUSED),
@@ -234,19 +239,20 @@ def _count_fields(latency: LatencyStats) -> dict[str, Json]:
     }
 
 
-def _reader_fields(one: ReaderLatency) -> dict[str, Json]:
-    device = one.device
+def _reader_fields(reader: ReaderLatency) -> dict[str, Json]:
+    device = reader.device
     return {
         "name": device.name,
         "fingerprint": device.fingerprint,
-        **_count_fields(one.latency),
-        **_quantile_fields(one.latency),
+        **_count_fields(reader.latency),
+        **_quantile_fields(reader.latency),
     }
 
 
 def _tail_fields(latency: LatencyStats) -> list[Json]:
     return [
-        {"cause": _json_key(one.measure), "taps": one.taps, "excess_ms": one.excess_us / 1000} for one in latency.tail()
+        {"cause": _json_key(cause.measure), "taps": cause.taps, "excess_ms": cause.excess_us / 1000}
+        for cause in latency.tail()
     ]
 
 

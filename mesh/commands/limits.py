@@ -1,4 +1,4 @@
-"""`tapmesh venue limits`: what a wristband may do while the settlement service is away, and a till at any time."""
+"""`tapmesh venue limits`: offline limits for wristbands, and caps for tills (top-up stations)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from typing import Any, Final
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY
-from mesh.commands.document_warnings import chip_limit_lines
+from mesh.commands.office_warnings import chip_limit_lines
+from mesh.commands.options import (
+    DIRECTORY,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.currency import Currency, currency_of
 from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits
@@ -32,42 +34,45 @@ _AMOUNT_FIELDS: Final = {
     "till_payouts": "till_payouts_cap_minor",
     "copy_cap": "copy_cap_minor",
 }
-"""Options that are amounts, and the fields of the venue document that they set."""
+"""Maps each monetary option to the configuration field that it sets."""
 
 
 class NoVenue(LocalError):
-    """Neither an event nor a currency to speak of."""
+    """Neither `--venue` nor `--suggest` was given."""
 
 
 class NoMorePeriods(LocalError):
-    """The last venue period has begun already."""
+    """The venue's period counter is at its maximum."""
 
 
 @click.command("limits")
-@click.option("--venue", type=DIRECTORY, help="The directory that 'venue init' made.")
-@click.option("--ceiling", metavar="AMOUNT", help="The most a wristband spends offline.")
-@click.option("--taps", type=click.IntRange(0), metavar="NUMBER", help="The most taps it makes offline.")
-@click.option("--velocity", metavar="TAPS/TIME", help="The most taps in a short time, as 12/10m.")
-@click.option("--periods", type=click.IntRange(0, ALLOWANCE_PERIOD_MAX), help="How many periods an allowance outlives.")
-@click.option("--top-up-cap", metavar="AMOUNT", help="The most that a till puts on a wristband in one tap.")
-@click.option("--payout-cap", metavar="AMOUNT", help="The most that a till pays out in one tap.")
-@click.option("--till-top-ups", metavar="AMOUNT", help="The most that one till puts on wristbands in a period.")
-@click.option("--till-payouts", metavar="AMOUNT", help="The most that one till pays out in a period.")
-@click.option("--copy-cap", metavar="AMOUNT", help="The most that the venue bears of what a copied wristband bought.")
-@click.option("--next-period", is_flag=True, help="The next venue period begins now, for example the second day.")
-@click.option("--suggest", "suggests", is_flag=True, help="Suggest limits from what is expected; changes nothing.")
-@click.option("--spend", default="30", show_default=True, help="With --suggest: what a guest spends in a day.")
-@click.option("--sale", default="8", show_default=True, help="With --suggest: an average sale.")
-@click.option("--open-hours", default="12h", show_default=True, help="With --suggest: how long bars are open in a day.")
-@click.option("--offline", default="1h", show_default=True, help="With --suggest: the longest time without a network.")
-@click.option("--currency", default="EUR", show_default=True, help="With --suggest and without --venue.")
+@click.option("--venue", type=DIRECTORY, help="Event directory created by 'venue init'.")
+@click.option("--ceiling", metavar="AMOUNT", help="Maximum offline spend per wristband.")
+@click.option("--taps", type=click.IntRange(0), metavar="NUMBER", help="Maximum offline taps per wristband.")
+@click.option("--velocity", metavar="TAPS/TIME", help="Maximum taps per time window, for example 12/10m.")
+@click.option(
+    "--periods",
+    type=click.IntRange(0, ALLOWANCE_PERIOD_MAX),
+    help="Further periods for which a wristband stays usable offline.",
+)
+@click.option("--top-up-cap", metavar="AMOUNT", help="Maximum amount per top-up.")
+@click.option("--payout-cap", metavar="AMOUNT", help="Maximum amount per payout.")
+@click.option("--till-top-ups", metavar="AMOUNT", help="Maximum total of top-ups per till and period.")
+@click.option("--till-payouts", metavar="AMOUNT", help="Maximum total of payouts per till and period.")
+@click.option("--copy-cap", metavar="AMOUNT", help="Maximum reimbursement for a cloned wristband.")
+@click.option("--next-period", is_flag=True, help="Start the next period now, for example on the second day.")
+@click.option("--suggest", "suggests", is_flag=True, help="Suggest limits from expected spending; changes nothing.")
+@click.option("--spend", default="30", show_default=True, help="With --suggest: daily spend per guest.")
+@click.option("--sale", default="8", show_default=True, help="With --suggest: average sale amount.")
+@click.option("--open-hours", default="12h", show_default=True, help="With --suggest: daily opening hours.")
+@click.option("--offline", default="1h", show_default=True, help="With --suggest: longest expected outage.")
+@click.option("--currency", default="EUR", show_default=True, help="With --suggest: currency, unless --venue is given.")
 def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, currency: str, **options: Any) -> None:
-    """Show, set or suggest how far a wristband goes while nobody hears of it, and what a till may do.
+    """Show, set or suggest offline limits and till caps.
 
-    Each tap in an area without a network uses up some of a wristband's allowance; it begins anew as soon as a receipt
-    shows that the last tap is settled. Past a limit the reader asks the venue's settlement service, and declines
-    where nobody answers. A till refuses what is above its caps, with a network too, and a device that signed more is
-    named.
+    Each tap counts towards a wristband's offline limits, which reset once its latest tap is acknowledged as settled.
+    Above a limit, the reader asks the settlement service and declines if there is no response. Caps on tills (top-up
+    stations) apply online too, and a device that exceeds them is reported.
 
     \b
       tapmesh venue limits --venue ./event
@@ -78,60 +83,59 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
     with exit_on_error():
         if venue is None and not suggests:
             raise NoVenue("give --venue with the event's directory, or --suggest; nothing was changed")
-        document = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
+        config = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
         if suggests:
-            _print_suggestion(document.currency if document else currency_of(currency), venue, options)
+            _print_suggestion(config.currency if config else currency_of(currency), venue, options)
             return
-        assert document is not None and venue is not None
-        stated = _parse_changes(document, options, next_period=next_period)
-        if stated != DEFAULT_LIMITS:
-            document = trio.run(partial(edit_document, venue, ConfigEdit(limits=stated)))
-        for line in limit_lines(document):
+        assert config is not None and venue is not None
+        changes = _parse_changes(config, options, next_period=next_period)
+        if changes != DEFAULT_LIMITS:
+            config = trio.run(partial(edit_document, venue, ConfigEdit(limits=changes)))
+        for line in limit_lines(config):
             echo(line)
 
 
-def limit_lines(document: VenueConfig) -> list[str]:
-    """What a venue document says of limits and caps, for people; what nobody set is marked."""
-    limits, caps, stated = document.limits, document.caps, document.stated
+def limit_lines(config: VenueConfig) -> list[str]:
+    """Format the limits and caps, marking defaults with "(usual)"."""
+    limits, caps, configured = config.limits, config.caps, config.stated
 
     def marked(text: str, value: int | None) -> str:
         return text if value is not None else f"{text} (usual)"
 
-    money, window = document.currency.format, format_length(limits.velocity_window_s)
+    money, window = config.currency.format, format_length(limits.velocity_window_s)
     return [
         "A wristband that nobody hears of",
-        marked(f"  spends at most {money(limits.ceiling_minor)}", stated.offline_ceiling_minor),
-        marked(f"  makes at most {limits.taps_max} taps", stated.offline_taps_max),
-        marked(f"  and at most {limits.velocity_taps_max} within {window}", stated.velocity_taps_max),
+        marked(f"  spends at most {money(limits.ceiling_minor)}", configured.offline_ceiling_minor),
+        marked(f"  makes at most {limits.taps_max} taps", configured.offline_taps_max),
+        marked(f"  and at most {limits.velocity_taps_max} within {window}", configured.velocity_taps_max),
         marked(
             f"  in the period it was last heard of and {limits.periods} more; this is period {limits.period}",
-            stated.allowance_periods,
+            configured.allowance_periods,
         ),
         "A till",
-        marked(f"  puts at most {money(caps.top_up_minor)} on a wristband in one tap", stated.top_up_cap_minor),
-        marked(f"  and {money(caps.till_top_ups_minor)} in a period", stated.till_top_ups_cap_minor),
-        marked(f"  pays out at most {money(caps.payout_minor)} in one tap", stated.payout_cap_minor),
-        marked(f"  and {money(caps.till_payouts_minor)} in a period", stated.till_payouts_cap_minor),
-        marked(f"The venue bears at most {money(caps.copy_minor)} of what a copy bought", stated.copy_cap_minor),
-        *chip_limit_lines(document),
+        marked(f"  puts at most {money(caps.top_up_minor)} on a wristband in one tap", configured.top_up_cap_minor),
+        marked(f"  and {money(caps.till_top_ups_minor)} in a period", configured.till_top_ups_cap_minor),
+        marked(f"  pays out at most {money(caps.payout_minor)} in one tap", configured.payout_cap_minor),
+        marked(f"  and {money(caps.till_payouts_minor)} in a period", configured.till_payouts_cap_minor),
+        marked(f"The venue bears at most {money(caps.copy_minor)} of what a copy bought", configured.copy_cap_minor),
+        *chip_limit_lines(config),
     ]
 
 
-def _parse_changes(document: VenueConfig, options: dict[str, Any], *, next_period: bool) -> ConfiguredLimits:
-    """What is to be changed."""
-    stated = ConfiguredLimits(offline_taps_max=options["taps"], allowance_periods=options["periods"])
+def _parse_changes(config: VenueConfig, options: dict[str, Any], *, next_period: bool) -> ConfiguredLimits:
+    changes = ConfiguredLimits(offline_taps_max=options["taps"], allowance_periods=options["periods"])
     for option, field in _AMOUNT_FIELDS.items():
         if options[option] is not None:
-            stated = replace(stated, **{field: document.currency.parse(options[option])})
+            changes = replace(changes, **{field: config.currency.parse(options[option])})
     if options["velocity"] is not None:
         taps, window_s = parse_velocity(options["velocity"])
-        stated = replace(stated, velocity_taps_max=taps, velocity_window_s=window_s)
+        changes = replace(changes, velocity_taps_max=taps, velocity_window_s=window_s)
     if next_period:
-        period = document.limits.period + 1
+        period = config.limits.period + 1
         if period > ALLOWANCE_PERIOD_MAX:
-            raise NoMorePeriods(f"this is period {document.limits.period}, the last there is; nothing was changed")
-        stated = replace(stated, period=period)
-    return stated
+            raise NoMorePeriods(f"this is period {config.limits.period}, the last there is; nothing was changed")
+        changes = replace(changes, period=period)
+    return changes
 
 
 def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str, Any]) -> None:
@@ -141,17 +145,19 @@ def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str,
         open_s=parse_length(options["open_hours"]),
         offline_s=parse_length(options["offline"]),
     )
-    found = suggest(profile)
-    limits = found.limits.with_cap(found.per_tap_cap_minor)
+    suggestion = suggest(profile)
+    limits = suggestion.limits.with_cap(suggestion.per_tap_cap_minor)
     cap, ceiling = (
         currency.format(amount).removeprefix(f"{currency.code} ")
-        for amount in (found.per_tap_cap_minor, limits.ceiling_minor)
+        for amount in (suggestion.per_tap_cap_minor, limits.ceiling_minor)
     )
     echo(
         f"For guests who spend {currency.format(profile.spend_minor)} a day, {options['offline']} offline at the most:"
     )
-    where = "./event" if venue is None else venue
+    directory = "./event" if venue is None else venue
     velocity = f"{limits.velocity_taps_max}/{format_length(limits.velocity_window_s)}"
-    echo(f"  tapmesh venue edit --venue {where} --per-tap-cap {cap}")
-    echo(f"  tapmesh venue limits --venue {where} --ceiling {ceiling} --taps {limits.taps_max} --velocity {velocity}")
-    echo("What that exposes the venue to: tapmesh exposure --venue ... (docs/PLANNING.md)")
+    echo(f"  tapmesh venue edit --venue {directory} --per-tap-cap {cap}")
+    echo(
+        f"  tapmesh venue limits --venue {directory} --ceiling {ceiling} --taps {limits.taps_max} --velocity {velocity}"
+    )
+    echo("To estimate the resulting risk: tapmesh exposure --venue ... (docs/PLANNING.md)")

@@ -1,86 +1,86 @@
-"""`tapmesh log`: look into any device's store, running, stopped or damaged. Changes nothing."""
+"""`tapmesh log`: read-only inspection and verification of a running, stopped or damaged device's store."""
 
 from __future__ import annotations
 
-import datetime
 import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import click
+from rich.console import Console
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
+from mesh.commands.inspection import PartlyUnreadableStore, format_time
+from mesh.commands.options import (
+    FILE,
+    existing_dir_option,
+)
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.verify import finding_fields, finding_line, progress_bar, raise_for_findings, verdict_fields
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.definition import DisplayValue
 from mesh.entries.table import entry_fields, kind_name
-from mesh.errors import StorageError
+from mesh.errors import PeerError, StorageError
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.storage.read_only import InspectedEntry, InspectedLog, StoreInspector, find_log, inspect_directory
-from mesh.shell.storage.verify import verify_store
+from mesh.shell.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
+from mesh.shell.system.output import Json
 from mesh.views.membership.trust import LogTrust
 
-_DIRECTORY = click.option(
-    "--dir",
-    "directory",
-    type=click.Path(path_type=Path, file_okay=False, exists=True),
-    required=True,
-    help="The device's directory.",
-)
-_JSON = click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
+_JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 _SEQ = click.IntRange(min=0)
-
-
-class NotWhole(StorageError):
-    """Something in the store could not be read; what could be was shown."""
 
 
 @click.group()
 def log() -> None:
-    """Look into a device's store."""
+    """List, show and verify a device's signed logs."""
 
 
 @log.command()
-@_DIRECTORY
+@existing_dir_option
 @_JSON
 def ls(directory: Path, as_json: bool) -> None:
-    """List every log that the device in DIR holds, its own first."""
+    """List the logs stored on a device, its own first."""
     with exit_on_error():
-        look = inspect_directory(directory)
-        logs = look.logs()
-        contested = look.untrusted_from(logs)
-        trust = look.trust(logs, contested)
-        for seen in logs:
-            standing = None if seen.genesis is None else trust.log_trust(seen.log_id)
-            fields = _log_fields(seen, contested.get(seen.log_id)) | _trust_fields(standing)
-            line = _log_line(seen, contested.get(seen.log_id)) + _trust_text(standing)
+        inspector = inspect_directory(directory)
+        logs = inspector.logs()
+        untrusted = inspector.untrusted_from(logs)
+        trust = inspector.trust(logs, untrusted)
+        for stored in logs:
+            log_trust = None if stored.genesis is None else trust.log_trust(stored.log_id)
+            fields = _log_fields(stored, untrusted.get(stored.log_id)) | _trust_fields(log_trust)
+            line = _log_line(stored, untrusted.get(stored.log_id)) + _trust_text(log_trust)
             echo(json.dumps(fields) if as_json else line)
         if not as_json:
-            echo(f"{len(logs)} logs, {sum(seen.entries for seen in logs)} entries")
-        _raise_if_damaged(look)
+            echo(f"{len(logs)} logs, {sum(stored.entries for stored in logs)} entries")
+        _raise_if_damaged(inspector)
 
 
 @log.command()
 @click.argument("log_id")
-@_DIRECTORY
-@click.option("--from", "first_seq", type=_SEQ, default=0, help="Begin at this seq.")
-@click.option("--to", "last_seq", type=_SEQ, help="End with this seq.")
+@existing_dir_option
+@click.option("--from", "first_seq", type=_SEQ, default=0, help="First sequence number to show.")
+@click.option("--to", "last_seq", type=_SEQ, help="Last sequence number to show.")
 @_JSON
-@click.option("--raw", is_flag=True, help="The signed bytes of each entry, in hexadecimal.")
+@click.option("--raw", is_flag=True, help="Print each entry's signed bytes in hexadecimal.")
 def show(log_id: str, directory: Path, first_seq: int, last_seq: int | None, as_json: bool, raw: bool) -> None:
-    """Show the entries of the log whose id begins with LOG_ID. Amounts are in the currency's minor unit."""
+    """Show the entries of one log.
+
+    LOG_ID may be a prefix of the id. Amounts are in minor currency units.
+    """
     with exit_on_error():
-        look = inspect_directory(directory)
-        seen_log = find_log(look.logs(), log_id)
+        inspector = inspect_directory(directory)
+        selected = find_log(inspector.logs(), log_id)
         if not (as_json or raw):
-            echo(_log_line(seen_log, None))
-        for seen in look.entries(seen_log, first_seq, last_seq):
+            echo(_log_line(selected, None))
+        for inspected in inspector.entries(selected, first_seq, last_seq):
             if raw:
-                echo(seen.data.hex())
+                echo(inspected.data.hex())
             elif as_json:
-                echo(json.dumps(_entry_fields(look, seen)))
+                echo(json.dumps(_entry_fields(inspector, inspected)))
             else:
-                echo(_entry_lines(look, seen))
-        _raise_if_damaged(look)
+                echo(_entry_lines(inspector, inspected))
+        _raise_if_damaged(inspector)
 
 
 @log.command()
@@ -88,17 +88,19 @@ def show(log_id: str, directory: Path, first_seq: int, last_seq: int | None, as_
 @click.option(
     "--root",
     "root_file",
-    type=click.Path(path_type=Path, dir_okay=False),
+    type=FILE,
     required=True,
-    help="The venue's root certificate ('tapmesh venue root'); trust no copy out of the store that is verified.",
+    help="Root certificate from 'tapmesh venue root'. Do not use the copy in the store being verified.",
 )
-@click.option("--all", "show_all", is_flag=True, help="Name everything that is wrong, not only what comes first.")
+@click.option("--all", "show_all", is_flag=True, help="List all problems, not only the first.")
 @_JSON
 def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
-    """Verify every entry, signature, role and link of the store in PATH, a device's directory or one of its files.
+    """Verify every entry, signature, role and hash link in a store.
 
-    Works on a copy, on a device that runs, and on a damaged file as far as it can be read. Changes nothing.
-    Exit code 0: all of it holds. 3: the files are whole, but a device signed what it must not. 4: a file is damaged.
+    PATH is a device directory or one of its database files. Read-only; works on a backup, on a running device and on
+    the readable part of a damaged file.
+
+    Exit code: 0 if everything is valid, 3 if a device signed invalid entries, 4 if a file is damaged.
 
     \b
       tapmesh log verify ./bar-a --root venue.pem
@@ -106,92 +108,103 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
     """
     with exit_on_error():
         root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-        with progress_bar("verifying", shown=not as_json) as tell:
-            verdict = verify_store(path, root, tell)
-        shown = verdict.findings if show_all or as_json else verdict.findings[:1]
-        for finding in shown:
-            echo(json.dumps(finding_fields(finding)) if as_json else finding_line(finding))
+        with _progress_bar("verifying", enabled=not as_json) as on_progress:
+            report = verify_store(path, root, on_progress)
+        findings = report.findings if show_all or as_json else report.findings[:1]
+        for finding in findings:
+            echo(json.dumps(_finding_fields(finding)) if as_json else _finding_line(finding))
         if as_json:
-            echo(json.dumps(verdict_fields(verdict)))
-        raise_for_findings(verdict)
+            echo(json.dumps(_verdict_fields(report)))
+        _raise_for_findings(report)
     if not as_json:
-        echo(f"{verdict.entries} entries of {verdict.logs} logs verified: every signature, role and link holds")
+        echo(f"{report.entries} entries of {report.logs} logs verified: every signature, role and link holds")
 
 
-def _raise_if_damaged(look: StoreInspector) -> None:
-    if look.problems:
-        raise NotWhole(
-            f"{'; '.join(look.problems)}. Everything else was shown. Nothing was changed: keep a copy of the files; "
-            f"what other devices hold of these logs comes back from them"
+def _raise_if_damaged(inspector: StoreInspector) -> None:
+    if inspector.problems:
+        raise PartlyUnreadableStore(
+            f"{'; '.join(inspector.problems)}. Everything else was shown. Nothing was changed: keep a copy of the "
+            "files. Entries that were replicated can be recovered from other devices"
         )
 
 
-def _trust_fields(standing: LogTrust | None) -> dict[str, DisplayValue]:
-    if standing is None or not standing.revoked:
+def _trust_fields(log_trust: LogTrust | None) -> dict[str, DisplayValue]:
+    if log_trust is None or not log_trust.revoked:
         return {"revoked": False}
-    cuts: list[DisplayValue] = [None if cut is None else {"seq": cut.seq, "id": cut.id.hex()} for cut in standing.cuts]
-    return {"revoked": True, "cuts": cuts, "counted_to": standing.counted_to}
+    cutoffs: list[DisplayValue] = [
+        None if cutoff is None else {"seq": cutoff.seq, "id": cutoff.id.hex()} for cutoff in log_trust.cuts
+    ]
+    return {"revoked": True, "cuts": cutoffs, "counted_to": log_trust.counted_to}
 
 
-def _trust_text(standing: LogTrust | None) -> str:
-    if standing is None or not standing.revoked:
+def _trust_text(log_trust: LogTrust | None) -> str:
+    if log_trust is None or not log_trust.revoked:
         return ""
-    if standing.counted_to is not None:
-        return f", REVOKED, counts to {standing.counted_to}"
-    if None in standing.cuts:
+    if log_trust.counted_to is not None:
+        return f", REVOKED, counts to {log_trust.counted_to}"
+    if None in log_trust.cuts:
         return ", REVOKED, nothing of it counts"
     return ", REVOKED, nothing of it counts until the entry of its cut arrives"
 
 
-def _log_fields(seen: InspectedLog, contested_from: int | None) -> dict[str, DisplayValue]:
-    certificate = None if seen.genesis is None else seen.genesis.certificate
+def _log_fields(inspected: InspectedLog, untrusted_from: int | None) -> dict[str, DisplayValue]:
+    certificate = None if inspected.genesis is None else inspected.genesis.certificate
     return {
-        "log": seen.log_id.hex(),
-        "file": seen.file,
+        "log": inspected.log_id.hex(),
+        "file": inspected.file,
         "device": None if certificate is None else certificate.name,
         "roles": [] if certificate is None else sorted(role.value for role in certificate.roles),
-        "lane": None if seen.genesis is None else seen.genesis.lane.name,
-        "entries": seen.entries,
-        "bytes": seen.size_bytes,
-        "heads": [{"seq": b.head.seq, "id": b.head.id.hex()} for b in seen.branches if b.attached],
-        "forks": len(seen.forks),
-        "islands": seen.detached_segments,
-        "contested_from": contested_from,
-        "unverified": seen.unverified,
+        "lane": None if inspected.genesis is None else inspected.genesis.lane.name,
+        "entries": inspected.entries,
+        "bytes": inspected.size_bytes,
+        "heads": [{"seq": b.head.seq, "id": b.head.id.hex()} for b in inspected.branches if b.attached],
+        "forks": len(inspected.forks),
+        "islands": inspected.detached_segments,
+        "contested_from": untrusted_from,
+        "unverified": inspected.unverified,
     }
 
 
-def _log_line(seen: InspectedLog, contested_from: int | None) -> str:
-    whose = "unknown device"
-    if seen.genesis is not None:
-        certificate = seen.genesis.certificate
+def _log_line(inspected: InspectedLog, untrusted_from: int | None) -> str:
+    author = "unknown device"
+    if inspected.genesis is not None:
+        certificate = inspected.genesis.certificate
         roles = ", ".join(sorted(role.value for role in certificate.roles))
-        whose = f"{certificate.name} ({roles}) {seen.genesis.lane.name.lower()}"
-    heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in seen.branches if b.attached)
+        author = f"{certificate.name} ({roles}) {inspected.genesis.lane.name.lower()}"
+    heads = ", ".join(f"{b.head.seq}:{b.head.id.hex()[:12]}" for b in inspected.branches if b.attached)
     notes = [
-        f"{len(seen.forks)} forks" if seen.forks else "",
-        f"{seen.detached_segments} islands" if seen.detached_segments else "",
-        f"contested from {contested_from}" if contested_from is not None else "",
-        f"{seen.unverified} signatures to verify" if seen.unverified else "verified",
+        f"{len(inspected.forks)} forks" if inspected.forks else "",
+        f"{inspected.detached_segments} islands" if inspected.detached_segments else "",
+        f"contested from {untrusted_from}" if untrusted_from is not None else "",
+        f"{inspected.unverified} signatures to verify" if inspected.unverified else "verified",
     ]
     described = ", ".join(note for note in notes if note)
-    return f"{seen.log_id.hex()}  {whose}: {seen.entries} entries, {seen.size_bytes} bytes, head {heads}, {described}"
+    return (
+        f"{inspected.log_id.hex()}  {author}: {inspected.entries} entries, {inspected.size_bytes} bytes, head "
+        f"{heads}, {described}"
+    )
 
 
-def _entry_fields(look: StoreInspector, seen: InspectedEntry) -> dict[str, DisplayValue]:
-    if seen.entry is None:
-        return {"branch": seen.branch, "seq": seen.seq, "problem": seen.problem, "bytes": seen.data.hex()}
-    return {"branch": seen.branch, **entry_fields(seen.entry, look.root)}
+def _entry_fields(inspector: StoreInspector, inspected: InspectedEntry) -> dict[str, DisplayValue]:
+    if inspected.entry is None:
+        return {
+            "branch": inspected.branch,
+            "seq": inspected.seq,
+            "problem": inspected.problem,
+            "bytes": inspected.data.hex(),
+        }
+    return {"branch": inspected.branch, **entry_fields(inspected.entry, inspector.root)}
 
 
-def _entry_lines(look: StoreInspector, seen: InspectedEntry) -> str:
-    where = f"{seen.seq}" if seen.branch == 0 else f"{seen.seq} (branch {seen.branch})"
-    if seen.entry is None:
-        return f"{where}  CANNOT BE READ: {seen.problem}\n    {seen.data.hex()}"
-    entry = seen.entry
-    body = entry_fields(entry, look.root)["body"]
+def _entry_lines(inspector: StoreInspector, inspected: InspectedEntry) -> str:
+    position = f"{inspected.seq}" if inspected.branch == 0 else f"{inspected.seq} (branch {inspected.branch})"
+    if inspected.entry is None:
+        return f"{position}  CANNOT BE READ: {inspected.problem}\n    {inspected.data.hex()}"
+    entry = inspected.entry
+    body = entry_fields(entry, inspector.root)["body"]
     assert isinstance(body, dict)
-    lines = [f"{where}  {kind_name(entry.kind)}  {_time(entry.time_ms)}  {entry.id.hex()}"]
+    when = format_time(entry.time_ms, "%Y-%m-%d %H:%M:%S UTC")
+    lines = [f"{position}  {kind_name(entry.kind)}  {when}  {entry.id.hex()}"]
     lines += [f"    {name}: {_format_value(value)}" for name, value in body.items()]
     return "\n".join(lines)
 
@@ -200,9 +213,70 @@ def _format_value(value: DisplayValue) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
-def _time(time_ms: int) -> str:
-    """The device's claim; some claims lie beyond every calendar."""
-    try:
-        return datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-    except (ValueError, OverflowError, OSError):
-        return f"{time_ms} ms"
+class InvalidEntriesFound(PeerError):
+    """The files are intact, but a device signed entries that break the rules."""
+
+
+class CorruptFileFound(StorageError):
+    """A database file is damaged or was altered after its entries were accepted."""
+
+
+@contextmanager
+def _progress_bar(label: str, *, enabled: bool) -> Iterator[Callable[[int, int | None], None]]:
+    """Yield an `update(done, total)` callback that draws a progress bar if standard error is a terminal."""
+    console = Console(stderr=True)
+    if not enabled or not console.is_terminal:
+        yield lambda done, total: None
+        return
+    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+    with Progress(*columns, console=console, transient=True) as bar:
+        task = bar.add_task(label, total=None)
+        yield lambda done, total: bar.update(task, completed=done, total=total)
+
+
+def _finding_line(finding: StoreFinding) -> str:
+    log = "" if finding.log_id is None else f", log {finding.log_id.hex()}"
+    author = "" if finding.device is None else f" of {finding.device!r}"
+    seq = "" if finding.seq is None else f", seq {finding.seq}"
+    return f"WRONG: {finding.file}{log}{author}{seq}: {finding.text} (to blame: {finding.blame.value})"
+
+
+def _finding_fields(finding: StoreFinding) -> dict[str, Json]:
+    return {
+        "file": finding.file,
+        "log": None if finding.log_id is None else finding.log_id.hex(),
+        "device": finding.device,
+        "seq": finding.seq,
+        "blame": finding.blame.name.lower(),
+        "text": finding.text,
+    }
+
+
+def _verdict_fields(report: VerificationReport) -> dict[str, Json]:
+    return {
+        "logs": report.logs,
+        "entries": report.entries,
+        "signatures": report.signatures,
+        "unchecked": report.unchecked,
+        "islands": report.detached_segments,
+        "findings": len(report.findings) + report.omitted,
+    }
+
+
+def _raise_for_findings(report: VerificationReport) -> None:
+    if not report.findings:
+        return
+    count = len(report.findings) + report.omitted
+    summary = f"checked {report.entries} entries of {report.logs} logs and found {count} problems"
+    if report.unchecked:
+        summary += f", {report.unchecked} entries could not be checked because the start of their log is damaged"
+    if any(finding.blame is Blame.FILE for finding in report.findings):
+        raise CorruptFileFound(
+            f"{summary}; at least one is file corruption. Nothing was changed. Keep a copy of the files. 'tapmesh "
+            "device set-aside' quarantines replica.db, and the device then syncs again from its peers. Never remove "
+            "own.db: it may be the only copy of this device's sales"
+        )
+    raise InvalidEntriesFound(
+        f"{summary}; the file is intact. Entries that break the rules are ignored or untrusted, and all others are "
+        "valid. Take the named devices out of service and ask their staff"
+    )

@@ -1,4 +1,4 @@
-"""`tapmesh node`: a device that only takes part in the mesh, such as a manager's or a spare one that keeps copies."""
+"""`tapmesh node`: run a device that only replicates logs, such as a manager's device or a spare."""
 
 from __future__ import annotations
 
@@ -11,13 +11,16 @@ from mesh.shell.service.program import Program, ProgramOptions, device_options, 
 
 @click.group()
 def node() -> None:
-    """Take part in the mesh and keep copies; sell nothing."""
+    """Run a replica that stores and relays logs but sells nothing."""
 
 
 @node.command()
 @device_options
 def run(options: ProgramOptions) -> None:
-    """Run the device in DIR until it is stopped. Commands on standard input: status, quit."""
+    """Replicate logs until stopped.
+
+    Commands on standard input: status, quit.
+    """
     with exit_on_error():
         run_program(options, _handle_commands)
 
@@ -34,16 +37,16 @@ async def _handle_commands(program: Program) -> None:
 
 
 def emit_status(program: Program) -> None:
-    """Say who is linked and what is held."""
+    """Emit a status event with the device's peers, stored entries and known revocations."""
     device = program.device
     names = sorted(peer.name for peer in device.node.links.values())
     logs = len(device.node.frontier.logs)
     linked = ", ".join(names) or "nobody"
     revoked = sorted(device_name(device, serial) for serial in device.trust.revocations.serials())
-    out = f"; revoked: {', '.join(revoked)}" if revoked else ""
+    revoked_note = f"; revoked: {', '.join(revoked)}" if revoked else ""
     program.emit(
         "status",
-        f"{device.certificate.name}: {device.entries_held} entries in {logs} logs, linked to {linked}{out}",
+        f"{device.certificate.name}: {device.entries_held} entries in {logs} logs, linked to {linked}{revoked_note}",
         zone=device.node.zone,
         entries=device.entries_held,
         logs=logs,

@@ -1,4 +1,4 @@
-"""`tapmesh report`: what a register took, from any device that has its log."""
+"""`tapmesh report`: a cash register's takings and Z reports, computed on any device that stores its logs."""
 
 from __future__ import annotations
 
@@ -6,18 +6,20 @@ import csv
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from datetime import datetime
 from io import StringIO
 from pathlib import Path
 from typing import Final
 
 import click
 
-from mesh.commands.inspection import resolve_device_directory
+from mesh.commands.inspection import PartlyUnreadableStore, format_time, resolve_device_directory
+from mesh.commands.options import (
+    FILE,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.currency import Currency
-from mesh.entries.sale import PaymentMethod
-from mesh.errors import LocalError, PeerError, StorageError
+from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
+from mesh.errors import LocalError, PeerError
 from mesh.shell.service.status_text import truncate
 from mesh.shell.storage.register_logs import RegisterJournal, RegisterJournals, read_journals
 from mesh.shell.system.files import require_absent, write_new_file
@@ -36,11 +38,7 @@ _DAY_CHARS: Final = 24
 
 
 class ZReportMismatch(PeerError):
-    """What a register signed in a close is not what its entries come to; everything was shown."""
-
-
-class NotWhole(StorageError):
-    """Something in the store could not be read; the report tells of the rest."""
+    """The totals that a register signed at closing differ from the sum of its entries."""
 
 
 class NoSuchZReport(LocalError):
@@ -49,23 +47,23 @@ class NoSuchZReport(LocalError):
 
 @click.command()
 @click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False)
-@click.option("--dir", "directory", type=click.Path(path_type=Path), help="The device's directory; or say it alone.")
-@click.option("--of", "name", help="Another register, by its name, whose log has come to this device.")
-@click.option("--z", "number", type=click.IntRange(min=1), help="All of the report with this number.")
+@click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR.")
+@click.option("--of", "name", help="Name of another register whose logs this device stores.")
+@click.option("--z", "number", type=click.IntRange(min=1), help="Show this Z report in full.")
 @click.option(
     "--csv",
     "to_csv",
-    type=click.Path(path_type=Path, dir_okay=False),
-    help="Write it all to this new file: by day, hour, product, VAT and how it was paid.",
+    type=FILE,
+    help="Export to a new CSV file, by day, hour, product, VAT rate and payment method.",
 )
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a day, for programs.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per day.")
 def report(
     place: Path | None, directory: Path | None, name: str | None, number: int | None, to_csv: Path | None, as_json: bool
 ) -> None:
-    """Show what the register in DIR took: every day, and the last one by product, VAT and hour. Also while it sells.
+    """Show a register's takings per day, and the latest day by product, VAT rate and hour.
 
-    A day goes from one count of the drawer to the next. What is shown is reckoned from the signed sales, and compared
-    with what the register signed when the drawer was counted.
+    A day runs from one drawer count to the next. Totals are computed from the signed sales and checked against the
+    Z report that the register signed at closing. Safe while the register is running.
 
     \b
       tapmesh report ./crepes
@@ -74,176 +72,171 @@ def report(
       tapmesh report ./bar-b --of "Bar A"
     """
     with exit_on_error():
-        where = resolve_device_directory(place, directory)
+        path = resolve_device_directory(place, directory)
         if to_csv is not None:
             require_absent(to_csv)
-        library = read_journals(where, name)
-        for books in library.journals:
+        logs = read_journals(path, name)
+        for journal in logs.journals:
             if as_json:
-                _print_json(books, library)
+                _print_json(journal, logs)
             else:
-                for line in _register_lines(books, library, number):
+                for line in _register_lines(journal, logs, number):
                     echo(line)
         if to_csv is not None:
-            days = ((books.register.name, one) for books in library.journals for one in books.days)
-            write_new_file(
-                to_csv, _encode_csv(spreadsheet_rows(days, library.product_name, _format_hour, library.currency))
-            )
+            days = ((journal.register.name, daily) for journal in logs.journals for daily in journal.days)
+            write_new_file(to_csv, _encode_csv(spreadsheet_rows(days, logs.product_name, _format_hour, logs.currency)))
             if not as_json:
                 echo(f"Written for a spreadsheet: {to_csv}")
-        _raise_if_inconsistent(library)
+        _raise_if_inconsistent(logs)
 
 
-def _raise_if_inconsistent(library: RegisterJournals) -> None:
-    """Everything was shown; now what is wrong with it."""
-    if library.problems:
-        raise NotWhole(
-            f"{'; '.join(library.problems)}. What was shown is of everything else. Nothing was changed: keep a copy of "
-            f"these files"
+def _raise_if_inconsistent(logs: RegisterJournals) -> None:
+    if logs.problems:
+        raise PartlyUnreadableStore(
+            f"{'; '.join(logs.problems)}. The report covers only the readable entries. Nothing was changed: keep a "
+            "copy of these files"
         )
-    wrong = [(books, one) for books in library.journals for one in books.days if not one.ties_out]
-    if wrong:
-        names = ", ".join(f"Z {one.day.z} of {books.register.name}" for books, one in wrong)
-        why = (
-            "Entries are missing here: let this device meet the others, and ask again"
-            if any(books.missing for books, _ in wrong)
+    mismatches = [(journal, daily) for journal in logs.journals for daily in journal.days if not daily.ties_out]
+    if mismatches:
+        names = ", ".join(f"Z {daily.day.z} of {journal.register.name}" for journal, daily in mismatches)
+        advice = (
+            "Entries are missing here: sync this device with the others and try again"
+            if any(journal.missing for journal, _ in mismatches)
             else "Keep its directory, and compare its printed report with this one"
         )
-        raise ZReportMismatch(f"{names}: the sales that are here are not what the register signed at its close. {why}")
+        raise ZReportMismatch(
+            f"{names}: the sales that are here are not what the register signed at its close. {advice}"
+        )
 
 
-# -- For people --------------------------------------------------------------------------------------------------------
+# -- Text output -------------------------------------------------------------------------------------------------------
 
 
-def _register_lines(books: RegisterJournal, library: RegisterJournals, number: int | None) -> Iterator[str]:
-    currency = library.currency
-    yield f"{books.register.name}, amounts in {currency.code}"
-    if books.missing:
-        yield f"{books.missing} entries of it have not come to this device yet: what is shown may be too little."
-    if books.invalid:
-        yield f"{books.invalid} entries of it do not count: its log forked, it was revoked, or they break a rule."
-    if not books.days:
+def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: int | None) -> Iterator[str]:
+    currency = logs.currency
+    yield f"{journal.register.name}, amounts in {currency.code}"
+    if journal.missing:
+        yield f"{journal.missing} entries of it have not come to this device yet: what is shown may be too little."
+    if journal.invalid:
+        yield f"{journal.invalid} entries of it do not count: its log forked, it was revoked, or they break a rule."
+    if not journal.days:
         yield "nothing was sold yet"
         return
     if number is None:
-        yield from _days_table(books.days, currency)
-        shown = next((one for one in reversed(books.days) if one.sales), None)
+        yield from _days_table(journal.days, currency)
+        selected = next((daily for daily in reversed(journal.days) if daily.sales), None)
     else:
-        shown = next((one for one in books.days if one.signed is not None and one.day.z == number), None)
-        if shown is None:
-            raise NoSuchZReport(f"{books.register.name} signed no Z {number} that is known here")
-        yield from z_report.z_report_lines(shown.day, _heading(books, library), currency)
-    if shown is not None:
+        selected = next((daily for daily in journal.days if daily.signed is not None and daily.day.z == number), None)
+        if selected is None:
+            raise NoSuchZReport(f"{journal.register.name} signed no Z {number} that is known here")
+        yield from z_report.z_report_lines(selected.day, _heading(journal, logs), currency)
+    if selected is not None:
         yield ""
-        yield from _breakdown_lines(shown, library)
+        yield from _breakdown_lines(selected, logs)
 
 
 def _days_table(days: Sequence[DaySales], currency: Currency) -> Iterator[str]:
-    """A line for each day, then their sum."""
-    used = sorted({kind for one in days for kind, paid in one.day.tenders.items() if paid.in_minor or paid.back_minor})
-    heads = ("sold", "VAT", *(z_report.TENDERS[kind].lower() for kind in used), "difference")
-    yield f"{'':<{_DAY_CHARS}}{'receipts':>9}" + "".join(f"{head:>11}" for head in heads)
+    """Yield one row per day, then the totals."""
+    methods = sorted(
+        {method for daily in days for method, paid in daily.day.tenders.items() if paid.in_minor or paid.back_minor}
+    )
+    headings = ("sold", "VAT", *(PAYMENT_LABELS[method].lower() for method in methods), "difference")
+    yield f"{'':<{_DAY_CHARS}}{'receipts':>9}" + "".join(f"{head:>11}" for head in headings)
 
-    def row(name: str, some: Sequence[DaySales], difference: int | None) -> str:
-        amounts = [sum(one.day.sold_minor for one in some), sum(map(_vat_minor, some))]
-        amounts += [sum(_net_paid_minor(one, kind) for one in some) for kind in used]
-        shown = [format_plain_amount(amount, currency) for amount in amounts]
-        shown.append("" if difference is None else format_plain_amount(difference, currency))
-        count = sum(one.day.receipts for one in some)
-        return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f"{text:>11}" for text in shown).rstrip()
+    def row(name: str, included: Sequence[DaySales], difference: int | None) -> str:
+        amounts = [sum(daily.day.sold_minor for daily in included), sum(map(_vat_minor, included))]
+        amounts += [sum(_net_paid_minor(daily, method) for daily in included) for method in methods]
+        cells = [format_plain_amount(amount, currency) for amount in amounts]
+        cells.append("" if difference is None else format_plain_amount(difference, currency))
+        count = sum(daily.day.receipts for daily in included)
+        return f"{name:<{_DAY_CHARS}}{count:>9}" + "".join(f"{text:>11}" for text in cells).rstrip()
 
-    for one in days:
+    for daily in days:
         name = (
-            f"Z {one.day.z:<4} {_format_minute(one.day.closed_ms)}"
-            if one.signed
-            else f"open   {_format_minute(one.day.opened_ms)}"
+            f"Z {daily.day.z:<4} {_format_minute(daily.day.closed_ms)}"
+            if daily.signed
+            else f"open   {_format_minute(daily.day.opened_ms)}"
         )
-        yield row(name, [one], _drawer_difference(one)) + ("" if one.ties_out else "  NOT WHAT IT SIGNED")
-    yield row("all", days, sum(_drawer_difference(one) or 0 for one in days))
+        yield row(name, [daily], _drawer_difference(daily)) + ("" if daily.ties_out else "  NOT WHAT IT SIGNED")
+    yield row("all", days, sum(_drawer_difference(daily) or 0 for daily in days))
 
 
-def _vat_minor(one: DaySales) -> int:
-    return sum(rate.gross_minor - rate.net_minor for rate in one.day.rates.values() if rate.net_minor is not None)
+def _vat_minor(daily: DaySales) -> int:
+    return sum(rate.gross_minor - rate.net_minor for rate in daily.day.rates.values() if rate.net_minor is not None)
 
 
-def _net_paid_minor(one: DaySales, kind: PaymentMethod) -> int:
-    paid = one.day.tenders.get(kind)
+def _net_paid_minor(daily: DaySales, method: PaymentMethod) -> int:
+    paid = daily.day.tenders.get(method)
     return 0 if paid is None else paid.in_minor - paid.back_minor
 
 
-def _drawer_difference(one: DaySales) -> int | None:
-    """What the drawer had too much; not before it was counted."""
-    counted = one.day.drawer.counted_minor
-    return None if counted is None else counted - one.day.expected_minor
+def _drawer_difference(daily: DaySales) -> int | None:
+    """Return counted minus expected cash in minor units, or None before the closing count."""
+    counted = daily.day.drawer.counted_minor
+    return None if counted is None else counted - daily.day.expected_minor
 
 
-def _breakdown_lines(one: DaySales, library: RegisterJournals) -> Iterator[str]:
-    """One day by product, by VAT, and by the hour."""
-    found, currency = group_sales(one.sales, library.product_name, _format_hour), library.currency
-    yield f"Z {one.day.z}, by product" if one.signed else "The day that is open, by product"
-    yield from _subtotal_lines(found, lambda place: place.product, currency, by_amount=True)
+def _breakdown_lines(daily: DaySales, logs: RegisterJournals) -> Iterator[str]:
+    totals, currency = group_sales(daily.sales, logs.product_name, _format_hour), logs.currency
+    yield f"Z {daily.day.z}, by product" if daily.signed else "The day that is open, by product"
+    yield from _subtotal_lines(totals, lambda group: group.product, currency, by_amount=True)
     yield "by VAT rate"
-    yield from _subtotal_lines(found, _rate_label, currency, by_amount=True)
+    yield from _subtotal_lines(totals, _rate_label, currency, by_amount=True)
     yield "by hour"
-    yield from _subtotal_lines(found, lambda place: place.hour, currency)
+    yield from _subtotal_lines(totals, lambda group: group.hour, currency)
 
 
 def _subtotal_lines(
-    found: dict[SalesGroup, SalesTotal],
+    totals: dict[SalesGroup, SalesTotal],
     key: Callable[[SalesGroup], str],
     currency: Currency,
     *,
     by_amount: bool = False,
 ) -> Iterator[str]:
-    summed: defaultdict[str, SalesTotal] = defaultdict(SalesTotal)
-    for place, one in sorted(found.items()):
-        summed[key(place)].add(one.quantity, one.gross_minor, one.net_minor)
-    order = sorted(summed.items(), key=lambda item: -item[1].gross_minor) if by_amount else summed.items()
-    for name, one in order:
-        vat = "" if one.net_minor is None else f"  VAT {format_plain_amount(one.gross_minor - one.net_minor, currency)}"
-        amount = format_plain_amount(one.gross_minor, currency)
-        yield f"  {truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{one.quantity:>7}{amount:>12}{vat}"
+    subtotals: defaultdict[str, SalesTotal] = defaultdict(SalesTotal)
+    for group, total in sorted(totals.items()):
+        subtotals[key(group)].add(total.quantity, total.gross_minor, total.net_minor)
+    order = sorted(subtotals.items(), key=lambda item: -item[1].gross_minor) if by_amount else subtotals.items()
+    for name, total in order:
+        vat = (
+            ""
+            if total.net_minor is None
+            else f"  VAT {format_plain_amount(total.gross_minor - total.net_minor, currency)}"
+        )
+        amount = format_plain_amount(total.gross_minor, currency)
+        yield f"  {truncate(name, _NAME_CHARS):<{_NAME_CHARS}}{total.quantity:>7}{amount:>12}{vat}"
 
 
-def _rate_label(place: SalesGroup) -> str:
-    if place.kind != "sale":
-        return f"{place.kind}s"
-    return "none stated" if place.rate < 0 else f"{place.rate / 100:g} %"
+def _rate_label(group: SalesGroup) -> str:
+    if group.kind != "sale":
+        return f"{group.kind}s"
+    return "none stated" if group.rate < 0 else f"{group.rate / 100:g} %"
 
 
-def _heading(books: RegisterJournal, library: RegisterJournals) -> z_report.ReportHeading:
-    return z_report.ReportHeading(books.register.name, _format_minute, library.cashier_name)
+def _heading(journal: RegisterJournal, logs: RegisterJournals) -> z_report.ReportHeading:
+    return z_report.ReportHeading(journal.register.name, _format_minute, logs.cashier_name)
 
 
 def _format_minute(time_ms: int) -> str:
-    """By this machine's zone."""
-    return _time(time_ms, "%Y-%m-%d %H:%M")
+    return format_time(time_ms, "%Y-%m-%d %H:%M", zone=None)
 
 
 def _format_hour(time_ms: int) -> str:
-    return _time(time_ms, "%Y-%m-%d %H:00")
+    return format_time(time_ms, "%Y-%m-%d %H:00", zone=None)
 
 
-def _time(time_ms: int, form: str) -> str:
-    """The register's claim; some claims lie beyond every calendar."""
-    try:
-        return datetime.fromtimestamp(time_ms / 1000).astimezone().strftime(form)
-    except (ValueError, OverflowError, OSError):
-        return f"{time_ms} ms"
+# -- JSON and CSV output -----------------------------------------------------------------------------------------------
 
 
-# -- For programs ------------------------------------------------------------------------------------------------------
-
-
-def _print_json(books: RegisterJournal, library: RegisterJournals) -> None:
-    for one in books.days:
-        fields = z_report.z_report_fields(one.day, _heading(books, library))
-        standing = {"ties_out": one.ties_out, "missing_entries": books.missing, "not_counted": books.invalid}
-        echo(json.dumps({**fields, "fingerprint": books.register.fingerprint, **standing}, ensure_ascii=False))
+def _print_json(journal: RegisterJournal, logs: RegisterJournals) -> None:
+    for daily in journal.days:
+        fields = z_report.z_report_fields(daily.day, _heading(journal, logs))
+        integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
+        echo(json.dumps({**fields, "fingerprint": journal.register.fingerprint, **integrity}, ensure_ascii=False))
 
 
 def _encode_csv(table: Iterable[Sequence[object]]) -> bytes:
-    """As spreadsheets read it: with a byte order mark, or they take names for another encoding."""
-    written = StringIO(newline="")
-    csv.writer(written).writerows(table)
-    return written.getvalue().encode("utf-8-sig")
+    """Encode as UTF-8 with a byte order mark, without which spreadsheets guess the wrong encoding."""
+    buffer = StringIO(newline="")
+    csv.writer(buffer).writerows(table)
+    return buffer.getvalue().encode("utf-8-sig")

@@ -1,4 +1,7 @@
-"""`tapmesh venue revoke` and `rotate-bundle-key`: the office takes a device out, and says what of it counts."""
+"""`tapmesh venue revoke`, `retire` and `rotate-bundle-key`: take devices out of service.
+
+A revocation has a cutoff (`--cut`): the last entry that stays valid in each of the device's logs.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,11 @@ from typing import Final
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY, FILE, describe_device
+from mesh.commands.device import describe_device
+from mesh.commands.options import (
+    FILE,
+    venue_option,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import print_registry_update, sync_registry
 from mesh.core.enrolment import encode_bootstrap_bundle
@@ -36,7 +43,6 @@ from mesh.views.config.automerge_document import ConfigEdit
 _LOG_POSITION: Final = re.compile(
     rf"([0-9a-f]{{4,{2 * LOG_ID_BYTES}}}):([0-9]{{1,10}})(?::([0-9a-f]{{4,{2 * ID_BYTES}}}))?"
 )
-_VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
 
 
 class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
@@ -48,61 +54,64 @@ class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
         if isinstance(value, CutoffPreset | CutoffPosition):
             return value
         text = str(value).lower()
-        if text in {wish.value for wish in CutoffPreset}:
+        if text in {keyword.value for keyword in CutoffPreset}:
             return CutoffPreset(text)
         match = _LOG_POSITION.fullmatch(text)
         if match is None or int(match[2]) > ENTRY_SEQ_MAX:
-            self.fail(f"{value!r} is no cut: write held, none, or LOG:SEQ as 'tapmesh log ls' shows them", param, ctx)
+            self.fail(
+                f"{value!r} is not a cutoff: use held, none, or LOG:SEQ as 'tapmesh log ls' shows them", param, ctx
+            )
         return CutoffPosition(match[1], int(match[2]), match[3] or "")
 
 
 @click.command("revoke")
 @click.argument("name")
-@_VENUE
+@venue_option
 @click.option(
     "--cut",
     "cuts",
     type=_CutoffType(),
     multiple=True,
-    help="What of the device still counts: everything held here now [default the first time], nothing, or its log LOG "
-    "up to entry SEQ; repeatable for several logs.",
+    help="Entries that stay valid: 'held' (all that the office has now; the default for a first revocation), 'none', "
+    "or log LOG up to entry SEQ (repeat for several logs).",
 )
-@click.option("--out", type=FILE, help="New file that any device can take with 'tapmesh device load'.")
+@click.option("--out", type=FILE, help="Also write a bootstrap bundle for 'tapmesh device load'.")
 def revoke_command(name: str, venue: Path, cuts: tuple[CutoffPreset | CutoffPosition, ...], out: Path | None) -> None:
-    """End the venue's trust in the device NAME, or say anew what of it counts. A fingerprint will do for NAME.
+    """Revoke a device, or change the cutoff of an earlier revocation.
 
-    Its links close wherever this is heard. What it sold stays, and its bar is paid; outside the cut no wristband is
-    debited. Devices hear of it from 'tapmesh venue publish', or from the file of --out ('tapmesh device load'). Its
-    name is free for the device that takes its place. For a stolen device give a --cut from before the theft: what
-    the thief signed since would count, and vouch for balances that he made up.
+    NAME is the device's name or fingerprint. Distribute the revocation with 'tapmesh venue publish' or --out; peers
+    then disconnect the device. Its name becomes available for a replacement.
+
+    The device's sales are kept and its bar is paid, but sales after the cutoff debit no wristband. For a stolen device,
+    give a --cut from before the theft. Otherwise the thief's entries stay valid and vouch for forged balances.
 
     \b
       tapmesh venue revoke "Bar A" --venue ./event --out bar-a-is-out.starter
-      tapmesh venue revoke "Bar A" --venue ./event --cut 5e1fa0c2:118      what it sold until then counts after all
+      tapmesh venue revoke "Bar A" --venue ./event --cut 5e1fa0c2:118
     """
     with exit_on_error():
         if out is not None:
             require_absent(out)
-        outcome = trio.run(partial(revoke, venue, name, _combine_cutoffs(cuts)))
-        amount = _amount_formatter(venue)
+        result = trio.run(partial(revoke, venue, name, _combine_cutoffs(cuts)))
+        money = _amount_formatter(venue)
         if out is not None:
             write_new_file(out, encode_bootstrap_bundle(trio.run(build_bootstrap, venue)), private=True)
-    print_registry_update(outcome.recovery)
-    _print_revocation(outcome, amount)
+    print_registry_update(result.recovery)
+    _print_revocation(result, money)
     if out is not None:
-        echo(f"Written to {out}: hand it to any device ('tapmesh device load'), it passes the statement on.")
-    echo(f"The devices do not know of it yet. Tell them: tapmesh venue publish --venue {venue}")
+        echo(f"Written to {out}: import it on any device with 'tapmesh device load', and it spreads from there.")
+    echo(f"Not published yet. Run: tapmesh venue publish --venue {venue}")
 
 
 @click.command("retire")
 @click.argument("name")
-@_VENUE
+@venue_option
 def retire_command(name: str, venue: Path) -> None:
-    """Free the name of a device that is gone for good, for the one that takes its place.
+    """Retire a broken device so that a replacement can use its name.
 
-    For a device whose disk nobody else can have: dead, and in your hands. Its taps and the wristbands it wrote go on
-    counting, so wristbands bring back what it lost. If somebody else may have the disk: 'tapmesh venue revoke', which
-    frees the name as well.
+    Use this only if you still have the device's disk. Its taps and wristband records stay valid, so lost sales can be
+    reconstructed from wristbands. If anyone else may have the disk, use 'tapmesh venue revoke', which also frees the
+    name.
 
     \b
       tapmesh venue retire "Bar B" --venue ./event
@@ -111,79 +120,81 @@ def retire_command(name: str, venue: Path) -> None:
         sync_registry(venue)
         certificate, is_new = retire(venue, name)
     echo(
-        f"{'Retired' if is_new else 'Was retired already'}: {describe_device(certificate)}. Its name is free, its code void."
+        f"{'Retired' if is_new else 'Was retired already'}: {describe_device(certificate)}. Its name is free, its "
+        "code void."
     )
     echo(f"Next: tapmesh venue enrol --from readers.csv --venue {venue}, with {certificate.name!r} still on the list.")
-    echo(f"If it ever turns up: another has the name, so say tapmesh venue revoke '{certificate.fingerprint}'.")
+    echo(f"If the old device reappears, revoke it by fingerprint: tapmesh venue revoke '{certificate.fingerprint}'.")
 
 
 @click.command("rotate-bundle-key")
-@_VENUE
+@venue_option
 def rotate_command(venue: Path) -> None:
-    """Give the venue a new key for courier bundles.
+    """Rotate the key that encrypts courier bundles.
 
-    Every live device but couriers can open it, and old bundles stay readable. Revoking a device does this by itself.
+    Every active device except couriers receives the new key, and old bundles stay readable. Revoking a device rotates
+    the key automatically.
     """
     with exit_on_error():
         rotated = trio.run(rotate_bundle_key, venue)
     _print_rotation(rotated)
 
 
-def _combine_cutoffs(cuts: Sequence[CutoffPreset | CutoffPosition]) -> CutoffRequest:
-    wishes = [cut for cut in cuts if isinstance(cut, CutoffPreset)]
-    places = [cut for cut in cuts if isinstance(cut, CutoffPosition)]
-    if wishes and len(cuts) > 1:
-        raise click.UsageError("'held' and 'none' stand alone; nothing was signed")
-    return wishes[0] if wishes else places or None
+def _combine_cutoffs(cutoffs: Sequence[CutoffPreset | CutoffPosition]) -> CutoffRequest:
+    keywords = [cutoff for cutoff in cutoffs if isinstance(cutoff, CutoffPreset)]
+    positions = [cutoff for cutoff in cutoffs if isinstance(cutoff, CutoffPosition)]
+    if keywords and len(cutoffs) > 1:
+        raise click.UsageError("'held' and 'none' cannot be combined with another --cut; nothing was signed")
+    return keywords[0] if keywords else positions or None
 
 
 def _amount_formatter(venue: Path) -> Callable[[int], str]:
-    """In the venue's currency, or in minor units where its document cannot be read: no reason to revoke nobody."""
+    """Return an amount formatter. Falls back to minor units: a broken configuration must not block a revocation."""
     try:
         return trio.run(edit_document, venue, ConfigEdit()).currency.format
     except NoDocument:
-        return lambda amount: f"{amount} minor units"
+        return lambda minor: f"{minor} minor units"
 
 
-def _print_revocation(outcome: RevocationResult, amount: Callable[[int], str]) -> None:
-    statement = outcome.statement
-    if not outcome.is_new:
-        change = "Nothing was changed" if outcome.rotated is None else "The bundle key still had to be rotated"
-        echo(f"{describe_device(outcome.device)} was revoked already, by statement {statement.number}. {change}.")
-        if outcome.rotated is not None:
-            _print_rotation(outcome.rotated)
+def _print_revocation(result: RevocationResult, money: Callable[[int], str]) -> None:
+    statement = result.statement
+    if not result.is_new:
+        change = "Nothing was changed" if result.rotated is None else "The bundle key still had to be rotated"
+        echo(f"{describe_device(result.device)} was revoked already, by statement {statement.number}. {change}.")
+        if result.rotated is not None:
+            _print_rotation(result.rotated)
         return
-    echo(f"Revoked: {describe_device(outcome.device)}, by statement {statement.number}.")
-    for log_id, place in sorted(statement.cut.items()):
-        echo(f"  counts: log {log_id.hex()} up to entry {place.seq} ({place.id.hex()[:16]})")
+    echo(f"Revoked: {describe_device(result.device)}, by statement {statement.number}.")
+    for log_id, position in sorted(statement.cut.items()):
+        echo(f"  counts: log {log_id.hex()} up to entry {position.seq} ({position.id.hex()[:16]})")
     if not statement.cut:
         echo("  nothing of it counts. If that is only because this office held none of its entries: let the manager's")
-        echo(f"  device meet the others, then 'tapmesh venue revoke {outcome.device.name!r} --cut held' counts them.")
-    if outcome.left_out:
-        echo(f"  {outcome.left_out} logs found no room in the cut: nothing of them counts.")
-    for text, facts in (("no longer count", outcome.invalidated), ("count again", outcome.reinstated)):
-        if facts:
-            echo(f"  {_summarise_transactions(facts, amount)} {text}, of what this office holds.")
-    if not (outcome.invalidated or outcome.reinstated):
-        echo("  In money nothing changes, of what this office holds.")
-    echo("Whatever it sold outside that is kept, its bar is paid from suspense, and no wristband is debited.")
-    if outcome.rotated is not None:
-        _print_rotation(outcome.rotated)
+        echo(f"  device meet the others, then 'tapmesh venue revoke {result.device.name!r} --cut held' counts them.")
+    if result.left_out:
+        echo(f"  {result.left_out} logs did not fit into the cutoff: none of their entries are valid.")
+    for text, transactions in (("no longer count", result.invalidated), ("count again", result.reinstated)):
+        if transactions:
+            echo(f"  {_summarise_transactions(transactions, money)} {text}, of what this office holds.")
+    if not (result.invalidated or result.reinstated):
+        echo("  No transaction that this office knows of is affected.")
+    echo("Sales after the cutoff are kept: the bar is paid from suspense, and no wristband is debited.")
+    if result.rotated is not None:
+        _print_rotation(result.rotated)
 
 
-def _summarise_transactions(facts: Sequence[Transaction], amount: Callable[[int], str]) -> str:
+def _summarise_transactions(transactions: Sequence[Transaction], money: Callable[[int], str]) -> str:
     sums: dict[int, list[int]] = {}
-    for fact in facts:
-        sums.setdefault(fact.operation, []).append(fact.amount_minor)
+    for transaction in transactions:
+        sums.setdefault(transaction.operation, []).append(transaction.amount_minor)
     parts = [
-        f"{len(amounts)} x {Operation(operation).name.lower().replace('_', '-')} ({amount(sum(amounts))})"
+        f"{len(amounts)} x {Operation(operation).name.lower().replace('_', '-')} ({money(sum(amounts))})"
         for operation, amounts in sorted(sums.items())
     ]
     return ", ".join(parts)
 
 
 def _print_rotation(rotated: KeyRotation) -> None:
-    holders = ", ".join(rotated.holders) or "nobody"
-    echo(f"Bundle key: generation {rotated.name.generation} ({rotated.name.key_id.hex()}), for {holders}.")
+    recipients = ", ".join(rotated.holders) or "nobody"
+    echo(f"Bundle key: generation {rotated.name.generation} ({rotated.name.key_id.hex()}), for {recipients}.")
     for name in rotated.left_out:
-        echo(f"  {name!r} cannot be given it: its certificate's link key is not usable. Enrol it anew.")
+        echo(f"  {name!r} cannot receive the key: its certificate's link key is unusable. Enrol it again.")

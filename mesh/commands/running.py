@@ -1,4 +1,4 @@
-"""How a command runs its work under trio, so that Ctrl-C ends it in order."""
+"""Orderly Ctrl-C handling for commands that run under trio."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ _Result = TypeVar("_Result")
 
 
 def run_interruptible(work: Callable[[], Awaitable[_Result]]) -> _Result:
-    """`trio.run`, where Ctrl-C cancels the work and then raises `KeyboardInterrupt`.
+    """Like `trio.run`, but Ctrl-C cancels `work` at a checkpoint and then raises `KeyboardInterrupt`.
 
-    By itself trio raises it wherever the program is just then, also between two steps of trio's own functions: a
-    process that was about to start, for example, is then neither started nor given up, and Python warns about it.
+    By default the exception can strike anywhere, even inside trio's own functions. That can leave a subprocess half
+    started, for example, and Python then prints a warning.
     """
 
-    async def heed() -> _Result:
+    async def run_until_signal() -> _Result:
         with trio.open_signal_receiver(signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_raise_at_signal, signals)
@@ -26,7 +26,7 @@ def run_interruptible(work: Callable[[], Awaitable[_Result]]) -> _Result:
                 nursery.cancel_scope.cancel()
         return result
 
-    return trio.run(heed)
+    return trio.run(run_until_signal)
 
 
 async def _raise_at_signal(signals: AsyncIterator[int]) -> None:

@@ -1,8 +1,7 @@
-"""Options that may also be set by the environment or a file: how the command line takes them
-(mesh.shell.service.settings).
+"""Option defaults from environment variables and settings files, and `tapmesh device settings`.
 
-Applied to every command as it is loaded, so that no program has to say it again: an option of a known name reads its
-variable and the files, and `--dir`, which says which device's file that is, is read before the others.
+:func:`with_settings` is applied to every command as it is loaded, and recognises options by their parameter names.
+`--dir` is parsed first because it locates the device's file. :mod:`mesh.shell.service.settings` defines the settings.
 """
 
 from __future__ import annotations
@@ -20,14 +19,14 @@ from mesh.redaction import redact, redact_address
 from mesh.shell.service import settings
 
 _SERVICE_COMMAND: Final = "run"
-"""Settings are for programs that run until stopped; every one of them is its group's `run`."""
+"""Settings files apply only to long-running commands, all of which are called `run`."""
 
 
 def with_settings(command: click.Command) -> click.Command:
-    """Let the command, and every command below it, take the settings."""
+    """Bind the options of `command` and its subcommands to their environment variables and settings."""
     if isinstance(command, click.Group):
-        for below in command.commands.values():
-            with_settings(below)
+        for subcommand in command.commands.values():
+            with_settings(subcommand)
         return command
     directory = next((option for option in _options(command) if option.name == "directory"), None)
     for option in _options(command):
@@ -52,15 +51,15 @@ def _options(command: click.Command) -> list[click.Option]:
 
 
 def _settings_callback(
-    before: Callable[..., Any] | None,
+    wrapped: Callable[..., Any] | None,
 ) -> Callable[[click.Context, click.Parameter, Path | None], Any]:
-    """A callback for --dir that reads the device's settings, which the other options then fall back to."""
+    """Wrap the `--dir` callback so that it loads the device's settings as defaults for the other options."""
 
     def read(context: click.Context, parameter: click.Parameter, directory: Path | None) -> Any:
         if directory is not None and not context.resilient_parsing:
             with exit_on_error():
                 context.default_map = settings.read_settings(directory).by_parameter()
-        return directory if before is None else before(context, parameter, directory)
+        return directory if wrapped is None else wrapped(context, parameter, directory)
 
     return read
 
@@ -71,35 +70,36 @@ def _settings_callback(
     "directory",
     type=click.Path(path_type=Path, file_okay=False),
     required=True,
-    help="The device's directory.",
+    help="Device directory.",
 )
-@click.option("--json", "in_json", is_flag=True, help="As one JSON object.")
+@click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 def settings_command(directory: Path, in_json: bool) -> None:
-    """Show what the device's programs are set to, and by what.
+    """Show each setting's value and source.
 
-    A flag beats the environment, that beats DIR/device.toml, and that beats the machine's file.
+    In order of precedence: command-line options, environment variables, device.toml in the device directory, and the
+    machine-wide settings file.
     """
     with exit_on_error():
-        found = settings.read_settings(directory)
-    rows = [(known, *_resolve(known, found)) for known in settings.SETTING_SPECS]
+        loaded = settings.read_settings(directory)
+    rows = [(spec, *_resolve(spec, loaded)) for spec in settings.SETTING_SPECS]
     if in_json:
-        echo(json.dumps({known.key: {"value": value, "from": source} for known, value, source in rows}))
+        echo(json.dumps({spec.key: {"value": value, "from": source} for spec, value, source in rows}))
         return
-    for known, value, source in rows:
-        shown = "-" if value is None else json.dumps(value)
-        echo(f"{known.key:<10} {shown:<28} {source:<32} {known.description}")
+    for spec, value, source in rows:
+        text = "-" if value is None else json.dumps(value)
+        echo(f"{spec.key:<10} {text:<28} {source:<32} {spec.description}")
     echo(f"Files: {directory / 'device.toml'}, {settings.machine_file()}")
 
 
-def _resolve(known: settings.SettingSpec, found: settings.DeviceSettings) -> tuple[settings.SettingValue | None, str]:
-    """A setting's value and where it is from. Passwords and tokens are hidden."""
-    value, hide = found.value(known.key), redact_address if known.key == "upstream" else redact
+def _resolve(spec: settings.SettingSpec, loaded: settings.DeviceSettings) -> tuple[settings.SettingValue | None, str]:
+    """Return a setting's value, with secrets redacted, and its source."""
+    value, hide = loaded.value(spec.key), redact_address if spec.key == "upstream" else redact
     if isinstance(value, str):
         value = hide(value)
     elif isinstance(value, list):
         value = [hide(text) for text in value]
-    if os.environ.get(known.variable):
-        return value, known.variable
+    if os.environ.get(spec.variable):
+        return value, spec.variable
     if value is not None:
-        return value, str(found.sources[known.key])
+        return value, str(loaded.sources[spec.key])
     return None, "not set: the program's default"

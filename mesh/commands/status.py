@@ -1,4 +1,4 @@
-"""`tapmesh status`: where a device stands, asked of the program that runs with it, or read from its files."""
+"""`tapmesh status`: query a running device over its status socket, or read a stopped device's files."""
 
 from __future__ import annotations
 
@@ -23,15 +23,14 @@ EXIT_NOT_RUNNING: Final = 5
 
 
 @click.command()
-@inspection_options(again="every second")
+@inspection_options(refresh="every second")
 @click.pass_context
 def status(context: click.Context, place: Path | None, directory: Path | None, follow: bool, as_json: bool) -> None:
-    """Say what a device holds, how far its peers are, and what money is on this device only.
+    """Show a device's logs, peers, replication progress and unreplicated sales.
 
-    Asks the program that runs with the device; where none does, its files say what is on the disk, and nothing about
-    peers. Changes nothing.
+    Read-only. If the device is not running, its state is read from disk and peers are not shown.
 
-    Exit code 0: the program answered. 5: no program runs, and what is on the disk was shown. 2, 3, 4: an error.
+    Exit code: 0 if the device is running, 5 if it is stopped, 2 to 4 on error.
 
     \b
       tapmesh status /var/lib/tapmesh/bar-a
@@ -39,14 +38,14 @@ def status(context: click.Context, place: Path | None, directory: Path | None, f
       tapmesh status ./courier --json
     """
     with exit_on_error():
-        where = resolve_device_directory(place, directory)
+        path = resolve_device_directory(place, directory)
         try:
-            for document in _poll_status(where, follow=follow):
+            for document in _poll_status(path, follow=follow):
                 _print_status(document, as_json=as_json, follow=follow)
             return
         except NotRunning:
-            _require_unused(where)
-            _print_status(status_on_disk(where, unix_ms()), as_json=as_json, follow=False)
+            _require_unused(path)
+            _print_status(status_on_disk(path, unix_ms()), as_json=as_json, follow=False)
         except KeyboardInterrupt:
             return
     context.exit(EXIT_NOT_RUNNING)
@@ -56,17 +55,17 @@ def _require_unused(directory: Path) -> None:
     process = ExaminedDevice(directory, None, time.time()).running
     if process is not None:
         raise NoStatusResponse(
-            f"process {process} has the device in {directory} open and cannot be asked: it is just starting, or is no "
-            f"program that answers. That says nothing about its money. Ask again in a moment"
+            f"process {process} has the device in {directory} open but does not respond: it is still starting, or "
+            "does not serve status requests. This does not indicate a problem with payments. Try again in a moment"
         )
 
 
 def _poll_status(directory: Path, *, follow: bool) -> Iterator[StatusDocument]:
-    with connect_status(directory, RESPONSE_TIMEOUT_S) as program:
-        yield program.request()
+    with connect_status(directory, RESPONSE_TIMEOUT_S) as client:
+        yield client.request()
         while follow:
             time.sleep(FOLLOW_INTERVAL_S)
-            yield program.request()
+            yield client.request()
 
 
 def _print_status(document: StatusDocument, *, as_json: bool, follow: bool) -> None:

@@ -1,4 +1,4 @@
-"""`tapmesh stock`: what was delivered to which bar."""
+"""`tapmesh stock`: record and show deliveries to bars."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY
+from mesh.commands.options import (
+    FILE,
+    venue_option,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
 from mesh.errors import LocalError
@@ -18,59 +21,60 @@ from mesh.shell.office.stock import known_stock, record_delivery
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.stock import read_stock
 
-_VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
-
 
 @click.group()
 def stock() -> None:
-    """What was delivered to which bar."""
+    """Record and list deliveries to bars."""
 
 
 @stock.command()
-@click.argument("delivery", type=click.Path(path_type=Path, dir_okay=False))
-@_VENUE
-@click.option("--again", is_flag=True, help="The same came once more: record it though it is in the books already.")
+@click.argument("delivery", type=FILE)
+@venue_option
+@click.option("--again", is_flag=True, help="Record the delivery even if an identical one is already recorded.")
 @network_options
 def deliver(
     delivery: Path, venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, again: bool, mdns: bool
 ) -> None:
-    """Record what DELIVERY says was brought to the bars, or moved away from them.
+    """Record the stock movements in the CSV file DELIVERY.
 
-    One line of DELIVERY names the columns: bar (the name of its device), product (as on the price list) and number;
-    less than nothing is moved away. Save it from the spreadsheet as CSV. The same list given twice is recorded once.
+    The header row must have the columns bar (device name), product (as in the price list) and number. A negative number
+    removes stock. Importing the same list twice records it once, unless --again is given.
 
     \b
       tapmesh stock deliver stock.csv --venue ./event
-      tapmesh stock deliver stock.csv --venue ./event --again       the same came once more
+      tapmesh stock deliver stock.csv --venue ./event --again
     """
     with exit_on_error():
-        known = trio.run(known_stock, venue)
-        if not known.products:
+        current = trio.run(known_stock, venue)
+        if not current.products:
             raise LocalError(
-                "there is no price list yet, so nobody knows what the products are: nothing was recorded. See 'tapmesh "
-                "catalogue publish --help'"
+                "there is no price list yet to look the products up in: nothing was recorded. See 'tapmesh catalogue "
+                "publish --help'"
             )
-        data = read_file(delivery, bytes_max=STOCK_CSV_BYTES_MAX, meaning="the list of the delivery")
-        numbers = read_stock(data, known.products, [*known.bars, *(bar for bar, _ in known.delivered)])
-        if not trio.run(partial(record_delivery, venue, numbers, again=again)):
-            echo("This was recorded before, so nothing changed. If the same came once more, add --again.")
+        data = read_file(delivery, bytes_max=STOCK_CSV_BYTES_MAX, meaning="the delivery list")
+        quantities = read_stock(data, current.products, [*current.bars, *(bar for bar, _ in current.delivered)])
+        if not trio.run(partial(record_delivery, venue, quantities, again=again)):
+            echo("This was recorded before, so nothing changed. For a repeat delivery, add --again.")
             return
-        bars = sorted({bar for bar, _ in numbers})
-        lines = "1 line" if len(numbers) == 1 else f"{len(numbers)} lines"
+        bars = sorted({bar for bar, _ in quantities})
+        lines = "1 line" if len(quantities) == 1 else f"{len(quantities)} lines"
         echo(f"Recorded {lines}, for {', '.join(bars)}.")
-        if unknown := [bar for bar in bars if bar not in known.bars]:
-            echo(f"No bar has this name yet, and who joins under it has that stock: {', '.join(unknown)}.")
-        unheard = "No device was reached, so the settlement service does not count it yet"
-        try_publish(venue, peers, interface, mdns=mdns, news="deliveries", unheard=unheard)
+        if unknown := [bar for bar in bars if bar not in current.bars]:
+            echo(f"No bar has this name yet; a device enrolled under it gets that stock: {', '.join(unknown)}.")
+        if_unreached = "No device was reached, so the settlement service does not count it yet"
+        try_publish(venue, peers, interface, mdns=mdns, subject="deliveries", if_unreached=if_unreached)
 
 
 @stock.command()
-@_VENUE
+@venue_option
 def show(venue: Path) -> None:
-    """Show what was delivered, as the office knows it. What is left of it says 'tapmesh settlement stock'."""
+    """Show delivered quantities by bar and product.
+
+    For the remaining stock, use 'tapmesh settlement stock'.
+    """
     with exit_on_error():
-        known = trio.run(known_stock, venue)
-        if not known.delivered:
+        current = trio.run(known_stock, venue)
+        if not current.delivered:
             echo("Nothing was delivered yet. See 'tapmesh stock deliver --help'")
-        for (bar, product), number in sorted(known.delivered.items()):
-            echo(f"{bar:<24}  {product:<32}  {number:>7}")
+        for (bar, product), quantity in sorted(current.delivered.items()):
+            echo(f"{bar:<24}  {product:<32}  {quantity:>7}")

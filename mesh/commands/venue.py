@@ -1,4 +1,4 @@
-"""`tapmesh venue`: what is done in the venue's office, where the authority's key is: make an event, enrol devices."""
+"""`tapmesh venue`: commands for the office, the administration host that has the venue's root key."""
 
 from __future__ import annotations
 
@@ -9,10 +9,16 @@ from typing import Any
 import click
 import trio
 
-from mesh.commands.device import DIRECTORY, FILE, describe_device
-from mesh.commands.document_warnings import chip_limit_lines
+from mesh.commands.device import describe_device
 from mesh.commands.join import codes, enrol_from_csv, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
+from mesh.commands.office_warnings import chip_limit_lines
+from mesh.commands.options import (
+    DIRECTORY,
+    FILE,
+    out_option,
+    venue_option,
+)
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import moved, publish, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
@@ -41,29 +47,27 @@ from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields, FiscalCountry
 from mesh.views.config.document import VenueConfig
 
-_VENUE = click.option("--venue", type=DIRECTORY, required=True, help="The directory that 'venue init' made.")
-_OUT = click.option("--out", type=FILE, required=True, help="New file to write.")
-_ZONES = click.option("--zone", "zones", multiple=True, required=True, help="A bar area; give it once for each.")
+_ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Name of a bar area; repeatable.")
 _ROLES = click.option(
     "--role",
     "roles",
     multiple=True,
     type=click.Choice([role.value for role in Role]),
-    help="What the device may do; can be given several times.",
+    help="Role to grant; repeatable.",
 )
 
 
 class ZeroCap(LocalError):
-    """A cap under which no tap could take anything."""
+    """The per-tap cap is zero, which would decline every sale."""
 
 
 class BadEnrolmentOptions(LocalError):
-    """The options of an enrolment do not fit together."""
+    """The enrolment options are incomplete or contradictory."""
 
 
 @click.group()
 def venue() -> None:
-    """Make an event, enrol its devices, edit what all of them read."""
+    """Create and configure an event, and manage its devices."""
 
 
 venue.add_command(limits_command)
@@ -80,31 +84,33 @@ venue.add_command(vouchers)
 
 @venue.command()
 @click.argument("directory", type=DIRECTORY)
-@click.option("--name", required=True, help="The event's name.")
-@click.option("--currency", default="EUR", show_default=True, help="ISO 4217 code.")
+@click.option("--name", required=True, help="Event name.")
+@click.option("--currency", default="EUR", show_default=True, help="ISO 4217 currency code.")
 @_ZONES
-@click.option("--per-tap-cap", "cap", required=True, help="Most that one tap may take, for example 50 or 49.50.")
+@click.option("--per-tap-cap", "cap", required=True, help="Maximum amount per tap, for example 50 or 49.50.")
 @click.option("--manager", default="manager", show_default=True, help="Name of the first manager's device.")
-@click.option("--test-event", "is_test", is_flag=True, help="For tests alone, and for good: see 'tapmesh selftest'.")
+@click.option(
+    "--test-event", "is_test", is_flag=True, help="Permanently mark this as a test event; see 'tapmesh selftest'."
+)
 def init(
     directory: Path, name: str, currency: str, zones: tuple[str, ...], cap: str, manager: str, *, is_test: bool
 ) -> None:
-    """Make an event in the new DIRECTORY: its authority, its first manager, its first venue document.
+    """Create an event in the new directory DIRECTORY.
 
-    Keep DIRECTORY/authority off the mesh and on two disks: without its key no device can be enrolled or revoked, and
-    whoever has it can enrol devices of their own.
+    Generates the certificate authority, the first manager device and the venue configuration. Keep DIRECTORY/authority
+    off the mesh and back it up. Without its key you cannot enrol or revoke devices, and anyone who has it can.
     """
     with exit_on_error():
         money, zones = known_currency(currency), _zone_names(zones)
         cap_minor = _parse_cap(money, cap)
         fields = ConfigFields(name, money.code, money.exponent, zones, cap_minor, b"", b"")
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
-        document = trio.run(edit_document, directory, ConfigEdit())
+        config = trio.run(edit_document, directory, ConfigEdit())
     echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
     echo(f"At most {money.format(cap_minor)} a tap; zones: {', '.join(sorted(set(zones)))}.")
-    for line in chip_limit_lines(document):
+    for line in chip_limit_lines(config):
         echo(line)
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
@@ -112,14 +118,14 @@ def init(
 @venue.command("enrol")
 @click.argument("name", required=False)
 @_ROLES
-@_VENUE
-@click.option("--request", type=FILE, help="The request that the device made ('tapmesh device request').")
-@click.option("--out", type=FILE, help="New file for the answer, which the device accepts.")
-@click.option("--device", "directory", type=DIRECTORY, help="All three steps at once, for a device on this machine.")
-@click.option("--from", "source", type=FILE, help="CSV with the columns name, roles and zone: a join code for each.")
-@click.option("--page", type=FILE, help="With --from: new HTML file with a QR code for each, to print.")
-@click.option("--hours", type=click.FloatRange(min=0, min_open=True), help="With --from: how long the codes are good.")
-@click.option("--new-codes", is_flag=True, help="With --from: replace codes that were not used yet.")
+@venue_option
+@click.option("--request", type=FILE, help="Request file from 'tapmesh device request'.")
+@click.option("--out", type=FILE, help="Response file to create, for 'tapmesh device accept'.")
+@click.option("--device", "directory", type=DIRECTORY, help="Create and enrol a device in this local directory.")
+@click.option("--from", "source", type=FILE, help="CSV file of devices, with the columns name, roles and zone.")
+@click.option("--page", type=FILE, help="With --from: create a printable HTML page of QR codes.")
+@click.option("--hours", type=click.FloatRange(min=0, min_open=True), help="With --from: hours until the codes expire.")
+@click.option("--new-codes", is_flag=True, help="With --from: replace unused codes.")
 def enrol_command(
     name: str | None,
     roles: tuple[str, ...],
@@ -127,30 +133,26 @@ def enrol_command(
     request: Path | None,
     out: Path | None,
     directory: Path | None,
-    **listed: Any,
+    **bulk: Any,
 ) -> None:
-    """Enrol the device NAME, or a whole list of devices.
+    """Enrol the device NAME, or issue join codes for a list of devices.
 
-    One device: either --request and --out (private keys never move), or --device on one machine. A list: --from prints
-    a join code for each device, which then joins with 'tapmesh join CODE' while 'tapmesh venue welcome' runs.
+    For one device, use --request and --out (private keys stay on the device), or --device if it is on this machine.
+    For a list, use --from, start 'tapmesh venue welcome', and run 'tapmesh join CODE' on each device.
 
     \b
       tapmesh venue enrol --from readers.csv --page codes.html --venue ./event
       tapmesh venue enrol "Bar A" --role reader --venue ./event --request a.cbor --out a.answer
     """
     granted = frozenset(map(Role, roles))
-    one = (request, out, directory)
+    paths = (request, out, directory)
     with exit_on_error():
         sync_registry(venue)
-        match name, listed["source"]:
-            case None, Path() as source if not granted and one == (None, None, None):
-                enrol_from_csv(venue, source, listed["page"], listed["hours"], anew=listed["new_codes"])
-            case str(), None if granted and (listed["page"], listed["hours"], listed["new_codes"]) == (
-                None,
-                None,
-                False,
-            ):
-                _enrol_one(plain_name(name), granted, venue, one)
+        match name, bulk["source"]:
+            case None, Path() as source if not granted and paths == (None, None, None):
+                enrol_from_csv(venue, source, bulk["page"], bulk["hours"], anew=bulk["new_codes"])
+            case str(), None if granted and not (bulk["page"] or bulk["hours"] or bulk["new_codes"]):
+                _enrol_one(plain_name(name), granted, venue, paths)
             case _:
                 raise BadEnrolmentOptions(
                     "give either NAME and --role, for one device, or --from with a list; nothing was signed"
@@ -158,9 +160,9 @@ def enrol_command(
 
 
 def _enrol_one(
-    name: str, granted: frozenset[Role], venue: Path, given: tuple[Path | None, Path | None, Path | None]
+    name: str, granted: frozenset[Role], venue: Path, paths: tuple[Path | None, Path | None, Path | None]
 ) -> None:
-    match given:
+    match paths:
         case None, None, Path() as directory:
             _enrol_locally(name, granted, venue, directory)
         case Path() as request, Path() as out, None:
@@ -169,39 +171,39 @@ def _enrol_one(
             raise BadEnrolmentOptions("give either --request and --out, or --device; nothing was signed")
 
 
-def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request: Path, out: Path) -> None:
-    asked = read_request(request)
-    if asked.name != name:
-        raise BadEnrolmentOptions(f"that request is for {asked.name!r}, not for {name!r}; nothing was signed")
+def _enrol_by_file(name: str, roles: frozenset[Role], venue: Path, request_file: Path, out: Path) -> None:
+    request = read_request(request_file)
+    if request.name != name:
+        raise BadEnrolmentOptions(f"that request is for {request.name!r}, not for {name!r}; nothing was signed")
     require_absent(out)
-    certificate, answer = trio.run(enrol, venue, asked, roles)
-    write_new_file(out, answer, private=True)
+    certificate, response = trio.run(enrol, venue, request, roles)
+    write_new_file(out, response, private=True)
     echo(f"Signed: {describe_device(certificate)}")
     echo(f"Compare that fingerprint with the device's screen, then there: tapmesh device accept {out.name} --dir ...")
 
 
 def _enrol_locally(name: str, roles: frozenset[Role], venue: Path, directory: Path) -> None:
-    open_authority(venue / AUTHORITY_DIRECTORY)  # before keys are made for an event that is not there
+    open_authority(venue / AUTHORITY_DIRECTORY)  # Fail before generating keys if the event does not exist.
     require_no_certificate(directory)
-    # A request without a certificate is what an enrolment that was refused or interrupted leaves: go on from there.
-    waiting = directory / REQUEST_FILE
-    asked = read_request(waiting) if waiting.exists() else make_device(directory, name)
-    if asked.name != name:
+    # A rejected or interrupted enrolment leaves a request without a certificate. Resume from it.
+    request_file = directory / REQUEST_FILE
+    request = read_request(request_file) if request_file.exists() else make_device(directory, name)
+    if request.name != name:
         raise BadEnrolmentOptions(
-            f"{directory} waits to be enrolled as {asked.name!r}, not as {name!r}; nothing was signed"
+            f"{directory} waits to be enrolled as {request.name!r}, not as {name!r}; nothing was signed"
         )
-    certificate, answer = trio.run(enrol, venue, asked, roles)
-    _accepted, entries = accept_response(directory, answer)
+    certificate, response = trio.run(enrol, venue, request, roles)
+    _accepted, entries = accept_response(directory, response)
     echo(f"Enrolled: {describe_device(certificate)}")
-    echo(f"In {directory}; {entries} entries of the venue are there before doors.")
+    echo(f"In {directory}; imported {entries} entries.")
 
 
 @venue.command()
 @click.argument("name")
-@_VENUE
-@_OUT
+@venue_option
+@out_option
 def answer(name: str, venue: Path, out: Path) -> None:
-    """Write the answer for an enrolled device NAME once more: its file was lost on the way."""
+    """Recreate the lost enrolment response of the device NAME."""
     with exit_on_error():
         require_absent(out)
         sync_registry(venue)
@@ -211,36 +213,38 @@ def answer(name: str, venue: Path, out: Path) -> None:
 
 
 @venue.command("starter")
-@_VENUE
-@_OUT
+@venue_option
+@out_option
 def starter_command(venue: Path, out: Path) -> None:
-    """Write what devices enrolled earlier have not got yet; they take it with 'tapmesh device load'."""
+    """Export a bootstrap bundle, to update devices without a network.
+
+    Import it on a device with 'tapmesh device load'.
+    """
     with exit_on_error():
         require_absent(out)
-        runs = trio.run(build_bootstrap, venue)
-        write_new_file(out, encode_bootstrap_bundle(runs), private=True)
-    echo(f"Written to {out}. It is for devices of this venue only: it holds the key under which card ids are hashed.")
+        batches = trio.run(build_bootstrap, venue)
+        write_new_file(out, encode_bootstrap_bundle(batches), private=True)
+    echo(f"Written to {out}. It is for devices of this venue only: it contains the key for hashing wristband ids.")
 
 
 @venue.command()
-@_VENUE
-@click.option("--per-tap-cap", "cap", help="Most that one tap may take.")
-@click.option("--add-zone", "added", multiple=True, help="A new bar area.")
-@click.option("--remove-zone", "removed", multiple=True, help="A bar area that is gone.")
+@venue_option
+@click.option("--per-tap-cap", "cap", help="Maximum amount per tap.")
+@click.option("--add-zone", "added", multiple=True, help="Add a bar area; repeatable.")
+@click.option("--remove-zone", "removed", multiple=True, help="Remove a bar area; repeatable.")
 @click.option(
-    "--allow-ntag", is_flag=True, help="Take NTAG wristbands at an event that was made before there were any."
+    "--allow-ntag", is_flag=True, help="Accept NTAG21x wristbands at an event that predates support for them."
 )
 @click.option(
     "--newest-rules",
     is_flag=True,
-    help="Count money by this version's rules at an event of an earlier one. First update the settlement service, "
-    "gateways, and every reader and till.",
+    help="Switch an older event to this version's accounting rules. First update the settlement service and all "
+    "gateways, readers and tills.",
 )
 @click.option(
     "--fiscal",
     type=click.Choice([*(country.value for country in FiscalCountry), NO_FISCAL]),
-    help="The country whose fiscal API hears of each sale. Registers then warn, and stop, where sales are not sent for "
-    "a day.",
+    help="Country whose fiscal API receives every sale. Registers warn, and then stop, if sales go unsent for a day.",
 )
 def edit(
     venue: Path,
@@ -252,71 +256,72 @@ def edit(
     allow_ntag: bool,
     newest_rules: bool,
 ) -> None:
-    """Change the venue document. Devices hear of it from 'tapmesh venue publish', or take a starter by file."""
+    """Change the venue configuration.
+
+    Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
+    """
     with exit_on_error():
         if allow_ntag:
             trio.run(allow_small_chips, venue)
         if newest_rules:
             trio.run(upgrade_rules, venue)
         cap_minor = None
-        # Adding a zone must work without a valid document: two offices may have removed all zones between them.
+        # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
         if cap is not None or fiscal is not None:
-            document = trio.run(edit_document, venue, ConfigEdit())
-            cap_minor = None if cap is None else _parse_cap(document.currency, cap)
-            if fiscal == (NO_FISCAL if document.fiscal is None else document.fiscal.value):
-                fiscal = None  # It says so already, and a venue elsewhere has no such field at all.
+            config = trio.run(edit_document, venue, ConfigEdit())
+            cap_minor = None if cap is None else _parse_cap(config.currency, cap)
+            if fiscal == (NO_FISCAL if config.fiscal is None else config.fiscal.value):
+                fiscal = None  # Unchanged. This also avoids adding the field to venues that do not need it.
         change = ConfigEdit(
             per_tap_cap_minor=cap_minor,
             zones_added=_zone_names(added),
             zones_removed=_zone_names(removed),
             fiscal=fiscal,
         )
-        document = trio.run(partial(edit_document, venue, change))
-    _print_configuration(document)
+        config = trio.run(partial(edit_document, venue, change))
+    _print_configuration(config)
     if allow_ntag or newest_rules or change != ConfigEdit():
-        echo(f"The devices do not know of it yet. Tell them: tapmesh venue publish --venue {venue}")
+        echo(f"Not published yet. Run: tapmesh venue publish --venue {venue}")
 
 
 @venue.command()
-@_VENUE
+@venue_option
 def show(venue: Path) -> None:
-    """Show the venue document and every device that was enrolled."""
+    """Show the venue configuration and all enrolled devices."""
     with exit_on_error():
         sync_registry(venue)
         authority = open_authority(venue / AUTHORITY_DIRECTORY)
-        document = trio.run(edit_document, venue, ConfigEdit())
+        config = trio.run(edit_document, venue, ConfigEdit())
     warn_if_restored(venue)
     if authority.root.is_test:
         echo(TEST_EVENT)
     echo(f"Venue fingerprint {authority.root.fingerprint}")
-    _print_configuration(document)
+    _print_configuration(config)
     revoked = {statement.serial: statement.number for statement in authority.revocations()}
-    holding = {certificate.serial for certificate in authority.active_devices()}
+    active = {certificate.serial for certificate in authority.active_devices()}
     for certificate in sorted(authority.issued(), key=lambda issued: issued.name):
         number = revoked.get(certificate.serial)
-        retired = "" if certificate.serial in holding else ", retired"
+        retired = "" if certificate.serial in active else ", retired"
         echo(f"  {describe_device(certificate)}{retired if number is None else f', REVOKED by statement {number}'}")
 
 
 def _parse_cap(currency: Currency, text: str) -> int:
     cap_minor = currency.parse(text)
     if cap_minor == 0:
-        raise ZeroCap(
-            f"--per-tap-cap {text} would let no tap take anything; nothing was changed. Give the most one may take"
-        )
+        raise ZeroCap(f"--per-tap-cap {text} would decline every sale; nothing was changed. Use an amount above zero")
     return cap_minor
 
 
-def _zone_names(typed: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(map(plain_name, typed))
+def _zone_names(names: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(map(plain_name, names))
 
 
-def _print_configuration(document: VenueConfig) -> None:
-    echo(f"{document.name}: at most {document.currency.format(document.per_tap_cap_minor)} a tap")
-    echo(f"Zones: {', '.join(document.zones)}")
-    if document.fiscal is not None:
-        echo(f"Each sale goes to the fiscal API of {document.fiscal.name}, within a day")
-    if document.rules < RULES_LATEST:
-        echo(f"Money is counted by rules {document.rules}, as earlier versions do: 'tapmesh venue edit --newest-rules'")
-    for line in limit_lines(document):
+def _print_configuration(config: VenueConfig) -> None:
+    echo(f"{config.name}: at most {config.currency.format(config.per_tap_cap_minor)} a tap")
+    echo(f"Zones: {', '.join(config.zones)}")
+    if config.fiscal is not None:
+        echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
+    if config.rules < RULES_LATEST:
+        echo(f"Money is counted by rules {config.rules}, as earlier versions do: 'tapmesh venue edit --newest-rules'")
+    for line in limit_lines(config):
         echo(line)

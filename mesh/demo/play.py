@@ -178,8 +178,9 @@ def last_line(figures: dict[str, Any]) -> str:
     settled = figures["settled"]["amount_minor"]
     equal = "=" if figures["greens_minor"] == settled else "IS NOT"
     return (
-        f"greens {format_money(figures['greens_minor'])} {equal} ledger {format_money(settled)}, resent {figures['resent']}, "
-        f"changed {figures['replayed_new']}, the clone cost {format_money(figures['clone_cost_minor'])}"
+        f"greens {format_money(figures['greens_minor'])} {equal} ledger {format_money(settled)}, resent "
+        f"{figures['resent']}, changed {figures['replayed_new']}, the clone cost "
+        f"{format_money(figures['clone_cost_minor'])}"
     )
 
 

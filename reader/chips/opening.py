@@ -60,7 +60,8 @@ def open_frontend(path: str) -> Any:
     kind = path.split(":", maxsplit=1)[0]
     if kind not in {"usb", "tty"}:
         raise NoReaderDevice(
-            f"'{path}' names no NFC reader: say 'usb', or '{EXAMPLE_SERIAL_PATH}' for one on a serial line. Nothing was charged"
+            f"'{path}' names no NFC reader: say 'usb', or '{EXAMPLE_SERIAL_PATH}' for one on a serial line. Nothing "
+            "was charged"
         )
     try:
         return _open_usb(path) if kind == "usb" else _open_serial(path)
@@ -170,7 +171,10 @@ def _explain_serial_error(path: str, number: int | None, error: Exception) -> st
         case errno.ENOENT:
             return f"no NFC reader: there is no {line}. Plug it in; 'ls /dev/tty[AU]*' shows the lines that there are"
         case errno.EINVAL:
-            return f"'{path}' names no kind of NFC reader that is known on serial lines: say it like '{EXAMPLE_SERIAL_PATH}'"
+            return (
+                f"'{path}' names no kind of NFC reader that is known on serial lines: say it like "
+                f"'{EXAMPLE_SERIAL_PATH}'"
+            )
         case _ if number in _BUSY:
             return f"another program uses the NFC reader at {line}: 'fuser -v {line}' names it; stop that one first"
         case _ if number in _FORBIDDEN:

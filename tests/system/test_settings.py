@@ -14,7 +14,7 @@ import click
 import pytest
 
 from mesh.cli import main
-from mesh.commands.examples import EXAMPLES
+from mesh.commands.help import EXAMPLES
 from mesh.core.kinds import Role
 from mesh.shell.service.settings import SETTING_SPECS, BadSettings, machine_file, read_settings
 from tests.programs import PATIENCE_S, TREE

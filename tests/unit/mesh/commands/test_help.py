@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from mesh.cli import COMMANDS_GROUP, main
-from mesh.commands.overview import COMMANDS_BY_ROLE
+from mesh.commands.help import COMMANDS_BY_ROLE
 
 INSTALLED = {point.name: point.module for point in entry_points(group=COMMANDS_GROUP)}
 

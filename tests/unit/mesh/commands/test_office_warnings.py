@@ -4,7 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from mesh.cli import main
-from mesh.commands.publish_report import name_lines
+from mesh.commands.office_warnings import name_lines
 
 
 def tapmesh(*arguments):

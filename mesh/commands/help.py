@@ -1,10 +1,52 @@
-"""What each group's help shows beside its commands: lines that can be typed as they are. A test parses every one."""
+"""The command list and the examples in `--help`, kept as data so that printing them imports no command."""
 
 from __future__ import annotations
 
 from typing import Final
 
 import click
+
+COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
+    "Getting started": {
+        "demo": "Catch a cloned wristband offline, with real processes.",
+        "wristband": "Emulate an NFC wristband on this machine.",
+        "completion": "Print the completion script for bash, zsh or fish.",
+    },
+    "Venue office": {
+        "venue": "Create an event, enrol and revoke devices, set limits.",
+        "catalogue": "Publish the price list.",
+        "staff": "Publish the list of cashiers.",
+        "stock": "Record deliveries to bars.",
+        "plan": "Estimate clone detection and settlement delays for a site.",
+        "exposure": "Estimate the worst loss from clones or a stolen device.",
+    },
+    "Bars and stalls": {
+        "reader": "Run a wristband reader and its cash register.",
+        "stall": "Run a standalone register without an office or a network.",
+        "report": "Show a register's takings and Z reports.",
+        "selftest": "Check a register's offline behaviour in a test event.",
+    },
+    "Replication and settlement": {
+        "courier": "Carry logs between disconnected zones.",
+        "node": "Run a replica that sells nothing.",
+        "gateway": "Forward logs to the settlement service and to backends.",
+        "settlement": "Run, inspect and back up the settlement ledger.",
+        "fiscal": "Declare sales to the French fiscal API.",
+    },
+    "Any device": {
+        "join": "Enrol this device with a join code.",
+        "device": "Enrol by file, show settings, recover a damaged store.",
+        "doctor": "Check that this device is ready, and explain what is not.",
+        "status": "Show peers, replication progress and unreplicated sales.",
+        "latency": "Show tap latency by reader and by stage.",
+    },
+    "Auditors and developers": {
+        "log": "List, show and verify a device's signed logs.",
+        "sim": "Simulate a venue with faults and adversaries.",
+        "bench": "Benchmark taps, replication and settlement.",
+    },
+}
+
 
 EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "bench": ("tapmesh bench sync --entries 20000 --logs 10",),
@@ -14,7 +56,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "courier": (
         "tapmesh courier run --dir ./phone --zone north",
-        "walk south                               typed, when it has been carried there",
+        "walk south                               (type this on arrival in zone south)",
         "tapmesh courier poster /etc/hostapd/wlan0.conf --out poster.html",
     ),
     "device": (
@@ -47,7 +89,7 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "reader": (
         "tapmesh reader run --dir ./bar-a --zone north --device usb",
         "tapmesh reader run --dir ./bar-a --screen",
-        "sale 6.50                                typed, then hold a wristband to the reader",
+        "sale 6.50                                (type this, then present a wristband)",
     ),
     "settlement": (
         "tapmesh settlement run --dir ./settlement --listen 0.0.0.0:7443",
@@ -85,11 +127,11 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh wristband clone band.json forged.json",
     ),
 }
-"""Lines of a shell begin with `tapmesh`; others are typed at the program that runs."""
+"""Examples per command group; a test parses them. Lines without `tapmesh` are input to the running program."""
 
 
 def with_examples(name: str, command: click.Command) -> click.Command:
-    """Give a group its examples, under its commands."""
+    """Append the group's examples to its help text."""
     lines = EXAMPLES.get(name)
     if isinstance(command, click.Group) and lines and command.epilog is None:
         command.epilog = "\n".join(["\b", "Examples:", *(f"  {line}" for line in lines)])

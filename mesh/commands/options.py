@@ -1,0 +1,25 @@
+"""Parameter types and options that several commands share."""
+
+from pathlib import Path
+
+import click
+
+from mesh.shell.service.device_directory import DeviceDirectory
+
+DIRECTORY = DeviceDirectory()
+EXISTING_DIRECTORY = click.Path(path_type=Path, file_okay=False, exists=True)
+FILE = click.Path(path_type=Path, dir_okay=False)
+
+venue_option = click.option("--venue", type=DIRECTORY, required=True, help="Event directory created by 'venue init'.")
+dir_option = click.option("--dir", "directory", type=DIRECTORY, required=True, help="Device directory.")
+existing_dir_option = click.option(
+    "--dir", "directory", type=EXISTING_DIRECTORY, required=True, help="Device directory."
+)
+out_option = click.option("--out", type=FILE, required=True, help="Output file; must not exist yet.")
+interface_option = click.option("--interface", help="Use only the network interface with this IPv4 address.")
+signer_option = click.option(
+    "--signer",
+    metavar="PKCS11-URI",
+    help="Generate the signing key inside a PKCS #11 token, for example "
+    "'pkcs11:token=bar-a?module-path=/usr/lib/softhsm/libsofthsm2.so&pin-source=/etc/tapmesh/pin'.",
+)
