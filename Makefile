@@ -15,7 +15,7 @@ PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
 COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes \
 	--no-emit-index-url --no-emit-find-links --strip-extras --no-header --upgrade
 
-help: ## Say what the targets do
+help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
 	@echo "  ARGS='...' is passed on: make demo ARGS='--seed 7', make test ARGS='-k courier'"
 
@@ -43,11 +43,11 @@ bench: environment ## Measure replication between two processes: 200,000 signed 
 soak: environment ## The long sweeps: every test, and each property with many more examples
 	$(BIN)/python -m pytest --hypothesis-profile=soak $(ARGS)
 
-mutants: environment ## Tests that can fail: each committed patch must turn a named test red, and be found by a seed: about a quarter of an hour
+mutants: environment ## Check that tests and the simulator detect each fault in tests/mutants, in about a quarter of an hour
 	@$(BIN)/python -m tools.mutants $(ARGS)
 	@$(BIN)/python -m tools.simulated_mutants $(ARGS)
 
-requirements: environment ## What proves each line of docs/requirements.md; fails where a proof is missing
+requirements: environment ## List the tests that prove each line of docs/requirements.md, and fail if one has none
 	@$(BIN)/python -m tools.requirements
 
 lock: ## Choose the newest allowed versions again and write the locks (needs a package index)
@@ -57,6 +57,6 @@ lock: ## Choose the newest allowed versions again and write the locks (needs a p
 	$(COMPILE) --group build --output-file requirements-build.lock
 	$(COMPILE) pyproject.toml --extra pkcs11 --extra postgres --group dev --output-file requirements.lock
 
-clean: ## Remove the environments and what tools remember; stores and keys are never touched
+clean: ## Remove the environments and caches; stores and keys are never touched
 	rm -rf .venv .venv.busy .venv-lock .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info
 	find mesh reader gateway tests tools experiments -name __pycache__ -prune -exec rm -rf {} + 2>/dev/null || true

@@ -1,4 +1,4 @@
-"""A table in a document is what the command above it prints."""
+"""The documentation matches the tree: generated tables are current, and links and paths exist."""
 
 from __future__ import annotations
 
@@ -28,3 +28,29 @@ def test_latency_budget_is_printed_by_a_command() -> None:
 def test_table_is_what_its_command_prints(document: str, command: str, below: str) -> None:
     done = subprocess.run([sys.executable, *command.split()], cwd=TREE, capture_output=True, text=True, check=True)
     assert below.startswith(done.stdout), f"run {command} and put what it prints into docs/{document}"
+
+
+PAGES: Final = sorted([*TREE.glob("*.md"), *TREE.glob("docs/**/*.md"), *TREE.glob("experiments/*/*.md")])
+
+
+def anchors(page):
+    headings = re.findall(r"^#+ (.+)", page.read_text("utf-8"), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_links_lead_to_existing_files_and_headings():
+    broken = []
+    for page in PAGES:
+        for file, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", page.read_text("utf-8")):
+            target = page.parent / file if file else page
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                broken.append(f"{page.name}: {file}#{anchor}")
+    assert broken == []
+
+
+def test_paths_in_pages_and_source_exist():
+    sources = [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py")]
+    pattern = re.compile(r"[`( ]((?:mesh|reader|gateway|tests|tools|docs)/[\w/-]+\.(?:py|md|js))\b")
+    named = {(file.name, path) for file in PAGES + sources for path in pattern.findall(file.read_text("utf-8"))}
+    assert named
+    assert sorted(pair for pair in named if not (TREE / pair[1]).exists()) == []

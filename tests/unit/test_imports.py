@@ -1,9 +1,6 @@
-"""Imports go one way, and the pure part stays pure: each rule is one row of the table below.
+"""Import rules: layers, purity of the core, and no cycles. A name in a rule covers its submodules too.
 
-    core <- views <- ports <- device <- shell <- {courier, reader, gateway}
-
-Someone new reads `mesh/core` alone and knows the protocol; that holds only while nothing in it reaches outward. A name
-in a row stands for itself and for everything below it.
+core <- {replication, entries} <- views <- ports <- device <- shell <- {courier, reader, gateway}
 """
 
 from __future__ import annotations
@@ -12,10 +9,13 @@ import ast
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from typing import Final
 
 import pytest
+
+from mesh._released_names import MOVED_MODULES
 
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
@@ -257,6 +257,45 @@ def test_every_import_in_the_tree_goes_the_allowed_way() -> None:
         )
     ]
     assert found == []
+
+
+def find_cycle(imports):
+    """Return a cycle among sibling modules or packages, at any depth, given (importer, imported) pairs."""
+    graph = TopologicalSorter()
+    for importer, imported in imports:
+        ours, theirs = importer.split("."), imported.split(".")
+        depth = next((depth for depth, (a, b) in enumerate(zip(ours, theirs, strict=False), 1) if a != b), 0)
+        if depth > 1:  # ROWS has the rules between the top-level packages.
+            graph.add(".".join(ours[:depth]), ".".join(theirs[:depth]))
+    try:
+        graph.prepare()
+    except CycleError as error:
+        return error.args[1]
+    return None
+
+
+@pytest.mark.full
+def test_source_has_no_import_cycle_and_uses_no_alias():
+    known = frozenset({*SOURCES, *MOVED_MODULES})
+    imports = [
+        (module, name)
+        for module, path in SOURCES.items()
+        if covered(PRODUCT, module)
+        for _, name in imported_by(
+            module, ast.parse(path.read_bytes()), is_package=path.stem == "__init__", known=known
+        )
+    ]
+    assert find_cycle(imports) is None
+    assert [pair for pair in imports if pair[1] in MOVED_MODULES] == []
+
+
+def test_cycle_between_packages_is_found_although_no_two_modules_import_each_other():
+    cycle = find_cycle([("mesh.entries.a", "mesh.views.b"), ("mesh.views.c", "mesh.entries.d")])
+    assert set(cycle) == {"mesh.entries", "mesh.views"}
+
+
+def test_every_rule_names_modules_that_exist():
+    assert [name for row in ROWS for name in row.who if not any(covers(name, module) for module in SOURCES)] == []
 
 
 def test_every_package_is_looked_at() -> None:

@@ -81,7 +81,7 @@ ERRORS: Final[dict[str, type[PeerError]]] = {
     )
     for name, error in vars(module).items()
     if isinstance(error, type) and issubclass(error, PeerError)
-}
+} | {"NoCase": mesh.views.wristbands.evidence.InvalidProof}  # The vectors keep its released name.
 
 
 def rejects(file: str) -> pytest.MarkDecorator:
