@@ -1,6 +1,7 @@
-"""What the mesh is told of a register's system, and how another machine's chain begins from that. Pure.
+"""Conversion between a submission chain and the fiscal acknowledgements that are replicated through the mesh.
 
-Marks are made between two sales only: then no sale is half declared.
+An acknowledgement tells a register which of its sales the API has, and is the checkpoint from which a replacement agent
+resumes. It is built only between sales, never between a sale's two records.
 """
 
 from __future__ import annotations
@@ -15,8 +16,8 @@ from mesh.core.fiscal_mark import FiscalMark, FiscalState, OutageUnderWay
 
 
 def build_acknowledgement(chain: Chain, sale: ProcessedSale, record: RecordAccepted, now_ms: int) -> FiscalMark:
-    """After `record`, the last one that the API acknowledged; `sale` is the last one that needs no more."""
-    before = chain.phase.previous if isinstance(chain.phase, Stopped) else chain.phase
+    """Acknowledge all sales up to `sale`. `record` is the last record that the API accepted."""
+    active_phase = chain.phase.previous if isinstance(chain.phase, Stopped) else chain.phase
     return FiscalMark(
         register=sale.serial,
         receipt=sale.receipt,
@@ -28,7 +29,7 @@ def build_acknowledgement(chain: Chain, sale: ProcessedSale, record: RecordAccep
         state=_state(chain.phase),
         acknowledged_ms=now_ms,
         recorded_ms=chain.last_ms,
-        outage=_outage_progress(before),
+        outage=_outage_progress(active_phase),
     )
 
 
@@ -50,21 +51,24 @@ def _outage_progress(phase: Phase) -> OutageUnderWay | None:
 
 
 def build_reset_acknowledgement(last: ProcessedSale, system: str, now_ms: int) -> FiscalMark:
-    """A register begins anew with this system: what it sold up to here is not sent any more."""
-    place = (last.serial, last.receipt, system, last.log_id, last.seq)
-    return FiscalMark(*place, record_id="", signature="", state=FiscalState.LIVE, acknowledged_ms=now_ms)
+    """Announce a register's new `system`. Sales up to `last` will no longer be submitted."""
+    position = (last.serial, last.receipt, system, last.log_id, last.seq)
+    return FiscalMark(*position, record_id="", signature="", state=FiscalState.LIVE, acknowledged_ms=now_ms)
 
 
-def restore_chain(mark: FiscalMark, left: int | None) -> Chain:
-    """Where the agent was that made the mark. `left` is how much of its replay was to come, if it was in one."""
-    chain = Chain(mark.system)
-    if not mark.record_id:
+def restore_chain(acknowledgement: FiscalMark, remaining: int | None) -> Chain:
+    """Rebuild the chain at a checkpoint. `remaining` counts the records left in its replay, if one was running."""
+    chain = Chain(acknowledgement.system)
+    if not acknowledgement.record_id:
         return chain
-    phase: Phase = Live(Online(mark.record_id, mark.signature))
-    if mark.outage is not None:
-        one = mark.outage
-        anchor = Online(one.anchor_id, one.anchor_signature)
-        phase = Outage(Buffer(anchor, one.seed, one.index, one.since_ms, left if one.index else None))
+    phase: Phase = Live(Online(acknowledgement.record_id, acknowledgement.signature))
+    if acknowledgement.outage is not None:
+        outage = acknowledgement.outage
+        anchor = Online(outage.anchor_id, outage.anchor_signature)
+        phase = Outage(Buffer(anchor, outage.seed, outage.index, outage.since_ms, remaining if outage.index else None))
     return replace(
-        chain, phase=phase, last=RecordSource(mark.log_id, mark.seq, RecordStep.TRANSACTION), last_ms=mark.recorded_ms
+        chain,
+        phase=phase,
+        last=RecordSource(acknowledgement.log_id, acknowledgement.seq, RecordStep.TRANSACTION),
+        last_ms=acknowledgement.recorded_ms,
     )

@@ -1,7 +1,7 @@
-"""One system of the fiscal API: sends its register's sales, one record after the other, and survives what happens.
+"""I/O driver for the state machine in `chain.py`: submits one register's sales, one record at a time.
 
-The row is written before the request and the answer after it. Whatever breaks off between the two is repeated with the
-same key and the same bytes; after a day the record is looked for instead. The rules are in `chain.py`.
+Each request is stored in the outbox before it is sent, and its response afterwards. A request interrupted in between is
+retried with the same idempotency key and body. Once that key may have expired, the record is looked up instead.
 """
 
 from __future__ import annotations
@@ -16,68 +16,67 @@ from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
 from gateway.fiscal.lookup import fetch_remote_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
 from gateway.fiscal.pending import SalesQueue, SalesSource, TakeoverState
+from gateway.fiscal.protocol import PollRecord, RetryRequest, classify_response, source_key
 from gateway.fiscal.receipt import NoVatCode
 from gateway.fiscal.records import Declared, NoPriceList, RecordStep
-from gateway.fiscal.requests import source_key
-from gateway.fiscal.responses import PollRecord, RetryRequest, classify_response
 from gateway.fiscal.settings import ResolvedId
 from gateway.fiscal.state import Chain, SendMode
 
 IDLE_S: Final = 1.0
-"""Between two looks for new sales."""
+"""Polling interval for new sales."""
 RETRY_S_MAX: Final = 60.0
 SIGNATURE_POLLS_MAX: Final = 30
-"""A record that is not signed yet is read so often, once a second. Then its request is repeated."""
+"""Polls, one per second, for a record that the API has not signed yet. After that the request is retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class AgentContext:
-    """What the systems of one agent share."""
+    """Dependencies shared by the agents of all registers."""
 
     ledger: SalesSource
     sent: dict[bytes, ProcessedSale]
-    """By nonce, the sales of all registers that need no more."""
+    """Processed sales of all registers, by nonce."""
     outbox: FiscalOutbox
     now_ms: Callable[[], int]
-    """Time of day, since 1970."""
+    """Unix time."""
     jitter: Callable[[float, float], float]
     sleep: Callable[[float], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
 class AgentProgress:
-    """How a register's sales stand now."""
+    """A progress notification for one register."""
 
     register: str
     chain: Chain
     waiting: int
-    """Sales that the API does not have yet, as far as they were looked at."""
+    """Number of queued sales. The ledger may contain more."""
     record: phases.RecordAccepted | None = None
-    """The API has taken this one just now."""
+    """The record that the API has just accepted."""
     sale: ProcessedSale | None = None
-    """With it this sale is declared."""
+    """The sale that `record` completes."""
     error: str = ""
-    """Why nothing goes on, for people; empty where it does."""
+    """A message for the operator if submission is blocked."""
 
 
 class SystemAgent:
-    """See the module's docstring."""
+    """Submits a register's sales to its system (record chain) at the fiscal API."""
 
     def __init__(
         self,
         system: FiscalSystem,
-        declared: Declared,
+        config: Declared,
         client: FiscalClient,
-        around: AgentContext,
-        tell: Callable[[AgentProgress], None],
+        context: AgentContext,
+        on_progress: Callable[[AgentProgress], None],
     ) -> None:
         self.register, self.chain = system.register, system.chain
-        self._declared, self._client, self._around, self._tell = declared, client, around, tell
-        self._waiting = SalesQueue(declared, system.id, around.ledger, around.sent)
+        self._config, self._client, self._context, self._on_progress = config, client, context, on_progress
+        self._queue = SalesQueue(config, system.id, context.ledger, context.sent)
         self._failures = 0
-        self._trouble = ""
-        # A program that starts does not know what became of its last request. And whoever started it has looked at
-        # what the API refused.
+        self._last_error = ""
+        # After a restart the outcome of the last request is unknown. A restart is also how the operator signals that
+        # the cause of a rejection has been corrected.
         if self.chain.sending is not None:
             self._step(phases.ResponseLost())
         if isinstance(self.chain.phase, phases.Stopped) and self.chain.phase.reason is phases.StopReason.REFUSED:
@@ -85,52 +84,50 @@ class SystemAgent:
 
     @property
     def waiting(self) -> int:
-        """Sales that the API does not have yet, as far as they were looked at."""
-        return len(self._waiting)
+        """Number of queued sales."""
+        return len(self._queue)
 
     async def run_once(self) -> float:
-        """One request, or less; returns how many seconds to wait then."""
+        """Submit at most one record. Return the seconds to wait before the next call."""
         pause_s = await self._advance()
         if pause_s:
-            self._around.outbox.flush()
+            self._context.outbox.flush()
         return pause_s
 
     async def _advance(self) -> float:
         if isinstance(self.chain.phase, phases.Stopped):
             return await self._handle_stopped(self.chain.phase)
-        # Also for the API's time of day: a record that is made by a wrong clock would lie in its future.
-        if (lost := await self._client.sign_in()) is not None:
-            return self._back_off(lost.message)
+        # Signing in also synchronises with the API's clock. The API rejects records that are dated in its future.
+        if (failure := await self._client.sign_in()) is not None:
+            return self._back_off(failure.message)
         if isinstance(self.chain.phase, phases.Outage):
             self._step(phases.ApiReachable())
         before = self.chain
         try:
-            self._step(self._waiting.due(self.chain, self._around.now_ms()))
+            self._step(self._queue.due(self.chain, self._context.now_ms()))
         except (NoPriceList, NoVatCode) as error:
             self._report_error(str(error))
             return IDLE_S
         if self.chain.request is None:
             if self.chain != before:
-                self._around.outbox.save_chain(self.chain)
+                self._context.outbox.save_chain(self.chain)
                 self._report_error("")
                 return 0.0
             return IDLE_S
-        self._around.outbox.save_request(self.chain, self._around.now_ms())
+        self._context.outbox.save_request(self.chain, self._context.now_ms())
         return await self._send()
-
-    # -- What is sent ----------------------------------------------------------------------------------------------
 
     async def _send(self) -> float:
         request = self.chain.request
         assert request is not None
-        answer = await self._client.request("POST", "/records", request.body, request.headers)
-        if isinstance(answer, RequestFailure):
-            self._apply_response(phases.ResponseLost() if answer.may_have_arrived else phases.NotSent(), None)
-            return self._back_off(answer.message)
-        event = await self._await_signature(answer)
+        response = await self._client.request("POST", "/records", request.body, request.headers)
+        if isinstance(response, RequestFailure):
+            self._apply_response(phases.ResponseLost() if response.may_have_arrived else phases.NotSent(), None)
+            return self._back_off(response.message)
+        event = await self._await_signature(response)
         if isinstance(event, RetryRequest):
-            return self._back_off(answer.message)
-        self._apply_response(event, answer)
+            return self._back_off(response.message)
+        self._apply_response(event, response)
         match event:
             case phases.RecordAccepted():
                 self._failures = 0
@@ -138,26 +135,26 @@ class SystemAgent:
             case phases.RecordRejected():
                 return IDLE_S
             case _:
-                return self._back_off(answer.message)
+                return self._back_off(response.message)
 
     async def _await_signature(
-        self, answer: Answer
+        self, response: Answer
     ) -> phases.RecordAccepted | phases.RecordRejected | phases.ResponseLost | RetryRequest:
         sending = self.chain.sending
         is_replay = sending is not None and sending.mode is SendMode.REPLAYED
-        resolved = self._declared.settings.resolved_id if is_replay else ResolvedId.ID
-        event = classify_response(answer.status, answer.body, resolved)
+        resolved = self._config.settings.resolved_id if is_replay else ResolvedId.ID
+        event = classify_response(response.status, response.body, resolved)
         for _ in range(SIGNATURE_POLLS_MAX):
             if not isinstance(event, PollRecord):
                 break
-            await self._around.sleep(1.0)
-            again = await self._client.get(f"/records/{event.record_id}")
-            if isinstance(again, RequestFailure) or not again.is_success:
+            await self._context.sleep(1.0)
+            polled = await self._client.get(f"/records/{event.record_id}")
+            if isinstance(polled, RequestFailure) or not polled.is_success:
                 return phases.ResponseLost()
-            event = classify_response(again.status, again.body, resolved)
+            event = classify_response(polled.status, polled.body, resolved)
         return phases.ResponseLost() if isinstance(event, PollRecord) else event
 
-    def _apply_response(self, event: phases.Event, answer: Answer | None) -> None:
+    def _apply_response(self, event: phases.Event, response: Answer | None) -> None:
         before = self.chain
         self._step(event)
         sale = None
@@ -167,17 +164,15 @@ class SystemAgent:
             and sending is not None
             and sending.source.step is RecordStep.TRANSACTION
         ):
-            sale = self._waiting.complete_first(event.resolved_id or event.record_id, self._around.now_ms())
-        self._around.outbox.queue_response(before, self.chain, answer, self._around.now_ms(), sale)
-        if not isinstance(event, phases.RecordAccepted) or not self._waiting:
-            self._around.outbox.flush()  # Before people hear that something is wrong, or that all is declared.
-        if isinstance(event, phases.RecordRejected) and answer is not None:
-            self._report_error(f"the API refuses a record, {answer.message}. {_REFUSED}")
+            sale = self._queue.complete_first(event.resolved_id or event.record_id, self._context.now_ms())
+        self._context.outbox.queue_response(before, self.chain, response, self._context.now_ms(), sale)
+        if not isinstance(event, phases.RecordAccepted) or not self._queue:
+            self._context.outbox.flush()  # Persist before reporting an error or an empty queue.
+        if isinstance(event, phases.RecordRejected) and response is not None:
+            self._report_error(f"the API refuses a record, {response.message}. {_REFUSED}")
         elif isinstance(event, phases.RecordAccepted):
-            self._trouble = ""
-            self._tell(AgentProgress(self.register, self.chain, len(self._waiting), event, sale))
-
-    # -- What goes wrong -------------------------------------------------------------------------------------------
+            self._last_error = ""
+            self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), event, sale))
 
     async def _handle_stopped(self, phase: phases.Stopped) -> float:
         if phase.reason is not phases.StopReason.UNKNOWN or self.chain.sending is None:
@@ -187,44 +182,48 @@ class SystemAgent:
                 else f"the API refused a record: {phase.message}. {_REFUSED}"
             )
             return RETRY_S_MAX
-        held = await fetch_remote_records(self._client)
-        if isinstance(held, RequestFailure):
-            return self._back_off(held.message)
+        records = await fetch_remote_records(self._client)
+        if isinstance(records, RequestFailure):
+            return self._back_off(records.message)
         sent = self.chain.sending
         number = (
-            "" if sent.source.step is not RecordStep.TRANSACTION else self._waiting.current_document_number(self.chain)
+            "" if sent.source.step is not RecordStep.TRANSACTION else self._queue.current_document_number(self.chain)
         )
-        mine = [one for one in held if one.entry == source_key(sent.source) or (number and one.number == number)]
-        self._apply_response(mine[0].acceptance if mine else phases.RecordNotFound(), None)
+        matches = [
+            record
+            for record in records
+            if record.entry == source_key(sent.source) or (number and record.number == number)
+        ]
+        self._apply_response(matches[0].acceptance if matches else phases.RecordNotFound(), None)
         return 0.0
 
-    def _back_off(self, words: str) -> float:
-        """How long to wait: longer each time, and not in step with others."""
+    def _back_off(self, message: str) -> float:
+        """Report a transient failure and return the retry delay (exponential backoff with jitter)."""
         self._failures += 1
-        self._report_error(f"{words}. Every sale is kept, and sent later")
-        return min(RETRY_S_MAX, 2.0 ** min(self._failures - 1, 16)) * self._around.jitter(0.5, 1.0)
+        self._report_error(f"{message}. All sales are stored and will be sent later")
+        return min(RETRY_S_MAX, 2.0 ** min(self._failures - 1, 16)) * self._context.jitter(0.5, 1.0)
 
-    def _report_error(self, trouble: str) -> None:
-        """Once, not at every attempt."""
-        if trouble != self._trouble:
-            self._trouble = trouble
-            self._tell(AgentProgress(self.register, self.chain, len(self._waiting), error=trouble))
+    def _report_error(self, error: str) -> None:
+        """Report `error` unless it repeats the previous one. An empty string clears the error."""
+        if error != self._last_error:
+            self._last_error = error
+            self._on_progress(AgentProgress(self.register, self.chain, len(self._queue), error=error))
 
     def _step(self, event: phases.Event) -> None:
-        self.chain = step(self.chain, event, self._declared)
+        self.chain = step(self.chain, event, self._config)
 
-    def take_over(self, other: TakeoverState) -> None:
-        """See :meth:`SalesQueue.take_over`."""
-        chain, done = self._waiting.take_over(self.chain, other, self._around.now_ms())
+    def take_over(self, takeover: TakeoverState) -> None:
+        """Adopt and persist another agent's progress. See :meth:`SalesQueue.take_over`."""
+        chain, processed = self._queue.take_over(self.chain, takeover, self._context.now_ms())
         self.chain = chain
-        self._around.outbox.save_sales(done)
-        self._around.outbox.save_chain(chain)
+        self._context.outbox.save_sales(processed)
+        self._context.outbox.save_chain(chain)
 
 
 _REFUSED: Final = (
-    "This register's sales wait, and no others. Correct the cause ('tapmesh fiscal --help'), then start the agent again"
+    "Only this register's sales are blocked. Correct the cause ('tapmesh fiscal --help'), then restart the agent"
 )
 _TOO_OLD: Final = (
-    "its oldest unsent sale is a day old, and the API takes it no more. Run 'tapmesh fiscal reset' with the register's "
-    "name: it sells on with a new system, and the accountant gets a list of what was not sent"
+    "its oldest unsent sale is a day old, so the API no longer accepts it. Run 'tapmesh fiscal reset' with the "
+    "register's name to give it a new system and list the unsent sales for the accountant"
 )

@@ -1,4 +1,4 @@
-"""`tapmesh fiscal`: France's fiscal API hears of each sale."""
+"""`tapmesh fiscal`: commands that submit sales to France's fiscal API."""
 
 from __future__ import annotations
 
@@ -13,9 +13,8 @@ import click
 import trio
 
 from gateway.fiscal import service
-from gateway.fiscal.address import parse_api_address
 from gateway.fiscal.agent import AgentProgress
-from gateway.fiscal.client import REQUEST_TIMEOUT_S
+from gateway.fiscal.client import REQUEST_TIMEOUT_S, parse_api_address
 from gateway.fiscal.company import EXAMPLE, Company, read_company
 from gateway.fiscal.export import build_export, check_export
 from gateway.fiscal.formats import format_euros, format_timestamp
@@ -38,7 +37,7 @@ from mesh.shell.system.standard_output import queue_standard_output
 
 COMPANY: Final = "company"
 _PROBE_REGISTER: Final = "tapmesh probe"
-"""The register that the probe's own system stands for."""
+"""Register name of the probe's temporary system."""
 _COMPANY_BYTES_MAX: Final = 256 * 1024
 _EXPORT_BYTES_MAX: Final = 4 * 1024**3
 _FILE: Final = click.Path(path_type=Path, dir_okay=False)
@@ -47,14 +46,14 @@ _DIRECTORY = click.option(
     "directory",
     type=click.Path(path_type=Path, file_okay=False),
     required=True,
-    help="The settlement service's directory: its ledger is read, and never written.",
+    help="The settlement service's directory. Its ledger is only read.",
 )
-_JSON = click.option("--json", "as_json", is_flag=True, help="For programs: JSON instead of sentences.")
+_JSON = click.option("--json", "as_json", is_flag=True, help="Print machine-readable JSON.")
 
 
 @click.group()
 def fiscal() -> None:
-    """Declare each sale to the fiscal API of France. It was never tried with the real one: see docs/FISCAL.md."""
+    """Declare sales to France's fiscal API. Untested against the real service: see docs/FISCAL.md."""
 
 
 def _print_example(context: click.Context, _parameter: click.Parameter, value: bool) -> None:
@@ -66,39 +65,39 @@ def _print_example(context: click.Context, _parameter: click.Parameter, value: b
 @fiscal.command()
 @click.argument("company", type=_FILE)
 @_DIRECTORY
-@click.option("--api", help="Where the fiscal API is: https://HOST. Its test and live hosts are two worlds.")
-@click.option("--key", type=_FILE, help="The account's key: a file with mode 600, the key and its secret on two lines.")
+@click.option("--api", help="The fiscal API's address, https://HOST. Test and live hosts share no data.")
+@click.option("--key", type=_FILE, help="File (mode 600) with the account's API key and secret on two lines.")
 @click.option(
     "--example",
     is_flag=True,
     is_eager=True,
     expose_value=False,
     callback=_print_example,
-    help="Print a COMPANY file to begin with.",
+    help="Print an example COMPANY file.",
 )
 def setup(company: Path, directory: Path, api: str | None, key: Path | None) -> None:
-    """Make at the API what COMPANY says: organisation, taxpayer, locations, and a system for each register.
+    """Create COMPANY's organisation, taxpayer, locations and one system per register at the API.
 
-    Run it again after any failure, or with more registers: what is there already is found, and nothing is made twice.
+    Safe to run again after a failure or with more registers: existing resources are reused.
     """
     with exit_on_error():
         text = read_file(company, bytes_max=_COMPANY_BYTES_MAX, meaning="the company's file")
-        read = read_company(text)
+        parsed = read_company(text)
         identity = load_identity(directory)
         with open_outbox(directory) as outbox:
             address = api or outbox.fact(service.API)
             if address is None:
-                raise LocalError("say where the fiscal API is: --api https://HOST. Nothing was sent")
+                raise LocalError("the fiscal API's address is required: --api https://HOST. Nothing was sent")
             parse_api_address(address)
             _require_same_api(outbox, address)
-            found = run_interruptible(
-                partial(_set_up, read, outbox, Setup(read, identity.root.venue_id, echo), directory, address, key)
+            preexisting = run_interruptible(
+                partial(_set_up, parsed, outbox, Setup(parsed, identity.root.venue_id, echo), directory, address, key)
             )
             outbox.keep_fact(COMPANY, decode_text(text))
-            outbox.keep_fact(service.ZONE, read.time_zone)
-            outbox.keep_fact(service.SETTINGS, json.dumps(read.settings.as_strings()))
+            outbox.keep_fact(service.ZONE, parsed.time_zone)
+            outbox.keep_fact(service.SETTINGS, json.dumps(parsed.settings.as_strings()))
             known = json.loads(outbox.fact(service.PREEXISTING_SYSTEMS) or "[]")
-            outbox.keep_fact(service.PREEXISTING_SYSTEMS, json.dumps(sorted({*known, *found})))
+            outbox.keep_fact(service.PREEXISTING_SYSTEMS, json.dumps(sorted({*known, *preexisting})))
     echo("Everything is set up. 'tapmesh fiscal run' sends the sales")
 
 
@@ -106,20 +105,20 @@ def _require_same_api(outbox: FiscalOutbox, address: str) -> None:
     known = outbox.fact(service.API)
     if known is not None and known != address and outbox.systems():
         raise LocalError(
-            f"the systems here are of {known}, and {address} does not know them. Move the directory 'fiscal' away to "
-            f"begin anew there; nothing was sent"
+            f"the existing systems belong to {known}, not to {address}. Move the directory 'fiscal' away to start "
+            "afresh; nothing was sent"
         )
 
 
 async def _set_up(
-    company: Company, outbox: FiscalOutbox, steps: Setup, directory: Path, address: str, key: Path | None
+    company: Company, outbox: FiscalOutbox, provisioner: Setup, directory: Path, address: str, key: Path | None
 ) -> list[str]:
     if not key_path(directory).exists():
         if key is None:
             raise LocalError("the account's key is needed the first time: --key FILE. Nothing was sent")
-        await steps.create_unit_key(service.make_client_factory(address, key).client(), directory)
+        await provisioner.create_unit_key(service.make_client_factory(address, key).client(), directory)
     outbox.keep_fact(service.API, address)
-    return await steps.systems(service.load_client_factory(outbox, directory).client(), outbox)
+    return await provisioner.systems(service.load_client_factory(outbox, directory).client(), outbox)
 
 
 @fiscal.command()
@@ -128,7 +127,7 @@ async def _set_up(
     "--take-over",
     "takes_over",
     is_flag=True,
-    help="Go on where another machine's agent stopped. Be sure that it has: two at once would break the chains.",
+    help="Resume from another machine's agent. Make sure it has stopped: two agents would break the record chains.",
 )
 @click.option(
     "--patience",
@@ -136,31 +135,39 @@ async def _set_up(
     type=click.FloatRange(0.1, 600),
     default=REQUEST_TIMEOUT_S,
     show_default=True,
-    help="Seconds for an answer; then the same request is sent again.",
+    help="Response timeout in seconds, after which the request is retried.",
 )
 @_JSON
 def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) -> None:
-    """Send every sale until stopped (Ctrl-C). What the network holds up is sent when it is back."""
+    """Submit sales until stopped (Ctrl-C). Sales delayed by an outage are sent when it ends."""
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
-    def tell(news: AgentProgress) -> None:
-        if news.error:
-            output.emit("trouble", f"{news.register}: {news.error}", register=news.register, text=news.error)
-        elif news.sale is not None:
-            text = None if news.waiting else f"{news.register}: all is declared, up to receipt {news.sale.receipt}"
-            output.emit("declared", text, register=news.register, receipt=news.sale.receipt, waiting=news.waiting)
+    def on_progress(progress: AgentProgress) -> None:
+        if progress.error:
+            output.emit(
+                "trouble", f"{progress.register}: {progress.error}", register=progress.register, text=progress.error
+            )
+        elif progress.sale is not None:
+            text = (
+                None
+                if progress.waiting
+                else f"{progress.register}: all is declared, up to receipt {progress.sale.receipt}"
+            )
+            output.emit(
+                "declared", text, register=progress.register, receipt=progress.sale.receipt, waiting=progress.waiting
+            )
         else:
-            output.emit("phase", None, register=news.register, phase=type(news.chain.phase).__name__)
+            output.emit("phase", None, register=progress.register, phase=type(progress.chain.phase).__name__)
 
-    def remark(text: str) -> None:
+    def warn(text: str) -> None:
         output.emit("note", text, text=text)
 
     async def main() -> None:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
-                start = partial(service.run_agent, takes_over=takes_over, patience_s=patience_s)
-                systems: int = await nursery.start(start, directory, tell, remark)
+                start = partial(service.run_agent, takes_over=takes_over, timeout_s=patience_s)
+                systems: int = await nursery.start(start, directory, on_progress, warn)
                 output.emit("ready", f"READY: the sales of {systems} registers are sent", systems=systems)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
@@ -173,24 +180,24 @@ def run(directory: Path, patience_s: float, *, takes_over: bool, as_json: bool) 
 @_DIRECTORY
 @_JSON
 def status(directory: Path, *, as_json: bool) -> None:
-    """Show what each register has declared, and what waits. Also while the agent runs."""
+    """Show each register's declared and pending sales. Works while the agent runs."""
     with exit_on_error(), open_outbox_read_only(directory) as outbox:
-        found = register_statuses(directory, load_identity(directory).root, outbox)
+        statuses = register_statuses(directory, load_identity(directory).root, outbox)
         if as_json:
-            echo(json.dumps([asdict(one) for one in found]))
+            echo(json.dumps([asdict(row) for row in statuses]))
             return
-        for one in found:
-            echo(one.line)
+        for row in statuses:
+            echo(row.line)
 
 
 @fiscal.command()
 @_DIRECTORY
-@click.option("--answers", type=_FILE, required=True, help="Write each call and its answer to this new file.")
+@click.option("--answers", type=_FILE, required=True, help="Write all requests and responses to this new file.")
 def probe(directory: Path, answers: Path) -> None:
-    """Ask a TEST account what the public documents leave open, and go by what it answers.
+    """Detect undocumented API behaviour on a TEST account, and save the matching settings.
 
-    It makes a system of its own there and sends some fifty small records. Never on a live account: they would stand in
-    its journal for ever.
+    Creates a temporary system and sends about fifty small records. Never use a live account: the records would stay in
+    its journal permanently.
     """
     with exit_on_error():
         require_absent(answers)
@@ -198,27 +205,25 @@ def probe(directory: Path, answers: Path) -> None:
         with open_outbox(directory) as outbox:
             address = outbox.fact(service.API) or ""
             if parse_api_address(address or "https://-").host.startswith("live"):
-                raise LocalError(
-                    f"{address} is a live account: what the probe sends would stand in its journal for ever"
-                )
-            steps = Setup(_load_company(outbox), identity.root.venue_id, echo)
-            run_interruptible(partial(_probe, outbox, steps, directory, identity.root, answers))
+                raise LocalError(f"{address} is a live account: test records would stay in its journal permanently")
+            provisioner = Setup(_load_company(outbox), identity.root.venue_id, echo)
+            run_interruptible(partial(_probe, outbox, provisioner, directory, identity.root, answers))
 
 
-async def _probe(outbox: FiscalOutbox, steps: Setup, directory: Path, root: VenueRoot, answers: Path) -> None:
+async def _probe(outbox: FiscalOutbox, provisioner: Setup, directory: Path, root: VenueRoot, answers: Path) -> None:
     client = service.load_client_factory(outbox, directory).client()
-    location = next((outbox.fact(f"location of {one.register}") for one in outbox.systems()), None)
-    system, _ = await steps.ensure_system(client, _PROBE_REGISTER, location or "", 0)
-    declared = service.load_register_config(outbox, system, root)
-    bench = ProbeSession(client, system.id, declared.codes, declared.zone, answers, declared.settings)
+    location = next((outbox.fact(f"location of {known.register}") for known in outbox.systems()), None)
+    system, _ = await provisioner.ensure_system(client, _PROBE_REGISTER, location or "", 0)
+    config = service.load_register_config(outbox, system, root)
+    session = ProbeSession(client, system.id, config.codes, config.zone, answers, config.settings)
     try:
-        async for finding in ask_all(bench):
+        async for finding in ask_all(session):
             echo(f"{finding.question}\n    {finding.answer}")
     finally:
         with trio.CancelScope(shield=True):
-            await steps.decommission(client, system.id)
-    outbox.keep_fact(service.SETTINGS, json.dumps(bench.settings.as_strings()))
-    echo(f"The agent goes by this from its next start. Every call and answer is in {answers}")
+            await provisioner.decommission(client, system.id)
+    outbox.keep_fact(service.SETTINGS, json.dumps(session.settings.as_strings()))
+    echo(f"The agent uses these settings from its next start. All requests and responses are in {answers}")
 
 
 @fiscal.command()
@@ -226,39 +231,39 @@ async def _probe(outbox: FiscalOutbox, steps: Setup, directory: Path, root: Venu
 @_DIRECTORY
 @click.option("--unsent", type=_FILE, help="Write the sales that the accountant has to declare to this new file.")
 def reset(register: str, directory: Path, unsent: Path | None) -> None:
-    """Give REGISTER a new system, when its sales have waited for a day. Stop the agent first.
+    """Give REGISTER a new system after its sales have gone unsent for a day. Stop the agent first.
 
-    The API takes no sale that is older. The old system is decommissioned; what it never got is listed here, and in
-    every export.
+    The API rejects older sales. The old system is decommissioned, and its unsent sales are listed here and in every
+    export.
     """
     with exit_on_error():
         if unsent is not None:
             require_absent(unsent)
         identity = load_identity(directory)
         with open_outbox(directory) as outbox:
-            steps = Setup(_load_company(outbox), identity.root.venue_id, echo)
-            done = run_interruptible(partial(reset_register, directory, identity.root, outbox, register, steps))
-            zone = service.load_register_config(outbox, done.system, identity.root).zone
+            provisioner = Setup(_load_company(outbox), identity.root.venue_id, echo)
+            result = run_interruptible(partial(reset_register, directory, identity.root, outbox, register, provisioner))
+            zone = service.load_register_config(outbox, result.system, identity.root).zone
         lines = [
             f"{number},{format_timestamp(time_ms, zone)},{format_euros(minor)}"
-            for number, time_ms, minor in unsent_rows(done.unsent)
+            for number, time_ms, minor in unsent_rows(result.unsent)
         ]
         if unsent is not None:
             write_new_file(unsent, "\n".join(["receipt,time,with VAT", *lines, ""]).encode())
         else:
             for line in lines:
                 echo(line)
-        echo(f"{register} sells on with a new system. {len(lines)} sales are left for the accountant to declare")
+        echo(f"{register} continues with a new system. {len(lines)} sales are left for the accountant to declare")
 
 
 @fiscal.command()
 @click.argument("file", type=_FILE)
 @_DIRECTORY
 def export(file: Path, directory: Path) -> None:
-    """Write everything for the tax office to the new file FILE, a ZIP. Also while the agent runs.
+    """Write a ZIP archive for the tax office to the new file FILE. Works while the agent runs.
 
-    Signed sales, closings, what the API was sent and answered. Keep it for six years, with the venue's certificate:
-    'tapmesh fiscal check' needs nothing else.
+    The archive contains signed sales, closings, and API requests and responses. Keep it for six years with the venue's
+    root certificate, which is all that 'tapmesh fiscal check' needs.
     """
     with exit_on_error(), open_outbox_read_only(directory) as outbox:
         require_absent(file)
@@ -270,13 +275,13 @@ def export(file: Path, directory: Path) -> None:
 
 @fiscal.command()
 @click.argument("file", type=_FILE)
-@click.option("--root", type=_FILE, required=True, help="The venue's certificate, from whoever keeps it.")
+@click.option("--root", type=_FILE, required=True, help="The venue's root certificate, from a trusted source.")
 def check(file: Path, root: Path) -> None:
-    """Check an export by the venue's certificate alone: every signature, every table."""
+    """Verify an export's signatures and tables against the venue's root certificate."""
     with exit_on_error():
         authority = parse_venue_root(read_certificate(root, "the venue's certificate"))
-        found = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
-    echo(f"{found.entries} entries are signed and whole. {found.declared} of {found.sales} sales have the API's answer")
+        summary = check_export(read_file(file, bytes_max=_EXPORT_BYTES_MAX, meaning="the export"), authority)
+    echo(f"{summary.entries} entries verified. {summary.declared} of {summary.sales} sales have the API's answer")
 
 
 def _load_company(outbox: FiscalOutbox) -> Company:

@@ -1,52 +1,54 @@
-"""The fiscal API over HTTPS: one token for all, renewed in time, and each answer with the id that support asks for.
+"""HTTPS client for the fiscal API, with a shared bearer token and shared rate limiting.
 
-Nothing here decides what follows from an answer. A request that has none is :class:`RequestFailure`, and says whether
-it may have
-arrived. The address is always given by the operator: no default leads to the real service.
+Network errors are returned as :class:`RequestFailure`, and callers interpret responses. The API's address has no
+default, so that nothing reaches the real service by accident.
 """
 
 from __future__ import annotations
 
+import ipaddress
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Final, Protocol
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 from uuid import uuid4
 
 import trio
 
-from gateway.fiscal.canonical import JsonObject, canonical_json
-from gateway.fiscal.requests import API_VERSION
+from gateway.fiscal.formats import JsonObject, canonical_json
+from gateway.fiscal.protocol import API_VERSION
 from gateway.upstreams.addresses import WebAddress
 from gateway.upstreams.connection import CONNECTION_ERRORS, KeepAliveConnection, describe_connection_error
+from mesh.errors import LocalError
+from mesh.redaction import redact_address
 from mesh.web.http import JSON, Request, Response
 
 RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""A page of 100 records, each with a receipt of 40 lines."""
+"""Enough for a page of 100 records with 40 receipt lines each."""
 REQUEST_TIMEOUT_S: Final = 30.0
-"""For one request, connecting included. A call takes about 0.2 s."""
+"""Includes connecting. A request typically takes 0.2 s."""
 TOKEN_MARGIN_S: Final = 60.0
-"""A token is renewed so long before its end."""
+"""Tokens are renewed this long before they expire."""
 BACKOFF_S_MAX: Final = 60.0
-"""The longest pause after "too many requests", where the API does not name one."""
+"""Longest pause after a 429 or 503 response without `Retry-After`."""
 RETRY_AFTER_S_MAX: Final = 900.0
-"""The longest pause that the API may ask for."""
 _MESSAGE_CHARS_MAX: Final = 300
+_PORTS: Final = {"https": 443, "http": 80}
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What came back. `body` is its JSON; None where it is something else, as a hotel's login page."""
+    """An API response. `body` is the parsed JSON, or None for anything else, such as a captive portal's page."""
 
     status: int
     body: object = None
     trace: str = ""
     retry_after_s: float = 0.0
     at_ms: int | None = None
-    """The API's time of day, where it says so."""
+    """The `Date` header as Unix time."""
 
     @property
     def is_success(self) -> bool:
@@ -54,26 +56,26 @@ class Answer:
 
     @property
     def content(self) -> Mapping[str, object]:
-        found = self.body.get("content") if isinstance(self.body, Mapping) else None
-        return found if isinstance(found, Mapping) else {}
+        content = self.body.get("content") if isinstance(self.body, Mapping) else None
+        return content if isinstance(content, Mapping) else {}
 
     @property
     def message(self) -> str:
-        """For people: what the API said, and the id under which its support finds this."""
-        said = str(self.content.get("message", "no reason was given"))[:_MESSAGE_CHARS_MAX]
-        return f"{self.status} {self.content.get('code', '')}: {said} (trace {self.trace or 'none'})"
+        """The status and error message, with the trace id that fiskaly's support needs."""
+        detail = str(self.content.get("message", "no reason was given"))[:_MESSAGE_CHARS_MAX]
+        return f"{self.status} {self.content.get('code', '')}: {detail} (trace {self.trace or 'none'})"
 
 
 @dataclass(frozen=True, slots=True)
 class RequestFailure:
-    """No answer. `may_have_arrived` is False where nothing left this machine."""
+    """A request without a usable response. `may_have_arrived` is False if it was never sent."""
 
     message: str
     may_have_arrived: bool
 
 
 class ApiTransport(Protocol):
-    """The way to the API, for one request after the other."""
+    """Sends requests to the API, one at a time."""
 
     async def send(self, request: Request) -> Response | RequestFailure: ...
 
@@ -82,128 +84,137 @@ class ApiTransport(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ApiKey:
-    """What tokens are given for; `secret` is in no text that anybody sees."""
+    """Credentials for requesting tokens. The secret is excluded from `repr`."""
 
     key: str
     secret: str = field(repr=False)
 
 
 class HttpsTransport:
-    """A kept connection."""
+    """A keep-alive connection to the API."""
 
-    def __init__(self, address: WebAddress, patience_s: float = REQUEST_TIMEOUT_S) -> None:
-        self._address, self._line, self._patience_s = address, KeepAliveConnection(address), patience_s
+    def __init__(self, address: WebAddress, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        self._address, self._connection, self._timeout_s = address, KeepAliveConnection(address), timeout_s
 
     async def send(self, request: Request) -> Response | RequestFailure:
-        was_kept = self._line.is_open
-        found = await self._send_once(request)
-        if was_kept and isinstance(found, RequestFailure):
-            # The API may have ended the kept connection long ago. Its idempotency key makes a repeat harmless.
-            again = await self._send_once(request)
-            return RequestFailure(again.message, may_have_arrived=True) if isinstance(again, RequestFailure) else again
-        return found
+        was_reused = self._connection.is_open
+        result = await self._send_once(request)
+        if was_reused and isinstance(result, RequestFailure):
+            # The server may have closed the idle connection. The idempotency key makes a retry safe.
+            retried = await self._send_once(request)
+            return (
+                RequestFailure(retried.message, may_have_arrived=True)
+                if isinstance(retried, RequestFailure)
+                else retried
+            )
+        return result
 
     async def _send_once(self, request: Request) -> Response | RequestFailure:
-        where = self._address.authority
-        is_open = self._line.is_open
+        authority = self._address.authority
+        is_open = self._connection.is_open
         try:
-            with trio.fail_after(self._patience_s):
+            with trio.fail_after(self._timeout_s):
                 if not is_open:
-                    await self._line.open()
+                    await self._connection.open()
                     is_open = True
-                return await self._line.exchange(request, body_bytes_max=RESPONSE_BYTES_MAX)
+                return await self._connection.exchange(request, body_bytes_max=RESPONSE_BYTES_MAX)
         except trio.TooSlowError:
-            return RequestFailure(f"{where} does not answer in time", is_open)
+            return RequestFailure(f"{authority} does not answer in time", is_open)
         except CONNECTION_ERRORS as error:
-            return RequestFailure(f"{where} cannot be reached: {describe_connection_error(error)}", is_open)
+            return RequestFailure(f"{authority} cannot be reached: {describe_connection_error(error)}", is_open)
 
     async def close(self) -> None:
-        await self._line.close()
+        await self._connection.close()
 
 
 class ApiThrottle:
-    """What all systems of an agent go by: when requests are welcome, and the API's time of day.
+    """Backoff and clock offset, shared by all clients.
 
-    When it says that it is too much, or down, all hold back together. It refuses what lies in its future, so its clock
-    counts, and not this machine's.
+    A 429 or 503 response pauses every client. The API rejects records dated in its future, so its clock is tracked too.
     """
 
     def __init__(self, jitter: Callable[[float, float], float], now_ms: Callable[[], int]) -> None:
         self._jitter, self._now_ms = jitter, now_ms
-        self._ahead_ms = 0
+        self._clock_offset_ms = 0
         self._until = 0.0
-        self._times = 0
+        self._failures = 0
 
     async def wait(self) -> None:
-        """Wait until requests are welcome again."""
+        """Sleep until the current backoff ends."""
         await trio.sleep_until(self._until)
 
     def now_ms(self) -> int:
-        """Since 1970, as the API last said; before that, by this machine's clock."""
-        return self._now_ms() + self._ahead_ms
+        """Return Unix time by the API's clock, or by the local clock before the first response."""
+        return self._now_ms() + self._clock_offset_ms
 
-    def observe(self, answer: Answer) -> None:
-        if answer.at_ms is not None and answer.is_success:
-            self._ahead_ms = answer.at_ms - self._now_ms()
-        if answer.status not in {429, 503}:
-            self._times = 0
+    def observe(self, response: Answer) -> None:
+        if response.at_ms is not None and response.is_success:
+            self._clock_offset_ms = response.at_ms - self._now_ms()
+        if response.status not in {429, 503}:
+            self._failures = 0
             return
-        # Longer by a little each, so that many systems do not come back in one moment.
-        own = min(BACKOFF_S_MAX, 2.0 ** min(self._times, 16)) * self._jitter(0.5, 1.0)
-        pause = min(answer.retry_after_s, RETRY_AFTER_S_MAX) + self._jitter(0.0, 0.5) if answer.retry_after_s else own
-        self._times += 1
+        # Jitter spreads out the retries.
+        backoff_s = min(BACKOFF_S_MAX, 2.0 ** min(self._failures, 16)) * self._jitter(0.5, 1.0)
+        pause = (
+            min(response.retry_after_s, RETRY_AFTER_S_MAX) + self._jitter(0.0, 0.5)
+            if response.retry_after_s
+            else backoff_s
+        )
+        self._failures += 1
         self._until = max(self._until, trio.current_time() + pause)
 
 
 class TokenCache:
-    """The token of one API key, shared by all who ask."""
+    """Caches and renews the bearer token of one API key."""
 
-    def __init__(self, key: ApiKey, wire: ApiTransport, pace: ApiThrottle) -> None:
-        self._key, self._wire, self._pace = key, wire, pace
-        self._one = trio.Lock()
+    def __init__(self, key: ApiKey, transport: ApiTransport, throttle: ApiThrottle) -> None:
+        self._key, self._transport, self._throttle = key, transport, throttle
+        self._lock = trio.Lock()
         self._bearer = ""
-        self._until = 0.0
-        self.organization = ""
-        """Whose the key is, once there was a token."""
+        self._renew_at = 0.0
 
     async def get(self) -> str | Answer | RequestFailure:
-        """The token that is kept, or a new one; else what stood in the way."""
-        async with self._one:
-            if self._bearer and trio.current_time() < self._until:
+        """Return a valid token, or the response or failure that prevented getting one."""
+        async with self._lock:
+            if self._bearer and trio.current_time() < self._renew_at:
                 return self._bearer
-            await self._pace.wait()
+            await self._throttle.wait()
             content = {"type": "API_KEY", "key": self._key.key, "secret": self._key.secret}
-            answer = await _send_unauthenticated(self._wire, "POST", "/tokens", content, {})
-            if isinstance(answer, RequestFailure):
-                return answer
-            self._pace.observe(answer)
-            match answer.content:
-                case {"authentication": {"bearer": str(bearer), "issued_at": str(begins), "expires_at": str(ends)}}:
-                    lives_s = _seconds_between(begins, ends)
+            response = await _send_unauthenticated(self._transport, "POST", "/tokens", content, {})
+            if isinstance(response, RequestFailure):
+                return response
+            self._throttle.observe(response)
+            match response.content:
+                case {
+                    "authentication": {
+                        "bearer": str(bearer),
+                        "issued_at": str(issued_at),
+                        "expires_at": str(expires_at),
+                    }
+                }:
+                    lifetime_s = _seconds_between(issued_at, expires_at)
                 case _:
-                    return answer
-            # By this machine's own count of seconds: its clock may differ from the API's.
-            self._bearer, self._until = bearer, trio.current_time() + lives_s - TOKEN_MARGIN_S
-            organization = answer.content.get("organization")
-            self.organization = str(organization["id"]) if isinstance(organization, Mapping) else ""
+                    return response
+            # Measure the lifetime on the monotonic clock, because wall clocks may differ.
+            self._bearer, self._renew_at = bearer, trio.current_time() + lifetime_s - TOKEN_MARGIN_S
             return bearer
 
     def invalidate(self, bearer: str) -> None:
-        """The API does not take this one any more."""
+        """Discard a token that the API rejected, unless it has already been replaced."""
         if bearer == self._bearer:
             self._bearer = ""
 
 
 class FiscalClient:
-    """One connection, used by one task."""
+    """An authenticated connection, for use by a single task."""
 
-    def __init__(self, wire: ApiTransport, tokens: TokenCache, pace: ApiThrottle) -> None:
-        self._wire, self._tokens, self._pace = wire, tokens, pace
+    def __init__(self, transport: ApiTransport, tokens: TokenCache, throttle: ApiThrottle) -> None:
+        self._transport, self._tokens, self._throttle = transport, tokens, throttle
 
     async def sign_in(self) -> Answer | RequestFailure | None:
-        """None where there is a token; else what stood in the way."""
-        found = await self._tokens.get()
-        return None if isinstance(found, str) else found
+        """Obtain a token. Return None on success, otherwise the error response or failure."""
+        token = await self._tokens.get()
+        return None if isinstance(token, str) else token
 
     async def get(self, path: str, **query: str) -> Answer | RequestFailure:
         return await self.request("GET", f"{path}?{urlencode(query)}" if query else path, b"", {})
@@ -211,18 +222,18 @@ class FiscalClient:
     async def post(
         self, path: str, content: JsonObject, key: str, *, method: str = "POST", **headers: str
     ) -> Answer | RequestFailure:
-        """`headers` have `_` for `-`."""
-        given = {name.replace("_", "-"): value for name, value in headers.items()}
+        """Send `content` under the idempotency key `key`. Underscores in header names become hyphens."""
+        extra_headers = {name.replace("_", "-"): value for name, value in headers.items()}
         return await self.request(
-            method, path, canonical_json({"content": content}), {"X-Idempotency-Key": key, **given}
+            method, path, canonical_json({"content": content}), {"X-Idempotency-Key": key, **extra_headers}
         )
 
     async def request(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Answer | RequestFailure:
-        """One request. A token that is refused is renewed, once."""
-        answer = await self._request_once(method, path, body, headers)
-        if isinstance(answer, Answer) and answer.status == 401:
-            answer = await self._request_once(method, path, body, headers)
-        return answer
+        """Send a request. On 401, renew the token and retry once."""
+        response = await self._request_once(method, path, body, headers)
+        if isinstance(response, Answer) and response.status == 401:
+            response = await self._request_once(method, path, body, headers)
+        return response
 
     async def _request_once(
         self, method: str, path: str, body: bytes, headers: Mapping[str, str]
@@ -230,31 +241,33 @@ class FiscalClient:
         bearer = await self._tokens.get()
         if not isinstance(bearer, str):
             return RequestFailure(bearer.message, may_have_arrived=False)
-        await self._pace.wait()
-        sent = {"X-Api-Version": API_VERSION, **headers, "Authorization": f"Bearer {bearer}"}
-        answer = _parse_response(await self._wire.send(_build_request(method, path, body, sent)))
-        if isinstance(answer, Answer):
-            self._pace.observe(answer)
-            if answer.status == 401:
+        await self._throttle.wait()
+        all_headers = {"X-Api-Version": API_VERSION, **headers, "Authorization": f"Bearer {bearer}"}
+        response = _parse_response(await self._transport.send(_build_request(method, path, body, all_headers)))
+        if isinstance(response, Answer):
+            self._throttle.observe(response)
+            if response.status == 401:
                 self._tokens.invalidate(bearer)
-        return answer
+        return response
 
     async def close(self) -> None:
-        await self._wire.close()
+        await self._transport.close()
 
 
-def _seconds_between(begins: str, ends: str) -> float:
+def _seconds_between(issued_at: str, expires_at: str) -> float:
     try:
-        return (datetime.fromisoformat(ends) - datetime.fromisoformat(begins)).total_seconds()
+        return (datetime.fromisoformat(expires_at) - datetime.fromisoformat(issued_at)).total_seconds()
     except (ValueError, TypeError):
-        return 0.0  # Then each request asks for a token of its own.
+        return 0.0  # A token of unknown lifetime is not cached.
 
 
 async def _send_unauthenticated(
-    wire: ApiTransport, method: str, path: str, content: JsonObject, headers: Mapping[str, str]
+    transport: ApiTransport, method: str, path: str, content: JsonObject, headers: Mapping[str, str]
 ) -> Answer | RequestFailure:
-    sent = {"X-Api-Version": API_VERSION, "X-Idempotency-Key": str(uuid4()), **headers}
-    return _parse_response(await wire.send(_build_request(method, path, canonical_json({"content": content}), sent)))
+    all_headers = {"X-Api-Version": API_VERSION, "X-Idempotency-Key": str(uuid4()), **headers}
+    return _parse_response(
+        await transport.send(_build_request(method, path, canonical_json({"content": content}), all_headers))
+    )
 
 
 def _build_request(method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Request:
@@ -269,11 +282,36 @@ def _parse_response(response: Response | RequestFailure) -> Answer | RequestFail
         body = json.loads(response.body)
     except (ValueError, RecursionError):
         body = None
-    after = response.headers.get("retry-after", "")
-    pause_s = float(after[:9]) if after.isascii() and after.isdigit() else 0.0
+    retry_after = response.headers.get("retry-after", "")
+    pause_s = float(retry_after[:9]) if retry_after.isascii() and retry_after.isdigit() else 0.0
     trace, date = (response.headers.get(name, "")[:100] for name in ("x-trace-identifier", "date"))
     try:
         at_ms = int(parsedate_to_datetime(date).timestamp() * 1000)
     except (ValueError, OverflowError):
         at_ms = None
     return Answer(response.status, body, trace, pause_s, at_ms)
+
+
+class BadApiAddress(LocalError):
+    """The fiscal API's address is malformed or insecure."""
+
+
+def parse_api_address(text: str) -> WebAddress:
+    """Parse `https://HOST[:PORT]`, or raise :class:`BadApiAddress`. Plain HTTP is allowed on loopback only."""
+    try:
+        parts = urlsplit(text)
+        host, port = parts.hostname or "", parts.port
+    except ValueError:
+        raise BadApiAddress(f"{redact_address(text)!r} is not a valid address: its host or port is invalid") from None
+    if parts.scheme not in _PORTS or not host or parts.path.strip("/") or parts.query or parts.username is not None:
+        raise BadApiAddress("the fiscal API's address must be https://HOST or https://HOST:PORT, without a path")
+    if parts.scheme == "http" and not _is_loopback(host):
+        raise BadApiAddress(f"keys and sales would go to {host} unencrypted: use https (http is for loopback only)")
+    return WebAddress(host, port or _PORTS[parts.scheme], "/", parts.scheme == "https")
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False

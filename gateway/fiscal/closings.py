@@ -1,6 +1,6 @@
-"""What a register sold, receipt by receipt, and closed by day, month and year with its perpetual total. Pure.
+"""Export tables: sale lines, and daily, monthly and yearly closings with perpetual (cumulative) totals.
 
-The API closes by itself too. These tables are made from the signed entries alone, so anybody can make them again.
+The API computes its own closings. These derive from the signed log entries alone, so an auditor can reproduce them.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ CLOSING_COLUMNS = (
     *("perpetual total", "perpetual total of absolute amounts"),
 )
 _PERIOD_PREFIX_CHARS = (10, 7, 4)
-"""Characters of a time that name its day, its month and its year."""
+"""Lengths of the ISO timestamp prefixes that identify a day, a month and a year."""
 
 
 @dataclass(frozen=True, slots=True)
 class Signed:
-    """A sale, and who signed it."""
+    """A sale with its log entry and the certificate of the register that signed it."""
 
     author: DeviceCertificate
     entry: Entry
@@ -49,50 +49,55 @@ class _PeriodTotals:
 def sale_rows(
     sales: Sequence[Signed], names: Mapping[tuple[bytes, int], str], zone: tzinfo
 ) -> Iterator[tuple[object, ...]]:
-    """A row for each line that was sold; `names` of products by price list and number."""
-    numbers = {(one.author.serial, one.sale.nonce): one.sale.number for one in sales}
-    for one in sales:
-        about = numbers.get((one.author.serial, one.sale.about), "")
-        for at, line in enumerate(one.sale.order.lines, 1):
-            what = names.get((one.sale.order.catalogue, line.product), "Tip" if line.kind is LineKind.TIP else "")
+    """Yield a row per sale line. `names` maps (price list digest, product number) to the product's name."""
+    numbers = {(signed.author.serial, signed.sale.nonce): signed.sale.number for signed in sales}
+    for signed in sales:
+        refunded_receipt = numbers.get((signed.author.serial, signed.sale.about), "")
+        for position, line in enumerate(signed.sale.order.lines, 1):
+            product = names.get((signed.sale.order.catalogue, line.product), "Tip" if line.kind is LineKind.TIP else "")
             yield (
                 *(
-                    one.author.name,
-                    f"{one.author.serial:x}",
-                    one.sale.number,
-                    format_timestamp(one.entry.time_ms, zone),
-                    at,
-                    what,
+                    signed.author.name,
+                    f"{signed.author.serial:x}",
+                    signed.sale.number,
+                    format_timestamp(signed.entry.time_ms, zone),
+                    position,
+                    product,
                 ),
                 *(line.quantity, format_euros(line.unit_minor), format_euros(line.discount_minor)),
                 "" if line.rate is None else format_percentage(line.rate),
                 format_euros(line.gross_minor if line.net_minor is None else line.net_minor),
-                *(format_euros(line.gross_minor), about, one.entry.id.hex()),
+                *(format_euros(line.gross_minor), refunded_receipt, signed.entry.id.hex()),
             )
 
 
 def closing_rows(sales: Sequence[Signed], zone: tzinfo) -> Iterator[tuple[object, ...]]:
-    """A row for each register and each day, month and year. Sums are sums of receipts, never worked out again."""
+    """Yield a row per register and period. VAT is summed from the receipts, never recomputed."""
     totals: defaultdict[int, tuple[int, int]] = defaultdict(lambda: (0, 0))
     periods: dict[tuple[str, int, int, str], _PeriodTotals] = {}
-    for one in sales:
-        gross = sum(line.gross_minor for line in one.sale.order.lines)
-        signed, absolute = totals[one.author.serial]
-        totals[one.author.serial] = signed, absolute = signed + gross, absolute + abs(gross)
-        for kind, chars in enumerate(_PERIOD_PREFIX_CHARS):
-            key = one.author.name, one.author.serial, kind, format_timestamp(one.entry.time_ms, zone)[:chars]
+    for signed in sales:
+        gross = sum(line.gross_minor for line in signed.sale.order.lines)
+        perpetual, absolute = totals[signed.author.serial]
+        totals[signed.author.serial] = perpetual, absolute = perpetual + gross, absolute + abs(gross)
+        for granularity, chars in enumerate(_PERIOD_PREFIX_CHARS):
+            key = (
+                signed.author.name,
+                signed.author.serial,
+                granularity,
+                format_timestamp(signed.entry.time_ms, zone)[:chars],
+            )
             period = periods.setdefault(key, _PeriodTotals())
-            period.numbers.append(one.sale.number)
+            period.numbers.append(signed.sale.number)
             period.gross += gross
-            period.perpetual, period.absolute = signed, absolute
-            for line in one.sale.order.lines:
+            period.perpetual, period.absolute = perpetual, absolute
+            for line in signed.sale.order.lines:
                 net = line.gross_minor if line.net_minor is None else line.net_minor
                 period.net[line.rate] += net
                 period.vat += line.gross_minor - net
     for (name, serial, _, period_name), period in sorted(periods.items()):
         by_rate = "; ".join(
             f"{'none' if rate is None else format_percentage(rate)}: {format_euros(net)}"
-            for rate, net in sorted(period.net.items(), key=lambda one: -(one[0] or 0))
+            for rate, net in sorted(period.net.items(), key=lambda item: -(item[0] or 0))
         )
         yield (
             *(name, f"{serial:x}", period_name, len(period.numbers), min(period.numbers), max(period.numbers)),

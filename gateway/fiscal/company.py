@@ -1,6 +1,6 @@
-"""company.toml: who owes the VAT, where it sells, and which registers are there. Pure.
+"""Parser for company.toml: the taxpayer, its locations and their registers.
 
-Limits are those of the API, so that nothing is sent that it would refuse.
+Validation applies the fiscal API's limits, so that errors are reported before anything is sent.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from mesh.core.text import decode_text
 from mesh.errors import LocalError
 
 EXAMPLE: Final = """\
-# Who owes the VAT. 'tapmesh fiscal setup' makes all of it at the fiscal API, and can be run again at any time.
+# The company liable for VAT. 'tapmesh fiscal setup' registers it at the fiscal API and is safe to run again.
 [company]
 legal_name = "Riverside Festival SAS"
 trade_name = "Riverside"
@@ -25,13 +25,13 @@ fiscal_year_ends = "12-31"
 proof = "SELF_ATTESTATION"        # or LNE, INFOCERT: who certified the registers
 time_zone = "Europe/Paris"
 
-# One for each place of business. Registers by their names in 'tapmesh status'.
+# Add a location for each place of business. Name registers as 'tapmesh status' shows them.
 [[location]]
 name = "Main site"
 siret = "12345678900011"
 registers = ["Bar A"]
 
-# What 'tapmesh fiscal probe' found, or what support says. Without a line: what is most likely right.
+# Values from 'tapmesh fiscal probe' or from fiskaly's support. The defaults are the most likely ones.
 [settings]
 replay_hash = "whole_content"
 """
@@ -42,12 +42,12 @@ _REGISTERS_MAX: Final = 1_000
 
 
 class BadCompany(LocalError):
-    """The file has a mistake, which is named; nothing was sent."""
+    """The company file is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Location:
-    """A place of business."""
+    """A place of business, identified by its SIRET number."""
 
     name: str
     siret: str
@@ -56,7 +56,7 @@ class Location:
 
 @dataclass(frozen=True, slots=True)
 class Company:
-    """Everything in the file."""
+    """The validated contents of company.toml."""
 
     legal_name: str
     trade_name: str
@@ -69,22 +69,22 @@ class Company:
 
 
 def read_company(data: bytes) -> Company:
-    """Parse the file, or :class:`BadCompany`."""
+    """Parse company.toml, or raise :class:`BadCompany`."""
     try:
-        found = tomllib.loads(decode_text(data))
+        document = tomllib.loads(decode_text(data))
     except (ValueError, RecursionError) as error:
         raise BadCompany(
             f"the company's file is not TOML: {error}. 'tapmesh fiscal setup --example' shows one"
         ) from error
-    company = _require_table(found, "company")
+    company = _require_table(document, "company")
     siren = _require_text(company, "siren", r"[0-9]{9}", "9 digits")
-    places = found.get("location")
-    if not isinstance(places, list) or not places:
+    entries = document.get("location")
+    if not isinstance(entries, list) or not entries:
         raise _invalid("there is no [[location]]")
-    locations = tuple(_parse_location(place, siren) for place in places)
-    registers = [name for one in locations for name in one.registers]
+    locations = tuple(_parse_location(entry, siren) for entry in entries)
+    registers = [name for location in locations for name in location.registers]
     if len(set(registers)) < len(registers) or len(registers) > _REGISTERS_MAX:
-        raise _invalid(f"each register is named once, and there are at most {_REGISTERS_MAX}")
+        raise _invalid(f"register names must be unique, and at most {_REGISTERS_MAX} are allowed")
     return Company(
         legal_name=_require_text(company, "legal_name"),
         trade_name=_require_text(company, "trade_name"),
@@ -95,27 +95,27 @@ def read_company(data: bytes) -> Company:
         proof=_require_text(company, "proof", "|".join(_PROOFS), f"one of {', '.join(_PROOFS)}"),
         time_zone=_require_text({"time_zone": "Europe/Paris", **company}, "time_zone"),
         locations=locations,
-        settings=read_settings(_require_table(found, "settings") if "settings" in found else {}),
+        settings=read_settings(_require_table(document, "settings") if "settings" in document else {}),
     )
 
 
-def _parse_location(place: object, siren: str) -> Location:
-    if not isinstance(place, Mapping):
+def _parse_location(entry: object, siren: str) -> Location:
+    if not isinstance(entry, Mapping):
         raise _invalid("a location is a table: [[location]]")
-    name = _require_text(place, "name")
+    name = _require_text(entry, "name")
     if len(name) > _LOCATION_CHARS_MAX:
         raise _invalid(f"the API takes at most {_LOCATION_CHARS_MAX} characters for a location, and {name!r} is longer")
-    siret = _require_text(place, "siret", r"[0-9]{14}", "14 digits")
+    siret = _require_text(entry, "siret", r"[0-9]{14}", "14 digits")
     if not siret.startswith(siren):
         raise _invalid(f"a siret begins with the company's siren, and {siret} does not begin with {siren}")
-    registers = place.get("registers")
-    if not isinstance(registers, list) or not all(isinstance(one, str) and one for one in registers):
+    registers = entry.get("registers")
+    if not isinstance(registers, list) or not all(isinstance(register, str) and register for register in registers):
         raise _invalid(f'{name!r} needs its registers: registers = ["Bar A", "Bar B"]')
     return Location(name, siret, tuple(registers))
 
 
-def _require_table(found: Mapping[str, object], name: str) -> Mapping[str, object]:
-    table = found.get(name)
+def _require_table(document: Mapping[str, object], name: str) -> Mapping[str, object]:
+    table = document.get(name)
     if not isinstance(table, Mapping):
         raise _invalid(f"there is no [{name}]")
     return table
@@ -130,5 +130,5 @@ def _require_text(table: Mapping[str, object], name: str, pattern: str = "", rul
     return value
 
 
-def _invalid(why: str) -> BadCompany:
-    return BadCompany(f"in the company's file {why}. Nothing was sent. 'tapmesh fiscal setup --example' shows one")
+def _invalid(reason: str) -> BadCompany:
+    return BadCompany(f"in the company's file {reason}. Nothing was sent. 'tapmesh fiscal setup --example' shows one")

@@ -1,12 +1,12 @@
-"""Everything for the tax office in one ZIP file, and the check of such a file by the venue's certificate alone.
+"""The ZIP archive for the tax office, and its verification against the venue's root certificate.
 
 ==================  ====================================================================================
-entries.jsonl       every signed entry of the registers and of who publishes prices: all else follows
-sales.csv           each line that was sold
-closings.csv        each register's days, months and years, with perpetual totals
-records.jsonl       what the fiscal API was sent, and its answers
-left.csv            sales that the API never had: for the accountant
-about.json          time zone, and when this was written
+entries.jsonl       signed log entries of the registers, and of the managers that publish price lists
+sales.csv           sale lines, derived from the entries
+closings.csv        daily, monthly and yearly totals per register, derived from the entries
+records.jsonl       fiscal API requests and responses
+left.csv            sales that were never submitted, for the accountant to declare
+about.json          time zone and creation time
 ==================  ====================================================================================
 """
 
@@ -41,21 +41,21 @@ _UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 
 
 class BadExport(PeerError):
-    """The file does not say what its own signed entries say."""
+    """The archive is malformed or contradicts its signed entries."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExportSummary:
-    """What a good export holds."""
+    """Counts from a verified archive."""
 
     entries: int
     sales: int
     declared: int
-    """Sales of which the API's answer is there."""
+    """Sales whose transaction has a response with status 200."""
 
 
 def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int) -> bytes:
-    """The ZIP file. Reads the ledger, also while the service runs."""
+    """Return the ZIP archive. Safe to call while the settlement service runs."""
     with closing(open_read_only(directory / DATABASE_FILE, root.venue_id)) as db:
         logs = [
             (number, parse_genesis(genesis, root)) for number, genesis in select(db, "SELECT number, genesis FROM log")
@@ -64,42 +64,42 @@ def build_export(directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: s
         entries = [
             data for number, genesis in logs if _is_exported(genesis) for (data,) in select(db, query, (number,))
         ]
-    left = [
-        (f"{one.serial:x}", one.receipt, one.log_id.hex(), one.seq, format_timestamp(one.at_ms, ZoneInfo(zone)))
-        for one in outbox.sales()
-        if not one.record
+    unsent = [
+        (f"{sale.serial:x}", sale.receipt, sale.log_id.hex(), sale.seq, format_timestamp(sale.at_ms, ZoneInfo(zone)))
+        for sale in outbox.sales()
+        if not sale.record
     ]
     columns = ("key", "system", "sent_ms", "tries", "headers", "body", "status", "answer", "trace", "answered_ms")
     requests = [dict(zip(columns, (*row[:5], row[5].decode(), *row[6:]), strict=True)) for row in outbox.requests()]
-    written = BytesIO()
-    with zipfile.ZipFile(written, "w", zipfile.ZIP_DEFLATED) as file:
+    buffer = BytesIO()
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as file:
         file.writestr("about.json", json.dumps({"time_zone": zone, "written_ms": now_ms}))
         file.writestr("entries.jsonl", _json_lines({"entry": b64encode(data).decode()} for data in entries))
         for name, table in _build_tables(_verify_entries(entries, root), zone).items():
             file.writestr(name, table)
         file.writestr("records.jsonl", _json_lines(requests))
-        file.writestr("left.csv", _csv(_UNSENT_COLUMNS, left))
-    return written.getvalue()
+        file.writestr("left.csv", _csv(_UNSENT_COLUMNS, unsent))
+    return buffer.getvalue()
 
 
 def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
-    """Verify every signature, make the tables again, and compare; or :class:`BadExport` or another `PeerError`."""
+    """Verify all signatures and recompute the tables. Raise :class:`BadExport` or another `PeerError` on failure."""
     try:
         with zipfile.ZipFile(BytesIO(data)) as file:
-            if sum(one.file_size for one in file.infolist()) > _UNPACKED_BYTES_MAX:
-                raise BadExport("this file would unpack to more than any export")
+            if sum(member.file_size for member in file.infolist()) > _UNPACKED_BYTES_MAX:
+                raise BadExport("the unpacked archive would be too large for an export")
             zone = json.loads(file.read("about.json"))["time_zone"]
             entries = [b64decode(json.loads(line)["entry"]) for line in file.read("entries.jsonl").splitlines()]
-            signed = _verify_entries(entries, root)
-            for name, table in _build_tables(signed, zone).items():
+            verified = _verify_entries(entries, root)
+            for name, table in _build_tables(verified, zone).items():
                 if file.read(name) != table:
-                    raise BadExport(f"{name} does not say what the signed entries say: somebody changed it")
+                    raise BadExport(f"{name} does not match the signed entries: somebody changed it")
             records = [json.loads(line) for line in file.read("records.jsonl").splitlines()]
     except (zipfile.BadZipFile, KeyError, TypeError, ValueError, EOFError) as error:
-        raise BadExport(f"this is no whole export of 'tapmesh fiscal export': {error}") from error
-    names = {json.loads(one["body"])["metadata"]["entry"] for one in records if one["status"] == 200}
-    declared = sum(f"{one.entry.log_id.hex()}/{one.entry.seq}/1" in names for one in signed.sales)
-    return ExportSummary(len(entries), len(signed.sales), declared)
+        raise BadExport(f"this is not a complete archive from 'tapmesh fiscal export': {error}") from error
+    accepted_keys = {json.loads(record["body"])["metadata"]["entry"] for record in records if record["status"] == 200}
+    declared = sum(f"{signed.entry.log_id.hex()}/{signed.entry.seq}/1" in accepted_keys for signed in verified.sales)
+    return ExportSummary(len(entries), len(verified.sales), declared)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,8 +116,8 @@ def _is_exported(genesis: Genesis) -> bool:
 
 
 def _verify_entries(entries: Iterable[bytes], root: VenueRoot) -> _VerifiedSales:
-    """Sales and products, once every entry is signed by a device of this venue and follows the one before it."""
-    found = _VerifiedSales([], {})
+    """Verify certificates, signatures and hash links, and collect the sales and product names."""
+    verified = _VerifiedSales([], {})
     genesis: Genesis | None = None
     ids = set[bytes]()
     seen = set[tuple[int, bytes]]()
@@ -127,43 +127,39 @@ def _verify_entries(entries: Iterable[bytes], root: VenueRoot) -> _VerifiedSales
             genesis, ids = parse_genesis(data, root), set()
         elif entry.prev not in ids:
             raise BadExport(f"entry {entry.seq} of log {entry.log_id.hex()[:8]} does not follow the one before it")
-        assert genesis is not None, "an entry without a genesis follows nothing"
+        assert genesis is not None, "the link check rejects entries that precede a genesis"
         verify_signature(data, genesis.certificate.log_key)
         ids.add(entry.id)
         with suppress(PeerError):
-            _collect_entry(found, genesis, entry, seen)
-    found.sales.sort(key=lambda one: (one.author.serial, one.sale.number, one.entry.id))
-    return found
+            _collect_entry(verified, genesis, entry, seen)
+    verified.sales.sort(key=lambda signed: (signed.author.serial, signed.sale.number, signed.entry.id))
+    return verified
 
 
-def _collect_entry(found: _VerifiedSales, genesis: Genesis, entry: Entry, seen: set[tuple[int, bytes]]) -> None:
+def _collect_entry(verified: _VerifiedSales, genesis: Genesis, entry: Entry, seen: set[tuple[int, bytes]]) -> None:
     if entry.kind == Kind.SALE:
         sale = decode_sale(entry.body)
         if (key := (genesis.certificate.serial, sale.nonce)) not in seen:
             seen.add(key)
-            found.sales.append(Signed(genesis.certificate, entry, sale))
+            verified.sales.append(Signed(genesis.certificate, entry, sale))
     elif entry.kind == Kind.CATALOGUE:
         prices = decode_catalogue(entry.body)
-        found.names.update({(prices.digest, one.number): one.name for one in prices.products})
+        verified.names.update({(prices.digest, product.number): product.name for product in prices.products})
 
 
-def _build_tables(signed: _VerifiedSales, zone: str) -> dict[str, bytes]:
-    where = ZoneInfo(zone)
+def _build_tables(verified: _VerifiedSales, zone: str) -> dict[str, bytes]:
+    time_zone = ZoneInfo(zone)
     return {
-        "sales.csv": _csv(SALE_COLUMNS, sale_rows(signed.sales, signed.names, where)),
-        "closings.csv": _csv(CLOSING_COLUMNS, closing_rows(signed.sales, where)),
+        "sales.csv": _csv(SALE_COLUMNS, sale_rows(verified.sales, verified.names, time_zone)),
+        "closings.csv": _csv(CLOSING_COLUMNS, closing_rows(verified.sales, time_zone)),
     }
 
 
 def _csv(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> bytes:
-    written = StringIO(newline="")
-    csv.writer(written).writerows([columns, *rows])
-    return written.getvalue().encode("utf-8-sig")
+    buffer = StringIO(newline="")
+    csv.writer(buffer).writerows([columns, *rows])
+    return buffer.getvalue().encode("utf-8-sig")
 
 
-def _json_lines(found: Iterable[object]) -> bytes:
-    return b"".join(_line(one) for one in found)
-
-
-def _line(one: object) -> bytes:
-    return json.dumps(one, ensure_ascii=False).encode() + b"\n"
+def _json_lines(values: Iterable[object]) -> bytes:
+    return b"".join(json.dumps(value, ensure_ascii=False).encode() + b"\n" for value in values)

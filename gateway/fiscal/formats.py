@@ -1,24 +1,33 @@
-"""How the fiscal API writes amounts, percentages, times and document numbers: always as text. Pure."""
+"""Data formats of the fiscal API: canonical JSON, text, amounts, timestamps and document numbers."""
 
 from __future__ import annotations
 
 import base64
 import re
 import unicodedata
+from collections.abc import Mapping, Sequence
 from datetime import datetime, tzinfo
-from typing import Final
+from enum import Enum
+from typing import Final, TypeAlias
+
+import rfc8785
 
 NUMBER_CHARS_MAX: Final = 20
 _LOG_BYTES: Final = 5
-"""Of a log's id: eight characters in base32."""
+"""Length of the log id prefix in a document number: eight base32 characters."""
 _RECEIPT_DIGITS: Final = 6
 _NAME_CHARS_MAX: Final = 4
 _TIME_MS_LAST: Final = 253_402_128_000_000
-"""30 December 9999: a later time has no four digits for its year in some zone."""
+"""30 December 9999. Later times have a five-digit year in some time zones."""
+Json: TypeAlias = "str | bool | Sequence[Json] | Mapping[str, Json]"
+"""JSON without numbers. Those are sent as decimal strings, which every serialiser writes identically."""
+JsonObject: TypeAlias = Mapping[str, Json]
+
+_REPLACED: Final = str.maketrans({"&": "+", "<": "‹", ">": "›"})
 
 
 def format_euros(minor: int) -> str:
-    """Cents as euros.
+    """Format cents as euros.
 
     >>> amount(-5)
     '-0.05'
@@ -27,7 +36,7 @@ def format_euros(minor: int) -> str:
 
 
 def format_percentage(rate: int) -> str:
-    """Hundredths of a percent as the shortest decimal.
+    """Format hundredths of a percent as the shortest decimal.
 
     >>> percentage(550), percentage(2000)
     ('5.5', '20')
@@ -36,7 +45,7 @@ def format_percentage(rate: int) -> str:
 
 
 def format_timestamp(time_ms: int, zone: tzinfo) -> str:
-    """A time since 1970 as 25 characters: by the venue's clocks, with their distance from UTC.
+    """Format a Unix time as 25 characters of ISO 8601, in local time with its UTC offset.
 
     >>> from datetime import UTC
     >>> stamp(1_783_192_205_999, UTC)
@@ -47,11 +56,10 @@ def format_timestamp(time_ms: int, zone: tzinfo) -> str:
 
 
 def document_number(register: str, log_id: bytes, receipt: int) -> str:
-    """A receipt's number for the API: the register's short name, the log it is in, and its number on paper.
+    """Build a unique document number from the register's name, its log id and the printed receipt number.
 
-    Names are no help to tell registers apart: two may begin alike, or be in a script that has no capitals here. A
-    register that was enrolled anew, or restored from a backup, may count from 1 again. It never continues an old log,
-    so the log's id keeps the numbers apart. The name gives way where the number is long.
+    Uniqueness comes from the log id. Names may share a prefix or have no ASCII form, and a re-enrolled or restored
+    register may restart at receipt 1, but it never continues an old log. The name is shortened to fit.
 
     >>> document_number("B07 Main stage bar", bytes(16), 412)
     'B07-AAAAAAAA-000412'
@@ -61,3 +69,40 @@ def document_number(register: str, log_id: bytes, receipt: int) -> str:
     words = re.findall(r"[0-9A-Z]+", plain)
     room = min(_NAME_CHARS_MAX, NUMBER_CHARS_MAX - len(unique) - 1)
     return f"{words[0][:room]}-{unique}" if words and room > 0 else unique
+
+
+class Base64Alphabet(Enum):
+    """Base64 with `+/` (standard) or `-_` (URL-safe): RFC 4648, sections 4 and 5."""
+
+    STANDARD = "standard"
+    URL = "url"
+
+
+def canonical_json(value: Json) -> bytes:
+    """Serialise `value` with the JSON Canonicalization Scheme (RFC 8785).
+
+    >>> canonical({"b": "é", "a": [True]})
+    b'{"a":[true],"b":"\\xc3\\xa9"}'
+    """
+    return rfc8785.dumps(value)
+
+
+def encode_base64(data: bytes, alphabet: Base64Alphabet) -> str:
+    """Encode `data`, with padding in either alphabet."""
+    encode = base64.standard_b64encode if alphabet is Base64Alphabet.STANDARD else base64.urlsafe_b64encode
+    return encode(data).decode("ascii")
+
+
+def sanitise_text(text: str, chars_max: int) -> str:
+    """Replace characters that JSON serialisers escape differently, and truncate. The result may be empty.
+
+    `&`, `<`, `>`, control characters and line separators could otherwise hash differently here and at the server.
+
+    >>> clean("Fish & chips\\u2028 <small>", 16)
+    'Fish + chips ‹sm'
+    """
+    # Drop format characters such as joiners. Other unprintable characters become spaces.
+    visible = (char for char in text if unicodedata.category(char) != "Cf")
+    spaced = "".join(char if char.isprintable() else " " for char in visible)
+    plain = unicodedata.normalize("NFC", " ".join(spaced.split())).translate(_REPLACED)
+    return plain[:chars_max].rstrip()

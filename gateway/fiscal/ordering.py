@@ -1,11 +1,11 @@
-"""The sales of one register in the order in which they happened, as its signed logs say. Pure.
+"""Causal ordering of one register's sales across its logs.
 
-A register begins a new log at each start, and the first entry of a log names the heads of those before it. So the order
-comes out the same whatever arrived first, and shows what has not arrived. What is missing holds back all that stands
-behind it: the API takes records in their order only.
+A register opens a new log at each start, whose genesis entry lists the heads of its earlier logs. A topological sort
+therefore gives the same order however the logs arrived, and reveals missing entries. A gap blocks all later sales,
+because the fiscal API accepts records only in order.
 
-A head may be that of another lane's log, which need not come here. Receipts are numbered without a gap, across
-restarts too: where the numbers go on, no sale is missing.
+A listed head may belong to a control or telemetry log that never arrives. Receipt numbers are consecutive across
+restarts, so an unknown log is ignored if the numbering continues without a gap.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from mesh.errors import PeerError
 
 @dataclass(frozen=True, slots=True)
 class MoneyLog:
-    """What is here of one money log, in any order."""
+    """The locally stored entries of one money log, in any order."""
 
     genesis: Genesis
     entries: Sequence[Entry]
     declared_seq: int = 0
-    """Up to here every sale was accepted: only the entries behind it are needed."""
+    """All sales up to this sequence number were accepted, so `entries` may omit them."""
 
     @property
     def log_id(self) -> bytes:
@@ -39,52 +39,52 @@ class MoneyLog:
 
 @dataclass(frozen=True, slots=True)
 class OrderedSales:
-    """What can be declared, and what the rest waits for."""
+    """The sales that are ready for submission."""
 
     sales: tuple[tuple[Entry, SaleBody], ...]
     missing: frozenset[bytes]
-    """Logs of which a part, or all, has not arrived."""
+    """Ids of absent or incomplete logs that block further sales."""
 
 
-def order_sales(logs: Iterable[MoneyLog], given_up: Collection[bytes] = (), last_receipt: int = 0) -> OrderedSales:
-    """The SALE entries of one register, each sale once, up to the first that may have one missing before it.
+def order_sales(logs: Iterable[MoneyLog], abandoned: Collection[bytes] = (), last_receipt: int = 0) -> OrderedSales:
+    """Return a register's sales in order, deduplicated, up to the first possible gap.
 
-    `given_up` are logs of which nothing more will come, because people said so: a register that burned. `last_receipt`
-    is the number of the last sale that was accepted.
+    Gaps in `abandoned` logs (of a destroyed register, for example) are ignored. `last_receipt` is the number of the
+    last accepted sale.
 
-    Logs that do not name each other are of a register that was restored from a backup. A late one can come to stand
-    before what was declared already: declare what is new, in this order.
+    A register restored from a backup has logs that do not reference each other, so a late log may sort before sales
+    that were already submitted. The caller must filter those out by nonce.
     """
-    held = {log.log_id: log for log in logs}
-    whole: dict[bytes, int] = {}
+    logs_by_id = {log.log_id: log for log in logs}
+    contiguous_seq: dict[bytes, int] = {}
     sales: list[tuple[Entry, SaleBody]] = []
     seen = set[bytes]()
-    for log in _sort_logs(held):
-        missing = {head.log_id for head in log.genesis.known_heads if whole.get(head.log_id, -1) < head.seq}
-        unknown = {log_id for log_id in missing if log_id not in held}
-        found, last_seq = _contiguous_sales(log, is_given_up=log.log_id in given_up)
-        whole[log.log_id] = last_seq
-        fresh = [(entry, sale) for entry, sale in found if sale.nonce not in seen]
+    for log in _sort_logs(logs_by_id):
+        missing = {head.log_id for head in log.genesis.known_heads if contiguous_seq.get(head.log_id, -1) < head.seq}
+        unknown = {log_id for log_id in missing if log_id not in logs_by_id}
+        log_sales, last_seq = _contiguous_sales(log, is_given_up=log.log_id in abandoned)
+        contiguous_seq[log.log_id] = last_seq
+        fresh = [(entry, sale) for entry, sale in log_sales if sale.nonce not in seen]
         if fresh and fresh[0][1].number <= last_receipt + 1:
             missing -= unknown
-        missing -= set(given_up)
+        missing -= set(abandoned)
         if missing and fresh:
             return OrderedSales(tuple(sales), frozenset(missing))
         sales += fresh
         last_receipt = max(last_receipt, *(sale.number for _, sale in fresh)) if fresh else last_receipt
         seen.update(sale.nonce for _, sale in fresh)
-    torn = {log_id for log_id, log in held.items() if _last_seq(log) > whole[log_id]}
-    return OrderedSales(tuple(sales), frozenset(torn.difference(given_up)))
+    with_gaps = {log_id for log_id, log in logs_by_id.items() if _last_seq(log) > contiguous_seq[log_id]}
+    return OrderedSales(tuple(sales), frozenset(with_gaps.difference(abandoned)))
 
 
-def _sort_logs(held: dict[bytes, MoneyLog]) -> Iterator[MoneyLog]:
-    """Each log behind all that it names; what is left open is decided by the ids."""
-    names = {log_id: [head.log_id for head in log.genesis.known_heads] for log_id, log in held.items()}
-    sorter = TopologicalSorter({log_id: held.keys() & set(named) for log_id, named in names.items()})
+def _sort_logs(logs_by_id: dict[bytes, MoneyLog]) -> Iterator[MoneyLog]:
+    """Sort topologically, breaking ties by the number of predecessors and then by log id."""
+    predecessors = {log_id: [head.log_id for head in log.genesis.known_heads] for log_id, log in logs_by_id.items()}
+    sorter = TopologicalSorter({log_id: logs_by_id.keys() & set(earlier) for log_id, earlier in predecessors.items()})
     sorter.prepare()
     while sorter.is_active():
-        ready = sorted(sorter.get_ready(), key=lambda log_id: (len(names[log_id]), log_id))
-        yield from (held[log_id] for log_id in ready)
+        ready = sorted(sorter.get_ready(), key=lambda log_id: (len(predecessors[log_id]), log_id))
+        yield from (logs_by_id[log_id] for log_id in ready)
         sorter.done(*ready)
 
 
@@ -92,26 +92,26 @@ def _last_seq(log: MoneyLog) -> int:
     return max((entry.seq for entry in log.entries), default=log.declared_seq)
 
 
-def _contiguous_sales(log: MoneyLog, *, is_given_up: bool) -> tuple[list[tuple[Entry, SaleBody]], int]:
-    """Its sales up to the first entry that is not here, and the seq before that one."""
-    at: defaultdict[int, list[Entry]] = defaultdict(list)
+def _contiguous_sales(log: MoneyLog, *, is_abandoned: bool) -> tuple[list[tuple[Entry, SaleBody]], int]:
+    """Return the sales before the log's first gap, and the last sequence number before it."""
+    by_seq: defaultdict[int, list[Entry]] = defaultdict(list)
     for entry in log.entries:
         if entry.seq > log.declared_seq:
-            at[entry.seq].append(entry)
+            by_seq[entry.seq].append(entry)
     last_seq = log.declared_seq
-    while last_seq + 1 in at:
+    while last_seq + 1 in by_seq:
         last_seq += 1
-    if is_given_up:
+    if is_abandoned:
         last_seq = max(last_seq, _last_seq(log))
-    found: list[tuple[Entry, SaleBody]] = []
+    log_sales: list[tuple[Entry, SaleBody]] = []
     nonces = set[bytes]()
-    for seq in sorted(seq for seq in at if seq <= last_seq):
-        # A log that forked has two entries here. A sale that stands in both branches is one sale.
-        for entry in sorted(at[seq], key=lambda one: one.id):
+    for seq in sorted(seq for seq in by_seq if seq <= last_seq):
+        # A forked log has several entries per sequence number. Deduplicate their sales by nonce.
+        for entry in sorted(by_seq[seq], key=lambda entry: entry.id):
             if entry.kind == Kind.SALE:
                 with suppress(PeerError):
                     sale = decode_sale(entry.body)
                     if sale.nonce not in nonces:
                         nonces.add(sale.nonce)
-                        found.append((entry, sale))
-    return found, last_seq
+                        log_sales.append((entry, sale))
+    return log_sales, last_seq

@@ -1,8 +1,7 @@
-"""What the agent remembers, in one small SQLite file: the row before the request, the answer after it.
+"""The fiscal agent's SQLite database: configuration, chain states, requests with responses, and processed sales.
 
-Everything in it can be made again: sales are in the signed logs, and what the API has can be read from it. The file
-saves asking. It lies in a directory of its own beside the ledger, with the API key, and with the lock that keeps a
-second agent out.
+Submission state can be rebuilt from the signed logs and the API (see `takeover.py`). The database shares a directory
+next to the ledger with the API key and a lock that excludes a second agent.
 """
 
 from __future__ import annotations
@@ -51,88 +50,82 @@ Row: TypeAlias = tuple[Any, ...]
 
 
 class AgentAlreadyRunning(LocalError):
-    """Another agent has this file: two would send the same chain."""
+    """Another process has locked the outbox."""
 
 
 class NotSetUp(LocalError):
-    """`tapmesh fiscal setup` was not run here yet."""
+    """`tapmesh fiscal setup` has not been run in this directory."""
 
 
 @dataclass(frozen=True, slots=True)
 class FiscalSystem:
-    """A system of the API that stands for a register."""
+    """A register's system (record chain) at the fiscal API."""
 
     id: str
     register: str
     """The name in the register's certificate."""
     generation: int
-    """How many systems the register had before."""
+    """Number of earlier systems of this register. Stored in the column `turn`."""
     rates: str
     """JSON of its `vat_rates` and `vat_exemptions`."""
     chain: Chain
     is_decommissioned: bool = False
-    """It was decommissioned."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessedSale:
-    """A sale that needs no more: the API has it, or, without a record, it was left to the accountant."""
+    """A sale that was either accepted by the API or left to the accountant by a reset."""
 
     nonce: bytes
     serial: int
-    """Of the certificate that signed it."""
+    """Serial number of the register's certificate."""
     log_id: bytes
     seq: int
     receipt: int
     system: str
     record: str
-    """The API's id of its transaction."""
+    """The API's transaction id, or empty if the sale was never submitted."""
     at_ms: int
 
 
 class FiscalOutbox:
-    """The open file. What is written is durable when a call returns, but for answers; after a `StorageError` end."""
+    """An open outbox. Writes are durable on return, except :meth:`queue_response`. `StorageError` is fatal."""
 
     def __init__(self, db: apsw.Connection) -> None:
         self._db = db
-        self._later: list[Callable[[], None]] = []
-        """Answers, written with whatever is written next."""
-
-    # -- What was set up -------------------------------------------------------------------------------------------
+        self._deferred_writes: list[Callable[[], None]] = []
 
     def fact(self, name: str) -> str | None:
-        """Something that `setup` or `probe` wrote down."""
-        found = self._select("SELECT value FROM fact WHERE name = ?", (name,))
-        return found[0][0] if found else None
+        """Return a configuration value that :meth:`keep_fact` stored, or None."""
+        rows = self._select("SELECT value FROM fact WHERE name = ?", (name,))
+        return rows[0][0] if rows else None
 
     def keep_fact(self, name: str, value: str) -> None:
         with self._transaction():
             self._db.execute("INSERT OR REPLACE INTO fact VALUES (?, ?)", (name, value))
 
     def systems(self) -> list[FiscalSystem]:
-        """All that there ever were, those that are over too."""
+        """Return all systems, including decommissioned ones."""
         rows = self._select("SELECT id, register, turn, rates, chain, is_over FROM system ORDER BY register, turn")
         return [
-            FiscalSystem(id_, register, turn, rates, decode_chain(chain), bool(is_over))
-            for id_, register, turn, rates, chain, is_over in rows
+            FiscalSystem(id_, register, generation, rates, decode_chain(chain), bool(is_decommissioned))
+            for id_, register, generation, rates, chain, is_decommissioned in rows
         ]
 
     def keep_system(self, system: FiscalSystem) -> None:
         with self._transaction():
             self._write_system(system)
 
-    def replace_system(self, old: FiscalSystem, new: FiscalSystem, left: Sequence[ProcessedSale]) -> None:
-        """A register gets another system; `left` are the sales that the old one never got."""
+    def replace_system(self, old: FiscalSystem, new: FiscalSystem, sales: Sequence[ProcessedSale]) -> None:
+        """Atomically decommission `old`, add `new`, and record the pending `sales` of `old` as processed."""
         with self._transaction():
             self._write_system(replace(old, is_decommissioned=True))
             self._write_system(new)
-            self._write_sales(left)
-
-    # -- What is sent ----------------------------------------------------------------------------------------------
+            self._write_sales(sales)
 
     def save_request(self, chain: Chain, now_ms: int) -> None:
-        """Before the request of this chain leaves the machine."""
-        assert chain.request is not None, "there is something to send"
+        """Persist the chain and its request. Must be called before the request is sent."""
+        assert chain.request is not None, "the chain must have a request"
         headers = dict(chain.request.headers)
         with self._transaction():
             self._write_chain(chain)
@@ -140,28 +133,28 @@ class FiscalOutbox:
             self._db.execute(_SAVE_REQUEST, row)
 
     def queue_response(
-        self, before: Chain, chain: Chain, answer: Answer | None, now_ms: int, sent: ProcessedSale | None
+        self, before: Chain, chain: Chain, response: Answer | None, now_ms: int, sale: ProcessedSale | None
     ) -> None:
-        """What became of the request of the chain `before`; `sent` is the sale that the API has now.
+        """Record the response to the request of `before`, the resulting `chain` and any completed `sale`.
 
-        Durable with the next request of any system, or with :meth:`flush`: an answer that a power cut takes along is
-        asked for again, and each record costs one write to the disk instead of two.
+        The write joins the next transaction or :meth:`flush`, so each record costs one disk sync instead of two. If a
+        power cut loses the response, the request is retried.
         """
 
         def write() -> None:
             self._write_chain(chain)
-            if before.sending is not None and answer is not None:
+            if before.sending is not None and response is not None:
                 key = before.sending.request.headers["X-Idempotency-Key"]
-                said = json.dumps(answer.body, ensure_ascii=False)
-                self._db.execute(_SAVE_RESPONSE, (answer.status, said, answer.trace, now_ms, key))
-            if sent is not None:
-                self._write_sales([sent])
+                body = json.dumps(response.body, ensure_ascii=False)
+                self._db.execute(_SAVE_RESPONSE, (response.status, body, response.trace, now_ms, key))
+            if sale is not None:
+                self._write_sales([sale])
 
-        self._later.append(write)
+        self._deferred_writes.append(write)
 
     def flush(self) -> None:
-        """Write what waits for that, when nothing is sent for a while."""
-        if self._later:
+        """Commit the queued responses."""
+        if self._deferred_writes:
             with self._transaction():
                 pass
 
@@ -174,19 +167,24 @@ class FiscalOutbox:
             self._write_sales(sales)
 
     def sales(self) -> list[ProcessedSale]:
-        """Every sale that needs no more, in the order in which that became known."""
+        """Return all processed sales in processing order."""
         rows = self._select("SELECT * FROM sale ORDER BY rowid")
         return [ProcessedSale(nonce, int(serial, 16), *rest) for nonce, serial, *rest in rows]
 
     def requests(self) -> list[Row]:
-        """Everything that was sent, for the export: key, system, time, tries, headers, body, status, answer, trace."""
+        """Return all requests with their responses, oldest first."""
         columns = "key, system, sent_ms, tries, headers, body, status, answer, trace, answered_ms"
         return self._select(f"SELECT {columns} FROM request ORDER BY rowid")
 
-    # -- Below -----------------------------------------------------------------------------------------------------
-
-    def _write_system(self, one: FiscalSystem) -> None:
-        row = (one.id, one.register, one.generation, one.is_decommissioned, one.rates, encode_chain(one.chain))
+    def _write_system(self, system: FiscalSystem) -> None:
+        row = (
+            system.id,
+            system.register,
+            system.generation,
+            system.is_decommissioned,
+            system.rates,
+            encode_chain(system.chain),
+        )
         self._db.execute("INSERT OR REPLACE INTO system VALUES (?, ?, ?, ?, ?, ?)", row)
 
     def _write_chain(self, chain: Chain) -> None:
@@ -194,8 +192,8 @@ class FiscalOutbox:
 
     def _write_sales(self, sales: Sequence[ProcessedSale]) -> None:
         rows = [
-            (one.nonce, f"{one.serial:x}", one.log_id, one.seq, one.receipt, one.system, one.record, one.at_ms)
-            for one in sales
+            (sale.nonce, f"{sale.serial:x}", sale.log_id, sale.seq, sale.receipt, sale.system, sale.record, sale.at_ms)
+            for sale in sales
         ]
         self._db.executemany("INSERT OR IGNORE INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?)", rows)
 
@@ -208,11 +206,11 @@ class FiscalOutbox:
         with _storage_errors():
             self._db.execute("BEGIN IMMEDIATE")
             try:
-                for write in self._later:
+                for write in self._deferred_writes:
                     write()
                 yield
                 self._db.execute("COMMIT")
-                self._later.clear()
+                self._deferred_writes.clear()
             except BaseException:
                 with suppress(apsw.Error):
                     self._db.execute("ROLLBACK")
@@ -225,21 +223,20 @@ def _storage_errors() -> Iterator[None]:
         yield
     except apsw.Error as error:
         raise StorageError(
-            f"what was sent to the fiscal API cannot be written down or read ({error}), so nothing more is sent. Every "
-            f"sale is in the signed logs: check the disk, then start the agent again"
+            f"the fiscal outbox cannot be read or written ({error}), so submission has stopped. All sales are safe in "
+            "the signed logs: check the disk, then restart the agent"
         ) from error
 
 
 @contextmanager
 def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
-    """The file for writing; `directory` is the settlement service's. :class:`AgentAlreadyRunning` where somebody has
-    it."""
-    own = directory / DIRECTORY
-    if not own.exists():
-        make_new_directory(own)
+    """Lock and open the outbox in the settlement service's `directory`, or raise :class:`AgentAlreadyRunning`."""
+    fiscal_directory = directory / DIRECTORY
+    if not fiscal_directory.exists():
+        make_new_directory(fiscal_directory)
     flags = apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
     try:
-        with lock_directory(own), closing(_connect(own / FILE, flags)) as db:
+        with lock_directory(fiscal_directory), closing(_connect(fiscal_directory / FILE, flags)) as db:
             with _storage_errors():
                 db.execute("PRAGMA journal_mode=wal")
                 db.execute("PRAGMA synchronous=FULL")
@@ -247,14 +244,14 @@ def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
             yield FiscalOutbox(db)
     except StoreInUse as error:
         raise AgentAlreadyRunning(
-            f"another 'tapmesh fiscal' works with {own}. Exactly one may: two would send each sale twice. Stop that "
-            f"one first; nothing was changed"
+            f"another 'tapmesh fiscal' is using {fiscal_directory}. Exactly one may run, or sales would be sent "
+            "twice. Stop the other first; nothing was changed"
         ) from error
 
 
 @contextmanager
 def open_outbox_read_only(directory: Path) -> Iterator[FiscalOutbox]:
-    """To read, also while the agent runs."""
+    """Open the outbox without locking it, or raise :class:`NotSetUp`."""
     path = directory / DIRECTORY / FILE
     if not path.exists():
         raise NotSetUp(f"there is no fiscal agent in {directory} yet: run 'tapmesh fiscal setup' first")

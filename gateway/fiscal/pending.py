@@ -1,4 +1,4 @@
-"""The sales of one register that its system was not told yet, and the record that comes next."""
+"""The queue of one register's sales that await submission to the fiscal API."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import Final, Protocol
 from gateway.fiscal.acknowledgements import restore_chain
 from gateway.fiscal.outbox import ProcessedSale
 from gateway.fiscal.phases import Due
+from gateway.fiscal.protocol import source_key
 from gateway.fiscal.records import Declared, FiscalRecord, RecordSource, RecordStep, records_of
-from gateway.fiscal.requests import source_key
 from gateway.fiscal.sales_source import LedgerSale, PendingSales
 from gateway.fiscal.state import Chain
 from gateway.fiscal.takeover import RemoteRecord, apply_remote_record
@@ -20,23 +20,21 @@ from mesh.entries.sale import SaleBody
 from mesh.errors import LocalError
 
 _LEDGER_INCOMPLETE: Final = (
-    "the fiscal API has sales of {register} that have not come to this machine. Let a gateway forward everything "
-    "first: going on now would send some twice. Nothing was changed"
+    "the fiscal API has sales of {register} that are missing from this ledger. Let a gateway forward everything "
+    "first, or some would be sent twice. Nothing was changed"
 )
 
 
 class LedgerIncomplete(LocalError):
-    """The API has sales that this ledger does not: going on would send some twice."""
+    """The API has sales that the local ledger lacks, so a takeover would submit duplicates."""
 
 
 class SalesSource(Protocol):
-    """What was sold; :class:`gateway.fiscal.sales_source.LedgerSalesSource` is one."""
+    """Read access to signed sales. See :class:`gateway.fiscal.sales_source.LedgerSalesSource`."""
 
     def has_new_entries(self, register: str) -> bool: ...
 
-    def register_ms(self, register: str) -> int:
-        """What the register's clock shows now."""
-        ...
+    def register_ms(self, register: str) -> int: ...
 
     def waiting(self, register: str, sent: Mapping[bytes, ProcessedSale]) -> PendingSales: ...
 
@@ -47,139 +45,139 @@ class SalesSource(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class TakeoverState:
-    """What another machine's agent left behind."""
+    """The progress of an agent on another machine, recovered from the API and the mesh."""
 
     system_records: Sequence[RemoteRecord]
-    """The records of one system, in the order of its chain."""
+    """This system's records, in chain order."""
     records: Mapping[str, RemoteRecord]
-    """Those of all systems, by our names of them."""
+    """The records of all systems, by :func:`source_key`."""
     acknowledgements: Mapping[int, FiscalMark]
-    """The newest in the mesh, by the serial number of the register."""
+    """The latest acknowledgement per register, by certificate serial number."""
 
     def transaction_id(self, sale: LedgerSale) -> str:
-        """The id of the transaction; empty where the API never had it."""
-        held = self.records.get(_transaction_key(sale))
-        return "" if held is None else held.record_id
+        """Return the API's id of the sale's transaction, or "" if it was never submitted."""
+        record = self.records.get(_transaction_key(sale))
+        return "" if record is None else record.record_id
 
 
 class SalesQueue:
-    """Of one register and its system. `sent` are the sales of all registers that need no more."""
+    """A register's pending sales. `sent` maps nonces to processed sales, and is shared and updated by all queues."""
 
-    def __init__(self, declared: Declared, system: str, ledger: SalesSource, sent: dict[bytes, ProcessedSale]) -> None:
-        self._declared, self._system, self._ledger, self._sent = declared, system, ledger, sent
+    def __init__(self, config: Declared, system: str, ledger: SalesSource, sent: dict[bytes, ProcessedSale]) -> None:
+        self._config, self._system, self._ledger, self._sent = config, system, ledger, sent
         self._sales: list[LedgerSale] = []
         self.missing: frozenset[bytes] = frozenset()
-        """Logs of which a part has not come; what stands behind it waits."""
+        """Ids of incomplete logs that block further sales."""
 
     def __len__(self) -> int:
         return len(self._sales)
 
     def due(self, chain: Chain, now_ms: int) -> Due:
-        """What the chain is to be told now. `NoPriceList` or `NoVatCode` where the next sale must wait."""
-        register_ms = self._ledger.register_ms(self._declared.register)
-        if not self._sales and self._ledger.has_new_entries(self._declared.register):
+        """Build the chain's next `Due` event. Raise `NoPriceList` or `NoVatCode` if the first sale is blocked."""
+        register_ms = self._ledger.register_ms(self._config.register)
+        if not self._sales and self._ledger.has_new_entries(self._config.register):
             self.refresh(chain)
         if not self._sales:
             return Due(now_ms, register_ms)
-        is_begun = chain.intention is not None
-        first = self._first_records()[is_begun]
-        about = self._sent[first.original_nonce].record if first.original_nonce else ""
-        return Due(now_ms, register_ms, first, 2 * len(self._sales) - 1 - is_begun, about)
+        has_intention = chain.intention is not None
+        first = self._first_records()[has_intention]
+        original_id = self._sent[first.original_nonce].record if first.original_nonce else ""
+        return Due(now_ms, register_ms, first, 2 * len(self._sales) - 1 - has_intention, original_id)
 
     def refresh(self, chain: Chain) -> None:
-        """Read the ledger anew."""
-        found = self._ledger.waiting(self._declared.register, self._sent)
-        self._sales, self.missing = list(found.sales), found.missing
-        begun = (
+        """Reload the queue from the ledger."""
+        waiting = self._ledger.waiting(self._config.register, self._sent)
+        self._sales, self.missing = list(waiting.sales), waiting.missing
+        in_progress = (
             chain.sending.source if chain.sending is not None else chain.last if chain.intention is not None else None
         )
-        if begun is not None and begun.step is not RecordStep.EVENT:
-            # What was begun comes first, whatever arrived since.
-            self._sales.sort(key=lambda one: (one.entry.log_id, one.entry.seq) != (begun.log_id, begun.seq))
+        if in_progress is not None and in_progress.step is not RecordStep.EVENT:
+            # A partly submitted sale stays first, even if older sales have arrived since.
+            self._sales.sort(
+                key=lambda sale: (sale.entry.log_id, sale.entry.seq) != (in_progress.log_id, in_progress.seq)
+            )
 
     def current_document_number(self, chain: Chain) -> str:
-        """Of the document that is being sent."""
         if not self._sales:
             self.refresh(chain)
         return self._first_records()[1].number
 
-    def complete_first(self, record: str, now_ms: int) -> ProcessedSale:
-        """The first one needs no more: the API has it as this record, or nobody sends it."""
+    def complete_first(self, record_id: str, now_ms: int) -> ProcessedSale:
+        """Dequeue the first sale as processed. `record_id` is empty if it will never be submitted."""
         sale = self._sales.pop(0)
-        place = (sale.entry.log_id, sale.entry.seq, sale.body.number)
-        sent = ProcessedSale(sale.body.nonce, sale.serial, *place, self._system, record, now_ms)
+        position = (sale.entry.log_id, sale.entry.seq, sale.body.number)
+        sent = ProcessedSale(sale.body.nonce, sale.serial, *position, self._system, record_id, now_ms)
         self._sent[sent.nonce] = sent
         return sent
 
     def _first_records(self) -> tuple[FiscalRecord, FiscalRecord]:
         sale = self._sales[0]
-        about = self._sent.get(sale.body.about) if sale.body.about else None
+        refunded = self._sent.get(sale.body.about) if sale.body.about else None
         original = None
-        if about is not None and about.record and about.system == self._system:
-            original = self._ledger.sale(about)
-            # What takes back a sale that took one back itself has no receipt to name.
+        if refunded is not None and refunded.record and refunded.system == self._system:
+            original = self._ledger.sale(refunded)
+            # A refund is not a RECEIPT record, so its own reversal cannot reference it.
             original = None if original is None or original.about else original
-        return records_of(sale.entry, sale.body, self._declared, self._ledger.prices(sale), original)
+        return records_of(sale.entry, sale.body, self._config, self._ledger.prices(sale), original)
 
-    def take_over(self, chain: Chain, other: TakeoverState, now_ms: int) -> tuple[Chain, list[ProcessedSale]]:
-        """Go on behind what another agent sent to this system. Nothing is sent for that.
+    def take_over(self, chain: Chain, takeover: TakeoverState, now_ms: int) -> tuple[Chain, list[ProcessedSale]]:
+        """Fast-forward past another agent's records without sending. Return the new chain and the processed sales.
 
-        :class:`LedgerIncomplete` where the ledger lacks one of these sales; then nothing was changed.
+        Raises :class:`LedgerIncomplete`, leaving no sale marked as processed, if the ledger lacks one of those sales.
         """
-        done = list[ProcessedSale]()
+        processed = list[ProcessedSale]()
         self.refresh(chain)
         try:
-            chain, theirs = self._skip_acknowledged(chain, other, done, now_ms)
-            first = next((one for one in theirs if not one.is_event), None)
+            chain, remote_records = self._skip_acknowledged(chain, takeover, processed, now_ms)
+            first = next((record for record in remote_records if not record.is_event), None)
             while first is not None and not (self._sales and first.matches(self._first_records()[0])):
-                # Sales of before this system: another one had them, or they were left to the accountant.
+                # These sales predate the system: they went to an earlier one or were left to the accountant.
                 self._require(is_here=bool(self._sales))
-                done.append(self.complete_first(other.transaction_id(self._sales[0]), now_ms))
-            for one in theirs:
+                processed.append(self.complete_first(takeover.transaction_id(self._sales[0]), now_ms))
+            for record in remote_records:
                 due = self.due(chain, now_ms)
-                self._require(is_here=one.is_event or (due.first is not None and one.matches(due.first)))
-                due = Due(now_ms, due.register_ms) if one.is_event else due
-                chain = apply_remote_record(chain, due, one, self._declared)
+                self._require(is_here=record.is_event or (due.first is not None and record.matches(due.first)))
+                due = Due(now_ms, due.register_ms) if record.is_event else due
+                chain = apply_remote_record(chain, due, record, self._config)
                 if due.first is not None and due.first.source.step is RecordStep.TRANSACTION:
-                    done.append(self.complete_first(one.record_id, now_ms))
+                    processed.append(self.complete_first(record.record_id, now_ms))
         except LedgerIncomplete:
-            for sent in done:
+            for sent in processed:
                 del self._sent[sent.nonce]
             self._sales = []
             raise
-        return chain, done
+        return chain, processed
 
     def _skip_acknowledged(
-        self, chain: Chain, other: TakeoverState, done: list[ProcessedSale], now_ms: int
+        self, chain: Chain, takeover: TakeoverState, processed: list[ProcessedSale], now_ms: int
     ) -> tuple[Chain, Sequence[RemoteRecord]]:
-        """The chain at the newest mark, and what the API has behind it. Without marks: all from the beginning."""
-        marks = [mark for mark in other.acknowledgements.values() if mark.system == self._system]
-        newest = max(marks, key=lambda one: one.acknowledged_ms, default=None)
-        ids = [one.record_id for one in other.system_records]
+        """Restore the chain from the latest acknowledgement, if any. Return it with the API's subsequent records."""
+        acks = [ack for ack in takeover.acknowledgements.values() if ack.system == self._system]
+        newest = max(acks, key=lambda ack: ack.acknowledged_ms, default=None)
+        ids = [record.record_id for record in takeover.system_records]
         if newest is not None and newest.record_id and newest.record_id not in ids:
-            newest, marks = None, []
-        receipts = {mark.register: mark.receipt for mark in marks}
-        own = {one.entry for one in other.system_records}
-        left = list[LedgerSale]()
+            newest, acks = None, []
+        receipts = {ack.register: ack.receipt for ack in acks}
+        own_keys = {record.entry for record in takeover.system_records}
+        pending = list[LedgerSale]()
         while self._sales:
             sale = self._sales[0]
-            # An earlier system had it, or it was declared or left to the accountant before the mark.
-            is_elsewhere = other.transaction_id(sale) != "" and _transaction_key(sale) not in own
+            # Skip sales that an earlier system received or that an acknowledgement covers.
+            is_elsewhere = takeover.transaction_id(sale) != "" and _transaction_key(sale) not in own_keys
             if is_elsewhere or sale.body.number <= receipts.get(sale.serial, 0):
-                done.append(self.complete_first(other.transaction_id(sale), now_ms))
+                processed.append(self.complete_first(takeover.transaction_id(sale), now_ms))
             else:
-                left.append(self._sales.pop(0))
-        self._sales = left
+                pending.append(self._sales.pop(0))
+        self._sales = pending
         if newest is None or not newest.record_id:
-            return chain, other.system_records
-        at = ids.index(newest.record_id)
-        return restore_chain(newest, other.system_records[at].remaining), other.system_records[at + 1 :]
+            return chain, takeover.system_records
+        index = ids.index(newest.record_id)
+        return restore_chain(newest, takeover.system_records[index].remaining), takeover.system_records[index + 1 :]
 
-    def _require(self, *, is_here: bool) -> None:
-        if not is_here:
-            raise LedgerIncomplete(_LEDGER_INCOMPLETE.format(register=self._declared.register))
+    def _require(self, *, is_in_ledger: bool) -> None:
+        if not is_in_ledger:
+            raise LedgerIncomplete(_LEDGER_INCOMPLETE.format(register=self._config.register))
 
 
 def _transaction_key(sale: LedgerSale) -> str:
-    """What the API calls its transaction in our metadata."""
     return source_key(RecordSource(sale.entry.log_id, sale.entry.seq, RecordStep.TRANSACTION))

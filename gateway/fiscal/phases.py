@@ -1,6 +1,6 @@
-"""The phases of one system of the fiscal API, each with what must be remembered in it, and what may happen in each.
+"""Phases, events and transition table of the fiscal submission state machine. `chain.py` explains the rules.
 
-`chain.py` has the rules.
+The names of the phase classes appear in the output of `tapmesh fiscal run --json` and must not change.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from gateway.fiscal.records import FiscalRecord
 
 @dataclass(frozen=True, slots=True)
 class Online:
-    """A record that was made online: what the next outage begins with."""
+    """A record that was sent online (not replayed), and can therefore anchor a replay."""
 
     record_id: str
     signature: str
@@ -23,72 +23,72 @@ class Online:
 
 @dataclass(frozen=True, slots=True)
 class Buffer:
-    """How far the replay of one outage is. Places in it are never counted anew."""
+    """Progress of the replay of one outage. Indexes stay the same if the replay is interrupted."""
 
     anchor: Online
     """The last record before the outage."""
     seed: str
-    """Of the next record: the hash of the one before it, or the anchor's signature."""
+    """Hash seed of the next record: the previous record's hash, or initially the anchor's signature."""
     index: int = 0
-    """Of the next record."""
+    """Position of the next record in the replay."""
     since_ms: int = 0
-    """When its first record happened."""
+    """Time of the first replayed record."""
     remaining: int | None = None
-    """How many were to come behind the last one, as the API was told; None before the first."""
+    """The last accepted `X-Replay-Remaining` value, or None before the first record."""
 
 
 @dataclass(frozen=True, slots=True)
 class New:
-    """Nothing was made online yet: an EVENT gives the first signature."""
+    """The system has no records yet. An initial EVENT will supply its first signature."""
 
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """Each sale is sent as it comes."""
+    """Sales are submitted as they arrive."""
 
     last: Online
 
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """The API does not answer, or a sale came late. The signed log keeps what is to be sent."""
+    """The API is unreachable or a sale arrived late. Pending sales remain in the signed logs."""
 
     buffer: Buffer
 
 
 @dataclass(frozen=True, slots=True)
 class Replaying:
-    """The API answers, and takes what was sold without it, the oldest first."""
+    """The API is reachable again and the backlog is being replayed, oldest first."""
 
     buffer: Buffer
 
 
 @dataclass(frozen=True, slots=True)
 class Closing:
-    """All was replayed: an EVENT, made online, takes the anchor's place."""
+    """The replay is complete. An online EVENT will end it and become the new anchor."""
 
     buffer: Buffer
 
 
 class StopReason(Enum):
-    """Why nothing more is sent."""
+    """The reason why a system has stopped submitting."""
 
     REFUSED = "refused"
-    """The API refused a record; once the cause is corrected, the same one is sent again."""
+    """The API rejected a record, which is resubmitted once the cause is corrected."""
     TOO_OLD = "too old"
-    """The oldest unsent sale is a day old: this system is at its end, and the register needs a new one."""
+    """The oldest unsent sale is a day old. The register needs a new system."""
     UNKNOWN = "unknown"
-    """An answer was lost so long ago that a repeat could be recorded twice. Look for the record in `GET /records`."""
+    """A response was lost and its idempotency key may have expired. The record must be looked up, not retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stopped:
-    """People, or the agent, must do something first. Other systems go on."""
+    """Submission is suspended until the operator or the agent resolves `reason`."""
 
     reason: StopReason
     previous: Phase
     message: str = ""
-    """What the API said."""
+    """The API's error message."""
 
 
 Phase: TypeAlias = New | Live | Outage | Replaying | Closing | Stopped
@@ -96,63 +96,60 @@ Phase: TypeAlias = New | Live | Outage | Replaying | Closing | Stopped
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """Something may be sent now."""
+    """The agent is ready to send the next request."""
 
     now_ms: int
-    """The agent's time of day since 1970."""
+    """The agent's Unix time."""
     register_ms: int
-    """What the register's clock shows now: the time of its newest entry, and how long ago that arrived."""
+    """Estimate of the register's clock: the time of its newest entry plus the time since that arrived."""
     first: FiscalRecord | None = None
-    """The oldest record that was not accepted."""
+    """The oldest pending record."""
     behind: int = 0
-    """How many there are behind it."""
+    """Number of pending records after `first`."""
     original_id: str = ""
-    """The API's id of the record that `first` takes back; see :attr:`FiscalRecord.original_nonce`."""
+    """The API's id of the record that `first` refunds."""
 
 
 @dataclass(frozen=True, slots=True)
 class ApiReachable:
-    """The API answers again: it gave a token, for example."""
+    """The API responds again, for example by issuing a token."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordAccepted:
-    """The API has the record."""
+    """The API has stored and signed the record."""
 
     record_id: str
     signature: str
     resolved_id: str = ""
-    """Of a replayed record, the id by which others name it, if that is another one."""
+    """The id for later references to a replayed record, if it differs from `record_id`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResponseLost:
-    """None came, or one of 500 and more: whether the API has the record is not known.
-
-    Say so too when the program starts while something was being sent.
-    """
+    """The request's outcome is unknown: no response, a 5xx status, or a restart while it was in flight."""
 
 
 @dataclass(frozen=True, slots=True)
 class NotSent:
-    """There was no connection: this time, nothing left this machine."""
+    """Connecting failed, so this attempt cannot have reached the API."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordNotFound:
-    """`GET /records` was read, and does not have the record whose answer was lost."""
+    """`GET /records` does not list the record whose response was lost."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordRejected:
-    """The API will never take the request as it is."""
+    """The API rejected the request permanently."""
 
     message: str
 
 
 @dataclass(frozen=True, slots=True)
 class RejectionCorrected:
-    """The cause of a refusal is gone."""
+    """The cause of a rejection has been corrected."""
 
 
 Event: TypeAlias = (
@@ -202,4 +199,4 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         RejectionCorrected: frozenset({New, Live, Replaying, Closing}),
     },
 }
-"""For each phase the events that may come, and the phases each may lead to. Anything else is `OutOfPlace`."""
+"""Phase -> allowed event -> possible next phases. Any other event raises `InvalidChainEvent`."""

@@ -1,6 +1,6 @@
-"""`tapmesh fiscal probe`: what the public documents leave open, asked of a test account, what blocks most first.
+"""`tapmesh fiscal probe`: experiments on a test account that resolve gaps in the fiscal API's documentation.
 
-Each question ends with a setting, or with a sentence where the agent does right whatever the answer is.
+Some probes determine a setting. The others are informational, because the agent works with either result.
 """
 
 from __future__ import annotations
@@ -11,9 +11,8 @@ from itertools import product
 from secrets import token_hex
 from typing import Final
 
-from gateway.fiscal.canonical import Base64Alphabet, JsonObject
 from gateway.fiscal.client import RequestFailure
-from gateway.fiscal.formats import format_percentage
+from gateway.fiscal.formats import Base64Alphabet, JsonObject, format_percentage
 from gateway.fiscal.lookup import fetch_remote_records
 from gateway.fiscal.prices import FRENCH_RATES
 from gateway.fiscal.probe_requests import EVENT, ProbeSession
@@ -23,22 +22,22 @@ from gateway.fiscal.settings import ReplayRecord, ResolvedId
 DAY_S: Final = 86_400.0
 _SALE_INTENTION: Final[JsonObject] = {"type": "TRANSACTION"}
 _ALPHABETS_DIFFER: Final = frozenset("+/-_")
-"""A hash without any of these is written the same in both alphabets: one in four is so."""
+"""A hash without these characters (about one in four) is identical in both base64 alphabets."""
 _WRONG_HASH: Final = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeFinding:
-    """One question, answered in words. `setting` is what follows; empty where nothing does."""
+    """The result of one probe. `setting` lists the derived `name=value` pairs, if any."""
 
     question: str
     answer: str
     setting: str = ""
 
 
-async def run_probes(bench: ProbeSession) -> AsyncIterator[ProbeFinding]:
-    """All questions, in order. `bench.settings` has what was found."""
-    for ask in (
+async def run_probes(session: ProbeSession) -> AsyncIterator[ProbeFinding]:
+    """Run all probes, most important first, and update `session.settings` with the results."""
+    for run_probe in (
         _probe_hash,
         _probe_intention_reference,
         _probe_resolved_id,
@@ -51,146 +50,155 @@ async def run_probes(bench: ProbeSession) -> AsyncIterator[ProbeFinding]:
         _probe_timestamps,
         _probe_metadata,
     ):
-        yield await ask(bench)
+        yield await run_probe(session)
 
 
-async def _probe_hash(bench: ProbeSession) -> ProbeFinding:
-    question = "What is hashed of a replayed record?"
-    await bench.renew_anchor(question)
-    last = ""
-    for reading, alphabet in product(HashVariant, Base64Alphabet):
-        bench.settings = replace(bench.settings, replay_hash=reading, replay_base64=alphabet)
-        said, made = await bench.replay(question, bench.intention(_unique_event()))
-        while said.is_accepted and not _ALPHABETS_DIFFER & set(made):
-            await bench.renew_anchor(question)
-            said, made = await bench.replay(question, bench.intention(_unique_event()))
-        last = said.message
-        if said.is_accepted:
-            await bench.renew_anchor(question)
-            wrong, _ = await bench.replay(question, bench.intention(EVENT), wrong=_WRONG_HASH)
-            checked = "a wrong hash is taken too, so this account does not check it" if wrong.is_accepted else "checked"
-            name = f"replay_hash={reading.value} replay_base64={alphabet.value}"
-            return ProbeFinding(question, f"{reading.value}, base64 {alphabet.value}: {checked}", name)
-    bench.settings = replace(
-        bench.settings, replay_hash=HashVariant.WHOLE_CONTENT, replay_base64=Base64Alphabet.STANDARD
+async def _probe_hash(session: ProbeSession) -> ProbeFinding:
+    question = "Which part of a replayed record is hashed?"
+    await session.renew_anchor(question)
+    last_error = ""
+    for variant, alphabet in product(HashVariant, Base64Alphabet):
+        session.settings = replace(session.settings, replay_hash=variant, replay_base64=alphabet)
+        response, digest = await session.replay(question, session.intention(_unique_event()))
+        while response.is_accepted and not _ALPHABETS_DIFFER & set(digest):
+            await session.renew_anchor(question)
+            response, digest = await session.replay(question, session.intention(_unique_event()))
+        last_error = response.message
+        if response.is_accepted:
+            await session.renew_anchor(question)
+            wrong, _ = await session.replay(question, session.intention(EVENT), wrong_hash=_WRONG_HASH)
+            checked = "not checked, a wrong hash is accepted too" if wrong.is_accepted else "checked"
+            name = f"replay_hash={variant.value} replay_base64={alphabet.value}"
+            return ProbeFinding(question, f"{variant.value}, base64 {alphabet.value}: {checked}", name)
+    session.settings = replace(
+        session.settings, replay_hash=HashVariant.WHOLE_CONTENT, replay_base64=Base64Alphabet.STANDARD
     )
-    return ProbeFinding(question, f"NONE of the readings is taken. Ask support. The last answer: {last}")
+    return ProbeFinding(question, f"NONE of the hash variants is accepted. Ask support. Last response: {last_error}")
 
 
-async def _probe_intention_reference(bench: ProbeSession) -> ProbeFinding:
-    question = "How does a replayed transaction name its intention?"
-    last = ""
-    for naming, place in ((ReplayRecord.ANCHOR, ResolvedId.ID), *((ReplayRecord.RESOLVED, one) for one in ResolvedId)):
-        await bench.renew_anchor(question)
-        begun, seed = await bench.replay(question, bench.intention(_SALE_INTENTION), left=1)
-        named = bench.anchor.record_id if naming is ReplayRecord.ANCHOR else begun.ids.get(place, "")
-        if not begun.is_accepted or not named:
-            last = begun.message
+async def _probe_intention_reference(session: ProbeSession) -> ProbeFinding:
+    question = "How does a replayed transaction reference its intention?"
+    last_error = ""
+    for reference, id_field in (
+        (ReplayRecord.ANCHOR, ResolvedId.ID),
+        *((ReplayRecord.RESOLVED, candidate) for candidate in ResolvedId),
+    ):
+        await session.renew_anchor(question)
+        intention, seed = await session.replay(question, session.intention(_SALE_INTENTION), remaining=1)
+        record_id = session.anchor.record_id if reference is ReplayRecord.ANCHOR else intention.ids.get(id_field, "")
+        if not intention.is_accepted or not record_id:
+            last_error = intention.message
             continue
-        said, _ = await bench.replay(question, bench.sale({"id": named, "offset": "0"}), seed=seed, age_s=9)
-        if said.is_accepted:
-            bench.settings = replace(bench.settings, replay_record=naming, resolved_id=place)
-            return ProbeFinding(question, f"by {naming.value}", f"replay_record={naming.value}")
-        last = said.message
-        # The replay waits for one more record: an event ends it.
-        await bench.replay(question, bench.intention(EVENT), seed=seed, age_s=8)
-    return ProbeFinding(question, f"neither way is taken. Ask support. The last answer: {last}")
+        response, _ = await session.replay(question, session.sale({"id": record_id, "offset": "0"}), seed=seed, age_s=9)
+        if response.is_accepted:
+            session.settings = replace(session.settings, replay_record=reference, resolved_id=id_field)
+            return ProbeFinding(question, f"by {reference.value}", f"replay_record={reference.value}")
+        last_error = response.message
+        # The API still expects one more record, so complete the replay with an event.
+        await session.replay(question, session.intention(EVENT), seed=seed, age_s=8)
+    return ProbeFinding(question, f"neither reference is accepted. Ask support. Last response: {last_error}")
 
 
-async def _probe_resolved_id(bench: ProbeSession) -> ProbeFinding:
-    question = "Where is the id by which others name a replayed record?"
-    await bench.renew_anchor(question)
-    begun, _ = await bench.replay(question, bench.intention(_SALE_INTENTION))
-    for place, named in begun.ids.items():
-        if (await bench.send_online(question, bench.sale({"id": named}))).is_accepted:
-            bench.settings = replace(bench.settings, resolved_id=place)
-            return ProbeFinding(question, f"in {place.value}", f"resolved_id={place.value}")
-    return ProbeFinding(question, f"at none of the places. Ask support ({begun.message})")
+async def _probe_resolved_id(session: ProbeSession) -> ProbeFinding:
+    question = "Which response field has the id for references to a replayed record?"
+    await session.renew_anchor(question)
+    intention, _ = await session.replay(question, session.intention(_SALE_INTENTION))
+    for id_field, record_id in intention.ids.items():
+        if (await session.send_online(question, session.sale({"id": record_id}))).is_accepted:
+            session.settings = replace(session.settings, resolved_id=id_field)
+            return ProbeFinding(question, f"in {id_field.value}", f"resolved_id={id_field.value}")
+    return ProbeFinding(question, f"none of the known fields. Ask support ({intention.message})")
 
 
-async def _probe_extended_replay(bench: ProbeSession) -> ProbeFinding:
-    question = "May a replay go on after it said that nothing is left?"
-    await bench.renew_anchor(question)
-    _, seed = await bench.replay(question, bench.intention(EVENT))
-    said, _ = await bench.replay(question, bench.intention(EVENT), seed=seed, age_s=9)
-    return ProbeFinding(question, _yes_or_no(said.is_accepted, said.message, "the agent never does"))
+async def _probe_extended_replay(session: ProbeSession) -> ProbeFinding:
+    question = "May a replay continue after announcing zero remaining records?"
+    await session.renew_anchor(question)
+    _, seed = await session.replay(question, session.intention(EVENT))
+    response, _ = await session.replay(question, session.intention(EVENT), seed=seed, age_s=9)
+    return ProbeFinding(question, _yes_or_no(response.is_accepted, response.message, "the agent never does"))
 
 
-async def _probe_replay_without_outage(bench: ProbeSession) -> ProbeFinding:
-    question = "Is a replay taken although the API was never down?"
-    await bench.renew_anchor(question)
-    said, _ = await bench.replay(question, bench.intention(EVENT))
-    return ProbeFinding(question, _yes_or_no(said.is_accepted, said.message, "late_after_s says which sales are late"))
+async def _probe_replay_without_outage(session: ProbeSession) -> ProbeFinding:
+    question = "Is a replay accepted although the API was never down?"
+    await session.renew_anchor(question)
+    response, _ = await session.replay(question, session.intention(EVENT))
+    return ProbeFinding(
+        question, _yes_or_no(response.is_accepted, response.message, "late_after_s says which sales are late")
+    )
 
 
-async def _probe_age_limit(bench: ProbeSession) -> ProbeFinding:
-    question = "Is a record taken that is two days old?"
-    await bench.renew_anchor(question)
-    said, _ = await bench.replay(question, bench.intention(EVENT), age_s=2 * DAY_S)
-    return ProbeFinding(question, _yes_or_no(said.is_accepted, said.message, "the agent stops after a day"))
+async def _probe_age_limit(session: ProbeSession) -> ProbeFinding:
+    question = "Is a two-day-old record accepted?"
+    await session.renew_anchor(question)
+    response, _ = await session.replay(question, session.intention(EVENT), age_s=2 * DAY_S)
+    return ProbeFinding(question, _yes_or_no(response.is_accepted, response.message, "the agent stops after a day"))
 
 
-async def _probe_sums(bench: ProbeSession) -> ProbeFinding:
+async def _probe_sums(session: ProbeSession) -> ProbeFinding:
     question = "Are sums checked?"
-    begun = await bench.send_online(question, bench.intention(_SALE_INTENTION))
-    said = await bench.send_online(question, bench.sale({"id": begun.record_id}, vat_off=True))
-    return ProbeFinding(question, _yes_or_no(not said.is_accepted, said.message, "the agent's sums agree to the cent"))
+    intention = await session.send_online(question, session.intention(_SALE_INTENTION))
+    response = await session.send_online(question, session.sale({"id": intention.record_id}, wrong_vat=True))
+    return ProbeFinding(
+        question, _yes_or_no(not response.is_accepted, response.message, "the agent's sums agree to the cent")
+    )
 
 
-async def _probe_vat_codes(bench: ProbeSession) -> ProbeFinding:
+async def _probe_vat_codes(session: ProbeSession) -> ProbeFinding:
     question = "Which rates of VAT does the system have?"
     rates = ", ".join(
-        f"{format_percentage(rate)} % {code}" for rate, code in sorted(bench.codes.by_rate.items(), reverse=True)
+        f"{format_percentage(rate)} % {code}" for rate, code in sorted(session.codes.by_rate.items(), reverse=True)
     )
-    lacking = ", ".join(f"{format_percentage(rate)} %" for rate in sorted(FRENCH_RATES - bench.codes.by_rate.keys()))
+    missing = ", ".join(f"{format_percentage(rate)} %" for rate in sorted(FRENCH_RATES - session.codes.by_rate.keys()))
     return ProbeFinding(
-        question, f"{rates}; exempt: {bench.codes.exemption}{f'. It LACKS {lacking}' if lacking else ''}"
+        question, f"{rates}; exempt: {session.codes.exemption}{f'. It LACKS {missing}' if missing else ''}"
     )
 
 
-async def _probe_return_sign(bench: ProbeSession) -> ProbeFinding:
+async def _probe_return_sign(session: ProbeSession) -> ProbeFinding:
     question = "Are amounts of a returned cup positive or negative?"
-    taken = []
-    for returned, word in ((1, "positive"), (-1, "negative")):
-        begun = await bench.send_online(question, bench.intention(_SALE_INTENTION))
-        if (await bench.send_online(question, bench.sale({"id": begun.record_id}, returned=returned))).is_accepted:
-            taken.append(word)
-    ours = "" if "positive" in taken else ". The agent sends them POSITIVE: ask support before you sell"
-    return ProbeFinding(question, f"taken: {' and '.join(taken) or 'neither'}{ours}")
+    accepted = []
+    for returned, sign in ((1, "positive"), (-1, "negative")):
+        intention = await session.send_online(question, session.intention(_SALE_INTENTION))
+        if (
+            await session.send_online(question, session.sale({"id": intention.record_id}, returned=returned))
+        ).is_accepted:
+            accepted.append(sign)
+    warning = "" if "positive" in accepted else ". The agent sends them POSITIVE: ask support before you sell"
+    return ProbeFinding(question, f"accepted: {' and '.join(accepted) or 'neither'}{warning}")
 
 
-async def _probe_timestamps(bench: ProbeSession) -> ProbeFinding:
+async def _probe_timestamps(session: ProbeSession) -> ProbeFinding:
     question = "Are times checked?"
-    await bench.renew_anchor(question)
-    _, seed = await bench.replay(question, bench.intention(EVENT), left=1, age_s=10)
-    back, _ = await bench.replay(question, bench.intention(EVENT), seed=seed, age_s=600)
-    if not back.is_accepted:
-        await bench.replay(question, bench.intention(EVENT), seed=seed, age_s=5)
-    await bench.renew_anchor(question)
-    ahead, _ = await bench.replay(question, bench.intention(EVENT), age_s=-DAY_S)
-    words = f"one that goes back is {_verdict(back.is_accepted)}, one of tomorrow is {_verdict(ahead.is_accepted)}"
-    return ProbeFinding(question, f"{words}; the agent sends neither")
+    await session.renew_anchor(question)
+    _, seed = await session.replay(question, session.intention(EVENT), remaining=1, age_s=10)
+    backdated, _ = await session.replay(question, session.intention(EVENT), seed=seed, age_s=600)
+    if not backdated.is_accepted:
+        await session.replay(question, session.intention(EVENT), seed=seed, age_s=5)
+    await session.renew_anchor(question)
+    future, _ = await session.replay(question, session.intention(EVENT), age_s=-DAY_S)
+    detail = f"backdated records are {_verdict(backdated.is_accepted)}, future ones {_verdict(future.is_accepted)}"
+    return ProbeFinding(question, f"{detail}; the agent sends neither")
 
 
-async def _probe_metadata(bench: ProbeSession) -> ProbeFinding:
-    question = "Can a record be found again, by our name of it?"
-    held = await fetch_remote_records(bench.client)
-    if isinstance(held, RequestFailure):
+async def _probe_metadata(session: ProbeSession) -> ProbeFinding:
+    question = "Can a record be found by its metadata?"
+    records = await fetch_remote_records(session.client)
+    if isinstance(records, RequestFailure):
         return ProbeFinding(
-            question, f"its records cannot be read: {held.message}. Another machine could not take over"
+            question, f"its records cannot be read: {records.message}. Another machine could not take over"
         )
-    links = sum(bool(one.previous_id) for one in held)
-    return ProbeFinding(question, f"{len(held)} records are listed, {links} with the one before them")
+    links = sum(bool(record.previous_id) for record in records)
+    return ProbeFinding(question, f"{len(records)} records are listed, {links} with a link to their predecessor")
 
 
 def _unique_event() -> JsonObject:
-    """One whose hash no other has, also where nothing but the event is hashed."""
+    """Return an event whose hash is unique even if the seed is not hashed."""
     return {**EVENT, "description": f"{EVENT['description']} ({token_hex(4)})"}
 
 
-def _verdict(is_taken: bool) -> str:
-    return "taken" if is_taken else "refused"
+def _verdict(is_accepted: bool) -> str:
+    return "accepted" if is_accepted else "refused"
 
 
-def _yes_or_no(is_so: bool, words: str, what_follows: str) -> str:
-    return f"{'yes' if is_so else 'no'} ({words}); {what_follows}"
+def _yes_or_no(is_true: bool, detail: str, consequence: str) -> str:
+    return f"{'yes' if is_true else 'no'} ({detail}); {consequence}"

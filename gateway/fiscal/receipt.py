@@ -1,9 +1,7 @@
-"""The lines of a sale with their VAT, as the fiscal API wants them: entries, VAT by rate, totals. Pure.
+"""The entries, VAT breakdown and totals of a receipt in the fiscal API's format.
 
-The server adds nothing up, so every sum is made here, from what the register stored: a cent that was spread over the
-lines when the order was rung up is where the guest's receipt has it.
-
-A line that gives money back is an entry of type RETURN with positive amounts. Sums have signs.
+The API computes no sums. They are built from the line amounts that the register stored, so rounding matches the
+customer's receipt. A refunded line is a RETURN entry with positive amounts; the sums are signed.
 """
 
 from __future__ import annotations
@@ -13,53 +11,46 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
 
-from gateway.fiscal.canonical import JsonObject
-from gateway.fiscal.formats import format_euros, format_percentage
-from mesh.entries.catalogue import Catalogue, Product
+from gateway.fiscal.formats import JsonObject, format_euros, format_percentage
 from mesh.entries.sale import LineKind, OrderLine
 from mesh.errors import LocalError
 from mesh.views.register.vat import net_amount
 
 
 class NoVatCode(LocalError):
-    """A line has a rate of VAT that the tax system of this register does not know."""
+    """The register's system has no code for a line's VAT rate."""
 
 
 @dataclass(frozen=True, slots=True)
 class VatCodes:
-    """What a system of the API calls the rates of VAT: read from `GET /systems/{id}`."""
+    """The API's codes for VAT rates, from `GET /systems/{id}`."""
 
     by_rate: Mapping[int, str]
-    """By the rate in hundredths of a percent."""
+    """Codes by rate in hundredths of a percent."""
     exemption: str
-    """For what has no VAT: deposits, tips."""
+    """Code for exempt items such as deposits and tips."""
 
     def code_for(self, rate: int | None) -> str | None:
-        """None for what is exempt."""
+        """Return the rate's code, or None if exempt. Raise :class:`NoVatCode` for an unknown rate."""
         if rate is None or (not rate and rate not in self.by_rate):
             return None
         if rate not in self.by_rate:
             raise NoVatCode(
-                f"the fiscal API has no VAT of {format_percentage(rate)} % for this register, so its sales wait here. Correct "
-                f"the price list for new sales, and ask support how the old ones are declared"
+                f"the fiscal API has no VAT of {format_percentage(rate)} % for this register, so its sales are "
+                "blocked. Correct the price list for new sales, and ask support how to declare the old ones"
             )
         return self.by_rate[rate]
 
-    def unsupported_products(self, catalogue: Catalogue) -> tuple[Product, ...]:
-        """The products of a price list that could not be declared: look before somebody buys them."""
-        known = {None, 0, *self.by_rate}
-        return tuple(one for one in catalogue.products if not {one.rate, one.away_rate} <= known)
-
 
 def vat_codes(vat_rates: Iterable[Mapping[str, object]], exemption: str) -> VatCodes:
-    """From the list `vat_rates` of a system. Rates of the past are left out."""
-    current = [one for one in vat_rates if one.get("historic") in {None, False, "false"}]
-    return VatCodes({int(Decimal(str(one["percentage"])) * 100): str(one["code"]) for one in current}, exemption)
+    """Parse a system's `vat_rates`, ignoring historic rates."""
+    current = [row for row in vat_rates if row.get("historic") in {None, False, "false"}]
+    return VatCodes({int(Decimal(str(row["percentage"])) * 100): str(row["code"]) for row in current}, exemption)
 
 
 @dataclass(frozen=True, slots=True)
 class NamedLine:
-    """A line with the text that stands for it, and its number on the receipt, from 1."""
+    """An order line with its description and its 1-based position on the receipt."""
 
     line: OrderLine
     text: str
@@ -70,13 +61,13 @@ _EXEMPT: Final = "VAT_EXEMPTION"
 
 
 def build_receipt(lines: Sequence[NamedLine], codes: VatCodes) -> JsonObject:
-    """`entries`, `breakdown` and `totals` of these lines, or :class:`NoVatCode`."""
+    """Build `entries`, `breakdown` and `totals`, or raise :class:`NoVatCode`."""
     sums: dict[int | None, tuple[int, int]] = {}
     for named in lines:
         rate = named.line.rate if codes.code_for(named.line.rate) is not None else None
         gross, net = sums.get(rate, (0, 0))
         sums[rate] = gross + named.line.gross_minor, net + _net(named.line)
-    total, total_net = (sum(one[at] for one in sums.values()) for at in (0, 1))
+    total, total_net = (sum(pair[index] for pair in sums.values()) for index in (0, 1))
     return {
         "entries": [_entry(named, codes) for named in lines],
         "breakdown": [_vat(rate, gross, net, codes) for rate, (gross, net) in sums.items()],
@@ -110,8 +101,8 @@ def _amounts(gross_minor: int, net_minor: int) -> JsonObject:
 
 def _entry(named: NamedLine, codes: VatCodes) -> JsonObject:
     line = named.line
-    gives_back = line.gross_minor < 0 or (not line.gross_minor and line.quantity < 0)
-    gross, net = (-line.gross_minor, -_net(line)) if gives_back else (line.gross_minor, _net(line))
+    is_return = line.gross_minor < 0 or (not line.gross_minor and line.quantity < 0)
+    gross, net = (-line.gross_minor, -_net(line)) if is_return else (line.gross_minor, _net(line))
     unit = abs(line.unit_minor)
     price = {
         "inclusive": format_euros(unit),
@@ -121,7 +112,7 @@ def _entry(named: NamedLine, codes: VatCodes) -> JsonObject:
     if line.discount_minor:
         value["discount"] = format_euros(line.discount_minor)
     return {
-        "type": "RETURN" if gives_back else "SALE",
+        "type": "RETURN" if is_return else "SALE",
         "data": {
             "type": "ITEM",
             "text": named.text,

@@ -1,23 +1,16 @@
-"""A SALE entry and its price list in, the records of the fiscal API out: an INTENTION, then a TRANSACTION. Pure.
+"""Conversion of a SALE log entry into two fiscal API records: an INTENTION, then a TRANSACTION.
 
 ======================================  =====================================================================
-The sale                                Its TRANSACTION
+Sale                                    TRANSACTION type
 ======================================  =====================================================================
-sold something                          RECEIPT
-takes an earlier sale back whole        CANCELLATION: names the record of that sale
-takes a part of it back                 CORRECTION: the same, with the lines that came back
-takes back what was never declared      RECEIPT whose lines are returns
+ordinary sale                           RECEIPT
+full refund                             CANCELLATION that references the original record
+partial refund                          CORRECTION that references it and lists the refunded lines
+refund of an undeclared sale            RECEIPT whose lines are returns
 ======================================  =====================================================================
 
-The API can take any sale that our own limits (`mesh.limits`) allow:
-
-* an order has at most 128 lines; the API takes 1,000;
-* all its lines at the largest amount come to less than 10^10 euros; the API takes 10^12;
-* a name has at most 32 characters; the API takes 256;
-* an order can be paid in 16 parts and the API takes 10, so parts of one kind are added up where there are more.
-
-One thing is left: a rate of VAT that France does not have. :meth:`VatCodes.unsupported_products` finds it in a price
-list.
+Every sale within `mesh.limits` fits the API's limits: 128 lines (API: 1,000), under 10^10 euros (10^12) and names of 32
+characters (256). Up to 16 tenders (10) are merged in `payments.py`. `prices.py` rejects non-French VAT rates.
 """
 
 from __future__ import annotations
@@ -29,8 +22,7 @@ from datetime import tzinfo
 from enum import Enum, IntEnum
 from typing import Final
 
-from gateway.fiscal.canonical import JsonObject, sanitise_text
-from gateway.fiscal.formats import document_number, format_timestamp
+from gateway.fiscal.formats import JsonObject, document_number, format_timestamp, sanitise_text
 from gateway.fiscal.payments import build_payments
 from gateway.fiscal.receipt import NamedLine, VatCodes, build_receipt
 from gateway.fiscal.settings import Settings
@@ -41,10 +33,10 @@ from mesh.errors import LocalError
 from mesh.views.register.vat import net_amounts
 
 OPEN_PRODUCT: Final = "Bar"
-"""What is sold where staff types an amount: a product of the price list, with its VAT."""
+"""Name of the product whose VAT rate applies when staff enter an amount instead of choosing products."""
 TEXT_CHARS_MAX: Final = 256
 INTENTION_LEAD_MS_MAX: Final = 60_000
-"""An order can stay open for hours, and the API takes no record that is older than a day: its sale would be refused."""
+"""Limit on backdating an intention. Orders can stay open for hours, and the API rejects records older than a day."""
 _TIP: Final = "Pourboire"
 _UNKNOWN_CASHIER: Final = "STAFF"
 _FULL_REFUND: Final = "Annulation"
@@ -52,21 +44,21 @@ _PARTIAL_REFUND: Final = "Retour"
 
 
 class NoPriceList(LocalError):
-    """The price list that a sale needs is not here, or lacks the product for typed amounts. The sale waits."""
+    """A sale is blocked because its price list has not arrived or lacks `OPEN_PRODUCT`."""
 
 
 class RecordStep(IntEnum):
-    """Which record of an entry; the numbers are in idempotency keys for ever."""
+    """Distinguishes the records of one log entry. The values are part of idempotency keys and must not change."""
 
     INTENTION = 0
     TRANSACTION = 1
     EVENT = 2
-    """None of the entry itself: it stands behind its records."""
+    """An event that follows the entry's own records."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordSource:
-    """Where a record comes from."""
+    """The log entry and step from which a record derives."""
 
     log_id: bytes
     seq: int
@@ -74,7 +66,7 @@ class RecordSource:
 
 
 class RecordOperation(Enum):
-    """What a record says."""
+    """The API's `operation.type`."""
 
     START_SALE = "TRANSACTION"
     RECEIPT = "RECEIPT"
@@ -84,80 +76,78 @@ class RecordOperation(Enum):
 
 @dataclass(frozen=True, slots=True)
 class FiscalRecord:
-    """One record, but for what is known only when it is sent."""
+    """A record without the fields that are known only at submission."""
 
     source: RecordSource
     kind: RecordOperation
     time_ms: int
-    """When it happened, by the register's clock."""
+    """Time of the record, by the register's clock."""
     sold_ms: int
-    """When its sale was over, by the same clock."""
+    """Completion time of the sale, by the same clock."""
     sale: bytes
-    """The nonce of the sale: keep the id that the API gives its TRANSACTION under it."""
+    """The sale's nonce, under which the API's transaction id is stored."""
     body: JsonObject
     number: str = ""
-    """Of the document; also to look for a record whose answer was lost."""
+    """Document number. Also used to look up a record whose response was lost."""
     original_nonce: bytes = b""
-    """The nonce of the sale that it takes back: the record with this key is named. Empty for none."""
+    """Nonce of the refunded sale, or empty."""
 
-    def operation(self, at: str, about_id: str) -> JsonObject:
-        """What is sent. `at` is its time; `about_id` the API's id of what it takes back."""
-        document = {"document": {"number": self.number, "issued_at": at}}
-        about = {"type": self.kind.value, "record": {"id": about_id}}
+    def operation(self, issued_at: str, original_id: str) -> JsonObject:
+        """Build the request's `operation`. `original_id` is the API's id of the refunded record."""
+        document = {"document": {"number": self.number, "issued_at": issued_at}}
+        refund = {"type": self.kind.value, "record": {"id": original_id}}
         match self.kind:
             case RecordOperation.START_SALE:
                 return {"type": self.kind.value, **self.body}
             case RecordOperation.RECEIPT:
                 return {"type": self.kind.value, **document, **self.body}
             case RecordOperation.CORRECTION:
-                return {**about, "reason": _PARTIAL_REFUND, "data": {**document, **self.body}}
+                return {**refund, "reason": _PARTIAL_REFUND, "data": {**document, **self.body}}
             case RecordOperation.CANCELLATION:
-                return {**about, "reason": _FULL_REFUND}
+                return {**refund, "reason": _FULL_REFUND}
 
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """How the sales of one register are declared."""
+    """Configuration for declaring one register's sales: its name, time zone, VAT codes and API settings."""
 
     register: str
-    """Its name."""
     zone: tzinfo
-    """The venue's."""
     codes: VatCodes
     settings: Settings
     is_training: bool = False
-    """Nothing is sold for real: a test event. Such sales are declared all the same, and marked."""
+    """True for a test event, whose sales are submitted with the training flag."""
 
 
 def records_of(
-    entry: Entry, sale: SaleBody, declared: Declared, prices: Catalogue | None, original: SaleBody | None = None
+    entry: Entry, sale: SaleBody, config: Declared, prices: Catalogue | None, original: SaleBody | None = None
 ) -> tuple[FiscalRecord, FiscalRecord]:
-    """The INTENTION and the TRANSACTION of a SALE entry and its body, or :class:`NoPriceList` or :class:`NoVatCode`.
+    """Build a sale's INTENTION and TRANSACTION, or raise :class:`NoPriceList` or :class:`NoVatCode`.
 
-    `prices` is the list that the order names; the one that held then, where it names none. `original` is the sale that
-    this one takes back, if that one was declared.
+    `prices` is the price list that the order references, or else the one in effect at the time. `original` is the sale
+    being refunded, provided that it was declared.
     """
-    # What takes a sale back repeats when that one was begun.
+    # A refund's order carries the start time of the original, so use the entry's time instead.
     begun_ms = min(sale.order.begun_ms or entry.time_ms, entry.time_ms) if not sale.about else entry.time_ms
-    number = document_number(declared.register, entry.log_id, sale.number)
-    claimed = {
-        # A cancellation has no document, and the accountant asks for every number.
+    number = document_number(config.register, entry.log_id, sale.number)
+    properties = {
+        # A cancellation has no document, but every receipt number must be accounted for.
         "receipt": number,
-        "begun_at": format_timestamp(begun_ms, declared.zone),
-        "sold_at": format_timestamp(entry.time_ms, declared.zone),
+        "begun_at": format_timestamp(begun_ms, config.zone),
+        "sold_at": format_timestamp(entry.time_ms, config.zone),
     }
     cashier = f"C{sale.order.cashier}" if sale.order.cashier else _UNKNOWN_CASHIER
-    begins: JsonObject = {
+    intention: JsonObject = {
         "details": {"creators": [{"type": "PERSON", "label": cashier}]},
-        # What the register's clock showed: a time that goes back or lies in the future is not sent as the record's.
-        "properties": claimed,
-        **({"training": True} if declared.is_training else {}),
+        # Preserve the register's own times, because the record's time may be clamped.
+        "properties": properties,
+        **({"training": True} if config.is_training else {}),
     }
     lines = _name_lines(sale.order, prices, original)
-    paid = build_payments(sale.tenders, declared.settings.wristband_payment)
-    body = {**build_receipt(lines, declared.codes), "payments": paid}
-    what = RecordOperation.RECEIPT if original is None else _refund_operation(sale.order, original.order)
-    about = b"" if original is None else sale.about
+    payments = build_payments(sale.tenders, config.settings.wristband_payment)
+    body = {**build_receipt(lines, config.codes), "payments": payments}
+    kind = RecordOperation.RECEIPT if original is None else _refund_operation(sale.order, original.order)
+    original_nonce = b"" if original is None else sale.about
     first, second = (
         RecordSource(entry.log_id, entry.seq, step) for step in (RecordStep.INTENTION, RecordStep.TRANSACTION)
     )
@@ -168,16 +158,16 @@ def records_of(
             max(begun_ms, entry.time_ms - INTENTION_LEAD_MS_MAX),
             entry.time_ms,
             sale.nonce,
-            begins,
+            intention,
         ),
-        FiscalRecord(second, what, entry.time_ms, entry.time_ms, sale.nonce, body, number, about),
+        FiscalRecord(second, kind, entry.time_ms, entry.time_ms, sale.nonce, body, number, original_nonce),
     )
 
 
 def _refund_operation(order: Order, original: Order) -> RecordOperation:
-    left = Counter((line.kind, line.product, line.quantity, line.gross_minor) for line in original.lines)
-    back = Counter((line.kind, line.product, -line.quantity, -line.gross_minor) for line in order.lines)
-    return RecordOperation.CANCELLATION if left == back else RecordOperation.CORRECTION
+    sold = Counter((line.kind, line.product, line.quantity, line.gross_minor) for line in original.lines)
+    refunded = Counter((line.kind, line.product, -line.quantity, -line.gross_minor) for line in order.lines)
+    return RecordOperation.CANCELLATION if sold == refunded else RecordOperation.CORRECTION
 
 
 def _name_lines(order: Order, prices: Catalogue | None, original: SaleBody | None) -> list[NamedLine]:
@@ -189,22 +179,23 @@ def _name_lines(order: Order, prices: Catalogue | None, original: SaleBody | Non
 
 
 def _apply_open_product(lines: Sequence[OrderLine], prices: Catalogue | None) -> list[OrderLine]:
-    """Typed amounts as the open product: nothing was stored of their VAT."""
+    """Assign `OPEN_PRODUCT` and its VAT to manually entered amounts, which are stored without VAT."""
     products = () if prices is None else prices.products
-    bar = next((one for one in products if one.name.casefold() == OPEN_PRODUCT.casefold()), None)
-    if bar is None:
+    open_product = next((product for product in products if product.name.casefold() == OPEN_PRODUCT.casefold()), None)
+    if open_product is None:
         raise NoPriceList(
-            f"an amount was typed, and the price list has no product {OPEN_PRODUCT!r} that says its VAT. Publish "
+            f"an amount was typed, and the price list has no product {OPEN_PRODUCT!r} to give its VAT. Publish "
             f"a list with one: the sale waits for it"
         )
-    found = net_amounts([(line.gross_minor, bar.rate) for line in lines])
+    nets = net_amounts([(line.gross_minor, open_product.rate) for line in lines])
     return [
-        replace(line, product=bar.number, rate=bar.rate, net_minor=net) for line, net in zip(lines, found, strict=True)
+        replace(line, product=open_product.number, rate=open_product.rate, net_minor=net)
+        for line, net in zip(lines, nets, strict=True)
     ]
 
 
 def _line_text(line: OrderLine, prices: Catalogue | None) -> str:
-    """Never refused: a name of which nothing can be written is replaced by the product's number."""
+    """Return the line's description, falling back to the product number if the name sanitises to nothing."""
     if line.kind is LineKind.TIP:
         return _TIP
     product = None if prices is None else prices.product(line.product)
@@ -212,7 +203,7 @@ def _line_text(line: OrderLine, prices: Catalogue | None) -> str:
 
 
 def _original_line_numbers(order: Order, original: Order) -> list[int]:
-    """The line of the earlier receipt that each line takes back."""
+    """Map each refunded line to its position on the original receipt."""
     sold = [(line.kind, line.product, line.unit_minor) for line in original.lines]
-    wanted = [(line.kind, line.product, line.unit_minor) for line in order.lines]
-    return [sold.index(one) + 1 if one in sold else len(sold) + at for at, one in enumerate(wanted, 1)]
+    refunded = [(line.kind, line.product, line.unit_minor) for line in order.lines]
+    return [sold.index(key) + 1 if key in sold else len(sold) + position for position, key in enumerate(refunded, 1)]

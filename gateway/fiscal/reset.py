@@ -1,6 +1,6 @@
-"""`tapmesh fiscal reset`: a register whose sales waited for a day sells on with a new system.
+"""`tapmesh fiscal reset`: replaces the API system of a register whose pending sales have expired.
 
-Each step can be done again: a reset that broke off is finished by the same command.
+Each step is idempotent, so running the command again completes an interrupted reset.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from gateway.fiscal.acknowledgements import build_reset_acknowledgement
 from gateway.fiscal.client import RequestFailure
 from gateway.fiscal.lookup import fetch_remote_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
+from gateway.fiscal.protocol import source_key
 from gateway.fiscal.records import RecordSource, RecordStep
-from gateway.fiscal.requests import source_key
 from gateway.fiscal.sales_source import LedgerSale, LedgerSalesSource
-from gateway.fiscal.service import ABANDONED_LOGS, load_client_factory
+from gateway.fiscal.service import ABANDONED_LOGS, load_abandoned_logs, load_client_factory
 from gateway.fiscal.setup import Setup
 from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
 from mesh.core.certificate import VenueRoot
@@ -27,12 +27,12 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 
 class NoSuchRegister(LocalError):
-    """No system stands for a register of this name; nothing was changed."""
+    """The named register has no active system."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResetResult:
-    """What became of a register: its new system, and the sales that the accountant has to declare."""
+    """The register's new system, and the sales that the accountant must declare."""
 
     system: FiscalSystem
     unsent: tuple[LedgerSale, ...]
@@ -41,53 +41,55 @@ class ResetResult:
 async def reset_register(
     directory: Path, root: VenueRoot, outbox: FiscalOutbox, register: str, setup: Setup
 ) -> ResetResult:
-    """Decommission the register's system, and put a new one in its place."""
-    old = next((one for one in outbox.systems() if one.register == register and not one.is_decommissioned), None)
+    """Decommission the register's system and create its successor."""
+    old = next(
+        (system for system in outbox.systems() if system.register == register and not system.is_decommissioned), None
+    )
     if old is None:
-        names = ", ".join(one.register for one in outbox.systems() if not one.is_decommissioned) or "none"
-        raise NoSuchRegister(f"no system stands for {register!r}: there are {names}. Nothing was changed")
+        names = ", ".join(system.register for system in outbox.systems() if not system.is_decommissioned) or "none"
+        raise NoSuchRegister(f"{register!r} has no system. Registers with one: {names}. Nothing was changed")
     client = load_client_factory(outbox, directory).client()
-    held = await fetch_remote_records(client)
-    if isinstance(held, RequestFailure):
+    records = await fetch_remote_records(client)
+    if isinstance(records, RequestFailure):
         raise PeerError(
-            f"{held.message}. A reset needs the API: nothing was changed, and the register's sales are kept"
+            f"{records.message}. A reset needs the API: nothing was changed, and the register's sales are kept"
         )
-    theirs = {one.entry: one.record_id for one in held}
+    record_ids = {record.entry: record.record_id for record in records}
     ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms)
     ledger.refresh()
-    ledger.abandoned_logs = frozenset(bytes.fromhex(one) for one in json.loads(outbox.fact(ABANDONED_LOGS) or "[]"))
-    sales = _all_pending_sales(ledger, register, {one.nonce: one for one in outbox.sales()})
-    done = [_as_processed(one, old.id, theirs) for one in sales]
+    ledger.abandoned_logs = load_abandoned_logs(outbox)
+    sales = _all_pending_sales(ledger, register, {sale.nonce: sale for sale in outbox.sales()})
+    processed = [_as_processed(sale, old.id, record_ids) for sale in sales]
     await setup.decommission(client, old.id)
     location = outbox.fact(f"location of {register}") or ""
     new, _ = await setup.ensure_system(client, register, location, old.generation + 1)
-    outbox.keep_fact(ABANDONED_LOGS, json.dumps(sorted(one.hex() for one in ledger.abandoned_logs)))
-    outbox.replace_system(old, new, done)
-    marks, now_ms = FiscalAckStore(directory, root), SYSTEM_RUNTIME.unix_ms()
-    mine = [one for one in outbox.sales() if one.system == old.id]
-    for last in {one.serial: one for one in mine}.values():
-        with suppress(FiscalAckRegression):  # A register that was restored from a backup counts receipts again.
-            marks.put(build_reset_acknowledgement(last, new.id, now_ms))
-    return ResetResult(new, tuple(sale for sale, sent in zip(sales, done, strict=True) if not sent.record))
+    outbox.keep_fact(ABANDONED_LOGS, json.dumps(sorted(log_id.hex() for log_id in ledger.abandoned_logs)))
+    outbox.replace_system(old, new, processed)
+    acknowledgements, now_ms = FiscalAckStore(directory, root), SYSTEM_RUNTIME.unix_ms()
+    old_sales = [sale for sale in outbox.sales() if sale.system == old.id]
+    for last in {sale.serial: sale for sale in old_sales}.values():
+        with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
+            acknowledgements.put(build_reset_acknowledgement(last, new.id, now_ms))
+    return ResetResult(new, tuple(sale for sale, sent in zip(sales, processed, strict=True) if not sent.record))
 
 
 def _all_pending_sales(ledger: LedgerSalesSource, register: str, sent: dict[bytes, ProcessedSale]) -> list[LedgerSale]:
-    """Also those behind what is missing: nobody waits for that any more."""
-    found = ledger.waiting(register, sent)
-    while found.missing - ledger.abandoned_logs:
-        ledger.abandoned_logs |= found.missing
-        found = ledger.waiting(register, sent)
-    return list(found.sales)
+    """Return every pending sale, abandoning any incomplete logs that block some of them."""
+    pending = ledger.waiting(register, sent)
+    while pending.missing - ledger.abandoned_logs:
+        ledger.abandoned_logs |= pending.missing
+        pending = ledger.waiting(register, sent)
+    return list(pending.sales)
 
 
-def _as_processed(sale: LedgerSale, system: str, theirs: dict[str, str]) -> ProcessedSale:
-    """With the id of its record where only the answer was lost."""
-    record = theirs.get(source_key(RecordSource(sale.entry.log_id, sale.entry.seq, RecordStep.TRANSACTION)), "")
-    place = (sale.entry.log_id, sale.entry.seq, sale.body.number)
-    return ProcessedSale(sale.body.nonce, sale.serial, *place, system, record, SYSTEM_RUNTIME.unix_ms())
+def _as_processed(sale: LedgerSale, system: str, record_ids: dict[str, str]) -> ProcessedSale:
+    """Mark a sale as processed, with its record id if the API received it and only the response was lost."""
+    record = record_ids.get(source_key(RecordSource(sale.entry.log_id, sale.entry.seq, RecordStep.TRANSACTION)), "")
+    position = (sale.entry.log_id, sale.entry.seq, sale.body.number)
+    return ProcessedSale(sale.body.nonce, sale.serial, *position, system, record, SYSTEM_RUNTIME.unix_ms())
 
 
-def unsent_rows(left: tuple[LedgerSale, ...]) -> Iterator[tuple[int, int, int]]:
-    """A row for each sale: receipt, time, amount in cents."""
-    for one in left:
-        yield one.body.number, one.entry.time_ms, sum(line.gross_minor for line in one.body.order.lines)
+def unsent_rows(unsent: tuple[LedgerSale, ...]) -> Iterator[tuple[int, int, int]]:
+    """Yield each sale's receipt number, Unix time in milliseconds and gross amount in cents."""
+    for sale in unsent:
+        yield sale.body.number, sale.entry.time_ms, sum(line.gross_minor for line in sale.body.order.lines)

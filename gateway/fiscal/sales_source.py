@@ -1,7 +1,7 @@
-"""What the settlement service holds of registers' sales and price lists, read as it grows.
+"""Incremental reader of sales and price lists from the settlement service's ledger.
 
-The ledger is opened to look at it, for some milliseconds each time, so the service never waits. Entries are read once;
-what was declared already is not read at all.
+The database is opened read-only for a few milliseconds at a time, so the service is never blocked. A cursor per log
+skips the entries that have already been processed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _NEWEST: Final = "SELECT data FROM entry WHERE log = ? ORDER BY seq DESC LIMIT 1
 
 @dataclass(frozen=True, slots=True)
 class LedgerSale:
-    """One that was signed, and by whom."""
+    """A sale with the serial number of the certificate that signed it."""
 
     serial: int
     entry: Entry
@@ -43,7 +43,7 @@ class LedgerSale:
 
 @dataclass(frozen=True, slots=True)
 class PendingSales:
-    """What a register's system is still to be told, in order, and the logs of which a part has not come."""
+    """A register's unsubmitted sales in order, and the ids of incomplete logs that block further ones."""
 
     sales: tuple[LedgerSale, ...]
     missing: frozenset[bytes]
@@ -55,70 +55,69 @@ class _LogCursor:
     genesis: Genesis
     entries: int = 0
     done_seq: int = 0
-    """Up to here nothing is left to declare."""
+    """All sales up to this sequence number are processed."""
     done_entries: int = 1
-    """Entries up to there, with the genesis. Where there are more of them now, the log forked."""
+    """Number of entries up to `done_seq`, including the genesis. A higher count in the ledger reveals a fork."""
 
 
 @dataclass(slots=True)
 class RegisterLogs:
-    """All devices that were enrolled under one name."""
+    """The money logs of all devices enrolled under one register name."""
 
     name: str
     logs: dict[bytes, _LogCursor] = field(default_factory=dict)
     has_new_entries: bool = True
-    """Something came since :meth:`LedgerSalesSource.waiting` was asked."""
+    """True if entries have arrived since the last call to :meth:`LedgerSalesSource.waiting`."""
     newest_ms: int = 0
-    """The time of its newest entry, by its own clock."""
+    """Time of the newest entry, by the register's clock."""
     received_ms: int = 0
-    """When that came here, by ours."""
+    """Arrival time of that entry, by the local clock."""
 
 
 class LedgerSalesSource:
-    """One ledger. For one thread at a time; methods may block on the disk."""
+    """Reads sales from a ledger database. Not thread-safe, and methods may block on disk I/O."""
 
     def __init__(self, directory: Path, root: VenueRoot, now_ms: Callable[[], int]) -> None:
         self._path, self._root, self._now_ms = directory / DATABASE_FILE, root, now_ms
         self._changed = 0
         self.registers: dict[str, RegisterLogs] = {}
-        """By name: every device that may sell and has written something."""
+        """Devices with a selling role and a money log, by name."""
         self.abandoned_logs: frozenset[bytes] = frozenset()
-        """Logs of which nothing more will come, because people said so."""
-        self._lists: list[tuple[int, Catalogue]] = []
-        self._managers: dict[int, int] = {}
+        """Ids of incomplete logs that `tapmesh fiscal reset` stopped waiting for."""
+        self._price_lists: list[tuple[int, Catalogue]] = []
+        self._manager_seqs: dict[int, int] = {}
 
     def refresh(self) -> set[str]:
-        """Take in what is new; returns the names of the registers that it is about."""
+        """Scan for changed logs. Return the names of the registers with new entries."""
         if not self._path.exists():
             return set()
-        heard = set[str]()
+        updated = set[str]()
         with closing(self._open()) as db:
             for number, log_id, genesis, entries, changed in select(db, _LOGS, (self._changed,)):
                 self._changed = changed
-                read = parse_genesis(genesis, self._root)
-                if read.lane is Lane.MONEY and read.certificate.roles & SELLING:
-                    register = self.registers.setdefault(read.certificate.name, RegisterLogs(read.certificate.name))
-                    log = register.logs.setdefault(log_id, _LogCursor(number, read))
+                parsed = parse_genesis(genesis, self._root)
+                if parsed.lane is Lane.MONEY and parsed.certificate.roles & SELLING:
+                    register = self.registers.setdefault(parsed.certificate.name, RegisterLogs(parsed.certificate.name))
+                    log = register.logs.setdefault(log_id, _LogCursor(number, parsed))
                     if log.entries != entries:
                         log.entries, register.has_new_entries = entries, True
                         register.newest_ms = decode_entry(select(db, _NEWEST, (number,))[0][0]).time_ms
                         register.received_ms = self._now_ms()
-                        heard.add(register.name)
-                elif read.lane is Lane.CONTROL and Role.MANAGER in read.certificate.roles:
+                        updated.add(register.name)
+                elif parsed.lane is Lane.CONTROL and Role.MANAGER in parsed.certificate.roles:
                     self._read_price_lists(db, number)
-        return heard
+        return updated
 
     def has_new_entries(self, register: str) -> bool:
-        """Whether something came since :meth:`waiting` was asked."""
         return register in self.registers and self.registers[register].has_new_entries
 
     def register_ms(self, register: str) -> int:
-        """What the register's clock shows now, as far as its newest entry tells."""
-        found = self.registers.get(register)
-        return 0 if found is None else found.newest_ms + max(0, self._now_ms() - found.received_ms)
+        """Estimate the register's current clock from its newest entry."""
+        logs = self.registers.get(register)
+        return 0 if logs is None else logs.newest_ms + max(0, self._now_ms() - logs.received_ms)
 
     def waiting(self, name: str, sent: Mapping[bytes, ProcessedSale]) -> PendingSales:
-        """The sales of a register that are not among `sent`, by nonce, up to the first that may have one missing."""
+        """Return the register's sales whose nonces are not in `sent`, up to the first possible gap."""
         if name not in self.registers:
             return PendingSales((), frozenset())
         register = self.registers[name]
@@ -126,30 +125,30 @@ class LedgerSalesSource:
         by_device: defaultdict[int, list[MoneyLog]] = defaultdict(list)
         with closing(self._open()) as db:
             for log in register.logs.values():
-                ((held,),) = select(db, "SELECT entries FROM log WHERE number = ?", (log.number,))
-                found = select(db, _ENTRIES, (log.number, log.done_seq))
-                if log.done_seq and held != log.done_entries + len(found):
+                ((stored,),) = select(db, "SELECT entries FROM log WHERE number = ?", (log.number,))
+                rows = select(db, _ENTRIES, (log.number, log.done_seq))
+                if log.done_seq and stored != log.done_entries + len(rows):
                     log.done_seq, log.done_entries = 0, 1
-                    found = select(db, _ENTRIES, (log.number, 0))
-                log.entries = held
-                entries = [decode_entry(data) for (data,) in found]
+                    rows = select(db, _ENTRIES, (log.number, 0))
+                log.entries = stored
+                entries = [decode_entry(data) for (data,) in rows]
                 by_device[log.genesis.certificate.serial].append(MoneyLog(log.genesis, entries, log.done_seq))
         sales, missing = list[LedgerSale](), set[bytes]()
-        # A device that was enrolled anew under the name counts its receipts from 1 again.
+        # Order each certificate separately, because a re-enrolled device restarts at receipt 1.
         for serial, logs in sorted(by_device.items()):
-            last = max((one.receipt for one in sent.values() if one.serial == serial), default=0)
-            ordered = order_sales(logs, self.abandoned_logs, last)
-            new = [LedgerSale(serial, *one) for one in ordered.sales if one[1].nonce not in sent]
+            last_receipt = max((sale.receipt for sale in sent.values() if sale.serial == serial), default=0)
+            ordered = order_sales(logs, self.abandoned_logs, last_receipt)
+            new = [LedgerSale(serial, *pair) for pair in ordered.sales if pair[1].nonce not in sent]
             sales += new
             missing |= ordered.missing
-            for one in logs:
-                _advance_cursor(register.logs[one.log_id], one.entries, sent)
+            for money_log in logs:
+                _advance_cursor(register.logs[money_log.log_id], money_log.entries, sent)
         return PendingSales(tuple(sales), frozenset(missing))
 
     def sale(self, sent: ProcessedSale) -> SaleBody | None:
-        """A sale of before, as it was signed."""
+        """Load the signed body of a processed sale."""
         logs = (register.logs.get(sent.log_id) for register in self.registers.values())
-        log = next((one for one in logs if one is not None), None)
+        log = next((candidate for candidate in logs if candidate is not None), None)
         if log is None:
             return None
         with closing(self._open()) as db:
@@ -159,29 +158,32 @@ class LedgerSalesSource:
         return next((body for body in bodies if body.nonce == sent.nonce), None)
 
     def prices(self, sale: LedgerSale) -> Catalogue | None:
-        """The list that a sale names. Where it names none: the one that held then, or the first with typed amounts."""
-        named = sale.body.order.catalogue
-        if named:
-            return next((one for _, one in self._lists if one.digest == named), None)
-        before = [one for at_ms, one in reversed(self._lists) if at_ms <= sale.entry.time_ms]
-        later = [one for at_ms, one in self._lists if at_ms > sale.entry.time_ms]
-        return next((one for one in (*before, *later) if _has_open_product(one)), None)
+        """Return the sale's price list.
+
+        For a manually entered amount, use the latest earlier list with `OPEN_PRODUCT`, or else the first later one.
+        """
+        digest = sale.body.order.catalogue
+        if digest:
+            return next((prices for _, prices in self._price_lists if prices.digest == digest), None)
+        before = [prices for at_ms, prices in reversed(self._price_lists) if at_ms <= sale.entry.time_ms]
+        later = [prices for at_ms, prices in self._price_lists if at_ms > sale.entry.time_ms]
+        return next((prices for prices in (*before, *later) if _has_open_product(prices)), None)
 
     def _read_price_lists(self, db: apsw.Connection, number: int) -> None:
-        for (data,) in select(db, _ENTRIES, (number, self._managers.get(number, 0))):
+        for (data,) in select(db, _ENTRIES, (number, self._manager_seqs.get(number, 0))):
             entry = decode_entry(data)
-            self._managers[number] = entry.seq
+            self._manager_seqs[number] = entry.seq
             if entry.kind == Kind.CATALOGUE:
                 with suppress(PeerError):
-                    self._lists.append((entry.time_ms, decode_catalogue(entry.body)))
-        self._lists.sort(key=lambda one: one[0])
+                    self._price_lists.append((entry.time_ms, decode_catalogue(entry.body)))
+        self._price_lists.sort(key=lambda item: item[0])
 
     def _open(self) -> apsw.Connection:
         return open_read_only(self._path, self._root.venue_id)
 
 
 def _advance_cursor(log: _LogCursor, entries: Sequence[Entry], sent: Container[bytes]) -> None:
-    """What stands before the first sale that is not declared. A log that forked is read whole each time."""
+    """Advance to just before the first unprocessed sale. A forked log is always reread in full."""
     if len({entry.seq for entry in entries}) < len(entries):
         return
     for entry in entries:
@@ -193,4 +195,4 @@ def _advance_cursor(log: _LogCursor, entries: Sequence[Entry], sent: Container[b
 
 
 def _has_open_product(prices: Catalogue) -> bool:
-    return any(one.name.casefold() == OPEN_PRODUCT.casefold() for one in prices.products)
+    return any(product.name.casefold() == OPEN_PRODUCT.casefold() for product in prices.products)

@@ -1,4 +1,4 @@
-"""`tapmesh fiscal run`: one task for each system, one look at the ledger for all."""
+"""The service behind `tapmesh fiscal run`: one submission task per register, and one loop that polls the ledger."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import trio
 
 from gateway.fiscal.acknowledgements import build_acknowledgement
-from gateway.fiscal.address import parse_api_address
 from gateway.fiscal.agent import IDLE_S, AgentContext, AgentProgress, SystemAgent
 from gateway.fiscal.client import (
     REQUEST_TIMEOUT_S,
@@ -22,6 +21,7 @@ from gateway.fiscal.client import (
     HttpsTransport,
     RequestFailure,
     TokenCache,
+    parse_api_address,
 )
 from gateway.fiscal.lookup import fetch_remote_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, NotSetUp, ProcessedSale, open_outbox
@@ -39,6 +39,7 @@ from mesh.errors import LocalError, PeerError
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
+# Keys of the outbox's configuration table.
 API: Final = "api"
 SETTINGS: Final = "settings"
 ZONE: Final = "time zone"
@@ -47,10 +48,10 @@ ABANDONED_LOGS: Final = "logs given up"
 
 
 ACKNOWLEDGEMENT_INTERVAL_S: Final = 10.0
-"""Between two marks of a register that catches up."""
+"""Minimum interval between a register's acknowledgements while it has a backlog. Each costs a disk write."""
 _WITHOUT_SYSTEM: Final = (
-    "{name} sells, and has no system at the fiscal API, so its sales wait: name it in the company's file, run 'tapmesh "
-    "fiscal setup' again, then start the agent again"
+    "{name} has no system at the fiscal API, so its sales cannot be sent: add it to the company's file, run 'tapmesh "
+    "fiscal setup' again, then restart the agent"
 )
 
 
@@ -59,42 +60,43 @@ class UsedElsewhere(LocalError):
 
 
 class AcknowledgementPublisher:
-    """Leaves marks for the mesh: each register hears from them which of its sales are safe."""
+    """Stores fiscal acknowledgements, which the mesh replicates to tell registers which sales were submitted."""
 
     def __init__(
-        self, marks: FiscalAckStore, sent: Iterable[ProcessedSale], tell: Callable[[AgentProgress], None]
+        self,
+        acknowledgements: FiscalAckStore,
+        sent: Iterable[ProcessedSale],
+        on_progress: Callable[[AgentProgress], None],
     ) -> None:
-        self._marks, self._tell = marks, tell
-        self._last = {one.system: one for one in sent}
-        """The last sale of each system."""
+        self._acknowledgements, self._on_progress = acknowledgements, on_progress
+        self._last_sales = {sale.system: sale for sale in sent}
         self._records: dict[str, RecordAccepted] = {}
-        self._put_at: dict[str, float] = {}
+        self._next_publish_at: dict[str, float] = {}
 
-    def on_progress(self, news: AgentProgress) -> None:
-        """Between two sales, and when a register's system stops."""
-        system = news.chain.system
-        if news.sale is not None:
-            self._last[system] = news.sale
-        if news.record is not None:
-            self._records[system] = news.record
-        is_stopped = isinstance(news.chain.phase, Stopped)
-        is_between = news.chain.intention is None and (news.record is not None or is_stopped)
-        # While much is sent, a mark now and then is enough: each is written to the disk.
-        is_due = not news.waiting or is_stopped or trio.current_time() >= self._put_at.get(system, 0.0)
-        if is_between and is_due and system in self._last and system in self._records:
-            self._put_at[system] = trio.current_time() + ACKNOWLEDGEMENT_INTERVAL_S
-            with suppress(FiscalAckRegression):  # A register that was restored from a backup counts receipts again.
-                self._marks.put(
+    def on_progress(self, progress: AgentProgress) -> None:
+        """Store an acknowledgement if one is due and no sale is partly submitted, then forward the notification."""
+        system = progress.chain.system
+        if progress.sale is not None:
+            self._last_sales[system] = progress.sale
+        if progress.record is not None:
+            self._records[system] = progress.record
+        is_stopped = isinstance(progress.chain.phase, Stopped)
+        is_between_sales = progress.chain.intention is None and (progress.record is not None or is_stopped)
+        is_due = not progress.waiting or is_stopped or trio.current_time() >= self._next_publish_at.get(system, 0.0)
+        if is_between_sales and is_due and system in self._last_sales and system in self._records:
+            self._next_publish_at[system] = trio.current_time() + ACKNOWLEDGEMENT_INTERVAL_S
+            with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
+                self._acknowledgements.put(
                     build_acknowledgement(
-                        news.chain, self._last[system], self._records[system], SYSTEM_RUNTIME.unix_ms()
+                        progress.chain, self._last_sales[system], self._records[system], SYSTEM_RUNTIME.unix_ms()
                     )
                 )
-        self._tell(news)
+        self._on_progress(progress)
 
 
 @dataclass(frozen=True, slots=True)
 class ClientFactory:
-    """The way to the API: any number of connections with one token."""
+    """Creates API clients that share one token and one throttle."""
 
     address: str
     tokens: TokenCache
@@ -105,23 +107,27 @@ class ClientFactory:
         return FiscalClient(HttpsTransport(parse_api_address(self.address), self.timeout_s), self.tokens, self.throttle)
 
 
-def make_client_factory(address: str, key: Path, patience_s: float = REQUEST_TIMEOUT_S) -> ClientFactory:
-    """Nothing is sent by this."""
-    pace = ApiThrottle(SYSTEM_RUNTIME.jitter, SYSTEM_RUNTIME.unix_ms)
+def make_client_factory(address: str, key: Path, timeout_s: float = REQUEST_TIMEOUT_S) -> ClientFactory:
+    """Read the API key from the file `key`. No connection is opened yet."""
+    throttle = ApiThrottle(SYSTEM_RUNTIME.jitter, SYSTEM_RUNTIME.unix_ms)
     return ClientFactory(
         address,
-        TokenCache(read_key(key), HttpsTransport(parse_api_address(address), patience_s), pace),
-        pace,
-        patience_s,
+        TokenCache(read_key(key), HttpsTransport(parse_api_address(address), timeout_s), throttle),
+        throttle,
+        timeout_s,
     )
 
 
-def load_client_factory(outbox: FiscalOutbox, directory: Path, patience_s: float = REQUEST_TIMEOUT_S) -> ClientFactory:
-    """To the API that was set up here."""
+def load_client_factory(outbox: FiscalOutbox, directory: Path, timeout_s: float = REQUEST_TIMEOUT_S) -> ClientFactory:
+    """Return a factory for the configured API, or raise :class:`NotSetUp`."""
     address = outbox.fact(API)
     if address is None:
         raise NotSetUp(f"no fiscal API was set up in {directory} yet: run 'tapmesh fiscal setup' first")
-    return make_client_factory(address, key_path(directory), patience_s)
+    return make_client_factory(address, key_path(directory), timeout_s)
+
+
+def load_abandoned_logs(outbox: FiscalOutbox) -> frozenset[bytes]:
+    return frozenset(map(bytes.fromhex, json.loads(outbox.fact(ABANDONED_LOGS) or "[]")))
 
 
 def load_settings(outbox: FiscalOutbox) -> Settings:
@@ -129,7 +135,6 @@ def load_settings(outbox: FiscalOutbox) -> Settings:
 
 
 def load_register_config(outbox: FiscalOutbox, system: FiscalSystem, root: VenueRoot) -> Declared:
-    """How the sales of its register are declared."""
     name = outbox.fact(ZONE) or "Europe/Paris"
     try:
         zone = ZoneInfo(name)
@@ -142,44 +147,48 @@ def load_register_config(outbox: FiscalOutbox, system: FiscalSystem, root: Venue
 
 
 def _codes(rates: Mapping[str, list[Mapping[str, object]]], exemption: str) -> VatCodes:
-    exemptions = [str(one["code"]) for one in rates["vat_exemptions"]]
+    exemptions = [str(exempt["code"]) for exempt in rates["vat_exemptions"]]
     return vat_codes(rates["vat_rates"], exemption or next(iter(exemptions), ""))
 
 
 async def run_agent(
     directory: Path,
-    tell: Callable[[AgentProgress], None],
-    remark: Callable[[str], None],
+    on_progress: Callable[[AgentProgress], None],
+    warn: Callable[[str], None],
     *,
     takes_over: bool = False,
-    patience_s: float = REQUEST_TIMEOUT_S,
+    timeout_s: float = REQUEST_TIMEOUT_S,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Send for ever. `started` is told the number of systems."""
+    """Submit sales until cancelled. Pass the number of active systems to `task_status.started`."""
     identity = load_identity(directory)
     with open_outbox(directory) as outbox:
-        line = load_client_factory(outbox, directory, patience_s)
+        clients = load_client_factory(outbox, directory, timeout_s)
         ledger = LedgerSalesSource(directory, identity.root, SYSTEM_RUNTIME.unix_ms)
-        ledger.abandoned_logs = frozenset(bytes.fromhex(one) for one in json.loads(outbox.fact(ABANDONED_LOGS) or "[]"))
+        ledger.abandoned_logs = load_abandoned_logs(outbox)
         await trio.to_thread.run_sync(ledger.refresh)
-        around = AgentContext(
+        context = AgentContext(
             ledger,
-            {one.nonce: one for one in outbox.sales()},
+            {sale.nonce: sale for sale in outbox.sales()},
             outbox,
-            line.throttle.now_ms,
+            clients.throttle.now_ms,
             SYSTEM_RUNTIME.jitter,
             trio.sleep,
         )
-        marks = FiscalAckStore(directory, identity.root)
-        marking = AcknowledgementPublisher(marks, around.sent.values(), tell)
+        acknowledgements = FiscalAckStore(directory, identity.root)
+        publisher = AcknowledgementPublisher(acknowledgements, context.sent.values(), on_progress)
         agents = [
             SystemAgent(
-                one, load_register_config(outbox, one, identity.root), line.client(), around, marking.on_progress
+                system,
+                load_register_config(outbox, system, identity.root),
+                clients.client(),
+                context,
+                publisher.on_progress,
             )
-            for one in outbox.systems()
-            if not one.is_decommissioned
+            for system in outbox.systems()
+            if not system.is_decommissioned
         ]
-        await _take_over(agents, outbox, line, marks if takes_over else None)
+        await _take_over(agents, outbox, clients, acknowledgements if takes_over else None)
         task_status.started(len(agents))
         async with trio.open_nursery() as nursery:
             for agent in agents:
@@ -188,8 +197,8 @@ async def run_agent(
             while True:
                 for name in sorted(ledger.registers.keys() - known):
                     known.add(name)
-                    if ledger.waiting(name, around.sent).sales:
-                        remark(_WITHOUT_SYSTEM.format(name=name))
+                    if ledger.waiting(name, context.sent).sales:
+                        warn(_WITHOUT_SYSTEM.format(name=name))
                 await trio.sleep(IDLE_S)
                 ledger.refresh()
 
@@ -201,28 +210,31 @@ async def _run_forever(agent: SystemAgent) -> None:
 
 
 async def _take_over(
-    agents: list[SystemAgent], outbox: FiscalOutbox, line: ClientFactory, marks: FiscalAckStore | None
+    agents: list[SystemAgent], outbox: FiscalOutbox, clients: ClientFactory, acknowledgements: FiscalAckStore | None
 ) -> None:
-    """Go on where another machine's agent stopped, if people say that it did."""
-    found = set(json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]"))
-    if not found:
+    """Resume systems that existed before this machine was set up.
+
+    `acknowledgements` is None without `--take-over`. In that case, raise :class:`UsedElsewhere` if the API has records.
+    """
+    preexisting = set(json.loads(outbox.fact(PREEXISTING_SYSTEMS) or "[]"))
+    if not preexisting:
         return
-    held = await fetch_remote_records(line.client())
-    if isinstance(held, RequestFailure):
+    remote_records = await fetch_remote_records(clients.client())
+    if isinstance(remote_records, RequestFailure):
         raise PeerError(
-            f"{held.message}. Another agent may have used these systems, so nothing is sent before that is known"
+            f"{remote_records.message}. Cannot check whether another agent has used these systems, so nothing was sent"
         )
-    theirs = group_into_chains(held)
-    # Also one that has no record yet: a system before it may have had the register's sales.
-    used = [one for one in agents if one.chain.system in found and held]
-    if used and marks is None:
-        names = ", ".join(one.register for one in used)
+    chains = group_into_chains(remote_records)
+    # Include systems without records, because a predecessor system may have received the register's sales.
+    used = [agent for agent in agents if agent.chain.system in preexisting and remote_records]
+    if used and acknowledgements is None:
+        names = ", ".join(agent.register for agent in used)
         raise UsedElsewhere(
             f"another agent may have sent sales of {names}. Two at once would break their chains. Be sure that it has "
             f"stopped for good, then start this one with --take-over"
         )
-    records = {one.entry: one for one in held}
-    newest = {} if marks is None else await trio.to_thread.run_sync(marks.newest)
+    records = {record.entry: record for record in remote_records}
+    newest = {} if acknowledgements is None else await trio.to_thread.run_sync(acknowledgements.newest)
     for agent in used:
-        agent.take_over(TakeoverState(theirs.get(first_record_key(agent.chain.system), []), records, newest))
+        agent.take_over(TakeoverState(chains.get(first_record_key(agent.chain.system), []), records, newest))
     outbox.keep_fact(PREEXISTING_SYSTEMS, "[]")

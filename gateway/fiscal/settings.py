@@ -1,4 +1,4 @@
-"""What the fiscal API's public documents leave open, and what a venue may choose. Pure."""
+"""Fiscal API settings: the venue's choices, and behaviour that the API's documentation leaves unspecified."""
 
 from __future__ import annotations
 
@@ -6,22 +6,22 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from enum import Enum
 
-from gateway.fiscal.canonical import Base64Alphabet
+from gateway.fiscal.formats import Base64Alphabet
 from gateway.fiscal.replay_hash import HashVariant
 from mesh.errors import LocalError
 
 
 class ReplayRecord(Enum):
-    """How a replayed transaction names its intention, besides by its index."""
+    """The id that accompanies the index when a replayed transaction references its intention."""
 
     ANCHOR = "anchor"
-    """By the last record that was made online."""
+    """The id of the last online record."""
     RESOLVED = "resolved"
-    """By the id that the server gave the replayed intention."""
+    """The id that the server assigned to the replayed intention."""
 
 
 class ResolvedId(Enum):
-    """Where the answer to a replayed record has the id by which others name it."""
+    """The response field with the id for later references to a replayed record."""
 
     ID = "id"
     RECORD = "record"
@@ -29,76 +29,62 @@ class ResolvedId(Enum):
 
 
 class WristbandPayment(Enum):
-    """What kind of payment a wristband is."""
+    """The API payment type under which wristband payments are declared."""
 
     OTHER = "other"
     PREPAID = "prepaid"
     VOUCHER = "voucher"
 
 
-class TopUpRecord(Enum):
-    """What is sent when money is put on a wristband: no VAT is due before it is spent."""
-
-    NONE = "none"
-    RECEIPT = "receipt"
-    """Not built: records come from SALE entries alone."""
-
-
-class SystemOf(Enum):
-    """Who shares a system of the API, which has one chain."""
-
-    REGISTER = "register"
-    BAR = "bar"
-    """Not built."""
-
-
 class BadFiscalSetting(LocalError):
-    """There is no such setting, or it cannot have this value; nothing was changed."""
+    """A setting's name or value is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """All of them, each with what is most likely right."""
+    """All fiscal settings. The defaults are the most likely interpretation of the documentation."""
 
     replay_hash: HashVariant = HashVariant.WHOLE_CONTENT
     replay_base64: Base64Alphabet = Base64Alphabet.STANDARD
     replay_record: ReplayRecord = ReplayRecord.ANCHOR
     resolved_id: ResolvedId = ResolvedId.ID
     late_after_s: int = 60
-    """A sale that is older when its turn comes is replayed, although the API answers."""
+    """Older sales are replayed even if the API was reachable throughout."""
     wristband_payment: WristbandPayment = WristbandPayment.OTHER
-    topup_record: TopUpRecord = TopUpRecord.NONE
-    system_of: SystemOf = SystemOf.REGISTER
+    topup_record: str = "none"
+    """Fixed: top-ups are not declared, because no VAT is due until the money is spent."""
+    system_of: str = "register"
+    """Fixed: each register has its own system."""
     exemption: str = ""
-    """Code of what has no VAT, as cup deposits; empty: the first of the system's `vat_exemptions`."""
+    """VAT code of exempt items such as cup deposits. If empty, the first of the system's `vat_exemptions`."""
     event_begins: str = "SYSTEM_START"
     """Code of the EVENT that gives a new system its first signature."""
     event_ends: str = "OFFLINE_MODE_END"
     """Code of the EVENT that ends an outage."""
 
     def with_value(self, name: str, value: str) -> Settings:
-        """The same with one setting changed, or :class:`BadFiscalSetting`."""
+        """Return a copy with one setting changed, or raise :class:`BadFiscalSetting`."""
         known = {field.name: getattr(self, field.name) for field in fields(self)}
         if name not in known:
-            raise BadFiscalSetting(f"there is no setting {name!r}: there are {', '.join(known)}")
+            raise BadFiscalSetting(f"there is no setting {name!r}: choose from {', '.join(known)}")
         kind = type(known[name])
         try:
             changed = replace(self, **{name: kind(value)})
         except ValueError:
-            choices = ", ".join(one.value for one in kind) if issubclass(kind, Enum) else "whole numbers"
-            raise BadFiscalSetting(f"{name} cannot be {value!r}: there are {choices}") from None
-        if changed.topup_record is not TopUpRecord.NONE or changed.system_of is not SystemOf.REGISTER:
-            raise BadFiscalSetting(f"{name}={value} is not built")
+            choices = ", ".join(member.value for member in kind) if issubclass(kind, Enum) else "whole numbers"
+            raise BadFiscalSetting(f"{name} cannot be {value!r}: choose from {choices}") from None
+        if name in {"topup_record", "system_of"} and changed != self:
+            raise BadFiscalSetting(f"{name}={value} is not supported")
         return changed
 
     def as_strings(self) -> dict[str, str]:
-        """By name; :func:`read_settings` reads them."""
-        return {name: str(one.value if isinstance(one, Enum) else one) for name, one in asdict(self).items()}
+        """Return the settings in the form that :func:`read_settings` parses."""
+        return {name: str(value.value if isinstance(value, Enum) else value) for name, value in asdict(self).items()}
 
 
-def read_settings(texts: Mapping[str, object]) -> Settings:
-    """Those that are not named are as usual. What a setting is not known for here, is left out."""
+def read_settings(values: Mapping[str, object]) -> Settings:
+    """Parse settings, using defaults for missing names and ignoring unknown ones."""
     settings = Settings()
-    for name in settings.as_strings().keys() & texts.keys():
-        settings = settings.with_value(name, str(texts[name]))
+    for name in settings.as_strings().keys() & values.keys():
+        settings = settings.with_value(name, str(values[name]))
     return settings

@@ -1,7 +1,7 @@
-"""Everything that the API must know before the first sale: organisation, key, taxpayer, locations, systems.
+"""Provisioning at the fiscal API: organisation, API key, taxpayer, locations and one system per register.
 
-Each step first looks whether it was done, so the command can be run again after any failure, and on another machine.
-Nothing is made twice, because a live system costs money.
+Each step looks for an existing resource first, so setup can be repeated after a failure or on another machine.
+Duplicates matter because each live system is billed.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from uuid import uuid4
 
 import trio
 
-from gateway.fiscal.canonical import JsonObject
 from gateway.fiscal.client import Answer, ApiKey, FiscalClient, RequestFailure
 from gateway.fiscal.company import Company
+from gateway.fiscal.formats import JsonObject
 from gateway.fiscal.lookup import list_collection
 from gateway.fiscal.outbox import DIRECTORY, FiscalOutbox, FiscalSystem
 from gateway.fiscal.state import Chain
@@ -33,12 +33,12 @@ _SOFTWARE: Final = {"name": "tapmesh", "version": "1"}
 
 
 class SetupFailed(PeerError):
-    """The API did not do a step. What was done before stays, and is found again."""
+    """A provisioning request failed. Completed steps are reused by the next run."""
 
 
 @dataclass(frozen=True, slots=True)
 class ApiResource:
-    """Something that the API has."""
+    """An organisation, taxpayer, location or system as returned by the API."""
 
     id: str
     state: str
@@ -46,7 +46,7 @@ class ApiResource:
 
 
 def read_key(path: Path) -> ApiKey:
-    """A private file of two lines: the key, and its secret."""
+    """Read an API key and its secret from a private two-line file."""
     text = read_private_file(path, bytes_max=_KEY_BYTES_MAX, meaning="the key of the fiscal API")
     match text.decode("utf-8", "replace").split():
         case [key, secret]:
@@ -56,32 +56,35 @@ def read_key(path: Path) -> ApiKey:
 
 
 def key_path(directory: Path) -> Path:
-    """Where the unit's key is."""
+    """Return the path of the selling organisation's (UNIT's) API key."""
     return directory / DIRECTORY / KEY_FILE
 
 
 class Setup:
-    """The steps. `tell` hears what was made and what was found."""
+    """Idempotent provisioning steps. `report` receives a message for each resource found or created."""
 
-    def __init__(self, company: Company, venue_id: bytes, tell: Callable[[str], None]) -> None:
-        self._company, self._venue, self._tell = company, venue_id.hex()[:8], tell
+    def __init__(self, company: Company, venue_id: bytes, report: Callable[[str], None]) -> None:
+        self._company, self._venue, self._report = company, venue_id.hex()[:8], report
 
     async def create_unit_key(self, client: FiscalClient, directory: Path) -> None:
-        """With the GROUP's token: the organisation that sells, and a key for it."""
+        """Ensure that the selling organisation (UNIT) exists and store a new key for it. Needs the GROUP's token."""
         name = self._company.trade_name
-        unit_is: JsonObject = {"type": "UNIT", "name": name}
-        unit = await self._find_or_create(client, "organizations", f"organisation {name}", unit_is, unit_is)
+        unit_fields: JsonObject = {"type": "UNIT", "name": name}
+        unit = await self._find_or_create(client, "organizations", f"organisation {name}", unit_fields, unit_fields)
         content = {"type": "API_KEY", "name": f"tapmesh-{self._venue}"}
-        made = await self._request(client, "POST", "/subjects", content, X_Scope_Identifier=unit.id)
-        match made.content.get("credentials"):
+        created = await self._request(client, "POST", "/subjects", content, X_Scope_Identifier=unit.id)
+        match created.content.get("credentials"):
             case {"key": str(key), "secret": str(secret)}:
                 write_new_file(key_path(directory), f"{key}\n{secret}\n".encode(), private=True)
             case _:
-                raise SetupFailed(f"the API gave no secret for the new key (trace {made.trace}): run this again")
-        self._tell(f"a key for {name}, in {key_path(directory)}")
+                raise SetupFailed(f"the API gave no secret for the new key (trace {created.trace}): run this again")
+        self._report(f"a key for {name}, in {key_path(directory)}")
 
     async def systems(self, client: FiscalClient, outbox: FiscalOutbox) -> list[str]:
-        """With the unit's token: all the rest. Returns the ids of systems that somebody else may have used."""
+        """Provision the taxpayer, locations and systems. Needs the UNIT's token.
+
+        Returns the ids of systems that existed at the API but not in `outbox`, which another agent may have used.
+        """
         company = self._company
         siren = {"tax_id_number": company.siren}
         french: JsonObject = {
@@ -96,112 +99,116 @@ class Setup:
             client, "taxpayers", f"taxpayer {company.siren}", {"fiscalization": siren}, content
         )
         await self._commission(client, "taxpayers", taxpayer)
-        known = {one.register: one for one in outbox.systems() if not one.is_decommissioned}
-        found = list[str]()
-        for place in company.locations:
-            content = {"type": "BRANCH", "name": place.name, "label": place.siret}
-            location = await self._find_or_create(client, "locations", f"location {place.name}", content, content)
+        known = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
+        preexisting = list[str]()
+        for site in company.locations:
+            content = {"type": "BRANCH", "name": site.name, "label": site.siret}
+            location = await self._find_or_create(client, "locations", f"location {site.name}", content, content)
             await self._commission(client, "locations", location)
-            for register in place.registers:
+            for register in site.registers:
                 if register not in known:
                     system, is_new = await self.ensure_system(client, register, location.id, 0)
                     outbox.keep_system(system)
-                    found += [] if is_new else [system.id]
+                    preexisting += [] if is_new else [system.id]
                 outbox.keep_fact(f"location of {register}", location.id)
-        return found
+        return preexisting
 
     async def ensure_system(
-        self, client: FiscalClient, register: str, location: str, turn: int
+        self, client: FiscalClient, register: str, location: str, generation: int
     ) -> tuple[FiscalSystem, bool]:
-        """The system that stands for a register now, and whether it was made just now; the first has turn 0."""
+        """Return the register's active system of at least `generation`, and True if it was just created."""
         number = f"{self._venue}-{sha256(register.encode()).hexdigest()[:12]}"
-        theirs = [one for one in await self._list(client, "systems") if _producer_number(one).startswith(f"{number}-")]
-        turns = {int(_producer_number(one).rpartition("-")[2]): one for one in theirs}
-        turn = max(turn, *turns, 0) if turns else turn
-        resource = turns.get(turn)
+        candidates = [
+            existing
+            for existing in await self._list(client, "systems")
+            if _producer_number(existing).startswith(f"{number}-")
+        ]
+        generations = {int(_producer_number(existing).rpartition("-")[2]): existing for existing in candidates}
+        generation = max(generation, *generations, 0) if generations else generation
+        resource = generations.get(generation)
         if resource is not None and resource.state == _DECOMMISSIONED:
-            turn, resource = turn + 1, None
+            generation, resource = generation + 1, None
         is_new = resource is None
         if resource is None:
             content: JsonObject = {
                 "type": "FISCAL_DEVICE",
                 "location": {"id": location},
-                "producer": {"type": "MPN", "number": f"{number}-{turn}", "details": {"name": "tapmesh"}},
+                "producer": {"type": "MPN", "number": f"{number}-{generation}", "details": {"name": "tapmesh"}},
                 "software": _SOFTWARE,
             }
             resource = _parse_resource(await self._request(client, "POST", "/systems", content))
         await self._commission(client, "systems", resource)
-        self._tell(f"{'new' if is_new else 'found'}: system {resource.id} for {register}")
-        answer = await self._request(client, "GET", f"/systems/{resource.id}", None)
-        rates = {name: answer.content.get(name, []) for name in ("vat_rates", "vat_exemptions")}
-        return FiscalSystem(resource.id, register, turn, json.dumps(rates), Chain(resource.id)), is_new
+        self._report(f"{'new' if is_new else 'found'}: system {resource.id} for {register}")
+        response = await self._request(client, "GET", f"/systems/{resource.id}", None)
+        rates = {name: response.content.get(name, []) for name in ("vat_rates", "vat_exemptions")}
+        return FiscalSystem(resource.id, register, generation, json.dumps(rates), Chain(resource.id)), is_new
 
     async def decommission(self, client: FiscalClient, system: str) -> None:
-        """Nothing more is taken by it."""
-        answer = await self._request(client, "GET", f"/systems/{system}", None)
-        if answer.content.get("state") != _DECOMMISSIONED:
+        """Permanently close a system to new records."""
+        response = await self._request(client, "GET", f"/systems/{system}", None)
+        if response.content.get("state") != _DECOMMISSIONED:
             await self._request(client, "PATCH", f"/systems/{system}", {"state": _DECOMMISSIONED})
 
-    # -- Below -----------------------------------------------------------------------------------------------------
-
     async def _find_or_create(
-        self, client: FiscalClient, collection: str, what: str, same: JsonObject, content: JsonObject
+        self, client: FiscalClient, collection: str, label: str, identity: JsonObject, content: JsonObject
     ) -> ApiResource:
-        """The one that has `same`, or a new one."""
-        for one in await self._list(client, collection):
-            if one.state != _DECOMMISSIONED and _contains(one.fields, same):
-                self._tell(f"found: {what}")
-                return one
-        made = _parse_resource(await self._request(client, "POST", f"/{collection}", content))
-        self._tell(f"new: {what}")
-        return made
+        """Return the active resource that matches `identity`, or create one from `content`."""
+        for resource in await self._list(client, collection):
+            if resource.state != _DECOMMISSIONED and _contains(resource.fields, identity):
+                self._report(f"found: {label}")
+                return resource
+        created = _parse_resource(await self._request(client, "POST", f"/{collection}", content))
+        self._report(f"new: {label}")
+        return created
 
-    async def _commission(self, client: FiscalClient, collection: str, one: ApiResource) -> None:
-        if one.state != "COMMISSIONED":
-            await self._request(client, "PATCH", f"/{collection}/{one.id}", {"state": "COMMISSIONED"})
+    async def _commission(self, client: FiscalClient, collection: str, resource: ApiResource) -> None:
+        if resource.state != "COMMISSIONED":
+            await self._request(client, "PATCH", f"/{collection}/{resource.id}", {"state": "COMMISSIONED"})
 
     async def _list(self, client: FiscalClient, collection: str) -> list[ApiResource]:
-        words = ""
-        for tried in range(_TRIES_MAX):
-            found = await list_collection(client, f"/{collection}")
-            if not isinstance(found, RequestFailure):
-                return [_parse_resource(Answer(200, one)) for one in found]
-            words = found.message
-            await trio.sleep(tried)
-        raise SetupFailed(f"{words}. What was done before is found again: run this again")
+        message = ""
+        for attempt in range(_TRIES_MAX):
+            items = await list_collection(client, f"/{collection}")
+            if not isinstance(items, RequestFailure):
+                return [_parse_resource(Answer(200, item)) for item in items]
+            message = items.message
+            await trio.sleep(attempt)
+        raise SetupFailed(f"{message}. Completed steps are kept: run this again")
 
     async def _request(
         self, client: FiscalClient, method: str, path: str, content: JsonObject | None, **headers: str
     ) -> Answer:
-        """One call, repeated with the same key while its outcome is not known."""
-        key, words = str(uuid4()), ""
-        for tried in range(_TRIES_MAX):
+        """Send a request, retrying transient failures under the same idempotency key."""
+        key, message = str(uuid4()), ""
+        for attempt in range(_TRIES_MAX):
             if content is None:
-                answer = await client.get(path)
+                response = await client.get(path)
             else:
-                answer = await client.post(path, content, key, method=method, **headers)
-            words = answer.message
-            if isinstance(answer, Answer):
-                if answer.is_success:
-                    return answer
-                if 400 <= answer.status < 500 and answer.status not in {409, 429}:
+                response = await client.post(path, content, key, method=method, **headers)
+            message = response.message
+            if isinstance(response, Answer):
+                if response.is_success:
+                    return response
+                if 400 <= response.status < 500 and response.status not in {409, 429}:
                     break
-            await trio.sleep(tried)
-        raise SetupFailed(f"{method} {path}: {words}. What was done before stays, and is found when you run this again")
+            await trio.sleep(attempt)
+        raise SetupFailed(f"{method} {path}: {message}. Completed steps are kept: run this again")
 
 
-def _parse_resource(answer: Answer) -> ApiResource:
-    content = answer.content
+def _parse_resource(response: Answer) -> ApiResource:
+    content = response.content
     return ApiResource(str(content.get("id", "")), str(content.get("state", "")), content)
 
 
-def _producer_number(one: ApiResource) -> str:
-    producer = one.fields.get("producer")
+def _producer_number(resource: ApiResource) -> str:
+    producer = resource.fields.get("producer")
     return str(producer.get("number", "")) if isinstance(producer, Mapping) else ""
 
 
-def _contains(found: object, wanted: object) -> bool:
-    """Whether it says all of this, and perhaps more."""
-    if isinstance(wanted, Mapping):
-        return isinstance(found, Mapping) and all(_contains(found.get(name), one) for name, one in wanted.items())
-    return found == wanted
+def _contains(actual: object, expected: object) -> bool:
+    """True if `actual` has every field of `expected`, recursively."""
+    if isinstance(expected, Mapping):
+        return isinstance(actual, Mapping) and all(
+            _contains(actual.get(name), value) for name, value in expected.items()
+        )
+    return actual == expected

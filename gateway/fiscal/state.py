@@ -1,4 +1,4 @@
-"""What is known of one system of the fiscal API, as the agent keeps it on its disk. Pure."""
+"""Persistent state of the fiscal submission state machine in `chain.py`."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from dataclasses import dataclass
 from enum import Enum
 
 from gateway.fiscal.phases import New, Outage, Phase, Stopped
+from gateway.fiscal.protocol import RecordRequest
 from gateway.fiscal.records import RecordSource
-from gateway.fiscal.requests import RecordRequest
 from mesh.errors import LocalError
 
 
 class InvalidChainEvent(LocalError):
-    """This event cannot happen in this phase, or the records do not come in their order."""
+    """The event is not allowed in the current phase, or records were supplied out of order."""
 
 
 class SendMode(Enum):
-    """How a request is made."""
+    """The kind of request: an online record, a replayed record, or an EVENT that is not a sale."""
 
     ONLINE = "online"
     REPLAYED = "replayed"
@@ -25,48 +25,47 @@ class SendMode(Enum):
 
 @dataclass(frozen=True, slots=True)
 class InFlightRequest:
-    """A request whose answer is not known."""
+    """A request whose outcome is not yet known."""
 
     request: RecordRequest
     mode: SendMode
     source: RecordSource
     at_ms: int
-    """The time that the record has."""
+    """The record's timestamp."""
     since_ms: int
-    """When it was sent first."""
+    """Time of the first attempt."""
     hash: str = ""
-    """Of a replayed record."""
+    """The replay hash, for replayed records only."""
     is_in_doubt: bool = False
-    """Whether the API may have it already."""
+    """True if an earlier attempt may have reached the API."""
 
 
 @dataclass(frozen=True, slots=True)
 class Intention:
-    """One that was accepted, and whose transaction comes next."""
+    """An accepted INTENTION record that awaits its TRANSACTION."""
 
     record_id: str
     index: int | None
-    """Its place in this outage; None where it is named by its id alone."""
+    """Position in the current replay, or None if the intention is referenced by id alone."""
 
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """All that must be known of one system."""
+    """Submission state of one system (a register's record chain at the API)."""
 
     system: str
-    """Its id."""
+    """The API's system id."""
     phase: Phase = New()  # noqa: RUF009  # frozen, and without a field
     sending: InFlightRequest | None = None
     intention: Intention | None = None
     last: RecordSource | None = None
-    """Where the last accepted record comes from."""
+    """Source of the last accepted INTENTION or TRANSACTION of a sale."""
     last_ms: int = 0
-    """Its time."""
+    """Timestamp of the last accepted record."""
     attempt: int = 0
-    """Refusals of the next record."""
+    """Number of times that the next record was rejected."""
 
     @property
     def request(self) -> RecordRequest | None:
-        """What to send now: again and again, until an answer is known."""
-        is_silent = self.sending is None or isinstance(self.phase, Outage | Stopped)
-        return None if is_silent or self.sending is None else self.sending.request
+        """The request to send or retry now, if any."""
+        return None if self.sending is None or isinstance(self.phase, Outage | Stopped) else self.sending.request

@@ -1,15 +1,14 @@
-"""How every register stands with the fiscal API: for `tapmesh fiscal status`."""
+"""Per-register submission status for `tapmesh fiscal status`."""
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass
 from pathlib import Path
 
 from gateway.fiscal.outbox import FiscalOutbox
 from gateway.fiscal.phases import Closing, Live, New, Outage, Phase, Replaying, Stopped
 from gateway.fiscal.sales_source import LedgerSalesSource
-from gateway.fiscal.service import ABANDONED_LOGS
+from gateway.fiscal.service import load_abandoned_logs
 from mesh.core.certificate import VenueRoot
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
@@ -18,7 +17,7 @@ _MINUTE_MS = 60_000
 
 @dataclass(frozen=True, slots=True)
 class RegisterFiscalStatus:
-    """One register. `system` is empty where it sells and has none."""
+    """A register's status. Field names are JSON keys. `system` is empty if none was set up."""
 
     register: str
     system: str
@@ -26,15 +25,15 @@ class RegisterFiscalStatus:
     declared: int
     waiting: int
     oldest_minutes: int
-    """How long the oldest unsent sale has waited, by the register's clock."""
+    """Age of the oldest unsent sale, by the register's clock."""
     left: int
     """Sales that a reset left to the accountant."""
     missing: int
-    """Logs of which a part has not come here; what stands behind it waits."""
+    """Number of incomplete logs that block further sales."""
 
     @property
     def line(self) -> str:
-        """For people."""
+        """The status as a line of text."""
         waits = f", {self.waiting} wait, the oldest for {_format_age(self.oldest_minutes)}" if self.waiting else ""
         left = f", {self.left} for the accountant" if self.left else ""
         missing = f". {self.missing} of its logs are not whole here: let a gateway forward" if self.missing else ""
@@ -42,36 +41,36 @@ class RegisterFiscalStatus:
 
 
 def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) -> list[RegisterFiscalStatus]:
-    """Every register that has a system, or sells."""
+    """Return the status of every register that has a system or pending sales."""
     ledger = LedgerSalesSource(directory, root, SYSTEM_RUNTIME.unix_ms)
     ledger.refresh()
-    ledger.abandoned_logs = frozenset(bytes.fromhex(one) for one in json.loads(outbox.fact(ABANDONED_LOGS) or "[]"))
-    systems = {one.register: one for one in outbox.systems() if not one.is_decommissioned}
-    of_register = {one.id: one.register for one in outbox.systems()}
+    ledger.abandoned_logs = load_abandoned_logs(outbox)
+    systems = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
+    register_by_system = {system.id: system.register for system in outbox.systems()}
     sales = outbox.sales()
-    sent = {one.nonce: one for one in sales}
-    found = []
+    sent = {sale.nonce: sale for sale in sales}
+    statuses = []
     for name in sorted(systems.keys() | ledger.registers.keys()):
         waiting = ledger.waiting(name, sent)
         if name not in systems and not waiting.sales:
             continue  # A till that only tops up.
-        mine = [one for one in sales if of_register.get(one.system) == name]
+        processed = [sale for sale in sales if register_by_system.get(sale.system) == name]
         first_ms = waiting.sales[0].entry.time_ms if waiting.sales else 0
-        found.append(
+        statuses.append(
             RegisterFiscalStatus(
                 register=name,
                 system=systems[name].id if name in systems else "",
                 phase=_describe_phase(systems[name].chain.phase)
                 if name in systems
                 else "HAS NO SYSTEM: name it, and run setup",
-                declared=sum(bool(one.record) for one in mine),
+                declared=sum(bool(sale.record) for sale in processed),
                 waiting=len(waiting.sales),
                 oldest_minutes=max(0, ledger.register_ms(name) - first_ms) // _MINUTE_MS if first_ms else 0,
-                left=sum(not one.record for one in mine),
+                left=sum(not sale.record for sale in processed),
                 missing=len(waiting.missing),
             )
         )
-    return found
+    return statuses
 
 
 def _describe_phase(phase: Phase) -> str:
@@ -84,8 +83,8 @@ def _describe_phase(phase: Phase) -> str:
             return "the API does not answer"
         case Replaying() | Closing():
             return "catching up"
-        case Stopped(reason=why, message=message):
-            return f"STOPPED, {why.value}{f' ({message})' if message else ''}"
+        case Stopped(reason=reason, message=message):
+            return f"STOPPED, {reason.value}{f' ({message})' if message else ''}"
 
 
 def _format_age(minutes: int) -> str:

@@ -1,8 +1,7 @@
-"""Going on where another agent was: from what the API has, a chain is led to where that agent left it. Pure.
+"""Reconstruction of another agent's submission state from the records stored at the fiscal API.
 
-Every request can be made again from the signed logs, byte for byte, with its seed and its hash. So the chain takes the
-same steps again, and what the API has already counts as its answer. Nothing is sent for that, so idempotency keys may
-have expired.
+Every request, including its seed and hash, can be rebuilt byte for byte from the signed logs. The state machine repeats
+its steps with the stored records as responses. Nothing is sent, so expired idempotency keys do not matter.
 """
 
 from __future__ import annotations
@@ -13,8 +12,8 @@ from typing import Final
 
 from gateway.fiscal.chain import step
 from gateway.fiscal.phases import ApiReachable, Due, Live, NotSent, Outage, RecordAccepted, Replaying
+from gateway.fiscal.protocol import source_key
 from gateway.fiscal.records import Declared, FiscalRecord, RecordSource, RecordStep
-from gateway.fiscal.requests import source_key
 from gateway.fiscal.state import Chain
 
 _NEVER_LATE_S: Final = 10**12
@@ -22,20 +21,20 @@ _NEVER_LATE_S: Final = 10**12
 
 @dataclass(frozen=True, slots=True)
 class RemoteRecord:
-    """A record that the API has, as `GET /records` shows it."""
+    """A record as listed by `GET /records`."""
 
     record_id: str
     signature: str
     previous_id: str
-    """The id of the record before it in the chain of its system; empty for the first."""
+    """Id of the preceding record in the system's chain, or empty for the first."""
     entry: str
-    """Our name of it, from its metadata."""
+    """The :func:`source_key` from the record's metadata."""
     at_ms: int
-    """The time that it was given, from there too; 0 where there is none."""
+    """The timestamp from the metadata, or 0."""
     remaining: int
-    """How many more the API was told to expect in its replay."""
+    """The `X-Replay-Remaining` value that was sent with the record."""
     number: str
-    """Of its document."""
+    """The document number, if any."""
     is_replayed: bool
     is_event: bool
 
@@ -44,32 +43,36 @@ class RemoteRecord:
         return RecordAccepted(self.record_id, self.signature)
 
     def matches(self, record: FiscalRecord) -> bool:
-        """By the number of its document; what has none, by the entry that it was made from."""
+        """Compare by document number if both have one, otherwise by source entry."""
         return (
             self.number == record.number if record.number and self.number else self.entry == source_key(record.source)
         )
 
 
-def parse_remote_record(one: object) -> RemoteRecord | None:
-    """One of the results of `GET /records`."""
-    match one:
+def parse_remote_record(item: object) -> RemoteRecord | None:
+    """Parse one result of `GET /records`. Return None if required fields are missing."""
+    match item:
         case {
-            "content": {"id": str(id_), "operation": {"type": str(what)} as operation, "journal": {**journal}} as said
+            "content": {
+                "id": str(id_),
+                "operation": {"type": str(operation_type)} as operation,
+                "journal": {**journal},
+            } as content
         }:
             document = operation.get("document") or _child_object(operation, "data").get("document")
             number = str(document.get("number", "")) if isinstance(document, Mapping) else ""
-            before = str(_child_object(journal, "record").get("id", ""))
-            ours = _child_object(one, "metadata")
+            previous_id = str(_child_object(journal, "record").get("id", ""))
+            metadata = _child_object(item, "metadata")
             return RemoteRecord(
                 record_id=id_,
                 signature=str(journal.get("signature", "")),
-                previous_id=before,
-                entry=str(ours.get("entry", "")),
-                at_ms=_parse_int(ours.get("time")),
-                remaining=_parse_int(ours.get("remaining")),
+                previous_id=previous_id,
+                entry=str(metadata.get("entry", "")),
+                at_ms=_parse_int(metadata.get("time")),
+                remaining=_parse_int(metadata.get("remaining")),
                 number=number,
-                is_replayed="replayed_by" in said,
-                is_event=what == "EVENT",
+                is_replayed="replayed_by" in content,
+                is_event=operation_type == "EVENT",
             )
         case _:
             return None
@@ -80,47 +83,46 @@ def _parse_int(value: object) -> int:
 
 
 def _child_object(value: object, name: str) -> Mapping[str, object]:
-    found = value.get(name) if isinstance(value, Mapping) else None
-    return found if isinstance(found, Mapping) else {}
+    child = value.get(name) if isinstance(value, Mapping) else None
+    return child if isinstance(child, Mapping) else {}
 
 
 def group_into_chains(records: Iterable[RemoteRecord]) -> dict[str, list[RemoteRecord]]:
-    """The records of each system in the order of its chain, by the name of its first one (:func:`first_record_key`)."""
+    """Return each system's records in chain order, keyed by :func:`first_record_key`."""
     listed = list(records)
-    behind = {one.previous_id: one for one in listed}
-    found: dict[str, list[RemoteRecord]] = {}
+    successors = {record.previous_id: record for record in listed}
+    chains: dict[str, list[RemoteRecord]] = {}
     for first in listed:
         if not first.previous_id:
             chain = [first]
-            while (following := behind.get(chain[-1].record_id)) is not None:
+            while (following := successors.get(chain[-1].record_id)) is not None:
                 chain.append(following)
-            found[first.entry] = chain
-    return found
+            chains[first.entry] = chain
+    return chains
 
 
 def first_record_key(system: str) -> str:
-    """What the first record of a system is called in its metadata."""
+    """Return the source key of a system's initial EVENT."""
     return source_key(next_event_source(Chain(system)))
 
 
 def next_event_source(chain: Chain) -> RecordSource:
-    """Where the next EVENT of this chain stands."""
     return replace(chain.last or RecordSource(chain.system.encode(), 0, RecordStep.EVENT), step=RecordStep.EVENT)
 
 
-def apply_remote_record(chain: Chain, due: Due, held: RemoteRecord, declared: Declared) -> Chain:
-    """The chain after a record that the API has already: `due.first`, or without one an EVENT."""
-    if held.at_ms:
-        due = replace(due, now_ms=held.at_ms)  # Then the same time comes out, and the same hash.
-    if not held.is_replayed:
-        in_time = replace(declared.settings, late_after_s=_NEVER_LATE_S)
-        declared = replace(declared, settings=in_time)
+def apply_remote_record(chain: Chain, due: Due, remote: RemoteRecord, config: Declared) -> Chain:
+    """Advance the chain past `remote`, which corresponds to `due.first` or, if that is None, to an EVENT."""
+    if remote.at_ms:
+        due = replace(due, now_ms=remote.at_ms)  # Reproduces the original timestamp, and therefore the hash.
+    if not remote.is_replayed:
+        never_late = replace(config.settings, late_after_s=_NEVER_LATE_S)
+        config = replace(config, settings=never_late)
     elif isinstance(chain.phase, Live):
-        chain = step(chain, NotSent(), declared)
+        chain = step(chain, NotSent(), config)
     if isinstance(chain.phase, Outage):
-        chain = step(chain, ApiReachable(), declared)
+        chain = step(chain, ApiReachable(), config)
     if isinstance(chain.phase, Replaying):
-        # As long as that agent said, whatever has come since.
-        due = replace(due, behind=held.remaining)
-        chain = replace(chain, phase=Replaying(replace(chain.phase.buffer, remaining=0 if held.is_event else None)))
-    return step(step(chain, due, declared), held.acceptance, declared)
+        # Keep the replay length that the other agent announced, even if more sales have arrived.
+        due = replace(due, behind=remote.remaining)
+        chain = replace(chain, phase=Replaying(replace(chain.phase.buffer, remaining=0 if remote.is_event else None)))
+    return step(step(chain, due, config), remote.acceptance, config)

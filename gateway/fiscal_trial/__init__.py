@@ -1,5 +1,5 @@
-"""A fiscal API for trying what would be sent to the real one: SIGN FR as its published rules say, on 127.0.0.1 only.
+"""A loopback-only mock of the SIGN FR fiscal API, written from its public documentation.
 
-It is an independent reading of those rules, so it shares no code with any client: what both got wrong together, no test
-would find. `rules.answer` is the whole server as a pure function. `__main__` is the program.
+The mock shares no code with `gateway.fiscal`, because tests could not detect a mistake in shared code. Start with
+`rules.handle_request`, the whole server as a pure function. `server.py` adds HTTP and fault injection.
 """

@@ -1,10 +1,8 @@
-"""A fiscal API for trying a client without the real one, on 127.0.0.1; nothing is ever reported to anybody.
-
-::
+"""Command line of the mock fiscal API, which listens on 127.0.0.1 and forwards nothing::
 
     python -m gateway.fiscal_trial --port 8890 --systems 1
 
-It begins with an API key, and prints it. Type a line to make trouble, to move the clock, or to see the journal.
+The server prints an API key. Commands on standard input inject faults, move the clock or show the journal.
 """
 
 from __future__ import annotations
@@ -20,8 +18,7 @@ from typing import Final
 import click
 import trio
 
-from gateway.fiscal_trial.clock import parse_clock_offset
-from gateway.fiscal_trial.faults import parse_fault
+from gateway.fiscal_trial.faults import parse_clock_offset, parse_fault
 from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_venue
 from gateway.fiscal_trial.server import FiscalTrial
 from gateway.fiscal_trial.settings import TrialSettings
@@ -37,11 +34,11 @@ LOOPBACK: Final = "127.0.0.1"
 async def run(
     trial: FiscalTrial, output: Output, port: int, group: TrialKey, unit: TrialKey | None, systems: list[str]
 ) -> None:
-    """Listen, and obey what is typed; does not return."""
+    """Serve requests and execute commands from standard input until cancelled."""
     try:
         listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
     except OSError as error:
-        raise LocalError(f"nothing can listen on port {port} ({error}): choose another one with --port") from error
+        raise LocalError(f"cannot listen on port {port} ({error}): choose another one with --port") from error
     port = listeners[0].socket.getsockname()[1]
     key = unit or group
     lines = [
@@ -57,16 +54,16 @@ async def run(
         unit={"key": unit.key, "secret": unit.secret} if unit else None,
         systems=systems,
     )
-    async with trio.open_nursery() as nursery, aclosing(input_lines()) as typed:
+    async with trio.open_nursery() as nursery, aclosing(input_lines()) as commands:
         nursery.start_soon(trio.serve_listeners, trial.serve, listeners)
-        async for line in typed:
+        async for line in commands:
             trial.run_command(line)
 
 
-def _parse_settings(chosen: tuple[str, ...]) -> TrialSettings:
+def _parse_settings(assignments: tuple[str, ...]) -> TrialSettings:
     settings = TrialSettings()
-    for one in chosen:
-        name, _, value = one.partition("=")
+    for assignment in assignments:
+        name, _, value = assignment.partition("=")
         settings = settings.with_value(name, value)
     return settings
 
@@ -79,34 +76,36 @@ def _check_writable(journal: Path) -> None:
 
 
 @click.command()
-@click.option("--port", type=click.IntRange(0, 65_535), default=8890, show_default=True, help="0: any free one.")
-@click.option("--systems", type=click.IntRange(0, 1_000), default=0, help="Begin with a venue of so many systems.")
-@click.option("--set", "chosen", multiple=True, metavar="NAME=VALUE", help="Answer an open question differently.")
-@click.option("--does", default="", metavar="TROUBLE", help="What can be typed, for example: always busy 3.")
+@click.option("--port", type=click.IntRange(0, 65_535), default=8890, show_default=True, help="0 picks a free port.")
+@click.option("--systems", type=click.IntRange(0, 1_000), default=0, help="Provision this many systems at startup.")
+@click.option("--set", "chosen", multiple=True, metavar="NAME=VALUE", help="Override an undocumented behaviour.")
+@click.option("--does", default="", metavar="TROUBLE", help="Initial fault, for example: always busy 3.")
 @click.option("--clock", default="now", help="For example +23h, or a time with its zone.")
-@click.option("--journal", type=click.Path(dir_okay=False, path_type=Path), help="Add each record that is sent here.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a line, for programs.")
+@click.option(
+    "--journal", type=click.Path(dir_okay=False, path_type=Path), help="Append received records to this file."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON Lines.")
 def fiscal_trial(
     port: int, systems: int, chosen: tuple[str, ...], does: str, clock: str, journal: Path | None, as_json: bool
 ) -> None:
-    """Play the fiscal API on 127.0.0.1; nothing is reported. Type a line to change what it does, or help."""
+    """Run a mock fiscal API on 127.0.0.1. Type 'help' for the commands that control it."""
     with exit_on_error():
         output = Output(as_json)
-        real = datetime.now(UTC)
+        now = datetime.now(UTC)
         try:
             settings = _parse_settings(chosen)
-            ahead = parse_clock_offset(clock, real, timedelta())
+            clock_offset = parse_clock_offset(clock, now, timedelta())
         except ValueError as error:
             raise LocalError(str(error)) from error
         if does and parse_fault(does) is None:
-            raise LocalError(f"{does!r} is no trouble that can be made: start without --does and type help")
+            raise LocalError(f"{does!r} is not a known fault: start without --does and type help")
         if journal:
             _check_writable(journal)
-        state, group = create_state(secrets.token_bytes(32), real + ahead)
+        state, group = create_state(secrets.token_bytes(32), now + clock_offset)
         state, unit, ids = replace(state, settings=settings), None, list[str]()
         if systems:
-            state, unit, ids = set_up_venue(state, group, systems, real + ahead)
-        trial = FiscalTrial(output, state, ahead, journal)
+            state, unit, ids = set_up_venue(state, group, systems, now + clock_offset)
+        trial = FiscalTrial(output, state, clock_offset, journal)
         if does:
             trial.run_command(does)
         run_interruptible(partial(run, trial, output, port, group, unit, ids))

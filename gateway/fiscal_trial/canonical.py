@@ -1,4 +1,4 @@
-"""JSON in the one form that can be hashed (RFC 8785), for what records hold: texts, true and false, but no numbers."""
+"""Canonical JSON (RFC 8785) for fiscal records, which contain no numbers."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ DEPTH_MAX: Final = 64
 
 
 class NotCanonical(ValueError):
-    """The value holds something whose canonical form is not certain, such as a number."""
+    """The value contains a number or an unpaired surrogate, or is nested too deeply."""
 
 
 def canonical_json(value: Any) -> bytes:
-    """Keys sorted by their UTF-16 code units, no spaces, UTF-8."""
+    """Serialise as UTF-8 without whitespace, with keys sorted by UTF-16 code unit."""
     try:
         return json.dumps(_sorted(value), ensure_ascii=False, separators=(",", ":")).encode("utf-8")
     except UnicodeEncodeError as error:
-        raise NotCanonical("a text holds half of a surrogate pair, which has no UTF-8 form") from error
+        raise NotCanonical("a string contains half of a surrogate pair, which has no UTF-8 form") from error
 
 
 def _sorted(value: Any, depth: int = 0) -> Any:
@@ -26,7 +26,7 @@ def _sorted(value: Any, depth: int = 0) -> Any:
         raise NotCanonical(f"it is nested more than {DEPTH_MAX} levels deep")
     match value:
         case dict():
-            # The two orders differ only beyond ASCII, and almost no key goes there.
+            # Fast path: ASCII keys sort identically by code point and by UTF-16 code unit.
             order = None if all(map(str.isascii, value)) else _utf16
             return {key: _sorted(value[key], depth + 1) for key in sorted(value, key=order)}
         case list():
@@ -34,7 +34,7 @@ def _sorted(value: Any, depth: int = 0) -> Any:
         case str() | bool() | None:
             return value
         case _:
-            raise NotCanonical(f"{value!r} is a number: records hold amounts and offsets as texts")
+            raise NotCanonical(f"{value!r} is a number: amounts and offsets must be strings")
 
 
 def _utf16(key: str) -> bytes:

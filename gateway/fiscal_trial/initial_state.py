@@ -1,4 +1,4 @@
-"""How a server begins: with the GROUP's API key, and with a venue that is set up already, if one is wanted."""
+"""Initial state of the mock fiscal API: the account's (GROUP's) API key and, optionally, a provisioned venue."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from gateway.fiscal_trial.wire import TrialRequest
 
 @dataclass(frozen=True, slots=True)
 class TrialKey:
-    """What `POST /tokens` asks for."""
+    """Credentials for `POST /tokens`."""
 
     key: str
     secret: str
 
 
 def create_state(nonce: bytes, now: datetime) -> tuple[TrialState, TrialKey]:
-    """An empty server, and the key of its GROUP."""
+    """Return an empty server state and its GROUP's key."""
     state = TrialState(nonce)
     call = ValidatedCall(now, "", "", ANONYMOUS, {}, {}, {})
     group = TrialKey(secret_bytes(state, call, "group key", 16).hex(), secret_bytes(state, call, "group secret").hex())
@@ -34,7 +34,7 @@ def create_state(nonce: bytes, now: datetime) -> tuple[TrialState, TrialKey]:
 
 
 class SetupDriver:
-    """The calls of the published order, made one after the other; what they change is in `state`."""
+    """An in-process client that applies provisioning requests to `state`."""
 
     def __init__(self, state: TrialState, now: datetime) -> None:
         self.state = state
@@ -47,24 +47,24 @@ class SetupDriver:
         self._bearer = self.call("POST", "/tokens", content)["authentication"]["bearer"]
 
     def call(self, method: str, path: str, content: Mapping[str, Any], **headers: str) -> Any:
-        """The `content` of the answer."""
+        """Apply a request that must succeed, and return the response's `content`."""
         self._calls += 1
-        sent = {
+        all_headers = {
             "x-api-version": VERSION,
             "x-idempotency-key": f"00000000-0000-4000-8000-{self._calls:012x}",
             "authorization": f"Bearer {self._bearer}",
             **{name.replace("_", "-"): value for name, value in headers.items()},
         }
-        request = TrialRequest(method, path, sent, json.dumps({"content": content}).encode())
-        given, self.state = handle_request(self.state, request, TrialContext(self._now))
-        assert given.status == 200, given.body
-        return given.body["content"]
+        request = TrialRequest(method, path, all_headers, json.dumps({"content": content}).encode())
+        response, self.state = handle_request(self.state, request, TrialContext(self._now))
+        assert response.status == 200, response.body
+        return response.body["content"]
 
 
 def set_up_venue(
     state: TrialState, group: TrialKey, systems: int, now: datetime
 ) -> tuple[TrialState, TrialKey, list[str]]:
-    """A unit with so many commissioned systems: its API key, and their ids."""
+    """Provision a unit with `systems` commissioned systems. Return the new state, the unit's key and the system ids."""
     setup = SetupDriver(replace(state, settings=TrialSettings()), now)
     setup.sign_in(group)
     unit = setup.call("POST", "/organizations", {"type": "UNIT", "name": "Trial festival"})["id"]
@@ -77,10 +77,10 @@ def set_up_venue(
         "name": {"legal": "Trial festival", "trade": "Trial festival"},
         "fiscalization": {**french, "credentials": {"type": "SELF_ATTESTATION"}},
     }
-    made = [f"/taxpayers/{setup.call('POST', '/taxpayers', taxpayer)['id']}"]
-    place = {"type": "BRANCH", "name": "Main stage", "label": "12345678900011"}
-    location = setup.call("POST", "/locations", place)["id"]
-    made.append(f"/locations/{location}")
+    paths = [f"/taxpayers/{setup.call('POST', '/taxpayers', taxpayer)['id']}"]
+    branch = {"type": "BRANCH", "name": "Main stage", "label": "12345678900011"}
+    location = setup.call("POST", "/locations", branch)["id"]
+    paths.append(f"/locations/{location}")
     ids = []
     for number in range(1, systems + 1):
         device = {
@@ -90,8 +90,8 @@ def set_up_venue(
             "software": {"name": "trial", "version": "1"},
         }
         ids.append(setup.call("POST", "/systems", device)["id"])
-    for path in [*made, *(f"/systems/{id_}" for id_ in ids)]:
+    for path in [*paths, *(f"/systems/{id_}" for id_ in ids)]:
         setup.call("PATCH", path, {"state": "COMMISSIONED"})
-    # What was needed for this is not for clients to find: their tokens, keys and limits begin anew.
+    # Clear the tokens, idempotency keys and rate limit that provisioning used.
     after = replace(setup.state, settings=state.settings, tokens={}, tokens_issued=(), responses={})
     return after, key, ids

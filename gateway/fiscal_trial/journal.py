@@ -1,4 +1,4 @@
-"""What the server holds, system by system: whether each chain is unbroken, and how many sales, duplicates and gaps."""
+"""Audit report of the mock fiscal API: chain integrity, sales, duplicates and gaps per system."""
 
 from __future__ import annotations
 
@@ -14,76 +14,76 @@ _NUMBERED: Final = re.compile(r"(.*?)([0-9]+)", re.DOTALL)
 
 
 def report(state: TrialState) -> list[dict[str, Any]]:
-    """One object for each system that was commissioned."""
-    return [{"system": system, **_summarise_chain(book)} for system, book in state.chains.items()]
+    """Return a JSON summary of each commissioned system."""
+    return [{"system": system, **_summarise_chain(chain)} for system, chain in state.chains.items()]
 
 
-def _summarise_chain(book: RecordChain) -> dict[str, Any]:
-    records = list(book.records.values())
-    numbers = [one.content["operation"]["document"]["number"] for one in records if one.operation == "RECEIPT"]
+def _summarise_chain(chain: RecordChain) -> dict[str, Any]:
+    records = list(chain.records.values())
+    numbers = [record.content["operation"]["document"]["number"] for record in records if record.operation == "RECEIPT"]
     duplicates = sorted(number for number, count in Counter(numbers).items() if count > 1)
     gaps = list(_gaps(numbers))
     return {
-        "is_unbroken": is_unbroken(book),
+        "is_unbroken": is_unbroken(chain),
         "sales": len(numbers),
         "duplicates": len(numbers) - len(set(numbers)),
         "duplicate_numbers": duplicates,
         "gaps": sum(missing for _, missing in gaps),
         "gaps_after": [number for number, _ in gaps],
         "open_intentions": sum(
-            one.content["type"] == "INTENTION" and one.operation == "TRANSACTION" and not one.used_in for one in records
+            record.content["type"] == "INTENTION" and record.operation == "TRANSACTION" and not record.used_in
+            for record in records
         ),
-        "still_to_replay": book.outage.remaining if book.outage else 0,
+        "still_to_replay": chain.outage.remaining if chain.outage else 0,
         "records": [
             {
-                "id": one.id,
-                "type": one.content["type"],
-                "operation": one.operation,
-                "number": one.content["operation"].get("document", {}).get("number", ""),
-                "total": one.content["operation"].get("totals", {}).get("vat", {}).get("inclusive", ""),
-                "is_replayed": bool(one.replay),
+                "id": record.id,
+                "type": record.content["type"],
+                "operation": record.operation,
+                "number": record.content["operation"].get("document", {}).get("number", ""),
+                "total": record.content["operation"].get("totals", {}).get("vat", {}).get("inclusive", ""),
+                "is_replayed": bool(record.replay),
             }
-            for one in records
+            for record in records
         ],
     }
 
 
-def is_unbroken(book: RecordChain) -> bool:
-    """Whether each record names the one before it and carries the signature over both."""
-    before, signature = "", ""
-    for record in book.records.values():
+def is_unbroken(chain: RecordChain) -> bool:
+    """True if every record links to its predecessor and has the correct chained signature."""
+    previous_id, signature = "", ""
+    for record in chain.records.values():
         signature = sign(signature, record.id, record.content, record.signed_at)
-        if (record.previous_id, record.signature) != (before, signature):
+        if (record.previous_id, record.signature) != (previous_id, signature):
             return False
-        before = record.id
-    return before == book.last
+        previous_id = record.id
+    return previous_id == chain.last
 
 
 def _gaps(numbers: Iterable[str]) -> Iterator[tuple[str, int]]:
-    """Where receipt numbers jump: the one before the gap, and how many are missing."""
-    runs: dict[str, dict[int, str]] = {}
+    """Yield (preceding document number, count of missing numbers) for each gap."""
+    series_by_prefix: dict[str, dict[int, str]] = {}
     for number in numbers:
-        if found := _NUMBERED.fullmatch(number):
-            runs.setdefault(found[1], {})[int(found[2])] = number
-    for run in runs.values():
-        for before, after in pairwise(sorted(run)):
+        if match := _NUMBERED.fullmatch(number):
+            series_by_prefix.setdefault(match[1], {})[int(match[2])] = number
+    for series in series_by_prefix.values():
+        for before, after in pairwise(sorted(series)):
             if after - before > 1:
-                yield run[before], after - before - 1
+                yield series[before], after - before - 1
 
 
 def format_report(state: TrialState) -> str:
-    """The same for people."""
     systems = report(state)
     if not systems:
         return "no system was commissioned yet, so there are no records"
-    whole = all(one["is_unbroken"] for one in systems)
-    lines = ["every chain is unbroken" if whole else "A CHAIN IS BROKEN"]
-    for one in systems:
-        counts = f"{one['sales']} sales, {one['duplicates']} duplicates, {one['gaps']} gaps"
-        lines.append(f"system {one['system']}: {counts}{'' if one['is_unbroken'] else ', BROKEN'}")
-        for record in one["records"]:
-            how = "replayed" if record["is_replayed"] else "online"
+    all_unbroken = all(system["is_unbroken"] for system in systems)
+    lines = ["every chain is unbroken" if all_unbroken else "A CHAIN IS BROKEN"]
+    for system in systems:
+        counts = f"{system['sales']} sales, {system['duplicates']} duplicates, {system['gaps']} gaps"
+        lines.append(f"system {system['system']}: {counts}{'' if system['is_unbroken'] else ', BROKEN'}")
+        for record in system["records"]:
+            mode = "replayed" if record["is_replayed"] else "online"
             lines.append(
-                f"  {record['id']}  {how:<8}  {record['type']} {record['operation']} {record['number']}".rstrip()
+                f"  {record['id']}  {mode:<8}  {record['type']} {record['operation']} {record['number']}".rstrip()
             )
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""What may stand in a record: every field, format and limit that the published rules give for France."""
+"""Schemas of `POST /records`, with the fields, formats and limits that are documented for France."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from gateway.fiscal_trial.shape import (
 from gateway.fiscal_trial.wire import TrialApiError
 
 UUID: Final = matching(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "an id: a UUID in lower case")
-AMOUNT: Final = matching(r"-?\d{1,12}(\.\d{1,8})?", "a text with a decimal number, like 13.00")
-PERCENTAGE: Final = matching(r"\d{1,3}(\.\d{1,2})?", "a text with a percentage, like 5.5")
-OFFSET: Final = matching(r"0|[1-9]\d{0,14}", "a text with the record's place in the outage, counted from 0")
+AMOUNT: Final = matching(r"-?\d{1,12}(\.\d{1,8})?", "a string with a decimal number, like 13.00")
+PERCENTAGE: Final = matching(r"\d{1,3}(\.\d{1,2})?", "a string with a percentage, like 5.5")
+OFFSET: Final = matching(r"0|[1-9]\d{0,14}", "a string with the record's index in the replay, counted from 0")
 METADATA: Final = string_map(20, 40, 500)
 _PROPERTIES: Final = string_map(1_000, 1_000, 10_000)
-"""Their limits are not published: these keep the trial server itself within bounds."""
+"""The real limits are undocumented. These only bound the mock's own input."""
 
 ID: Final = fields({"id": UUID})
 REFERENCE: Final = fields({"id": UUID}, {"offset": OFFSET})
@@ -74,11 +74,11 @@ _PAYMENT: Final = by_type(
 )
 
 
-def _check_breakdown(value: Any, at: str) -> None:
-    array(_VAT, 1, 100)(value, at)
+def _check_breakdown(value: Any, path: str) -> None:
+    array(_VAT, 1, 100)(value, path)
     codes = [part["code"] for part in value]
     if len(set(codes)) != len(codes):
-        raise TrialApiError(400, f"{at} must have one part for each VAT code, and has {', '.join(codes)}")
+        raise TrialApiError(400, f"{path} must have one part for each VAT code, and has {', '.join(codes)}")
 
 
 _RECEIPT: Final = fields(
@@ -96,14 +96,14 @@ _RECEIPT: Final = fields(
 )
 
 
-def _unsupported(why: str) -> Validator:
-    def check(_value: Any, at: str) -> None:
-        raise TrialApiError(400, f"{at}.type: {why}")
+def _unsupported(reason: str) -> Validator:
+    def check(_value: Any, path: str) -> None:
+        raise TrialApiError(400, f"{path}.type: {reason}")
 
     return check
 
 
-_UNKNOWN: Final = _unsupported("this trial server does not know the fields of this operation, which no bar needs")
+_UNKNOWN: Final = _unsupported("this trial server does not implement this operation")
 _TRANSACTION_OPERATION: Final = by_type(
     {
         "RECEIPT": _RECEIPT,
@@ -129,7 +129,7 @@ _INTENTIONS: Final = {
         {"occurred_at": time, "details": fields({}, {"properties": _PROPERTIES})},
     ),
     "DUPLICATE": fields(
-        {"record": REFERENCE, "number": matching(r"\d{1,4}", "a text of 1 to 4 digits"), "reason": text()}
+        {"record": REFERENCE, "number": matching(r"\d{1,4}", "a string of 1 to 4 digits"), "reason": text()}
     ),
     "EXPORT": fields({"range": an_object}),
 }

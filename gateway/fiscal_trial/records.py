@@ -1,4 +1,6 @@
-"""`/records`: an intention first, then the one transaction that closes it, each signed into the chain of its system."""
+"""The mock's `/records` endpoint. An intention is closed by one transaction, and both join the system's signed
+chain.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
 
 @dataclass(frozen=True, slots=True)
 class IncomingRecord:
-    """A record on its way into a book: `named` finds what it refers to, `replay` is the intention that brings it."""
+    """A record to append. `resolve` looks up its references; `replay` is the id of its REPLAY wrapper, if any."""
 
     content: Mapping[str, Any]
     resolve: Callable[[Mapping[str, str]], TrialRecord]
@@ -32,43 +34,43 @@ class IncomingRecord:
 
 
 def accept_online(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
-    """A record that is made now."""
+    """Accept a record that is not part of a replay."""
     if call.content["type"] == "INTENTION":
         system = call.content["system"]["id"]
     else:
         system = _system_of(state, call)
-    book = commissioned_chain(state, system, call.account)
-    if book.outage and book.outage.remaining:
-        left = book.outage.remaining
+    chain = commissioned_chain(state, system, call.account)
+    if chain.outage and chain.outage.remaining:
+        remaining = chain.outage.remaining
         raise TrialApiError(
-            422, f"{left} records of the outage are still to be replayed, and all must come in their order"
+            422, f"{remaining} records of the outage are still to be replayed, and all must come in their order"
         )
 
-    def named(reference: Mapping[str, str]) -> TrialRecord:
+    def resolve(reference: Mapping[str, str]) -> TrialRecord:
         if "offset" in reference:
             raise TrialApiError(
                 422, "record.offset belongs to replayed records: online, record.id alone names a record"
             )
-        return require_record(book, reference["id"])
+        return require_record(chain, reference["id"])
 
-    record, book = append_record(state, book, call, IncomingRecord(call.content, named))
-    outage = book.outage and replace(book.outage, online_since=book.outage.online_since + 1)
-    book = replace(book, online=(*book.online[-1:], record.id), outage=outage)
-    return TrialResponse(200, render_created(state, record)), replace(state, chains={**state.chains, system: book})
+    record, chain = append_record(state, chain, call, IncomingRecord(call.content, resolve))
+    outage = chain.outage and replace(chain.outage, online_since=chain.outage.online_since + 1)
+    chain = replace(chain, online=(*chain.online[-1:], record.id), outage=outage)
+    return TrialResponse(200, render_created(state, record)), replace(state, chains={**state.chains, system: chain})
 
 
 def append_record(
-    state: TrialState, book: RecordChain, call: ValidatedCall, entering: IncomingRecord
+    state: TrialState, chain: RecordChain, call: ValidatedCall, incoming: IncomingRecord
 ) -> tuple[TrialRecord, RecordChain]:
-    """Sign a record into the chain, if what it refers to lets it."""
-    content, id_ = entering.content, new_id(state, call, "record")
+    """Validate the record's references and VAT, then sign it into the chain."""
+    content, id_ = incoming.content, new_id(state, call, "record")
     changed: dict[str, TrialRecord] = {}
     closes = ""
     match content:
         case {"type": "INTENTION", "operation": {"type": "DUPLICATE", "record": copied}}:
-            _require_receipt(entering.resolve(copied))
+            _require_receipt(incoming.resolve(copied))
         case {"type": "TRANSACTION", "operation": operation}:
-            intention = _require_open_intention(entering.resolve(content["record"]))
+            intention = _require_open_intention(incoming.resolve(content["record"]))
             closes = intention.id
             changed[closes] = replace(intention, used_in=id_)
             if operation["type"] == "RECEIPT":
@@ -76,73 +78,72 @@ def append_record(
                 if state.settings.sums is SumsRule.CHECKED:
                     check_sums(operation)
             else:
-                receipt = _require_receipt(entering.resolve(operation["record"]))
+                receipt = _require_receipt(incoming.resolve(operation["record"]))
                 if receipt.used_in:
-                    raise TrialApiError(422, f"this receipt was taken back by record {receipt.used_in}")
+                    raise TrialApiError(422, f"this receipt was cancelled by record {receipt.used_in}")
                 if operation["type"] == "CANCELLATION":
                     changed[receipt.id] = replace(receipt, used_in=id_)
         case _:
             pass
-    before = book.records[book.last].signature if book.last else ""
+    previous_signature = chain.records[chain.last].signature if chain.last else ""
     record = TrialRecord(
         id=id_,
         content=content,
         metadata=call.metadata,
         signed_at=call.now,
-        previous_id=book.last,
-        signature=sign(before, id_, content, call.now),
-        number=len(book.records) + 1,
+        previous_id=chain.last,
+        signature=sign(previous_signature, id_, content, call.now),
+        number=len(chain.records) + 1,
         closes=closes,
-        replay=entering.replay,
+        replay=incoming.replay,
     )
-    return record, replace(book, records={**book.records, **changed, id_: record}, last=id_)
+    return record, replace(chain, records={**chain.records, **changed, id_: record}, last=id_)
 
 
-def _require_open_intention(found: TrialRecord) -> TrialRecord:
-    if found.content["type"] != "INTENTION" or found.operation != "TRANSACTION":
+def _require_open_intention(record: TrialRecord) -> TrialRecord:
+    if record.content["type"] != "INTENTION" or record.operation != "TRANSACTION":
         raise TrialApiError(422, "a TRANSACTION must name an INTENTION of type TRANSACTION that came before it")
-    if found.used_in:
-        raise TrialApiError(422, f"this intention was closed by record {found.used_in}: each is closed once")
-    return found
+    if record.used_in:
+        raise TrialApiError(422, f"this intention was closed by record {record.used_in}: each is closed once")
+    return record
 
 
-def _require_receipt(found: TrialRecord) -> TrialRecord:
-    if found.operation != "RECEIPT":
-        raise TrialApiError(422, f"this operation must name a RECEIPT, and record {found.id} is {found.operation}")
-    return found
+def _require_receipt(record: TrialRecord) -> TrialRecord:
+    if record.operation != "RECEIPT":
+        raise TrialApiError(422, f"this operation must name a RECEIPT, and record {record.id} is {record.operation}")
+    return record
 
 
-def require_record(book: RecordChain, id_: str) -> TrialRecord:
-    """A record of this system."""
-    if id_ not in book.records:
+def require_record(chain: RecordChain, id_: str) -> TrialRecord:
+    if id_ not in chain.records:
         raise TrialApiError(404, f"this system has no record {id_}")
-    return book.records[id_]
+    return chain.records[id_]
 
 
 def get_records(state: TrialState, call: ValidatedCall) -> TrialResponse:
-    """One record, also by the id of the replay that brought it; or all that the token may see, newest first.
+    """Return one record by its own or its REPLAY wrapper's id, or list the visible records, newest first.
 
-    `operation.document.number` tells a receipt whose idempotency key has expired. `limit` and `token` ask for pages.
+    `limit` and `token` paginate. After an idempotency key expires, `operation.document.number` identifies a receipt.
     """
-    seen = [record for system in _visible_systems(state, call) for record in state.chains[system].records.values()]
+    visible = [record for system in _visible_systems(state, call) for record in state.chains[system].records.values()]
     if call.id:
-        found = [record for record in seen if call.id in {record.id, record.replay}]
-        if not found:
+        matches = [record for record in visible if call.id in {record.id, record.replay}]
+        if not matches:
             raise TrialApiError(404, f"there is no record {call.id} that this token may see")
-        return TrialResponse(200, render_record(found[0]))
-    seen.sort(key=lambda record: (record.signed_at, record.number), reverse=True)
+        return TrialResponse(200, render_record(matches[0]))
+    visible.sort(key=lambda record: (record.signed_at, record.number), reverse=True)
     begin, limit = (call.content.get(name, "") for name in ("token", "limit"))
     if not all(re.fullmatch("[0-9]{0,9}", number) for number in (begin, limit)):
-        raise TrialApiError(400, "limit must be a number, and token what the page before gave")
-    end = int(begin or 0) + int(limit or len(seen))
-    pagination = {"token": str(end)} if end < len(seen) else {}
+        raise TrialApiError(400, "limit must be a number, and token must come from the previous page")
+    end = int(begin or 0) + int(limit or len(visible))
+    pagination = {"token": str(end)} if end < len(visible) else {}
     return TrialResponse(
-        200, {"results": [render_record(one) for one in seen[int(begin or 0) : end]], "pagination": pagination}
+        200, {"results": [render_record(record) for record in visible[int(begin or 0) : end]], "pagination": pagination}
     )
 
 
 def _system_of(state: TrialState, call: ValidatedCall) -> str:
-    """A transaction names no system, only its intention."""
+    """Find a transaction's system through the intention that it references."""
     id_ = call.content["record"]["id"]
     for system in _visible_systems(state, call):
         if id_ in state.chains[system].records:
@@ -156,15 +157,14 @@ def _visible_systems(state: TrialState, call: ValidatedCall) -> list[str]:
 
 
 def render_created(state: TrialState, record: TrialRecord) -> dict[str, Any]:
-    """The answer to whoever made the record."""
-    answer = render_record(record)
+    """Render the response to the request that created `record`."""
+    body = render_record(record)
     if state.settings.finishes is CompletionRule.WHEN_READ:
-        answer["content"] |= {"state": "ACCEPTED", "mode": "PROCESSING"}
-    return answer
+        body["content"] |= {"state": "ACCEPTED", "mode": "PROCESSING"}
+    return body
 
 
 def render_record(record: TrialRecord) -> dict[str, Any]:
-    """A record as answers have it."""
     is_open = record.content["type"] == "INTENTION" and record.operation == "TRANSACTION" and not record.used_in
     journal: dict[str, Any] = {"signature": record.signature, "signed_at": format_response_time(record.signed_at)}
     if record.previous_id:
@@ -187,8 +187,8 @@ def render_record(record: TrialRecord) -> dict[str, Any]:
 
 
 def _with_defaults(operation: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The server fills in the purpose of a line that has none."""
+    """Default each line's `purpose` to STANDARD."""
     if "entries" not in operation:
         return operation
-    entries = [{**one, "details": {"purpose": "STANDARD", **one["details"]}} for one in operation["entries"]]
+    entries = [{**entry, "details": {"purpose": "STANDARD", **entry["details"]}} for entry in operation["entries"]]
     return {**operation, "entries": entries}

@@ -1,60 +1,78 @@
-"""The replay of an outage: every record in its first order, chained by seeds from the last one that was made online."""
+"""The mock's replay rules: offline records arrive in order, hash-chained from the last online record (the anchor)."""
 
 from __future__ import annotations
 
+from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
+from hashlib import sha256
 from typing import Any
 
+from gateway.fiscal_trial.canonical import canonical_json
 from gateway.fiscal_trial.records import IncomingRecord, append_record, render_created, require_record
-from gateway.fiscal_trial.replay_hash import replay_hash
 from gateway.fiscal_trial.resources import commissioned_chain
-from gateway.fiscal_trial.settings import FirstAnchor, OldAnchor, RemainingRule, ReplayRecordRule, ResolvedIdRule
+from gateway.fiscal_trial.settings import (
+    FirstAnchor,
+    OldAnchor,
+    RemainingRule,
+    ReplayBase64,
+    ReplayHash,
+    ReplayRecordRule,
+    ResolvedIdRule,
+)
 from gateway.fiscal_trial.state import DAY, OutageReplay, RecordChain, TrialRecord, TrialState, ValidatedCall, new_id
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
 
 
 def accept_replayed(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
-    """A record that was made offline, inside a REPLAY intention."""
+    """Accept an offline record wrapped in a REPLAY intention."""
     system = call.content["system"]["id"]
     operation = call.content["operation"]
     content = operation["content"]
-    book = commissioned_chain(state, system, call.account)
-    outage = _select_outage(state, book, operation["record"]["id"])
+    chain = commissioned_chain(state, system, call.account)
+    outage = _select_outage(state, chain, operation["record"]["id"])
     recorded_at = datetime.fromisoformat(operation["recorded_at"])
     _check_time(outage, recorded_at, call.now)
     if operation["seed"] != outage.seed:
-        why = "the hash of the record before" if outage.ids else "the journal signature of the last record made online"
-        raise TrialApiError(422, f"the seed of record {len(outage.ids)} of this outage must be {why}: {outage.seed}")
-    made = replay_hash(call.content, state.settings.replay_hash, state.settings.replay_base64)
-    if call.headers["x-replay-hash"] != made:
-        reading = f"{state.settings.replay_hash}, base64 {state.settings.replay_base64}"
-        raise TrialApiError(422, f"X-Replay-Hash is not the hash of this record ({reading}): it must be {made}")
+        origin = (
+            "the hash of the record before" if outage.ids else "the journal signature of the last record made online"
+        )
+        raise TrialApiError(422, f"the seed of record {len(outage.ids)} of this outage must be {origin}: {outage.seed}")
+    expected_hash = replay_hash(call.content, state.settings.replay_hash, state.settings.replay_base64)
+    if call.headers["x-replay-hash"] != expected_hash:
+        variant = f"{state.settings.replay_hash}, base64 {state.settings.replay_base64}"
+        raise TrialApiError(
+            422, f"X-Replay-Hash is not the hash of this record ({variant}): it must be {expected_hash}"
+        )
     remaining = int(call.headers["x-replay-remaining"])
     _check_remaining(state, outage, remaining)
     if content["type"] == "INTENTION" and content["system"]["id"] != system:
-        raise TrialApiError(422, "the replayed INTENTION names another system than the REPLAY that brings it")
+        raise TrialApiError(422, "the replayed INTENTION names another system than the REPLAY that wraps it")
 
-    def named(reference: Mapping[str, str]) -> TrialRecord:
-        return _resolve_reference(state, book, outage, reference)
+    def resolve(reference: Mapping[str, str]) -> TrialRecord:
+        return _resolve_reference(state, chain, outage, reference)
 
-    record, entered = append_record(state, book, call, IncomingRecord(content, named, new_id(state, call, "replay")))
+    record, extended = append_record(
+        state, chain, call, IncomingRecord(content, resolve, new_id(state, call, "replay"))
+    )
     outage = replace(
         outage,
-        seed=made,
+        seed=expected_hash,
         ids=(*outage.ids, record.id),
         remaining=remaining,
         recorded_at=recorded_at,
         online_since=0,
     )
-    entered = replace(entered, outage=outage)
-    return TrialResponse(200, _render_replayed(state, record)), replace(state, chains={**state.chains, system: entered})
+    extended = replace(extended, outage=outage)
+    return TrialResponse(200, _render_replayed(state, record)), replace(
+        state, chains={**state.chains, system: extended}
+    )
 
 
-def _select_outage(state: TrialState, book: RecordChain, anchor: str) -> OutageReplay:
-    """The one that goes on, or a new one after the last record made online."""
-    outage = book.outage
+def _select_outage(state: TrialState, chain: RecordChain, anchor: str) -> OutageReplay:
+    """Return the replay that `anchor` continues, or start a new one."""
+    outage = chain.outage
     if outage and anchor == outage.anchor:
         is_over = not outage.remaining and (state.settings.old_anchor is OldAnchor.REFUSED or outage.online_since > 1)
         if not is_over:
@@ -66,11 +84,11 @@ def _select_outage(state: TrialState, book: RecordChain, anchor: str) -> OutageR
         raise TrialApiError(
             422, f"{outage.remaining} records of the outage after {outage.anchor} are still to be replayed"
         )
-    if not book.online:
+    if not chain.online:
         raise TrialApiError(422, "this system has made no record online yet, so nothing anchors an outage")
-    if anchor not in (book.online[-1:] if state.settings.first_anchor is FirstAnchor.LAST else book.online):
-        raise TrialApiError(422, f"operation.record.id must be the last record made online: {book.online[-1]}")
-    return OutageReplay(anchor, book.records[anchor].signature)
+    if anchor not in (chain.online[-1:] if state.settings.first_anchor is FirstAnchor.LAST else chain.online):
+        raise TrialApiError(422, f"operation.record.id must be the last record made online: {chain.online[-1]}")
+    return OutageReplay(anchor, chain.records[anchor].signature)
 
 
 def _check_time(outage: OutageReplay, recorded_at: datetime, now: datetime) -> None:
@@ -96,29 +114,53 @@ def _check_remaining(state: TrialState, outage: OutageReplay, remaining: int) ->
 
 
 def _resolve_reference(
-    state: TrialState, book: RecordChain, outage: OutageReplay, reference: Mapping[str, str]
+    state: TrialState, chain: RecordChain, outage: OutageReplay, reference: Mapping[str, str]
 ) -> TrialRecord:
-    """A record of this outage by its offset, or one from before it by its id."""
+    """Look up a record of this replay by offset, or an earlier record by id."""
     if "offset" not in reference:
-        return require_record(book, reference["id"])
+        return require_record(chain, reference["id"])
     offset = int(reference["offset"])
     if offset >= len(outage.ids):
         raise TrialApiError(422, f"record.offset {offset} names no record before this one, which is {len(outage.ids)}")
-    found = require_record(book, outage.ids[offset])
+    referenced = require_record(chain, outage.ids[offset])
     by_anchor = state.settings.replay_record is ReplayRecordRule.ANCHOR
-    expected = outage.anchor if by_anchor else found.id
+    expected = outage.anchor if by_anchor else referenced.id
     if reference["id"] != expected:
-        rule = "the last record made online" if by_anchor else "what the replayed record became"
+        rule = "the last record made online" if by_anchor else "the id of the replayed record"
         raise TrialApiError(422, f"record.id beside an offset must be {rule}: {expected}")
-    return found
+    return referenced
 
 
 def _render_replayed(state: TrialState, record: TrialRecord) -> dict[str, Any]:
-    """The answer, with the id that later calls name at the place that the setting says."""
-    answer = render_created(state, record)
-    content = answer["content"]
+    """Render the response with the record's id in the field that the `resolved_id` setting selects."""
+    body = render_created(state, record)
+    content = body["content"]
     if state.settings.resolved_id is not ResolvedIdRule.ID:
         content["id"] = record.replay
         content.pop("replayed_by")
         content[state.settings.resolved_id.value] = {"id": record.id}
-    return answer
+    return body
+
+
+def replay_hash(content: Mapping[str, Any], variant: ReplayHash, alphabet: ReplayBase64) -> str:
+    """Return the expected `X-Replay-Hash` for the `content` of a REPLAY intention."""
+    digest = sha256(_hashed(content, variant)).digest()
+    return (b64encode if alphabet is ReplayBase64.STANDARD else urlsafe_b64encode)(digest).decode("ascii")
+
+
+def _hashed(content: Mapping[str, Any], variant: ReplayHash) -> bytes:
+    operation = content["operation"]
+    seed: bytes = operation["seed"].encode("utf-8")
+    match variant:
+        case ReplayHash.WHOLE_CONTENT:
+            return canonical_json(content)
+        case ReplayHash.OPERATION:
+            return canonical_json(operation)
+        case ReplayHash.SEED_THEN_RECORD:
+            return seed + canonical_json(operation["content"])
+        case ReplayHash.RECORD_THEN_SEED:
+            return canonical_json(operation["content"]) + seed
+        case ReplayHash.RECORD_ALONE:
+            return canonical_json(operation["content"])
+        case ReplayHash.BODY_WITHOUT_METADATA:
+            return canonical_json({"content": content})

@@ -1,4 +1,6 @@
-"""The form of a request: path, method, headers and body. It is checked before the token: a 400 says nothing of that."""
+"""Validation of path, method, headers and body. It precedes authentication, so a 400 implies nothing about the
+token.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ _HEADERS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class TrialRoute:
-    """What a path and a method ask for; `id` is empty for a whole collection."""
+    """A parsed method and path. `id` is empty for a whole collection."""
 
     method: str
     collection: str
@@ -35,16 +37,16 @@ class TrialRoute:
 
 
 def parse_route(request: TrialRequest) -> TrialRoute:
-    """404 for a path that there is not, 405 for a method that it does not have."""
+    """Parse the route. Raise 404 for an unknown path and 405 for an unsupported method."""
     match request.path.split("/"):
         case ["", collection] if collection in _COLLECTIONS:
-            found = TrialRoute(request.method, collection, "")
+            route = TrialRoute(request.method, collection, "")
         case ["", collection, id_] if collection in _COLLECTIONS and id_:
-            found = TrialRoute(request.method, collection, id_)
+            route = TrialRoute(request.method, collection, id_)
         case _:
             raise TrialApiError(404, f"there is no path {request.path}: paths are /{', /'.join(_COLLECTIONS)}")
     allowed: tuple[str, ...]
-    match found:
+    match route:
         case TrialRoute(_, "tokens", id_):
             allowed = () if id_ else ("POST",)
         case TrialRoute(_, "files", _):
@@ -52,22 +54,23 @@ def parse_route(request: TrialRequest) -> TrialRoute:
         case TrialRoute(_, _, ""):
             allowed = ("GET", "POST")
         case _:
-            allowed = ("GET",) if found.collection in _NOTHING_TO_PATCH else ("GET", "PATCH")
+            allowed = ("GET",) if route.collection in _NOTHING_TO_PATCH else ("GET", "PATCH")
     if request.method not in allowed:
-        there_is = f"it has {' and '.join(allowed)}" if allowed else "it has none"
-        raise TrialApiError(405, f"{request.path} has no method {request.method}: {there_is}")
-    return found
+        hint = f"it has {' and '.join(allowed)}" if allowed else "it has none"
+        raise TrialApiError(405, f"{request.path} has no method {request.method}: {hint}")
+    return route
 
 
-def check_headers(asked: TrialRoute, headers: Mapping[str, str]) -> None:
-    """The formats of all headers but `Authorization`, which belongs to the token."""
+def check_headers(route: TrialRoute, headers: Mapping[str, str]) -> None:
+    """Validate all headers except `Authorization`."""
     version = headers.get("x-api-version")
     if version != VERSION:
         raise TrialApiError(400, f"X-Api-Version must be {VERSION}, and is {_describe_header(version)}")
-    if asked.method != "GET" and re.fullmatch(_KEY, headers.get("x-idempotency-key", "")) is None:
-        found = _describe_header(headers.get("x-idempotency-key"))
+    if route.method != "GET" and re.fullmatch(_KEY, headers.get("x-idempotency-key", "")) is None:
+        actual = _describe_header(headers.get("x-idempotency-key"))
         raise TrialApiError(
-            400, f"X-Idempotency-Key must be a UUID of version 3 or 4, in lower case, on POST and PATCH, and is {found}"
+            400,
+            f"X-Idempotency-Key must be a UUID of version 3 or 4, in lower case, on POST and PATCH, and is {actual}",
         )
     for name, (pattern, rule) in _HEADERS.items():
         if name in headers and re.fullmatch(pattern, headers[name]) is None:
@@ -78,25 +81,25 @@ def _describe_header(value: str | None) -> str:
     return "missing" if value is None else repr(value[:80])
 
 
-def read_body(asked: TrialRoute, request: TrialRequest) -> Mapping[str, Any]:
-    """The checked body of a POST or PATCH: `content`, and `metadata` where there is some."""
+def read_body(route: TrialRoute, request: TrialRequest) -> Mapping[str, Any]:
+    """Parse and validate a POST or PATCH body: `content` and optional `metadata`."""
     try:
         body = json.loads(request.body.decode("utf-8"), object_pairs_hook=_reject_duplicate_keys)
-        # NaN and half a surrogate pair can be read, but not written again.
+        # Reject NaN and unpaired surrogates, which parse but cannot be serialised.
         json.dumps(body, ensure_ascii=False, allow_nan=False).encode("utf-8")
     except (ValueError, RecursionError) as error:
         raise TrialApiError(400, f"the body must be JSON in UTF-8: {error}") from error
-    if asked.method == "PATCH":
+    if route.method == "PATCH":
         content = CHANGED
-    elif asked.collection == "tokens":
+    elif route.collection == "tokens":
         content = TOKEN
     else:
-        content = {"records": RECORD, **CREATED}[asked.collection]
+        content = {"records": RECORD, **CREATED}[route.collection]
     an_object(body, "the body")
     fields({"content": content}, {"metadata": METADATA})(body, "body")
-    if asked.collection == "records":
+    if route.collection == "records":
         _check_replay_headers(body["content"], request.headers)
-    if asked.collection == "subjects" and "x-scope-identifier" not in request.headers:
+    if route.collection == "subjects" and "x-scope-identifier" not in request.headers:
         raise TrialApiError(400, "X-Scope-Identifier is missing: a subject is made for the unit that this header names")
     return dict(body)
 
@@ -107,11 +110,11 @@ def _check_replay_headers(content: Mapping[str, Any], headers: Mapping[str, str]
         if is_replay and name not in headers:
             raise TrialApiError(400, f"{name.title()} is missing: each replayed record needs both replay headers")
         if not is_replay and name in headers:
-            raise TrialApiError(400, f"{name.title()} belongs to replayed records only, and this is none")
+            raise TrialApiError(400, f"{name.title()} belongs to replayed records only")
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) != len(pairs):
-        raise ValueError("an object has the same name twice, so nobody can say what its hash is")
-    return found
+    members = dict(pairs)
+    if len(members) != len(pairs):
+        raise ValueError("an object has the same name twice, so its hash is ambiguous")
+    return members

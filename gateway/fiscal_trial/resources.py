@@ -1,4 +1,4 @@
-"""Setting up a venue: organization, subject, taxpayer, location and system, each made, then commissioned, in order."""
+"""The mock's provisioning endpoints: organizations, subjects, taxpayers, locations and systems, in that order."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.fiscal_trial.state import (
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
 
 _PREREQUISITES: Final = {"locations": "taxpayers", "systems": "locations"}
-"""What has to be there, and commissioned, first."""
+"""The collection whose resource must be created, and commissioned, first."""
 _RATES: Final = (
     ("STANDARD", "20.00", "Taux normal", False),
     ("REDUCED_1", "10.00", "Taux intermédiaire", False),
@@ -26,7 +26,7 @@ _RATES: Final = (
     ("REDUCED_3", "2.10", "Taux particulier", False),
     ("REDUCED_4", "19.60", "Taux normal jusqu'en 2013", True),
 )
-"""Which rate has which code is not published: clients look it up by the percentage."""
+"""The real codes are undocumented, so clients must look them up by percentage."""
 VAT_RATES: Final = [
     {"code": code, "percentage": percentage, "description": description, "historic": historic}
     for code, percentage, description, historic in _RATES
@@ -35,82 +35,88 @@ VAT_EXEMPTIONS: Final = [{"code": "NOT_TAXABLE", "description": "Hors champ de l
 
 
 def create(state: TrialState, collection: str, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
-    """Make one resource. The GROUP's token makes units and their subjects, and a unit's token everything else."""
+    """Create a resource. Units and subjects need the GROUP's token; everything else needs a unit's."""
     is_group = not call.account.unit
     if is_group != (collection in {"organizations", "subjects"}):
-        whose = "a unit's token, and this is the GROUP's" if is_group else "the GROUP's token, and this is a unit's"
-        raise TrialApiError(405, f"POST /{collection} needs {whose}")
+        required_token = (
+            "a unit's token, and this is the GROUP's" if is_group else "the GROUP's token, and this is a unit's"
+        )
+        raise TrialApiError(405, f"POST /{collection} needs {required_token}")
     id_ = new_id(state, call, collection)
     unit = id_ if collection == "organizations" else call.account.unit
     if collection == "subjects":
         return _create_subject(state, id_, call)
-    if (first := _PREREQUISITES.get(collection)) and not any(_visible(state.resources.values(), first, unit)):
-        raise TrialApiError(422, f"there is none of /{first} yet, which come before /{collection}")
+    if (prerequisite := _PREREQUISITES.get(collection)) and not any(
+        _visible(state.resources.values(), prerequisite, unit)
+    ):
+        raise TrialApiError(422, f"create one of /{prerequisite} first: they come before /{collection}")
     if collection == "systems":
         location = _require_resource(state, "locations", call.content["location"]["id"], unit)
         if location.state == "DECOMMISSIONED":
             raise TrialApiError(422, "this location was decommissioned")
-    begins_as = "ENABLED" if collection == "organizations" else "ACQUIRED"
-    made = TrialResource(id_, collection, unit, begins_as, call.content)
-    return TrialResponse(200, render_resource(made)), replace(state, resources={**state.resources, id_: made})
+    initial_state = "ENABLED" if collection == "organizations" else "ACQUIRED"
+    created = TrialResource(id_, collection, unit, initial_state, call.content)
+    return TrialResponse(200, render_resource(created)), replace(state, resources={**state.resources, id_: created})
 
 
 def _create_subject(state: TrialState, id_: str, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
     unit = _require_resource(state, "organizations", call.headers["x-scope-identifier"], "").id
     key = secret_bytes(state, call, "key", 16).hex()
     account = TrialAccount(id_, call.account.organization, secret_bytes(state, call, "secret").hex(), unit)
-    made = TrialResource(id_, "subjects", unit, "ENABLED", call.content)
-    answer = render_resource(made)
-    answer["content"]["credentials"] = {"key": key, "secret": account.secret}
-    return TrialResponse(200, answer), replace(
-        state, resources={**state.resources, id_: made}, accounts={**state.accounts, key: account}
+    created = TrialResource(id_, "subjects", unit, "ENABLED", call.content)
+    body = render_resource(created)
+    body["content"]["credentials"] = {"key": key, "secret": account.secret}
+    return TrialResponse(200, body), replace(
+        state, resources={**state.resources, id_: created}, accounts={**state.accounts, key: account}
     )
 
 
 def change_state(state: TrialState, collection: str, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
-    """Commission or decommission: a taxpayer first, then its location, then the system."""
+    """Commission or decommission a resource. The commissioning order is taxpayer, location, system."""
     if not call.account.unit:
         raise TrialApiError(405, f"PATCH /{collection} needs a unit's token, and this is the GROUP's")
-    found = _require_resource(state, collection, call.id, call.account.unit)
-    wanted = call.content["state"]
-    if found.state == "DECOMMISSIONED" and wanted != found.state:
-        raise TrialApiError(422, "what was decommissioned does not come back: make a new one")
-    first = _PREREQUISITES.get(collection)
-    if wanted == "COMMISSIONED" and first:
-        above = list(_visible(state.resources.values(), first, found.unit))
+    resource = _require_resource(state, collection, call.id, call.account.unit)
+    new_state = call.content["state"]
+    if resource.state == "DECOMMISSIONED" and new_state != resource.state:
+        raise TrialApiError(422, "decommissioning is permanent: create a new resource")
+    prerequisite = _PREREQUISITES.get(collection)
+    if new_state == "COMMISSIONED" and prerequisite:
+        parents = list(_visible(state.resources.values(), prerequisite, resource.unit))
         if collection == "systems":
-            above = [one for one in above if one.id == found.fields["location"]["id"]]
-        if not any(one.state == "COMMISSIONED" for one in above):
-            raise TrialApiError(422, f"commission the one of /{first} first: the order is taxpayer, location, system")
-    changed = replace(found, state=wanted)
-    books = state.chains
+            parents = [parent for parent in parents if parent.id == resource.fields["location"]["id"]]
+        if not any(parent.state == "COMMISSIONED" for parent in parents):
+            raise TrialApiError(
+                422, f"commission the one of /{prerequisite} first: the order is taxpayer, location, system"
+            )
+    changed = replace(resource, state=new_state)
+    chains = state.chains
     if collection == "systems":
-        books = {**books, found.id: books.get(found.id, RecordChain())}
+        chains = {**chains, resource.id: chains.get(resource.id, RecordChain())}
     return TrialResponse(200, render_resource(changed)), replace(
-        state, resources={**state.resources, found.id: changed}, chains=books
+        state, resources={**state.resources, resource.id: changed}, chains=chains
     )
 
 
 def get_resources(state: TrialState, collection: str, call: ValidatedCall) -> TrialResponse:
-    """One resource, or all of a collection that the token may see."""
+    """Return one resource, or list those visible to the token."""
     if call.id:
         return TrialResponse(200, render_resource(_require_resource(state, collection, call.id, call.account.unit)))
-    seen = _visible(state.resources.values(), collection, call.account.unit)
-    return TrialResponse(200, {"results": [render_resource(one) for one in seen]})
+    visible = _visible(state.resources.values(), collection, call.account.unit)
+    return TrialResponse(200, {"results": [render_resource(resource) for resource in visible]})
 
 
-def render_resource(one: TrialResource) -> dict[str, Any]:
-    """A resource as answers have it. `mode` follows from `state` by itself."""
-    content: dict[str, Any] = {**one.fields, "id": one.id, "state": one.state}
-    if one.collection in {"taxpayers", "locations", "systems"}:
-        content["mode"] = "OPERATIVE" if one.state == "COMMISSIONED" else "INACTIVE"
-    if one.collection == "systems":
+def render_resource(resource: TrialResource) -> dict[str, Any]:
+    """Render a resource, deriving `mode` from `state`."""
+    content: dict[str, Any] = {**resource.fields, "id": resource.id, "state": resource.state}
+    if resource.collection in {"taxpayers", "locations", "systems"}:
+        content["mode"] = "OPERATIVE" if resource.state == "COMMISSIONED" else "INACTIVE"
+    if resource.collection == "systems":
         content |= {"vat_rates": VAT_RATES, "vat_exemptions": VAT_EXEMPTIONS}
     return {"content": content}
 
 
 def commissioned_chain(state: TrialState, id_: str, account: TrialAccount) -> RecordChain:
-    """The book of a system that may take records now."""
+    """Return a system's record chain. Raise 422 unless the system is commissioned."""
     system = _require_resource(state, "systems", id_, account.unit)
     if system.state != "COMMISSIONED":
         raise TrialApiError(422, f"system {id_} is {system.state}: only a COMMISSIONED one takes records")
@@ -118,12 +124,16 @@ def commissioned_chain(state: TrialState, id_: str, account: TrialAccount) -> Re
 
 
 def _require_resource(state: TrialState, collection: str, id_: str, unit: str) -> TrialResource:
-    found: Mapping[str, TrialResource] = {one.id: one for one in _visible(state.resources.values(), collection, unit)}
-    if id_ not in found:
+    by_id: Mapping[str, TrialResource] = {
+        resource.id: resource for resource in _visible(state.resources.values(), collection, unit)
+    }
+    if id_ not in by_id:
         raise TrialApiError(404, f"there is no {id_} among the /{collection} that this token may see")
-    return found[id_]
+    return by_id[id_]
 
 
 def _visible(resources: Iterable[TrialResource], collection: str, unit: str) -> Iterable[TrialResource]:
-    """Those of a unit; of all units for the GROUP, whose unit is empty."""
-    return (one for one in resources if one.collection == collection and (not unit or one.unit == unit))
+    """Filter by collection and unit. An empty `unit` denotes the GROUP, which sees all units."""
+    return (
+        resource for resource in resources if resource.collection == collection and (not unit or resource.unit == unit)
+    )

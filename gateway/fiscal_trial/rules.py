@@ -1,7 +1,6 @@
-"""The whole server as one function: a request and the time in, an answer and the new state out.
+"""The mock fiscal API as a pure function from state, request and time to response and new state.
 
-Each request is checked in this order: path and method, headers, body, token, idempotency key, and then the rules of the
-call itself.
+Requests are checked in this order: path and method, headers, body, token, idempotency key, endpoint rules.
 """
 
 from __future__ import annotations
@@ -20,76 +19,78 @@ from gateway.fiscal_trial.state import DAY, CachedResponse, TrialState, Validate
 from gateway.fiscal_trial.wire import TrialApiError, TrialRequest, TrialResponse, error_response
 
 _UNCACHED_STATUSES: Final = frozenset({401, 409, 429})
-"""Refusals that the same request may get over: they are not kept under its idempotency key."""
+"""Transient errors, which are not cached under the request's idempotency key."""
 
 
 @dataclass(frozen=True, slots=True)
 class TrialContext:
-    """What else matters at the moment of a request."""
+    """The time and conditions under which a request is handled."""
 
     now: datetime
     is_running: bool = False
-    """Another request with the same idempotency key has not been answered yet."""
+    """True if another request with the same idempotency key is in progress."""
     rejects_record: bool = False
-    """Say 200 to a record, and reject it."""
+    """Injected fault: reject the record with status 200."""
 
 
-def handle_request(state: TrialState, request: TrialRequest, around: TrialContext) -> tuple[TrialResponse, TrialState]:
-    """Serve one request."""
+def handle_request(state: TrialState, request: TrialRequest, context: TrialContext) -> tuple[TrialResponse, TrialState]:
+    """Return the response and the new state. A repeated idempotency key returns the cached response for 24 hours."""
     try:
-        asked = parse_route(request)
-        check_headers(asked, request.headers)
-        if asked.method == "GET":
-            return _handle_get(state, asked, request, around.now), state
-    except TrialApiError as refused:
-        return error_response(refused.status, refused.message, refused.retry_after_s), state
+        route = parse_route(request)
+        check_headers(route, request.headers)
+        if route.method == "GET":
+            return _handle_get(state, route, request, context.now), state
+    except TrialApiError as rejection:
+        return error_response(rejection.status, rejection.message, rejection.retry_after_s), state
     key = request.headers["x-idempotency-key"]
     fingerprint = sha256(b"\0".join((request.method.encode(), request.path.encode(), request.body))).digest()
-    stored = state.responses.get(key)
-    if stored and around.now - stored.at > DAY:
-        stored = None
+    cached = state.responses.get(key)
+    if cached and context.now - cached.at > DAY:
+        cached = None
     try:
-        body = read_body(asked, request)
+        body = read_body(route, request)
         account = tokens.ANONYMOUS
-        if asked.collection != "tokens":
-            account = tokens.authenticate(state, request.headers, around.now)
-        if around.is_running:
+        if route.collection != "tokens":
+            account = tokens.authenticate(state, request.headers, context.now)
+        if context.is_running:
             raise TrialApiError(409, "the first request with this idempotency key still runs: ask again in a moment")
-        if stored and stored.request != fingerprint:
+        if cached and cached.request != fingerprint:
             raise TrialApiError(
                 422, "this idempotency key belongs to a request with another body, sent within 24 hours"
             )
-        if stored:
-            again = {**stored.response.headers, "x-idempotency-replayed": "true"}
-            return replace(stored.response, headers=again), state
+        if cached:
+            headers = {**cached.response.headers, "x-idempotency-replayed": "true"}
+            return replace(cached.response, headers=headers), state
         call = ValidatedCall(
-            around.now, key, asked.id, account, request.headers, body["content"], body.get("metadata", {})
+            context.now, key, route.id, account, request.headers, body["content"], body.get("metadata", {})
         )
-        given, state = _handle_write(state, asked, call, means_no=around.rejects_record)
-    except TrialApiError as refused:
-        given = error_response(refused.status, refused.message, refused.retry_after_s)
+        response, state = _handle_write(state, route, call, rejects_record=context.rejects_record)
+    except TrialApiError as rejection:
+        response = error_response(rejection.status, rejection.message, rejection.retry_after_s)
     except (NotCanonical, RecursionError) as error:
-        given = error_response(400, f"the record cannot be signed, because its canonical form is not certain: {error}")
-    if stored or given.status in _UNCACHED_STATUSES:
-        return given, state
-    return given, replace(
+        response = error_response(
+            400, f"the record cannot be signed, because its canonical form is not certain: {error}"
+        )
+    if cached or response.status in _UNCACHED_STATUSES:
+        return response, state
+    return response, replace(
         state,
-        responses={**_unexpired_responses(state, around.now), key: CachedResponse(fingerprint, given, around.now)},
+        responses={**_unexpired_responses(state, context.now), key: CachedResponse(fingerprint, response, context.now)},
     )
 
 
 def _unexpired_responses(state: TrialState, now: datetime) -> Mapping[str, CachedResponse]:
-    """The answers so far, without old ones: they are looked through only when the first of them is old."""
-    first = next(iter(state.responses.values()), None)
-    if first is None or now - first.at <= DAY:
+    """Drop expired responses, scanning the cache only if its oldest entry has expired."""
+    oldest = next(iter(state.responses.values()), None)
+    if oldest is None or now - oldest.at <= DAY:
         return state.responses
-    return {key: one for key, one in state.responses.items() if now - one.at <= DAY}
+    return {key: cached for key, cached in state.responses.items() if now - cached.at <= DAY}
 
 
 def _handle_write(
-    state: TrialState, asked: TrialRoute, call: ValidatedCall, *, means_no: bool
+    state: TrialState, route: TrialRoute, call: ValidatedCall, *, rejects_record: bool
 ) -> tuple[TrialResponse, TrialState]:
-    match asked:
+    match route:
         case TrialRoute("PATCH", collection):
             return resources.change_state(state, collection, call)
         case TrialRoute(_, "tokens"):
@@ -98,27 +99,27 @@ def _handle_write(
             if not call.account.unit:
                 raise TrialApiError(405, "POST /records needs a unit's token, and this is the GROUP's")
             is_replay = call.content["operation"]["type"] == "REPLAY"
-            given, after = (accept_replayed if is_replay else records.accept_online)(state, call)
-            return (_rejected(state, call), state) if means_no else (given, after)
+            response, after = (accept_replayed if is_replay else records.accept_online)(state, call)
+            return (_rejected(state, call), state) if rejects_record else (response, after)
         case _:
-            return resources.create(state, asked.collection, call)
+            return resources.create(state, route.collection, call)
 
 
 def _rejected(state: TrialState, call: ValidatedCall) -> TrialResponse:
-    """Status 200, and yet nothing was recorded."""
+    """Build a rejection with status 200."""
     logs = [{"severity": "ERROR", "message": "the record was rejected, as this trial server was told to do"}]
     content = {"id": new_id(state, call, "rejected"), "type": call.content["type"], "state": "REJECTED"}
     return TrialResponse(200, {"content": {**content, "mode": "FINISHED", "logs": logs}})
 
 
-def _handle_get(state: TrialState, asked: TrialRoute, request: TrialRequest, now: datetime) -> TrialResponse:
+def _handle_get(state: TrialState, route: TrialRoute, request: TrialRequest, now: datetime) -> TrialResponse:
     account = tokens.authenticate(state, request.headers, now)
     query: Mapping[str, Any] = request.query
-    call = ValidatedCall(now, "", asked.id, account, request.headers, query, {})
-    if asked.collection == "records":
+    call = ValidatedCall(now, "", route.id, account, request.headers, query, {})
+    if route.collection == "records":
         return records.get_records(state, call)
-    if asked.collection == "files":
-        if asked.id:
+    if route.collection == "files":
+        if route.id:
             raise TrialApiError(404, "this trial server makes no archives")
         return TrialResponse(200, {"results": []})
-    return resources.get_resources(state, asked.collection, call)
+    return resources.get_resources(state, route.collection, call)

@@ -1,4 +1,4 @@
-"""What the published rules leave open: one setting for each question, to try a client against each answer."""
+"""Settings of the mock fiscal API, one per undocumented behaviour, to test clients against each interpretation."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class ReplayHash(StrEnum):
-    """What goes into SHA-256 for `X-Replay-Hash`."""
+    """The SHA-256 input for `X-Replay-Hash`."""
 
     WHOLE_CONTENT = "whole_content"
     OPERATION = "operation"
@@ -18,21 +18,21 @@ class ReplayHash(StrEnum):
 
 
 class ReplayBase64(StrEnum):
-    """With `+/` or with `-_`; padded either way."""
+    """The hash's base64 alphabet: `+/` or `-_`, padded in both cases."""
 
     STANDARD = "standard"
     URL = "url"
 
 
 class ReplayRecordRule(StrEnum):
-    """The `record.id` beside an offset: the last record made online, or what the replayed record became."""
+    """The `record.id` that accompanies an offset: that of the last online record, or of the replayed record."""
 
     ANCHOR = "anchor"
     RESOLVED = "resolved"
 
 
 class ResolvedIdRule(StrEnum):
-    """Where the answer to a replay has the id by which later calls name the record."""
+    """The response field with the id for later references to a replayed record."""
 
     ID = "id"
     RECORD = "record"
@@ -40,35 +40,35 @@ class ResolvedIdRule(StrEnum):
 
 
 class RemainingRule(StrEnum):
-    """Whether sales made during the replay may join its end, which makes `X-Replay-Remaining` rise."""
+    """Controls whether new sales may extend a running replay by raising `X-Replay-Remaining`."""
 
     MAY_RISE = "may_rise"
     EXACT = "exact"
 
 
 class FirstAnchor(StrEnum):
-    """What a new outage may hang on: the last record made online, or also the one before, if that answer was lost."""
+    """Valid anchors of a new replay: the last online record, or also its predecessor in case a response was lost."""
 
     LAST = "last"
     OR_BEFORE = "or_before"
 
 
 class OldAnchor(StrEnum):
-    """Whether an outage may go on after its count reached 0, or after one record online whose answer may be lost."""
+    """Controls whether a completed replay may resume, provided that at most one online record followed it."""
 
     GOES_ON = "goes_on"
     REFUSED = "refused"
 
 
 class CompletionRule(StrEnum):
-    """Whether the answer to a record is final, or says PROCESSING until the record is read again, as live may do."""
+    """Controls whether a new record is final at once, or PROCESSING until it is read, as the live API may report."""
 
     AT_ONCE = "at_once"
     WHEN_READ = "when_read"
 
 
 class SumsRule(StrEnum):
-    """Whether amounts have to add up."""
+    """Controls whether a receipt's amounts must add up."""
 
     UNCHECKED = "unchecked"
     CHECKED = "checked"
@@ -76,7 +76,7 @@ class SumsRule(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TrialSettings:
-    """One answer to each open question."""
+    """The interpretation of the documentation that the mock enforces."""
 
     replay_hash: ReplayHash = ReplayHash.WHOLE_CONTENT
     replay_base64: ReplayBase64 = ReplayBase64.STANDARD
@@ -90,7 +90,7 @@ class TrialSettings:
     tokens_per_minute: int = 10
 
     def with_value(self, name: str, value: str) -> TrialSettings:
-        """The same with one setting changed; `ValueError` says what there is."""
+        """Return a copy with one setting changed, or raise a `ValueError` that lists the choices."""
         current = {field.name: getattr(self, field.name) for field in fields(self)}
         if name not in current:
             raise ValueError(f"there is no setting {name!r}: choose one of {', '.join(current)}")

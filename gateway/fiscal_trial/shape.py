@@ -1,4 +1,4 @@
-"""Shapes of JSON: small checks that are put together. Each one names the field and its rule where it refuses."""
+"""Composable JSON validators. Each error names the offending field and the rule that it breaks."""
 
 from __future__ import annotations
 
@@ -10,118 +10,118 @@ from typing import Any, Final, TypeAlias
 from gateway.fiscal_trial.wire import TrialApiError
 
 Validator: TypeAlias = Callable[[Any, str], None]
-"""Given a value and its place in the body, returns or raises `TrialApiError`."""
+"""Takes a value and its path in the body, and raises `TrialApiError` if the value is invalid."""
 
 _SHOWN_CHARS_MAX: Final = 60
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d[+-]\d\d:\d\d", re.ASCII)
 
 
-def invalid_field(at: str, rule: str, value: Any) -> TrialApiError:
+def invalid_field(path: str, rule: str, value: Any) -> TrialApiError:
     shown = repr(value)
-    return TrialApiError(400, f"{at} must be {rule}, and is {shown[:_SHOWN_CHARS_MAX]}")
+    return TrialApiError(400, f"{path} must be {rule}, and is {shown[:_SHOWN_CHARS_MAX]}")
 
 
 def matching(pattern: str, rule: str) -> Validator:
-    """A text that matches the pattern from end to end; `rule` says the same in words."""
+    """Require a string that fully matches `pattern`. `rule` describes the pattern in error messages."""
     compiled = re.compile(pattern, re.ASCII | re.DOTALL)
 
-    def check(value: Any, at: str) -> None:
+    def check(value: Any, path: str) -> None:
         if not isinstance(value, str) or compiled.fullmatch(value) is None:
-            raise invalid_field(at, rule, value)
+            raise invalid_field(path, rule, value)
 
     return check
 
 
-def text(most: int = 1_000) -> Validator:
-    return matching(rf".{{1,{most}}}", f"a text of 1 to {most} characters")
+def text(maximum: int = 1_000) -> Validator:
+    return matching(rf".{{1,{maximum}}}", f"a string of 1 to {maximum} characters")
 
 
 def one_of(*choices: str) -> Validator:
-    def check(value: Any, at: str) -> None:
+    def check(value: Any, path: str) -> None:
         if value not in choices:
-            raise invalid_field(at, f"one of {', '.join(choices)}", value)
+            raise invalid_field(path, f"one of {', '.join(choices)}", value)
 
     return check
 
 
-def boolean(value: Any, at: str) -> None:
+def boolean(value: Any, path: str) -> None:
     if not isinstance(value, bool):
-        raise invalid_field(at, "true or false", value)
+        raise invalid_field(path, "true or false", value)
 
 
-def time(value: Any, at: str) -> None:
-    """Exactly 25 characters: with an offset, without a fraction, and on the calendar."""
+def time(value: Any, path: str) -> None:
+    """Require a valid 25-character timestamp, with a UTC offset and no fractional seconds."""
     try:
         if isinstance(value, str) and _TIME.fullmatch(value):
             datetime.fromisoformat(value)
             return
     except ValueError:
         pass
-    raise invalid_field(at, "a time of 25 characters like 2026-07-04T21:10:05+02:00, without Z or a fraction", value)
+    raise invalid_field(path, "a time of 25 characters like 2026-07-04T21:10:05+02:00, without Z or a fraction", value)
 
 
-def an_object(value: Any, at: str) -> None:
-    """An object whose fields the published rules do not say."""
+def an_object(value: Any, path: str) -> None:
+    """Require an object with any fields."""
     if not isinstance(value, dict):
-        raise invalid_field(at, "an object", value)
+        raise invalid_field(path, "an object", value)
 
 
 def fields(
-    required: Mapping[str, Validator], optional: Mapping[str, Validator] | None = None, *, open_: bool = False
+    required: Mapping[str, Validator], optional: Mapping[str, Validator] | None = None, *, allow_extra: bool = False
 ) -> Validator:
-    """An object with these fields. Others are refused, unless it is `open_`."""
+    """Require an object with the given fields, and no others unless `allow_extra` is set."""
     known = {**required, **(optional or {})}
 
-    def check(value: Any, at: str) -> None:
-        an_object(value, at)
+    def check(value: Any, path: str) -> None:
+        an_object(value, path)
         for name in value:
-            if name not in known and not open_:
-                raise TrialApiError(400, f"{at}.{name} is no field that this version knows: unknown fields are refused")
+            if name not in known and not allow_extra:
+                raise TrialApiError(400, f"{path}.{name} is not defined in this version: unknown fields are refused")
         for name in required:
             if name not in value:
-                raise TrialApiError(400, f"{at}.{name} is missing")
-        for name, one in known.items():
+                raise TrialApiError(400, f"{path}.{name} is missing")
+        for name, validate in known.items():
             if name in value:
-                one(value[name], f"{at}.{name}")
+                validate(value[name], f"{path}.{name}")
 
     return check
 
 
 def by_type(variants: Mapping[str, Validator]) -> Validator:
-    """An object whose field `type` says which of these shapes the rest of it has."""
+    """Require a tagged union: the `type` field selects the validator for the remaining fields."""
 
-    def check(value: Any, at: str) -> None:
-        an_object(value, at)
+    def check(value: Any, path: str) -> None:
+        an_object(value, path)
         if "type" not in value:
-            raise TrialApiError(400, f"{at}.type is missing")
-        one_of(*variants)(value["type"], f"{at}.type")
-        variants[value["type"]]({name: field for name, field in value.items() if name != "type"}, at)
+            raise TrialApiError(400, f"{path}.type is missing")
+        one_of(*variants)(value["type"], f"{path}.type")
+        variants[value["type"]]({name: field for name, field in value.items() if name != "type"}, path)
 
     return check
 
 
-def array(item: Validator, least: int, most: int) -> Validator:
-    def check(value: Any, at: str) -> None:
-        if not isinstance(value, list) or not least <= len(value) <= most:
+def array(item: Validator, minimum: int, maximum: int) -> Validator:
+    def check(value: Any, path: str) -> None:
+        if not isinstance(value, list) or not minimum <= len(value) <= maximum:
             count = len(value) if isinstance(value, list) else value
-            raise invalid_field(at, f"an array of {least} to {most}", count)
-        for index, one in enumerate(value):
-            item(one, f"{at}[{index}]")
+            raise invalid_field(path, f"an array of {minimum} to {maximum}", count)
+        for index, element in enumerate(value):
+            item(element, f"{path}[{index}]")
 
     return check
 
 
-def string_map(names_most: int, name_chars: int, value_chars: int) -> Validator:
-    """An object of texts with names that the caller is free to choose."""
+def string_map(names_max: int, name_chars: int, value_chars: int) -> Validator:
+    """Require an object with arbitrary keys and string values."""
 
-    def check(value: Any, at: str) -> None:
-        an_object(value, at)
-        if len(value) > names_most:
-            raise invalid_field(at, f"an object of at most {names_most} fields", len(value))
-        for name, one in value.items():
+    def check(value: Any, path: str) -> None:
+        an_object(value, path)
+        if len(value) > names_max:
+            raise invalid_field(path, f"an object of at most {names_max} fields", len(value))
+        for name, element in value.items():
             if not 1 <= len(name) <= name_chars:
-                raise invalid_field(f"a name in {at}", f"1 to {name_chars} characters long", name)
-            if not isinstance(one, str) or len(one) > value_chars:
-                raise invalid_field(f"{at}.{name}", f"a text of at most {value_chars} characters", one)
+                raise invalid_field(f"a name in {path}", f"1 to {name_chars} characters long", name)
+            if not isinstance(element, str) or len(element) > value_chars:
+                raise invalid_field(f"{path}.{name}", f"a string of at most {value_chars} characters", element)
 
     return check

@@ -1,4 +1,4 @@
-"""What the server holds: accounts, tokens, resources, and a book of records for each system; all immutable."""
+"""Immutable state of the mock fiscal API: accounts, tokens, resources and one record chain per system."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from gateway.fiscal_trial.settings import TrialSettings
 from gateway.fiscal_trial.wire import TrialResponse
 
 DAY: Final = timedelta(hours=24)
-"""A token's life, an idempotency key's, and the longest outage."""
+"""Lifetime of tokens and idempotency keys, and maximum length of an outage."""
 
 
 @dataclass(frozen=True, slots=True)
 class TrialAccount:
-    """An API key. `unit` is empty for the key of the GROUP, which sets units up and sells nothing."""
+    """The owner of an API key. `unit` is empty for the GROUP, which provisions units and cannot submit records."""
 
     subject: str
     organization: str
@@ -29,7 +29,7 @@ class TrialAccount:
 
 @dataclass(frozen=True, slots=True)
 class TrialToken:
-    """What a bearer may do, and until when."""
+    """An issued bearer token."""
 
     account: TrialAccount
     expires_at: datetime
@@ -37,7 +37,7 @@ class TrialToken:
 
 @dataclass(frozen=True, slots=True)
 class TrialResource:
-    """An organization, subject, taxpayer, location or system, with what was sent for it."""
+    """An organization, subject, taxpayer, location or system, with the fields that it was created with."""
 
     id: str
     collection: str
@@ -48,42 +48,41 @@ class TrialResource:
 
 @dataclass(frozen=True, slots=True)
 class TrialRecord:
-    """One link of a system's chain. `replay` is the id of the REPLAY intention that brought it, if one did."""
+    """A signed record. `replay` is the id of the REPLAY intention that wrapped it, if any."""
 
     id: str
     content: Mapping[str, Any]
     metadata: Mapping[str, str]
     signed_at: datetime
     previous_id: str
-    """Id of the record before it in the chain."""
     signature: str
     number: int
-    """Its place in the chain, from 1."""
+    """1-based position in the chain."""
     closes: str = ""
-    """Of a transaction: its intention."""
+    """Id of the intention that this transaction closes."""
     used_in: str = ""
-    """Of an intention or a receipt: the record that closed it or took it back."""
+    """Id of the record that closed this intention or cancelled this receipt."""
     replay: str = ""
 
     @property
     def operation(self) -> str:
-        """For example TRANSACTION, EVENT, RECEIPT."""
+        """The operation type, such as TRANSACTION, EVENT or RECEIPT."""
         return str(self.content["operation"]["type"])
 
 
 @dataclass(frozen=True, slots=True)
 class OutageReplay:
-    """The replay of one outage, so far."""
+    """Progress of a replay. `anchor` is the id of the online record that it starts from."""
 
     anchor: str
     seed: str
-    """What the next record must have as its seed."""
+    """The seed expected in the next record."""
     ids: tuple[str, ...] = ()
-    """What the replayed records became, by their places in the outage."""
+    """Ids of the replayed records, by offset."""
     remaining: int = 0
     recorded_at: datetime | None = None
     online_since: int = 0
-    """Records made online after the last replayed one."""
+    """Number of online records since the last replayed one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +98,7 @@ class RecordChain:
 
 @dataclass(frozen=True, slots=True)
 class CachedResponse:
-    """The answer under an idempotency key, and a hash of the request that it belongs to."""
+    """The response cached under an idempotency key, with a hash of its request."""
 
     request: bytes
     response: TrialResponse
@@ -108,7 +107,7 @@ class CachedResponse:
 
 @dataclass(frozen=True, slots=True)
 class TrialState:
-    """Everything. `nonce` makes the ids and secrets of two servers differ."""
+    """The complete server state. `nonce` makes ids and secrets differ between servers."""
 
     nonce: bytes
     settings: TrialSettings = field(default_factory=TrialSettings)
@@ -122,12 +121,12 @@ class TrialState:
     responses: Mapping[str, CachedResponse] = field(default_factory=dict)
     """By idempotency key."""
     tokens_issued: tuple[datetime, ...] = ()
-    """Within the last minute."""
+    """Issue times within the last minute, for rate limiting."""
 
 
 @dataclass(frozen=True, slots=True)
 class ValidatedCall:
-    """A request whose form, token and idempotency key are in order."""
+    """A request that passed validation, authentication and the idempotency check."""
 
     now: datetime
     key: str
@@ -139,31 +138,31 @@ class ValidatedCall:
 
 
 def secret_bytes(state: TrialState, call: ValidatedCall, purpose: str, size: int = 32) -> bytes:
-    """Bytes that nobody can guess. One call makes the same ones again, so nothing has to be counted."""
-    made, block = b"", 0
-    while len(made) < size:
-        made += sha256(f"{purpose} {block} {call.now.isoformat()} {call.key} ".encode() + state.nonce).digest()
+    """Derive unguessable bytes from the server's nonce and the call, without needing a counter or an rng."""
+    derived, block = b"", 0
+    while len(derived) < size:
+        derived += sha256(f"{purpose} {block} {call.now.isoformat()} {call.key} ".encode() + state.nonce).digest()
         block += 1
-    return made[:size]
+    return derived[:size]
 
 
 def new_id(state: TrialState, call: ValidatedCall, purpose: str) -> str:
-    """A UUID of version 7, as the real server makes them: milliseconds first, then chance."""
+    """Return a version 7 UUID (timestamp, then random bits), as the real server does."""
     milliseconds = int(call.now.timestamp() * 1000) & (1 << 48) - 1
-    chance = int.from_bytes(secret_bytes(state, call, purpose, 10))
-    number = milliseconds << 80 | 7 << 76 | (chance >> 64 & 0xFFF) << 64 | 2 << 62 | chance & (1 << 62) - 1
+    random_bits = int.from_bytes(secret_bytes(state, call, purpose, 10))
+    number = milliseconds << 80 | 7 << 76 | (random_bits >> 64 & 0xFFF) << 64 | 2 << 62 | random_bits & (1 << 62) - 1
     digits = f"{number:032x}"
     return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
 
 
-def sign(before: str, id_: str, content: Mapping[str, Any], signed_at: datetime) -> str:
-    """64 characters of URL-safe base64 over the record and the signature before it."""
+def sign(previous_signature: str, id_: str, content: Mapping[str, Any], signed_at: datetime) -> str:
+    """Return a mock signature: SHA-384 of the record and the previous signature, in URL-safe base64."""
     signed = canonical_json(
-        {"before": before, "content": content, "id": id_, "signed_at": format_response_time(signed_at)}
+        {"before": previous_signature, "content": content, "id": id_, "signed_at": format_response_time(signed_at)}
     )
     return urlsafe_b64encode(sha384(signed).digest()).decode("ascii")
 
 
 def format_response_time(moment: datetime) -> str:
-    """A time as the API writes it, unlike those it takes: with Z and nanoseconds."""
+    """Format a time in UTC with nanoseconds, as responses do. Requests use a different format."""
     return f"{moment.astimezone(UTC).replace(tzinfo=None).isoformat(timespec='microseconds')}000Z"

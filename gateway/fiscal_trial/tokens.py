@@ -1,4 +1,4 @@
-"""`POST /tokens`, and what a token is good for."""
+"""Issuing and checking of the mock fiscal API's bearer tokens."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from gateway.fiscal_trial.state import (
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
 
 ANONYMOUS: Final = TrialAccount("", "", "")
-"""Who asks for a token."""
+"""The caller of `POST /tokens`, which needs no token."""
 _MINUTE: Final = timedelta(minutes=1)
 _BEARER_BYTES: Final = 750
-"""1,000 characters, as long as real ones."""
+"""Encodes to 1,000 characters, the length of a real token."""
 
 
 def authenticate(state: TrialState, headers: Mapping[str, str], now: datetime) -> TrialAccount:
-    """Whose token the request carries; 401 where there is none that is good now."""
+    """Return the bearer token's account. Raise 401 if the token is missing, unknown or expired."""
     scheme, _, bearer = headers.get("authorization", "").partition(" ")
     if scheme != "Bearer" or not bearer:
         raise TrialApiError(401, "Authorization must be Bearer and a token from POST /tokens")
@@ -43,8 +43,8 @@ def authenticate(state: TrialState, headers: Mapping[str, str], now: datetime) -
 
 
 def issue(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialState]:
-    """A token for an API key and its secret."""
-    recent = tuple(at for at in state.tokens_issued if call.now - at < _MINUTE)
+    """Handle `POST /tokens`, subject to the rate limit."""
+    recent = tuple(issued_at for issued_at in state.tokens_issued if call.now - issued_at < _MINUTE)
     if len(recent) >= state.settings.tokens_per_minute:
         wait_s = math.ceil((recent[0] + _MINUTE - call.now).total_seconds()) if recent else 60
         raise TrialApiError(429, f"more than {len(recent)} tokens in a minute: keep the one you have", max(wait_s, 1))
@@ -62,7 +62,7 @@ def issue(state: TrialState, call: ValidatedCall) -> tuple[TrialResponse, TrialS
         "organization": {"id": account.unit or account.organization},
         "subject": {"id": account.subject},
     }
-    held = {known: one for known, one in state.tokens.items() if call.now - one.expires_at < DAY}
+    retained = {known: issued for known, issued in state.tokens.items() if call.now - issued.expires_at < DAY}
     return TrialResponse(200, {"content": content}), replace(
-        state, tokens={**held, bearer: token}, tokens_issued=(*recent, call.now)
+        state, tokens={**retained, bearer: token}, tokens_issued=(*recent, call.now)
     )

@@ -1,4 +1,4 @@
-"""VAT in a receipt: its rates must be those of the system, and its sums add up where a setting asks for that."""
+"""The mock fiscal API's checks of a receipt's VAT codes and sums."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PARTS: Final = ("exclusive", "amount", "inclusive")
 
 
 def check_rates(receipt: Mapping[str, Any]) -> None:
-    """Each code is one of `vat_rates` or `vat_exemptions` of the system, with the percentage that stands there."""
+    """Require each VAT code and percentage to match the system's `vat_rates` or `vat_exemptions`."""
     for vat in [*receipt["breakdown"], *(item["vat"] for item in _items(receipt["entries"]))]:
         code = vat["code"]
         if vat["type"] == "VAT_EXEMPTION":
@@ -30,9 +30,9 @@ def check_rates(receipt: Mapping[str, Any]) -> None:
 
 
 def check_sums(receipt: Mapping[str, Any]) -> None:
-    """Net and VAT make the price, parts make the total, and the payments are as much.
+    """Require net plus VAT to equal gross, and the breakdown and the payments to equal the total.
 
-    Lines are added up only where all are sales: which sign a returned one has is not published.
+    Lines are summed only if none is a return, because the sign of returns is undocumented.
     """
     breakdown, total = receipt["breakdown"], receipt["totals"]["vat"]
     items = list(_items(receipt["entries"]))
@@ -40,7 +40,7 @@ def check_sums(receipt: Mapping[str, Any]) -> None:
     for vat in with_rate:
         if Decimal(vat["exclusive"]) + Decimal(vat["amount"]) != Decimal(vat["inclusive"]):
             raise TrialApiError(422, f"{vat['exclusive']} and VAT of {vat['amount']} do not make {vat['inclusive']}")
-    _compare("payments", _sum(one["details"]["amount"] for one in receipt["payments"]), total["inclusive"])
+    _compare("payments", _sum(payment["details"]["amount"] for payment in receipt["payments"]), total["inclusive"])
     if any(vat["type"] == "VAT_EXEMPTION" for vat in breakdown):
         return  # An exempt part states no amount, so the others are less than the total.
     for part in _PARTS:
@@ -51,9 +51,9 @@ def check_sums(receipt: Mapping[str, Any]) -> None:
                 _compare(f"lines of {vat['code']}, {part}", _sum(line[part] for line in lines), vat[part])
 
 
-def _compare(what: str, added: Decimal, stated: str) -> None:
+def _compare(label: str, added: Decimal, stated: str) -> None:
     if added != Decimal(stated):
-        raise TrialApiError(422, f"{what}: the parts make {added}, and {stated} is stated")
+        raise TrialApiError(422, f"{label}: the parts make {added}, and {stated} is stated")
 
 
 def _sum(amounts: Iterable[str]) -> Decimal:

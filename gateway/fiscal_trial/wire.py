@@ -1,4 +1,4 @@
-"""A request and its answer, as the rules see them, and how a refusal looks."""
+"""Request, response and error types of the mock fiscal API."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ CODES: Final = {
     501: "E_NOT_IMPLEMENTED",
     503: "E_SERVICE_UNAVAILABLE",
 }
-"""Only the first is known from a recorded answer; the others follow its pattern."""
+"""Only the code for 400 comes from a recorded response. The others follow its pattern."""
 
 
 @dataclass(frozen=True, slots=True)
 class TrialRequest:
-    """Header names are in lower case."""
+    """An HTTP request with lower-case header names."""
 
     method: str
     path: str
@@ -34,7 +34,7 @@ class TrialRequest:
 
 @dataclass(frozen=True, slots=True)
 class TrialResponse:
-    """Status, the JSON body, and headers beyond those that every answer has."""
+    """A status, a JSON body and any additional headers."""
 
     status: int
     body: Mapping[str, Any]
@@ -42,7 +42,7 @@ class TrialResponse:
 
 
 class TrialApiError(Exception):
-    """The request breaks a rule, which the text names. 400: seen in the request alone; 422: against what is held."""
+    """A rejected request. Status 400 means malformed; 422 means inconsistent with the stored state."""
 
     def __init__(self, status: int, message: str, retry_after_s: int | None = None) -> None:
         super().__init__(message)
@@ -52,7 +52,6 @@ class TrialApiError(Exception):
 
 
 def error_response(status: int, message: str, retry_after_s: int | None = None) -> TrialResponse:
-    """The body that every refusal has."""
     code = CODES[status]
     error = code.removeprefix("E_").replace("_", " ").capitalize()
     content = {"status": status, "code": code, "error": error, "message": message}

@@ -1,4 +1,4 @@
-"""`tapmesh selftest`: an operator's own registers, tested without a connection, in an event that is for tests."""
+"""`tapmesh selftest`: guides an operator through offline tests of a register in a test event."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from mesh.shell.service.settings import read_settings
 from mesh.shell.system.output import Output
 
 _METHODS: Final = {"cash": PaymentMethod.CASH, "card": PaymentMethod.CARD, "wristband": PaymentMethod.WRISTBAND}
-_SIGN_IN_HINT: Final = "If the register asks who sells, sign in there. If its drawer is closed, type 'float 100'."
+_SIGN_IN_HINT: Final = "If the register asks for a cashier, sign in there. If its drawer is closed, type 'float 100'."
 _VERDICT_LABELS: Final = {
     SelftestVerdict.PASSED: "HELD",
     SelftestVerdict.FAILED: "WRONG",
@@ -35,10 +35,10 @@ _VERDICT_LABELS: Final = {
 @click.option("--from", "first", type=click.IntRange(1, len(TESTS)), default=1, help="Begin with this test.")
 @click.option(
     "--pay",
-    "ways",
+    "methods",
     multiple=True,
     type=click.Choice(list(_METHODS)),
-    help="How guests can pay there; repeatable [default: all of these].",
+    help="Payment method that the register accepts; repeatable [default: all].",
 )
 @click.option("--shop", "port", type=click.IntRange(1, 65535), help="The service's port for the online shop.")
 @click.option(
@@ -46,27 +46,27 @@ _VERDICT_LABELS: Final = {
     type=click.FloatRange(min=0),
     default=5.0,
     show_default=True,
-    help="Nothing may arrive for so many seconds while the cable is out; more for a slow connection.",
+    help="Seconds during which no sale may arrive while the cable is out. Increase for a slow connection.",
 )
-@click.option("--json", "as_json", is_flag=True, help="For programs: steps as JSON lines, each answered by a line.")
+@click.option("--json", "as_json", is_flag=True, help="Print steps as JSON Lines, and read one reply line for each.")
 def selftest(
     directory: Path,
     name: str | None,
     first: int,
-    ways: tuple[str, ...],
+    methods: tuple[str, ...],
     port: int | None,
     silence: float,
     *,
     as_json: bool,
 ) -> None:
-    """Test a register of yours without a connection, in an event that was made for tests.
+    """Test a register's offline behaviour. Requires a test event.
 
-    Four tests: the cable is pulled while somebody pays; several sales, then the cable is back; the last unit is sold
-    at the bar and online; the power fails. It runs beside the settlement service, and says what to do at the register
-    step by step. Then it looks at what arrived. It pulls no cable and no plug itself. All that it changes is an order
-    of the online shop, which it names and gives back. Ctrl-C ends it at any moment.
+    The four tests cover a disconnection during payment, several offline sales, the last unit selling both at the bar
+    and online, and a power cut. Run this on the settlement service's machine. It tells you what to do at the register,
+    then checks the ledger. Its only change is one online shop order, which it reports and cancels. Ctrl-C is safe at
+    any time.
 
-    Exit code 0: every test held. 1: something was wrong. 2: not every test was done.
+    Exit code 0: all tests passed (HELD). 1: a test failed (WRONG). 2: a test was not completed (NOT DONE).
 
     \b
       tapmesh selftest --dir /var/lib/tapmesh/settlement
@@ -75,64 +75,64 @@ def selftest(
     """
     output = Output(as_json)
     with exit_on_error():
-        books = find_ledger(directory)
-        register = _select_register(books, name, output)
-        stated = read_settings(directory).text("shop") or ""
-        shop = ShopClient(directory, port or (int(stated) if stated.isdecimal() else SHOP_PORT))
-        _cancel_leftover_orders(books, shop)
-        course = SelftestRunner(
+        ledger = find_ledger(directory)
+        register = _select_register(ledger, name, output)
+        configured_port = read_settings(directory).text("shop") or ""
+        shop = ShopClient(directory, port or (int(configured_port) if configured_port.isdecimal() else SHOP_PORT))
+        _cancel_leftover_orders(ledger, shop)
+        runner = SelftestRunner(
             OperatorPrompts(output, OperatorInput(), register.device.name),
-            partial(books.snapshot, register.device),
+            partial(ledger.snapshot, register.device),
             shop,
             register.device.name,
             register.product,
-            {_METHODS[way] for way in ways or _METHODS},
+            {_METHODS[method] for method in methods or _METHODS},
             silence,
             register.currency,
         )
         results: dict[int, SelftestResult] = {}
         try:
-            _run_tests(course, first, results, output)
+            _run_tests(runner, first, results, output)
         except KeyboardInterrupt:
-            again = first + len(results)
+            next_test = first + len(results)
             raise LocalError(
-                f"stopped, and there is nothing to undo here: put cable and plug back in. To go on: tapmesh selftest "
-                f"--dir {directory} --from {again}"
+                f"stopped, and there is nothing to undo here: reconnect network and power. To resume: tapmesh selftest "
+                f"--dir {directory} --from {next_test}"
             ) from None
     outcomes = {result.outcome for result in results.values()}
     if outcomes != {SelftestVerdict.PASSED}:
         raise click.exceptions.Exit(EXIT_OTHER if SelftestVerdict.FAILED in outcomes else EXIT_LOCAL)
 
 
-def _select_register(books: SelftestLedger, name: str | None, output: Output) -> RegisterUnderTest:
+def _select_register(ledger: SelftestLedger, name: str | None, output: Output) -> RegisterUnderTest:
     try:
-        return find_register(books, name)
+        return find_register(ledger, name)
     except NotPrepared as error:
         output.emit("missing", "\n".join(error.commands), commands=error.commands)
         raise
 
 
-def _cancel_leftover_orders(books: SelftestLedger, shop: ShopClient) -> None:
-    """Give back what a run took that was killed: it would be missing from the stock."""
-    for order in books.orders(ORDER_PREFIX):
+def _cancel_leftover_orders(ledger: SelftestLedger, shop: ShopClient) -> None:
+    """Release the stock reserved by an earlier self-test that was killed."""
+    for order in ledger.orders(ORDER_PREFIX):
         shop.cancel_order(order)
 
 
-def _run_tests(course: SelftestRunner, first: int, results: dict[int, SelftestResult], output: Output) -> None:
-    """All tests from this one on, then what became of them."""
+def _run_tests(runner: SelftestRunner, first: int, results: dict[int, SelftestResult], output: Output) -> None:
+    """Run the tests from number `first` onwards, filling in `results`, and print a summary."""
     output.emit("begin", f"First one sale with the cable in, to see that it arrives.\n{_SIGN_IN_HINT}")
-    course.check_connection()
+    runner.check_connection()
     for number in range(first, len(TESTS) + 1):
         title, _ = TESTS[number]
         output.emit("test", f"\nTest {number} of {len(TESTS)}: {title}", test=number, title=title)
-        result = results[number] = course.run(number)
+        result = results[number] = runner.run(number)
         _print_result(number, result, output)
         if result.outcome is not SelftestVerdict.PASSED and number < len(TESTS):
-            course.check_connection()
-    held = sum(result.outcome is SelftestVerdict.PASSED for result in results.values())
+            runner.check_connection()
+    passed = sum(result.outcome is SelftestVerdict.PASSED for result in results.values())
     missed = next((number for number, result in results.items() if result.outcome is not SelftestVerdict.PASSED), None)
-    again = "" if missed is None else f". Put cable and plug back in. To begin again there: --from {missed}"
-    output.emit("end", f"\n{held} OF {len(results)} TESTS HELD{again}", held=held, tests=len(results))
+    retry_hint = "" if missed is None else f". Reconnect network and power. To retry: --from {missed}"
+    output.emit("end", f"\n{passed} OF {len(results)} TESTS HELD{retry_hint}", held=passed, tests=len(results))
     if not output.as_json:
         for number, result in results.items():
             _print_result(number, result, output)

@@ -1,7 +1,7 @@
-"""Where the four tests can be played: in a test event, at a register that has a price list and a stock.
+"""Preconditions of the self-test: a test event, and a register with a price list and stock.
 
-What is missing only the event's office can make, whose keys are on another machine. So its commands are said, and
-nothing is done here.
+Prices and stock are signed on the administration host (the office), which has the keys. If either is missing, the error
+lists the commands to run there.
 """
 
 from __future__ import annotations
@@ -38,51 +38,49 @@ class LedgerNotFound(LocalError):
 
 
 class NotPrepared(LocalError):
-    """The office has something to do before; `commands` are to be copied there, in this order."""
+    """Prices or stock are missing. Running `commands` in order on the administration host adds them."""
 
     def __init__(self, text: str, *commands: str) -> None:
         todo = "Type the commands above on the office's machine, then begin again"
-        super().__init__(f"{text}: no test was begun. {todo}")
+        super().__init__(f"{text}: no test was started. {todo}")
         self.commands = commands
 
 
 @dataclass(frozen=True, slots=True)
 class SelftestLedger:
-    """The ledger of a test event, which its service goes on writing."""
+    """Read-only access to a test event's ledger while the settlement service runs."""
 
     path: Path
     root: VenueRoot
 
     def snapshot(self, register: DeviceCertificate) -> RegisterSnapshot:
-        """What it has of this register now."""
         with closing(self.open()) as ledger:
             return take_snapshot(ledger, register)
 
-    def orders(self, beginning: str) -> list[str]:
-        """Orders of the online shop that hold something, with ids that begin like this."""
+    def orders(self, prefix: str) -> list[str]:
+        """Return the ids, starting with `prefix`, of the online orders that reserve stock."""
         with closing(self.open()) as ledger:
-            takers = {who for shelf in ledger.stock() for who, _ in shelf.line if isinstance(who, str)}
-        return sorted(who for who in takers if who.startswith(beginning))
+            order_ids = {buyer for shelf in ledger.stock() for buyer, _ in shelf.line if isinstance(buyer, str)}
+        return sorted(buyer for buyer in order_ids if buyer.startswith(prefix))
 
     def open(self) -> SqliteLedger:
-        """To read only."""
         return SqliteLedger(self.path, self.root, read_only=True)
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterUnderTest:
-    """Where people sell, and what."""
+    """The register that the operator will use."""
 
     device: DeviceCertificate
     product: str
-    """One that can be sold where it does not matter which; not the one with the stock, if there is another."""
+    """The product for ordinary sales. If possible, not the one that the last-unit test needs."""
     currency: Currency
 
 
 def find_ledger(directory: Path) -> SelftestLedger:
-    """The ledger in this directory, or :class:`RealEvent` or :class:`LedgerNotFound`."""
+    """Locate the ledger in `directory`, or raise :class:`RealEvent` or :class:`LedgerNotFound`."""
     no_ledger = (
-        f"there is no ledger in {directory}: no test was begun. Give the directory of the settlement service, on the "
+        f"there is no ledger in {directory}: no test was started. Give the directory of the settlement service, on the "
         f"machine where that runs"
     )
     if not (directory / ROOT_FILE).exists():
@@ -90,19 +88,19 @@ def find_ledger(directory: Path) -> SelftestLedger:
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     if not root.is_test:
         raise RealEvent(
-            f"{directory} belongs to a real event, and these tests sell things that nobody buys: no test was begun. "
-            f"Make an event for tests, and let your devices join it, each in a new directory: {_INIT_COMMAND}"
+            f"{directory} belongs to a real event, and these tests record fictitious sales: no test was started. "
+            f"Create a test event and enrol your devices in it, each in a new directory: {_INIT_COMMAND}"
         )
     if not (directory / DATABASE_FILE).exists():
         raise LedgerNotFound(no_ledger)
     return SelftestLedger(directory / DATABASE_FILE, root)
 
 
-def find_register(books: SelftestLedger, name: str | None) -> RegisterUnderTest:
-    """The register with this name, or the first one with a stock; :class:`NotPrepared` where something is missing."""
-    with closing(books.open()) as ledger:
+def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTest:
+    """Select the named register or the first with stock. Raise :class:`NotPrepared` if prices or stock are missing."""
+    with closing(database.open()) as ledger:
         if not ledger.is_up_to_date:
-            raise LedgerNotFound(f"no test was begun: {REBUILD_NEEDED}")
+            raise LedgerNotFound(f"no test was started: {REBUILD_NEEDED}")
         registers = [
             bar.device
             for bar in ledger.open_bars()
@@ -110,22 +108,22 @@ def find_register(books: SelftestLedger, name: str | None) -> RegisterUnderTest:
         ]
         if not registers:
             raise LocalError(
-                f"{name or 'no register'} was{' never' if name else ''} heard of here: no test was begun. Start the "
+                f"{name or 'no register'} was{' never' if name else ''} heard of here: no test was started. Start the "
                 f"register, a gateway and this service, and see that they are linked ('tapmesh status')"
             )
-        document, prices = ledger.document(), ledger.catalogue()
-        if document is None or prices is None or not prices.at(registers[0].name).products:
+        config, prices = ledger.document(), ledger.catalogue()
+        if config is None or prices is None or not prices.at(registers[0].name).products:
             raise NotPrepared(
                 f"no price list for {registers[0].name} has arrived here",
                 *_price_commands(),
                 *_delivery_commands(registers[0].name, "Lemonade"),
             )
         for register in registers:
-            products = [one.name for one in prices.at(register.name).products if one.price_minor]
-            last = best_stocked(take_snapshot(ledger, register))
-            if products and last is not None:
-                others = [product for product in products if product != last.product]
-                return RegisterUnderTest(register, [*others, last.product][0], document.currency)
+            products = [product.name for product in prices.at(register.name).products if product.price_minor]
+            shelf_to_empty = best_stocked(take_snapshot(ledger, register))
+            if products and shelf_to_empty is not None:
+                others = [product for product in products if product != shelf_to_empty.product]
+                return RegisterUnderTest(register, [*others, shelf_to_empty.product][0], config.currency)
         wanted = prices.at(registers[0].name).products[0].name
         again = any(shelf.product == wanted for shelf in take_snapshot(ledger, registers[0]).shelves)
         raise NotPrepared(
@@ -145,7 +143,7 @@ def _delivery_commands(bar: str, product: str, *, again: bool = False) -> Iterat
 
 
 def _csv_command(name: str, *rows: Sequence[str]) -> str:
-    """The command that writes a spreadsheet; people's names may have quotes in them."""
-    written = StringIO()
-    csv.writer(written, delimiter=";", lineterminator="\n").writerows(rows)
-    return f"printf '%s\\n' {' '.join(map(shlex.quote, written.getvalue().splitlines()))} > {name}"
+    """Return a shell command that writes `rows` to the file `name`, quoted for both CSV and the shell."""
+    buffer = StringIO()
+    csv.writer(buffer, delimiter=";", lineterminator="\n").writerows(rows)
+    return f"printf '%s\\n' {' '.join(map(shlex.quote, buffer.getvalue().splitlines()))} > {name}"

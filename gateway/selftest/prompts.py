@@ -1,6 +1,6 @@
-"""How people are asked to do something, and how they answer: one step at a time, by Enter.
+"""Step-by-step instructions for the self-test's operator, confirmed with Enter.
 
-A program can stand in for them: it gets the same steps as JSON, and answers each with a line.
+A script can replace the operator by reading the steps as JSON and replying with a line to each.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import STANDARD_INPUT
 
 SKIP: Final = "skip"
-"""Typed by whoever cannot do a step, or waits for what does not come."""
+"""The reply that abandons a step or a wait."""
 _READ_BYTES: Final = 4096
 METHOD_PHRASES: Final = {
     PaymentMethod.CASH: "in cash",
@@ -29,7 +29,7 @@ METHOD_PHRASES: Final = {
 
 
 class OperatorActionKind(StrEnum):
-    """What people do; programs get these names."""
+    """Action names as they appear in JSON output."""
 
     RING_UP = "ring_up"
     PAY = "pay"
@@ -43,7 +43,7 @@ class OperatorActionKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class OperatorAction:
-    """One thing to do at the register."""
+    """An action to perform at the register."""
 
     kind: OperatorActionKind
     product: str = ""
@@ -75,67 +75,62 @@ class OperatorAction:
 
     @property
     def fields(self) -> dict[str, str]:
-        """The same for programs."""
+        """The action's JSON representation."""
         return {"do": self.kind, "product": self.product, "way": self.method.name.lower()}
 
 
 class OperatorInputClosed(LocalError):
-    """Standard input has ended: there is nobody to ask."""
+    """Standard input was closed while a reply was expected."""
 
 
 class OperatorInput:
-    """Lines from standard input, waited for no longer than asked."""
+    """A line reader for standard input, with timeouts."""
 
     def __init__(self) -> None:
-        self._typed = b""
+        self._buffer = b""
 
-    def read_line(self, seconds: float | None = None) -> str | None:
-        """The next line; None where none came within so many seconds."""
-        while b"\n" not in self._typed:
-            if not select.select([STANDARD_INPUT], [], [], seconds)[0]:
+    def read_line(self, timeout_s: float | None = None) -> str | None:
+        """Return the next line in lower case, or None on timeout."""
+        while b"\n" not in self._buffer:
+            if not select.select([STANDARD_INPUT], [], [], timeout_s)[0]:
                 return None
             data = os.read(STANDARD_INPUT, _READ_BYTES)
             if not data:
-                raise OperatorInputClosed(
-                    "nobody is there to answer, because standard input has ended: start this in a terminal"
-                )
-            self._typed = self._typed[-COMMAND_BYTES_MAX:] + data
-        line, _, self._typed = self._typed.partition(b"\n")
+                raise OperatorInputClosed("standard input has ended: run this command in a terminal")
+            self._buffer = self._buffer[-COMMAND_BYTES_MAX:] + data
+        line, _, self._buffer = self._buffer.partition(b"\n")
         return line.decode("utf-8", "replace").strip().lower()
 
     def discard_pending(self) -> None:
-        """Drop what was typed before a question: it is no answer to it."""
+        """Discard type-ahead, so that it is not mistaken for the reply to the next prompt."""
         while self.read_line(0) is not None:
             pass
 
 
 class OperatorPrompts:
-    """Whoever stands at the register, and whoever sits here."""
+    """The dialogue with the operator."""
 
     def __init__(self, output: Output, keyboard: OperatorInput, register: str) -> None:
         self._output, self._keyboard, self._register = output, keyboard, register
 
     def confirm(self, actions: Sequence[OperatorAction]) -> bool:
-        """Ask for these, in this order; False where somebody says that it cannot be done."""
+        """Show `actions` and wait for confirmation. Return False if the operator skips them."""
         self._prompt("step", actions, f"Press Enter here when all of it is done, or type {SKIP} if it cannot be done.")
         return self._keyboard.read_line() != SKIP
 
     def inform(self, event: str, text: str) -> None:
-        """Say something that needs no answer."""
         self._output.emit(event, text)
 
     def instruct(self, actions: Sequence[OperatorAction]) -> None:
-        """Ask for these, and wait for no answer: what comes of them is seen in the ledger."""
-        self._prompt(
-            "wait", actions, f"This goes on by itself when the sales are here. If they do not come, type {SKIP}."
-        )
+        """Show `actions` without waiting. The caller watches the ledger for their effect."""
+        self._prompt("wait", actions, f"The test continues when the sales arrive. If they do not, type {SKIP}.")
 
-    def wait_for_skip(self, seconds: float) -> bool:
-        """Whether somebody does not want to wait any longer; asked for so long."""
-        return self._keyboard.read_line(seconds) == SKIP
+    def wait_for_skip(self, timeout_s: float) -> bool:
+        """Return True if the operator types `SKIP` within the timeout."""
+        return self._keyboard.read_line(timeout_s) == SKIP
 
-    def _prompt(self, event: str, actions: Sequence[OperatorAction], then: str) -> None:
+    def _prompt(self, event: str, actions: Sequence[OperatorAction], footer: str) -> None:
         self._keyboard.discard_pending()
         steps = "\n".join(f"  {number}. {action.text}" for number, action in enumerate(actions, 1))
-        text = f"At {self._register}:\n{steps}\n{then}"
+        text = f"At {self._register}:\n{steps}\n{footer}"
         self._output.emit(event, text, register=self._register, actions=[action.fields for action in actions])

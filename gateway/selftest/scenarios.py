@@ -1,13 +1,12 @@
-"""The four tests of a register without a connection: what people do, and what must hold in the ledger afterwards.
+"""The self-test's four scenarios: the operator's actions, and the expected ledger contents.
 
-1. The connection is pulled while somebody pays.
-2. Several sales without a connection, then the connection comes back.
-3. The last unit is sold at the bar and online.
-4. The power fails while sales are on the register alone.
+1. The network is disconnected during a payment.
+2. Several sales are made offline, then the network returns.
+3. The last unit is sold both at the bar and online.
+4. The power fails while sales exist only on the register.
 
-That the cable was really out is seen by what does not arrive. That means something only where sales arrive with the
-cable in: so :meth:`SelftestRunner.check_connection` comes before the first test, and after one that did not end with
-such an arrival.
+Disconnection is inferred from sales not arriving, which is meaningful only if they otherwise do. Therefore
+:meth:`SelftestRunner.check_connection` runs before the first test and after any test that did not pass.
 """
 
 from __future__ import annotations
@@ -28,67 +27,67 @@ from mesh.entries.sale import PaymentMethod
 from mesh.errors import LocalError
 
 POLL_S: Final = 0.5
-"""Between two looks into the ledger."""
+"""Ledger polling interval."""
 _OUT, _IN = OperatorAction(OperatorActionKind.CABLE_OUT), OperatorAction(OperatorActionKind.CABLE_IN)
 
 
 class SelftestVerdict(Enum):
-    """What became of a test."""
+    """A test's verdict. The values appear in JSON output."""
 
     PASSED = "held"
     FAILED = "wrong"
     NOT_DONE = "not_done"
-    """Something else was done than what was asked for, so nothing is known."""
+    """Inconclusive: the instructions were not followed."""
 
 
 @dataclass(frozen=True, slots=True)
 class SelftestResult:
-    """Of one test; `text` says what held, or what was wrong and what that means for the money."""
+    """A verdict with an explanation, including the financial effect of any failure."""
 
     outcome: SelftestVerdict
     text: str
 
 
 class NoSales(LocalError):
-    """What the register sells does not arrive, with the cable in."""
+    """The register's sales do not arrive even though it is connected."""
 
 
 class _TestFailed(Exception):
-    """A promise was broken."""
+    """The ledger does not have the expected contents."""
 
 
 class _TestNotDone(Exception):
-    """The test was done otherwise than it was asked for."""
+    """The test was skipped or not performed as instructed."""
 
 
 @dataclass(frozen=True, slots=True)
 class SelftestRunner:
-    """All four, at one register. `ways` are those in which guests can pay there."""
+    """Runs the scenarios at one register, which accepts the payment `methods`."""
 
     operator: OperatorPrompts
     snapshot: Callable[[], RegisterSnapshot]
     shop: ShopClient
     register: str
     product: str
-    """What is sold, where it does not matter."""
+    """The product to sell in all but the last-unit test."""
     methods: Collection[PaymentMethod]
     silence_s: float
     currency: Currency
 
     def check_connection(self) -> None:
-        """See one sale arrive, or raise :class:`NoSales`."""
+        """Request one sale and wait for it. Raise :class:`NoSales` if the operator stops waiting."""
         before = self.snapshot()
         self.operator.instruct([_IN, self._sell()])
         while not self.snapshot().sales_after(before.last_receipt):
             if self.operator.wait_for_skip(POLL_S):
                 raise NoSales(
-                    f"nothing that {self.register} sells arrives here, though its cable is in: no test was begun, and "
-                    f"its money is safe there. 'tapmesh status' at the register says who is linked, and at the gateway "
-                    f"whether it reaches this service"
+                    f"no sales from {self.register} arrive, though its cable is in: no test was started, and the "
+                    "sales are safe on the register. Check the links with 'tapmesh status' at the register and at "
+                    "the gateway"
                 )
 
     def run(self, number: int) -> SelftestResult:
-        """One of the tests, 1 to 4."""
+        """Run test `number`, from 1 to 4."""
         try:
             return SelftestResult(SelftestVerdict.PASSED, TESTS[number][1](self))
         except _TestFailed as error:
@@ -96,7 +95,7 @@ class SelftestRunner:
         except _TestNotDone as error:
             return SelftestResult(SelftestVerdict.NOT_DONE, str(error))
 
-    # -- The tests -------------------------------------------------------------------------------------------------
+    # Each scenario returns its success message, or raises _TestFailed or _TestNotDone.
 
     def pulled_while_paying(self) -> str:
         steps = (
@@ -111,9 +110,9 @@ class SelftestRunner:
 
     def several_sales(self) -> str:
         top_up = [OperatorAction(OperatorActionKind.TOP_UP)] if PaymentMethod.WRISTBAND in self.methods else []
-        ways = [way for way in METHOD_PHRASES if way in self.methods]
-        before = self._perform_offline([*top_up, _OUT, *map(self._sell, ways)])
-        sold = self._await_sales(before, ways)
+        methods = [method for method in METHOD_PHRASES if method in self.methods]
+        before = self._perform_offline([*top_up, _OUT, *map(self._sell, methods)])
+        sold = self._await_sales(before, methods)
         return f"{len(sold)} sales without a connection, {self._format_total(sold)}, are in the ledger once each"
 
     def last_unit(self) -> str:
@@ -124,19 +123,19 @@ class SelftestRunner:
         self._perform_offline([_OUT, OperatorAction(OperatorActionKind.SELL, shelf.product)])
         with self._order(shelf) as order:
             self._await_sales(before, [PaymentMethod.CASH])
-            found = next(one for one in self.snapshot().shelves if one.product == shelf.product)
-            sold = found.sold - shelf.sold
+            after = next(candidate for candidate in self.snapshot().shelves if candidate.product == shelf.product)
+            sold = after.sold - shelf.sold
             if not sold:
-                raise _TestNotDone(f"the register sold something else than {shelf.product}")
-            if found.left or sum(found.lacked) != sold or order not in dict(found.oversold):
+                raise _TestNotDone(f"the register sold something other than {shelf.product}")
+            if after.left or sum(after.lacked) != sold or order not in dict(after.oversold):
                 raise _TestFailed(
                     f"{shelf.left} {shelf.product} were there, the shop took {shelf.left} and the bar {sold}; but the "
-                    f"stock says that {found.left} are left and {sum(found.lacked)} too many were sold: guests online "
+                    f"stock says that {after.left} are left and {sum(after.lacked)} too many were sold: guests online "
                     f"pay for what is not there, and nobody tells them"
                 )
         return (
-            f"the last {shelf.product} was sold at the bar and online. None is left, never less than none, and order "
-            f"{order} is named as the one to pay back. It was given back now"
+            f"the last {shelf.product} was sold at the bar and online. The stock is zero, not negative, and order "
+            f"{order} was flagged for a refund. That order is now cancelled"
         )
 
     def power_cut(self) -> str:
@@ -146,74 +145,72 @@ class SelftestRunner:
         sold = self._await_sales(before, 3 * [PaymentMethod.CASH])
         first, last = sold[0].log_id, sold[-1].log_id
         if first == last:  # each start of a device begins new logs
-            raise _TestNotDone(f"{self.register} did not restart between its sales: its log goes on")
+            raise _TestNotDone(f"{self.register} did not restart between its sales: they are in the same log")
         if first in self.snapshot().closed:
-            raise _TestNotDone(f"{self.register} was shut down in good order, which is easier than a power cut")
-        queued = [one for one in sold if one.log_id == first]
+            raise _TestNotDone(f"{self.register} was shut down cleanly, which does not test a power cut")
+        queued = [sale for sale in sold if sale.log_id == first]
         return (
             f"{self._format_total(queued)} was on {self.register} alone when its power went, and is in the ledger once"
         )
 
-    # -- What they have in common ----------------------------------------------------------------------------------
-
-    def _sell(self, way: PaymentMethod = PaymentMethod.CASH) -> OperatorAction:
-        return OperatorAction(OperatorActionKind.SELL, self.product, way)
+    def _sell(self, method: PaymentMethod = PaymentMethod.CASH) -> OperatorAction:
+        return OperatorAction(OperatorActionKind.SELL, self.product, method)
 
     def _format_total(self, sold: Sequence[ReceivedSale]) -> str:
-        return self.currency.format(sum(one.total_minor for one in sold))
+        return self.currency.format(sum(sale.total_minor for sale in sold))
 
     def _perform_offline(self, actions: Sequence[OperatorAction]) -> RegisterSnapshot:
-        """Have this done, and see that nothing of it arrives. Returns what was there before."""
+        """Have the operator perform `actions`, and verify that no sale arrives. Return the earlier snapshot."""
         before = self.snapshot()
         if not self.operator.confirm(actions):
             raise _TestNotDone(f"somebody typed {SKIP}")
         self.operator.inform("silence", f"Leave the cable out: nothing may arrive for {self.silence_s:g} seconds.")
-        patience = time.monotonic() + self.silence_s
+        deadline = time.monotonic() + self.silence_s
         while not (early := self.snapshot().sales_after(before.last_receipt)):
-            if time.monotonic() >= patience:
+            if time.monotonic() >= deadline:
                 return before
             time.sleep(POLL_S)
         raise _TestNotDone(
-            f"receipt {early[0].sale.number} arrived while the cable should have been out: {self.register} has another "
-            f"way here. Pull that one too"
+            f"receipt {early[0].sale.number} arrived while the cable should have been out: {self.register} has "
+            "another connection. Disconnect that too"
         )
 
-    def _await_sales(self, before: RegisterSnapshot, ways: Sequence[PaymentMethod]) -> list[ReceivedSale]:
-        """Have the cable put back in, and wait until sales that were paid like this have arrived, each once."""
+    def _await_sales(self, before: RegisterSnapshot, methods: Sequence[PaymentMethod]) -> list[ReceivedSale]:
+        """Have the operator reconnect, and wait until a sale has arrived, without duplicates, for each of `methods`."""
         self.operator.instruct([_IN])
-        while problems := list(self._problems(self.snapshot(), before, ways)):
+        while problems := list(self._problems(self.snapshot(), before, methods)):
             if self.operator.wait_for_skip(POLL_S):
                 raise _TestFailed("; ".join(problems))
         return self.snapshot().sales_after(before.last_receipt)
 
     def _problems(
-        self, seen: RegisterSnapshot, before: RegisterSnapshot, ways: Sequence[PaymentMethod]
+        self, current: RegisterSnapshot, before: RegisterSnapshot, methods: Sequence[PaymentMethod]
     ) -> Iterator[str]:
-        yield from seen.problems(before.last_receipt, self.currency.format)
-        sold = seen.sales_after(before.last_receipt)
-        for way in dict.fromkeys(ways):
-            lacking = ways.count(way) - sum(one.is_paid_by(way) for one in sold)
-            if lacking > 0:
+        yield from current.problems(before.last_receipt, self.currency.format)
+        sold = current.sales_after(before.last_receipt)
+        for method in dict.fromkeys(methods):
+            missing = methods.count(method) - sum(sale.is_paid_by(method) for sale in sold)
+            if missing > 0:
                 yield (
-                    f"{lacking} paid {METHOD_PHRASES[way]} did not arrive. If {self.register} shows the receipt, that money is "
-                    f"on it alone: keep the board as it is"
+                    f"{missing} paid {METHOD_PHRASES[method]} did not arrive. If {self.register} shows the receipt, "
+                    "it has the only copy: do not reset the register"
                 )
 
     @contextmanager
     def _order(self, shelf: ProductStock) -> Iterator[str]:
-        """The shop takes all that is left, as far as this service knows; it is given back at the end."""
-        order, is_taken = self.shop.place_order(shelf.bar, shelf.product, shelf.left)
+        """Reserve all remaining stock through the online shop, and cancel the order on exit."""
+        order, is_reserved = self.shop.place_order(shelf.bar, shelf.product, shelf.left)
         try:
-            if not is_taken:
+            if not is_reserved:
                 raise _TestNotDone(f"the online shop did not get the last {shelf.product}: somebody else was quicker")
             yield order
         finally:
             self.shop.cancel_order(order)
 
 
-def best_stocked(seen: RegisterSnapshot) -> ProductStock | None:
-    """What the register has most of; None where nothing is left."""
-    return max((shelf for shelf in seen.shelves if shelf.left), key=lambda shelf: shelf.left, default=None)
+def best_stocked(snapshot: RegisterSnapshot) -> ProductStock | None:
+    """Return the product with the most stock, or None if everything is sold out."""
+    return max((shelf for shelf in snapshot.shelves if shelf.left), key=lambda shelf: shelf.left, default=None)
 
 
 TESTS: Final[dict[int, tuple[str, Callable[[SelftestRunner], str]]]] = {

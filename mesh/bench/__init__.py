@@ -1,1 +1,1 @@
-"""Measurements that anyone can repeat: `tapmesh bench`. JSON out; no timing is ever asserted in a test."""
+"""Reproducible benchmarks of replication, taps and settlement. Start with `cli.py`. No test asserts their timings."""

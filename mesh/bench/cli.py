@@ -1,4 +1,4 @@
-"""`tapmesh bench`: measurements, for people and (`--json`) for programs."""
+"""`tapmesh bench`: benchmark commands with text or JSON output."""
 
 from __future__ import annotations
 
@@ -13,25 +13,23 @@ from mesh.bench.workload import WorkloadSize
 from mesh.commands.output import echo
 from reader.chips.timing import Chip
 
-_DISKS = "This one, none that takes time, or a board's flash."
+_DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
 
 
 @click.group()
 def bench() -> None:
-    """Measure this machine. Nothing here is a test: numbers are for reading and comparing."""
+    """Run benchmarks on this machine. Results have no pass or fail threshold."""
 
 
 @bench.command()
 @click.option("--entries", default=200_000, show_default=True, type=click.IntRange(min=1_000), help="Signed entries.")
-@click.option("--logs", default=50, show_default=True, type=click.IntRange(min=2), help="Logs that hold them.")
-@click.option(
-    "--readers", default=None, type=click.IntRange(min=1), help="Devices that wrote them  [default: a log each]"
-)
+@click.option("--logs", default=50, show_default=True, type=click.IntRange(min=2), help="Number of logs.")
+@click.option("--readers", default=None, type=click.IntRange(min=1), help="Number of readers  [default: one per log]")
 @click.option("--cards", default=None, type=click.IntRange(min=10), help="Wristbands  [default: 2 in 5 entries]")
 @click.option("--clones", default=100, show_default=True, type=click.IntRange(min=0), help="Wristbands spent twice.")
 @click.option("--rounds", default=5, show_default=True, type=click.IntRange(min=1), help="The median is reported.")
-@click.option("--seed", default=1, show_default=True, help="Varies cards and amounts.")
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object, for programs.")
+@click.option("--seed", default=1, show_default=True, help="Random seed for the workload.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def sync(
     entries: int,
     logs: int,
@@ -64,32 +62,30 @@ def sync(
 @click.option(
     "--disk", type=click.Choice([disk.value for disk in BenchDisk]), default="here", show_default=True, help=_DISKS
 )
-@click.option("--held", default=60_000, show_default=True, type=click.IntRange(min=1_000), help="Entries held before.")
+@click.option("--held", default=60_000, show_default=True, type=click.IntRange(min=1_000), help="Initial entry count.")
 @click.option(
     "--arriving",
     default=400_000,
     show_default=True,
     type=click.IntRange(min=5_000),
-    help="Entries to take in.",
+    help="Entries to replicate during the taps.",
 )
-@click.option(
-    "--give-way/--no-give-way", "gives_way", default=True, help="Whether replication gives way to taps [yes]."
-)
-@click.option("--seed", default=1, show_default=True, help="Varies cards, amounts and moments.")
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object, for programs.")
+@click.option("--give-way/--no-give-way", "gives_way", default=True, help="Pause replication during taps [yes].")
+@click.option("--seed", default=1, show_default=True, help="Random seed for the workload and tap timing.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def tap(
     *, taps: int, chip: str, disk: str, held: int, arriving: int, seed: int, gives_way: bool, as_json: bool
 ) -> None:
-    """Sell while the reader takes in everything that the venue holds, and say how long a tap took.
+    """Measure tap latency while the reader catches up with a peer.
 
-    "Own" is what this program adds to the wristband's time on air and to the disk's. Air time goes by the table of the
-    chip: it is added, not waited for.
+    "Own" is the software's share, excluding NFC air time and disk syncs. Air time is modelled from the chip's timing
+    table and added to the measurement.
     """
-    # Here, because only this needs the reader, and so nfcpy.
+    # Imported lazily: only this command needs the reader package and nfcpy.
     from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
 
-    work = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, Chip(chip))
-    result = measure_tap(work, _quiet if as_json else echo)
+    workload = TapWorkload(taps, held, arriving, BenchDisk(disk), gives_way, seed, Chip(chip))
+    result = measure_tap(workload, _quiet if as_json else echo)
     if as_json:
         click.echo(json.dumps(result))
     else:
@@ -98,14 +94,14 @@ def tap(
 
 @bench.command()
 @click.option("--entries", default=50_000, show_default=True, type=click.IntRange(min=1_000), help="Signed entries.")
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object, for programs.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def settle(entries: int, *, as_json: bool) -> None:
-    """Book a night in the settlement's ledger, in one process and without a network.
+    """Measure the settlement ledger's throughput, in one process and without a network.
 
-    Says how many entries a second are booked, from the first batch to the last, and how many until all their signatures
-    are checked too. Compare 50,000 entries with 500,000: a ledger that grows should hardly become slower.
+    Reports entries posted per second, with and without signature verification. Compare 50,000 entries with 500,000:
+    throughput should barely fall as the ledger grows.
     """
-    # Here, because only this needs the settlement service.
+    # Imported lazily: only this command needs the settlement service.
     from mesh.bench.settle import measure_settle  # noqa: PLC0415
 
     result = measure_settle(entries, _quiet if as_json else echo)
@@ -118,7 +114,7 @@ def settle(entries: int, *, as_json: bool) -> None:
 
 
 def _quiet(text: str) -> None:
-    """A program reads the result only."""
+    """Discard progress messages in JSON mode."""
 
 
 def _show_tap(result: dict[str, Any]) -> None:

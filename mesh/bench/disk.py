@@ -1,4 +1,4 @@
-"""What a measured reader's stores are on; one choice is a disk as slow as a board's flash."""
+"""Storage options for the tap benchmark, including an SQLite VFS that simulates slow flash."""
 
 from __future__ import annotations
 
@@ -14,43 +14,43 @@ FLASH_VFS: Final = "tapmesh-flash"
 SYNC_MS_P50: Final = 8.0
 SYNC_MS_P99_9: Final = 40.0
 _DEVIATIONS: Final = 3.0902
-"""How many standard deviations above the mean a normal variable's p99.9 is."""
+"""The z-score of the 99.9th percentile."""
 
 
 class BenchDisk(Enum):
-    """What the reader's stores are on."""
+    """The storage for the benchmarked reader's databases."""
 
     HERE = "here"
     """This machine's disk."""
     MEMORY = "memory"
-    """Nothing that takes time: what is left is ours."""
+    """A RAM disk, which isolates the software's cost."""
     FLASH = "flash"
-    """In memory, and every sync takes as long as on a board's flash."""
+    """A RAM disk with the sync latency of a single-board computer's flash."""
 
 
 class _FlashFile(apsw.VFSFile):
-    def __init__(self, name: Any, flags: list[int], chance: random.Random) -> None:
+    def __init__(self, name: Any, flags: list[int], rng: random.Random) -> None:
         super().__init__("", name, flags)
-        self._chance = chance
+        self._rng = rng
 
     def xSync(self, flags: int) -> None:  # noqa: N802 - SQLite's name
-        time.sleep(sample_sync_s(self._chance))
+        time.sleep(sample_sync_s(self._rng))
 
 
 class _FlashVfs(apsw.VFS):
     def __init__(self, seed: int) -> None:
         super().__init__(FLASH_VFS, "")
-        self._chance = random.Random(seed)
+        self._rng = random.Random(seed)
 
     def xOpen(self, name: Any, flags: list[int]) -> apsw.VFSFile:  # noqa: N802 - SQLite's name
-        return _FlashFile(name, flags, self._chance)
+        return _FlashFile(name, flags, self._rng)
 
 
-def sample_sync_s(chance: random.Random) -> float:
-    """How long one sync takes: log-normal, as the times of shared hardware are, through the two named quantiles."""
-    return chance.lognormvariate(math.log(SYNC_MS_P50), math.log(SYNC_MS_P99_9 / SYNC_MS_P50) / _DEVIATIONS) / 1000
+def sample_sync_s(rng: random.Random) -> float:
+    """Draw a sync duration from the log-normal distribution fitted to `SYNC_MS_P50` and `SYNC_MS_P99_9`."""
+    return rng.lognormvariate(math.log(SYNC_MS_P50), math.log(SYNC_MS_P99_9 / SYNC_MS_P50) / _DEVIATIONS) / 1000
 
 
 def flash_vfs(seed: int) -> apsw.VFS:
-    """Register the disk under `FLASH_VFS`; it is there as long as what is returned."""
+    """Register the VFS as `FLASH_VFS`. It stays registered while the returned object is alive."""
     return _FlashVfs(seed)

@@ -1,4 +1,4 @@
-"""On what something was measured."""
+"""Host information that accompanies benchmark results."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 
 def describe_machine() -> dict[str, Any]:
-    """This machine, and how busy it is: figures of a busy one are too low."""
+    """Describe the platform and its load average, since other work lowers the results."""
     return {
         "python": platform.python_version(),
         "system": platform.system(),
@@ -21,7 +21,6 @@ def describe_machine() -> dict[str, Any]:
 
 
 def _cpu_name() -> str:
-    """The processor, as its maker calls it."""
     try:
         lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
     except OSError:

@@ -1,7 +1,7 @@
-"""`tapmesh bench settle`: how fast the settlement service's ledger takes a night in, without a network.
+"""`tapmesh bench settle`: ingestion throughput of the settlement ledger, without a network.
 
-The entries come as a gateway sends them: log after log, in batches of the largest size. Only the ledger's own work is
-timed, with each batch durable on this machine's disk before the next one; then the check of every signature.
+Entries arrive as a gateway sends them: log by log, in uploads of the maximum size. Only the ledger's work is timed,
+with each upload durable before the next. Signature verification is timed afterwards.
 """
 
 from __future__ import annotations
@@ -29,63 +29,65 @@ READERS_MAX: Final = 40
 TAPS_PER_CARD: Final = 17
 
 
-def measure_settle(entries: int, say: Callable[[str], None]) -> dict[str, Any]:
-    """Run the measurement; the result is what `--json` prints. LocalError if the ledger does not hold what was sent."""
+def measure_settle(entries: int, report: Callable[[str], None]) -> dict[str, Any]:
+    """Run the benchmark and return its JSON result. Raise `LocalError` if the ledger's totals are wrong."""
     logs = max(20, entries // ENTRIES_PER_LOG)
-    scale = WorkloadSize(entries, logs, entries // TAPS_PER_CARD, entries // 5000, min(READERS_MAX, logs))
+    size = WorkloadSize(entries, logs, entries // TAPS_PER_CARD, entries // 5000, min(READERS_MAX, logs))
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-") as scratch:
-        say(f"signing {scale.entries:,} entries of {scale.logs:,} logs over {scale.cards:,} wristbands")
-        bench = BenchVenue(Path(scratch))
-        gateway = bench.device("gateway", Role.GATEWAY)
-        bench.fill(gateway, scale, seed=1)
+        report(f"signing {size.entries:,} entries of {size.logs:,} logs over {size.cards:,} wristbands")
+        venue = BenchVenue(Path(scratch))
+        gateway = venue.device("gateway", Role.GATEWAY)
+        venue.fill(gateway, size, seed=1)
         with (
-            closing(BatchStore(gateway / REPLICA_FILE, Durability.PROCESS, read_only=True)) as held,
-            closing(SqliteLedger(Path(scratch) / "settlement.db", bench.root)) as ledger,
+            closing(BatchStore(gateway / REPLICA_FILE, Durability.PROCESS, read_only=True)) as store,
+            closing(SqliteLedger(Path(scratch) / "settlement.db", venue.root)) as ledger,
         ):
-            return _measure(scale, held, ledger, say)
+            return _measure(size, store, ledger, report)
 
 
-def _measure(scale: WorkloadSize, held: BatchStore, ledger: SqliteLedger, say: Callable[[str], None]) -> dict[str, Any]:
-    booked_s, cpu_s, last = 0.0, 0.0, 0.0
-    for batch in _uploads(held):
+def _measure(
+    size: WorkloadSize, store: BatchStore, ledger: SqliteLedger, report: Callable[[str], None]
+) -> dict[str, Any]:
+    posting_s, cpu_s, last_rate = 0.0, 0.0, 0.0
+    for upload in _uploads(store):
         began, cpu_began = time.perf_counter(), time.process_time()
-        ledger.accept(batch)
-        took_s = time.perf_counter() - began
-        booked_s, cpu_s = booked_s + took_s, cpu_s + time.process_time() - cpu_began
-        last = sum(run.count for run in batch) / took_s
+        ledger.accept(upload)
+        elapsed_s = time.perf_counter() - began
+        posting_s, cpu_s = posting_s + elapsed_s, cpu_s + time.process_time() - cpu_began
+        last_rate = sum(batch.count for batch in upload) / elapsed_s
     totals = ledger.totals()
-    if (totals.entries, totals.cards, totals.balanced) != (scale.entries, scale.cards, True):
-        raise LocalError(f"the measurement does not count: the ledger has {totals}, and {scale} was sent")
-    say("all entries are booked; now their signatures are checked")
+    if (totals.entries, totals.cards, totals.balanced) != (size.entries, size.cards, True):
+        raise LocalError(f"the measurement is invalid: the ledger has {totals}, and {size} was sent")
+    report("all entries are posted; verifying their signatures")
     began = time.perf_counter()
     while work := ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX):
         ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
     return {
-        "entries_per_s": round(scale.entries / booked_s),
-        "last_batch_entries_per_s": round(last),
-        "verified_entries_per_s": round(scale.entries / (booked_s + time.perf_counter() - began)),
-        "cpu_us_per_entry": round(1e6 * cpu_s / scale.entries, 1),
-        "entries": scale.entries,
-        "logs": scale.logs,
-        "cards": scale.cards,
+        "entries_per_s": round(size.entries / posting_s),
+        "last_batch_entries_per_s": round(last_rate),
+        "verified_entries_per_s": round(size.entries / (posting_s + time.perf_counter() - began)),
+        "cpu_us_per_entry": round(1e6 * cpu_s / size.entries, 1),
+        "entries": size.entries,
+        "logs": size.logs,
+        "cards": size.cards,
         "machine": describe_machine(),
     }
 
 
-def _uploads(held: BatchStore) -> Iterator[list[OfferedBatch]]:
-    """All that the gateway holds, in bodies as large as the service takes."""
-    batch: list[OfferedBatch] = []
-    left = UPSTREAM_BATCH_BYTES_MAX
-    for run in _stored_batches(held):
-        if len(run.blob) > left:
-            yield batch
-            batch, left = [], UPSTREAM_BATCH_BYTES_MAX
-        batch.append(run)
-        left -= len(run.blob)
-    yield batch
+def _uploads(store: BatchStore) -> Iterator[list[OfferedBatch]]:
+    """Group the stored batches into uploads of the largest size that the service accepts."""
+    upload: list[OfferedBatch] = []
+    bytes_left = UPSTREAM_BATCH_BYTES_MAX
+    for batch in _stored_batches(store):
+        if len(batch.blob) > bytes_left:
+            yield upload
+            upload, bytes_left = [], UPSTREAM_BATCH_BYTES_MAX
+        upload.append(batch)
+        bytes_left -= len(batch.blob)
+    yield upload
 
 
-def _stored_batches(held: BatchStore) -> Iterable[OfferedBatch]:
-    for log in held.logs():
-        for entries in held.runs(log.log_id):
+def _stored_batches(store: BatchStore) -> Iterable[OfferedBatch]:
+    for log in store.logs():
+        for entries in store.runs(log.log_id):
             yield OfferedBatch(log.log_id, len(entries), encode_batch(entries))

@@ -1,8 +1,7 @@
-"""`tapmesh bench sync`: how fast a node takes in everything another one holds, and how near that is to the ceiling.
+"""`tapmesh bench sync`: throughput of a full replication, compared with a decode-and-insert baseline.
 
-Two processes on loopback over TLS. The clock runs in the receiver, from connect until the last card can be queried and
-the last run is committed as replica.db promises. Sender, receiver and ceiling take turns in every round, so that they
-see the same machine; medians are reported.
+Two processes connect over TLS on loopback. The receiver measures from connecting until every wristband can be queried
+and the last batch is committed. The baseline runs in every round, so that it sees the same load. Medians are reported.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _PROCESS = [sys.executable, "-m", "mesh.bench.sync_process"]
 
 @dataclass(frozen=True, slots=True)
 class SyncRound:
-    """One measurement: what sender, receiver and ceiling printed."""
+    """The JSON output of the sender, the receiver and the baseline (`limit`) in one round."""
 
     sender: dict[str, Any]
     receiver: dict[str, Any]
@@ -38,30 +37,30 @@ class SyncRound:
         return float(self.receiver["entries"] / self.receiver["synced_s"])
 
 
-def measure_sync(scale: WorkloadSize, rounds: int, seed: int, say: Callable[[str], None]) -> dict[str, Any]:
-    """Run the measurement; the result is what `--json` prints. LocalError if what arrived is not what was sent."""
+def measure_sync(size: WorkloadSize, rounds: int, seed: int, report: Callable[[str], None]) -> dict[str, Any]:
+    """Run the benchmark and return its JSON result. Raise `LocalError` if the replicated data is wrong."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-") as scratch:
-        say(f"signing {scale.entries} entries of {scale.logs} logs over {scale.cards} cards")
-        track = SyncBenchmark(Path(scratch), scale, seed)
+        report(f"signing {size.entries} entries of {size.logs} logs over {size.cards} cards")
+        benchmark = SyncBenchmark(Path(scratch), size, seed)
         results = []
         for number in range(rounds):
-            results.append(track.run_round())
-            say(f"round {number + 1} of {rounds}: {results[-1].entries_per_s:,.0f} entries/s")
-        return track.summary(results)
+            results.append(benchmark.run_round())
+            report(f"round {number + 1} of {rounds}: {results[-1].entries_per_s:,.0f} entries/s")
+        return benchmark.summary(results)
 
 
 class SyncBenchmark:
-    """A device that holds `scale`, and one that takes it in anew in each round."""
+    """A sender with a generated workload, and a receiver that starts each round empty."""
 
-    def __init__(self, directory: Path, scale: WorkloadSize, seed: int) -> None:
-        bench = BenchVenue(directory)
-        self._scale = scale
-        self._sender, self._receiver = bench.device("sender"), bench.device("receiver")
+    def __init__(self, directory: Path, size: WorkloadSize, seed: int) -> None:
+        venue = BenchVenue(directory)
+        self._size = size
+        self._sender, self._receiver = venue.device("sender"), venue.device("receiver")
         self._fresh = directory / "fresh"
-        self._entry_bytes = bench.fill(self._sender, scale, seed).entry_bytes
+        self._entry_bytes = venue.fill(self._sender, size, seed).entry_bytes
 
     def run_round(self) -> SyncRound:
-        """Take everything in once. LocalError if what arrived is not what was sent."""
+        """Replicate everything once. Raise `LocalError` if the receiver's counts differ from the workload's."""
         shutil.rmtree(self._fresh, ignore_errors=True)
         shutil.copytree(self._receiver, self._fresh)
         serving = subprocess.Popen(
@@ -76,46 +75,46 @@ class SyncBenchmark:
         finally:
             serving.stdin.close()
             serving.wait()
-        expected = {"entries": self._scale.entries, "cards": self._scale.cards, "conflicts": self._scale.clones}
-        found = {key: received[key] for key in expected}
-        if found != expected:
-            raise LocalError(f"the measurement does not count: {expected} was sent, {found} was found")
+        expected = {"entries": self._size.entries, "cards": self._size.cards, "conflicts": self._size.clones}
+        actual = {key: received[key] for key in expected}
+        if actual != expected:
+            raise LocalError(f"the measurement is invalid: {expected} was sent, {actual} was found")
         return SyncRound(sent, received, _run_worker("limit", str(self._sender)))
 
     def summary(self, rounds: list[SyncRound]) -> dict[str, Any]:
-        """What `--json` prints."""
-        return _summarise(self._scale, rounds, self._entry_bytes)
+        """Return the JSON result for `rounds`."""
+        return _summarise(self._size, rounds, self._entry_bytes)
 
 
 def _run_worker(*arguments: str) -> dict[str, Any]:
-    done = subprocess.run([*_PROCESS, *arguments], stdout=subprocess.PIPE, text=True, check=True)
-    result: dict[str, Any] = json.loads(done.stdout)
+    process = subprocess.run([*_PROCESS, *arguments], stdout=subprocess.PIPE, text=True, check=True)
+    result: dict[str, Any] = json.loads(process.stdout)
     return result
 
 
-def _summarise(scale: WorkloadSize, rounds: list[SyncRound], entry_bytes: int) -> dict[str, Any]:
+def _summarise(size: WorkloadSize, rounds: list[SyncRound], entry_bytes: int) -> dict[str, Any]:
     def median(value: Callable[[SyncRound], float]) -> float:
         return statistics.median(map(value, rounds))
 
-    limit = median(lambda each: each.limit["entries_per_s"])
+    limit = median(lambda sample: sample.limit["entries_per_s"])
     return {
-        "entries_per_s": round(median(lambda each: each.entries_per_s)),
-        "all_signatures_verified_s": round(median(lambda each: each.receiver["verified_s"]), 2),
-        "wire_bytes_per_entry": round(median(lambda each: each.receiver["wire_bytes"]) / scale.entries, 1),
+        "entries_per_s": round(median(lambda sample: sample.entries_per_s)),
+        "all_signatures_verified_s": round(median(lambda sample: sample.receiver["verified_s"]), 2),
+        "wire_bytes_per_entry": round(median(lambda sample: sample.receiver["wire_bytes"]) / size.entries, 1),
         "peak_rss_mb": {
-            "sender": round(median(lambda each: each.sender["peak_rss_mb"]), 1),
-            "receiver": round(median(lambda each: each.receiver["peak_rss_mb"]), 1),
+            "sender": round(median(lambda sample: sample.sender["peak_rss_mb"]), 1),
+            "receiver": round(median(lambda sample: sample.receiver["peak_rss_mb"]), 1),
         },
-        "share_of_limit": round(median(lambda each: each.entries_per_s / each.limit["entries_per_s"]), 3),
+        "share_of_limit": round(median(lambda sample: sample.entries_per_s / sample.limit["entries_per_s"]), 3),
         "limit_entries_per_s": round(limit),
-        "entries": scale.entries,
-        "logs": scale.logs,
-        "cards": scale.cards,
-        "conflicts_found": scale.clones,
-        "entry_bytes": round(entry_bytes / scale.entries, 1),
+        "entries": size.entries,
+        "logs": size.logs,
+        "cards": size.cards,
+        "conflicts_found": size.clones,
+        "entry_bytes": round(entry_bytes / size.entries, 1),
         "body_bytes": rounds[0].receiver["body_bytes"],
-        "receiver_cpu_s": round(median(lambda each: each.receiver["cpu_s"]), 2),
-        "disk_bytes_per_entry": round(median(lambda each: each.receiver["disk_bytes"]) / scale.entries, 1),
-        "rounds": [round(each.entries_per_s) for each in rounds],
+        "receiver_cpu_s": round(median(lambda sample: sample.receiver["cpu_s"]), 2),
+        "disk_bytes_per_entry": round(median(lambda sample: sample.receiver["disk_bytes"]) / size.entries, 1),
+        "rounds": [round(sample.entries_per_s) for sample in rounds],
         "machine": describe_machine(),
     }

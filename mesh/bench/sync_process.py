@@ -1,8 +1,8 @@
-"""The two processes of `tapmesh bench sync`, and the ceiling that they are held against. Run as a module, JSON out.
+"""Worker processes of `tapmesh bench sync`. Run as a module; prints JSON.
 
-sync_process send DIR              serve what DIR holds; prints the port, ends when stdin closes
-sync_process receive DIR PORT      take everything in; prints the measurement, ends when every signature is verified
-sync_process limit DIR             decode, links and insert alone, of the same runs, without network, views or TLS
+sync_process send DIR                   serve DIR's logs; print the port, and exit when stdin closes
+sync_process receive DIR PORT DIGEST    replicate until the frontier has DIGEST, verify signatures, print the timings
+sync_process limit DIR                  baseline: decode, check links and insert, without network, views or TLS
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LOOPBACK = "127.0.0.1"
 
 
 def _peak_rss_mb() -> float:
-    """The process's own peak (VmHWM): ru_maxrss would also count what its parent had before it was started."""
+    """Read VmHWM. `ru_maxrss` would include the parent's memory from before the exec."""
     status = Path("/proc/self/status").read_text(encoding="ascii")
     line = next(line for line in status.splitlines() if line.startswith("VmHWM:"))
     return int(line.split()[1]) / 1024
@@ -43,7 +43,7 @@ def _print_json(**values: object) -> None:
 
 
 def _wire_bytes(network: Network) -> int:
-    """Bytes that TCP has brought in on every link, TLS included (tcpi_bytes_received of Linux's struct tcp_info)."""
+    """Sum the bytes received on all links, including TLS overhead (`tcpi_bytes_received` in Linux's `tcp_info`)."""
     total = 0
     for link in network.links.values():
         assert isinstance(link.stream, trio.SSLStream), "TlsCarrier carries the links of this bench"
@@ -73,7 +73,7 @@ async def receive(directory: Path, port: int, digest: str) -> None:
         synced_s = time.perf_counter() - started
         usage = resource.getrusage(resource.RUSAGE_SELF)
         wire_bytes = _wire_bytes(network)
-        found = _query_cards(device)
+        totals = _query_wristbands(device)
         await device.verifier.wait_idle()
         _print_json(
             synced_s=synced_s,
@@ -84,7 +84,7 @@ async def receive(directory: Path, port: int, digest: str) -> None:
             entries=device.entries_held,
             body_bytes=await _body_bytes(device),
             disk_bytes=_disk_bytes(directory),
-            **found,
+            **totals,
         )
         nursery.cancel_scope.cancel()
 
@@ -94,47 +94,47 @@ def _disk_bytes(directory: Path) -> int:
 
 
 async def _body_bytes(device: Device) -> int:
-    """The length of one real tap's body."""
+    """Return the size of a sample tap entry's body."""
     log = next(iter(device.node.frontier.logs.values()))
     (entry,) = await device.read_entry(log.log_id, log.branches[0].head.seq)
     return len(decode_entry(entry).body)
 
 
 async def _until_complete(device: Device, digest: str) -> None:
-    """Everything is held, folded into the cards view, and committed as replica.db promises."""
-    # A measurement polls rather than slow the product down with a hook for it.
+    """Wait until all entries are received, applied to the wristband view and committed."""
+    # Poll, because a completion hook would slow down production code.
     while device.node.pending_logs or device.node.frontier.digest().hex() != digest:  # noqa: ASYNC110
         await trio.sleep(0.002)
     await device.replica.flushed()
 
 
-def _query_cards(device: Device) -> dict[str, int]:
-    """Ask for every card once: what the measured time has brought must be there."""
-    cards = list(device.cards.cards())
-    balance = sum(device.cards.account(card).balance_minor for card in cards)
-    return {"cards": len(cards), "balance_minor": balance, "conflicts": len(device.cards.all_conflicts())}
+def _query_wristbands(device: Device) -> dict[str, int]:
+    """Query every wristband, to confirm that the replicated data is usable."""
+    wristbands = list(device.cards.cards())
+    balance = sum(device.cards.account(wristband).balance_minor for wristband in wristbands)
+    return {"cards": len(wristbands), "balance_minor": balance, "conflicts": len(device.cards.all_conflicts())}
 
 
 def measure_baseline(directory: Path) -> None:
-    """What remains if nothing but decoding, link checks and the insert is done, in one thread."""
+    """Time only decoding, hash link checks and inserts, in one thread."""
     source = BatchStore(directory / REPLICA_FILE, Durability.PROCESS, read_only=True)
-    runs = [(log.log_id, entries) for log in source.logs() for entries in source.runs(log.log_id)]
-    encoded = [(log_id, len(entries), encode_batch(entries)) for log_id, entries in runs]
+    batches = [(log.log_id, entries) for log in source.logs() for entries in source.runs(log.log_id)]
+    encoded = [(log_id, len(entries), encode_batch(entries)) for log_id, entries in batches]
     genesis = {log.log_id: log.genesis for log in source.logs()}
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
         store = BatchStore(Path(scratch) / "limit.db", Durability.PROCESS)
         freeze_loaded_objects()
         started = time.perf_counter()
         count = 0
-        for at in range(0, len(encoded), 40):
+        for start in range(0, len(encoded), 40):
             with store.transaction():
-                for log_id, entries, blob in encoded[at : at + 40]:
-                    run = validate_batch(log_id, split_batch(entries, blob), blob)
-                    decode_taps([fields[6] for fields in run.fields if fields[5] == Kind.TAP])
-                    if run.first_seq == 0:
+                for log_id, entries, blob in encoded[start : start + 40]:
+                    batch = validate_batch(log_id, split_batch(entries, blob), blob)
+                    decode_taps([fields[6] for fields in batch.fields if fields[5] == Kind.TAP])
+                    if batch.first_seq == 0:
                         store.add_log(log_id, genesis[log_id])
                         store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                    store.append_batch(run, 0, verified=False)
+                    store.append_batch(batch, 0, verified=False)
                     count += entries
         elapsed_s = time.perf_counter() - started
         store.close()

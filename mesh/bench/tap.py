@@ -1,8 +1,7 @@
-"""`tapmesh bench tap`: how long a tap takes while the reader takes in everything that the venue holds.
+"""`tapmesh bench tap`: tap latency while the reader catches up with a peer.
 
-A reader joins again and again, each time a new one that has the venue's state of the day before on its disk, and sells
-while it catches up with a peer over TLS. When it has caught up it is over, and the next one begins: so nearly every tap
-competes with replication. What a tap is made of, and what is added to it, says :mod:`mesh.bench.tap_process`.
+A reader starts with the previous day's logs and sells while replicating the rest over TLS. Once it has caught up, a
+fresh reader replaces it, so nearly every tap competes with replication. :mod:`mesh.bench.tap_process` times the taps.
 """
 
 from __future__ import annotations
@@ -37,39 +36,41 @@ MEMORY: Final = Path("/dev/shm")
 CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
 DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
-"""Readers whose logs there are, half of them in the state of the day before."""
+"""Number of reader logs. Half are stored beforehand and half are replicated."""
 
 
 @dataclass(frozen=True, slots=True)
 class TapWorkload:
-    """How much: taps, and entries that are there before and that arrive in each life of the reader."""
+    """Benchmark parameters. Each reader starts with `stored` entries and replicates `arriving` more."""
 
     taps: int
     stored: int
     arriving: int
     disk: BenchDisk = BenchDisk.HERE
     gives_way: bool = True
-    """Whether replication gives way to taps, as it does at a bar."""
+    """True to pause replication during taps, as in production."""
     seed: int = 1
     chip: Chip = Chip.ISO_DEP
 
 
-def measure_tap(work: TapWorkload, say: Callable[[str], None]) -> dict[str, Any]:
-    """Run the measurement; the result is what `--json` prints."""
-    if work.disk is not BenchDisk.HERE and not MEMORY.is_dir():
+def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
+    """Run the benchmark and return its JSON result."""
+    if workload.disk is not BenchDisk.HERE and not MEMORY.is_dir():
         raise LocalError(f"this machine has no {MEMORY}, so its disk cannot be left out: measure with --disk here")
-    place = None if work.disk is BenchDisk.HERE else MEMORY
-    with tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=place) as scratch:
-        say(f"signing {work.stored + work.arriving} entries")
-        bench = BenchVenue(Path(scratch), CARD_MAC_KEY if work.chip in LAYOUTS else None)
-        base, sender = bench.device("before"), bench.device("sender")
-        bench.publish(base, DOCUMENT)
-        wristbands = bench.fill(base, _scale(work.stored), work.seed, partial(_card_id, work.chip)).wristbands
-        if len(wristbands) < work.taps:
+    parent_directory = None if workload.disk is BenchDisk.HERE else MEMORY
+    with tempfile.TemporaryDirectory(prefix="tapmesh-bench-", dir=parent_directory) as scratch:
+        report(f"signing {workload.stored + workload.arriving} entries")
+        venue = BenchVenue(Path(scratch), CARD_MAC_KEY if workload.chip in LAYOUTS else None)
+        base, sender = venue.device("before"), venue.device("sender")
+        venue.publish(base, DOCUMENT)
+        wristbands = venue.fill(
+            base, _scale(workload.stored), workload.seed, partial(_card_id, workload.chip)
+        ).wristbands
+        if len(wristbands) < workload.taps:
             raise LocalError(f"each wristband is used once, and there are {len(wristbands)}: ask for more --held")
-        bench.fill(sender, _scale(work.arriving), work.seed + 1)
+        venue.fill(sender, _scale(workload.arriving), workload.seed + 1)
         with _serving(sender) as port:
-            return _summarise(work, list(_run_readers(bench, port, wristbands, work, say)))
+            return _summarise(workload, list(_run_readers(venue, port, wristbands, workload, report)))
 
 
 def _scale(entries: int) -> WorkloadSize:
@@ -83,7 +84,7 @@ def _card_id(chip: Chip, serial: bytes) -> bytes:
 
 @contextmanager
 def _serving(directory: Path) -> Iterator[int]:
-    """A peer that holds everything, at the port that this gives."""
+    """Run a peer that serves the logs in `directory`, and yield its port."""
     command = [sys.executable, "-m", "mesh.bench.sync_process", "send", str(directory)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as peer:
         assert peer.stdin is not None and peer.stdout is not None
@@ -95,37 +96,41 @@ def _serving(directory: Path) -> Iterator[int]:
 
 
 def _run_readers(
-    bench: BenchVenue, port: int, wristbands: Sequence[BenchWristband], work: TapWorkload, say: Callable[[str], None]
+    venue: BenchVenue,
+    port: int,
+    wristbands: Sequence[BenchWristband],
+    workload: TapWorkload,
+    report: Callable[[str], None],
 ) -> Iterator[dict[str, Any]]:
-    """One reader after the other, until there are enough taps."""
-    done, lives = 0, 0
-    while done < work.taps:
-        bar = bench.device(f"bar {lives}", Role.READER)
+    """Run fresh readers in sequence until enough taps are measured."""
+    done, readers = 0, 0
+    while done < workload.taps:
+        bar = venue.device(f"bar {readers}", Role.READER)
         for name in (REPLICA_FILE, OWN_FILE):
-            shutil.copy(bench.directory / "before" / name, bar / name)
-        held = [[one.serial.hex(), one.sealed.hex()] for one in wristbands[done : work.taps]]
-        flash, seed = work.disk is BenchDisk.FLASH, work.seed + lives
-        life = ReaderJob(str(bar), port, work.arriving, held, seed, flash, work.gives_way, work.chip.value)
-        lived = _run_reader(life, bar / "life.json")
+            shutil.copy(venue.directory / "before" / name, bar / name)
+        unused = [[wristband.serial.hex(), wristband.sealed.hex()] for wristband in wristbands[done : workload.taps]]
+        flash, seed = workload.disk is BenchDisk.FLASH, workload.seed + readers
+        job = ReaderJob(str(bar), port, workload.arriving, unused, seed, flash, workload.gives_way, workload.chip.value)
+        measurement = _run_reader(job, bar / "job.json")
         shutil.rmtree(bar)
-        done, lives = done + len(lived["taps"]), lives + 1
-        say(f"{done} of {work.taps} taps, while {lived['taken_in']} entries were taken in")
-        yield lived
+        done, readers = done + len(measurement["taps"]), readers + 1
+        report(f"{done} of {workload.taps} taps, while {measurement['taken_in']} entries were replicated")
+        yield measurement
 
 
-def _run_reader(life: ReaderJob, file: Path) -> dict[str, Any]:
-    file.write_text(json.dumps(asdict(life)), encoding="ascii")
+def _run_reader(job: ReaderJob, file: Path) -> dict[str, Any]:
+    file.write_text(json.dumps(asdict(job)), encoding="ascii")
     command = [sys.executable, "-m", "mesh.bench.tap_process", str(file)]
-    ended = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    if ended.returncode != 0:
-        raise LocalError("the measurement was given up: its reader ended with an error, which it printed")
-    result: dict[str, Any] = json.loads(ended.stdout)
+    process = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if process.returncode != 0:
+        raise LocalError("the benchmark was aborted: the reader process failed with the error above")
+    result: dict[str, Any] = json.loads(process.stdout)
     return result
 
 
-def _summarise(work: TapWorkload, lives: list[dict[str, Any]]) -> dict[str, Any]:
-    taps = [tap for life in lives for tap in life["taps"]]
-    firsts = [life["taps"][0] for life in lives]
+def _summarise(workload: TapWorkload, readers: list[dict[str, Any]]) -> dict[str, Any]:
+    taps = [tap for reader in readers for tap in reader["taps"]]
+    first_taps = [reader["taps"][0] for reader in readers]
     names = [name for name in taps[0] if name not in {"overlaps", "own", "total"}]
     flash = f"flash: sync p50 {SYNC_MS_P50} ms, p99.9 {SYNC_MS_P99_9} ms"
     return {
@@ -133,22 +138,22 @@ def _summarise(work: TapWorkload, lives: list[dict[str, Any]]) -> dict[str, Any]
         "total_ms": quantiles_ms(taps, "total"),
         "stages": {name: quantiles_ms(taps, name) for name in names},
         "overlap_share": round(sum(tap["overlaps"] for tap in taps) / len(taps), 4),
-        "first_tap_own_ms": quantiles_ms(firsts, "own"),
+        "first_tap_own_ms": quantiles_ms(first_taps, "own"),
         "taken_in_entries_per_s": round(
-            sum(life["taken_in"] for life in lives) / sum(life["seconds"] for life in lives)
+            sum(reader["taken_in"] for reader in readers) / sum(reader["seconds"] for reader in readers)
         ),
-        "chip": work.chip.value,
+        "chip": workload.chip.value,
         "taps": len(taps),
-        "lives": len(lives),
-        "entries_before": work.stored,
-        "entries_arriving": work.arriving,
-        "disk": flash if work.disk is BenchDisk.FLASH else work.disk.value,
-        "gives_way": work.gives_way,
+        "lives": len(readers),
+        "entries_before": workload.stored,
+        "entries_arriving": workload.arriving,
+        "disk": flash if workload.disk is BenchDisk.FLASH else workload.disk.value,
+        "gives_way": workload.gives_way,
         "machine": describe_machine(),
     }
 
 
 def quantiles_ms(taps: Sequence[dict[str, Any]], name: str) -> dict[str, float]:
-    """Exact quantiles (nearest rank) of one figure."""
+    """Return the nearest-rank quantiles of the timing `name`, converted from microseconds."""
     values = sorted(tap[name] for tap in taps)
-    return {key: round(values[int(part * (len(values) - 1))] / 1000, 3) for key, part in QUANTILES.items()}
+    return {key: round(values[int(fraction * (len(values) - 1))] / 1000, 3) for key, fraction in QUANTILES.items()}

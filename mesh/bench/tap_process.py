@@ -1,15 +1,13 @@
-"""One life of the reader that `tapmesh bench tap` measures: it joins the mesh, and sells while it catches up.
+"""The reader process of `tapmesh bench tap`: joins the mesh and sells while catching up.
 
-    tap_process LIFE
+    tap_process JOB
 
-LIFE is a file with the fields of :class:`ReaderJob`, as JSON. Prints one JSON object when all entries were taken in, or
-when
-each wristband was held to the reader once.
+JOB is a JSON file with the fields of :class:`ReaderJob`. The process prints one JSON object when replication completes
+or every wristband has been tapped once.
 
-Everything is the product but the air, the chip's memory and the person: the chip's own profile talks to the emulated
-chip, and the time that a chip takes is added to what was measured, not slept. While it would pass, the event loop and
-the threads beside it may finish what they are at, as they would; that counts as ours only where it takes longer than
-the air.
+Only the radio, the chip and the customer are emulated. Modelled NFC air time is added to the measurement instead of
+being slept. Background work may finish during that time, as it would with a real chip, and counts as software time only
+if it outlasts the air time.
 """
 
 from __future__ import annotations
@@ -63,35 +61,34 @@ PRODUCTS: Final = tuple(
     Product(number, f"Drink {number}", "Drinks", 100 + number % 100, rate=2000) for number in range(1, 301)
 )
 PRODUCTS_PER_ORDER: Final = 3
-"""Products in an order."""
 BETWEEN_TAPS_S: Final = 0.004
-"""At most: the next wristband comes at any moment of what else the program does."""
+"""Maximum random delay before a tap, so that taps interrupt background work at arbitrary points."""
 POLL_S: Final = 0.005
-"""A poll that nothing answers."""
+"""Duration of a poll that finds no wristband."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReaderJob:
-    """What this reader is to do."""
+    """Parameters of one reader process."""
 
     directory: str
     port: int
-    """Where the peer listens that holds everything."""
+    """Loopback port of the peer to replicate from."""
     arriving: int
-    """Entries that it sends."""
+    """Number of entries that the peer will send."""
     wristbands: list[list[str]]
-    """Of each the chip's serial and what is in its slot, in hexadecimal."""
+    """Pairs of chip serial number and wristband record, in hexadecimal."""
     seed: int
     flash: bool
-    """Whether syncs take as long as on a board's flash."""
+    """True to simulate the sync latency of flash storage."""
     gives_way: bool
-    """Whether replication gives way to taps, as it does at a bar."""
+    """True to pause replication during taps, as in production."""
     chip: str
     """The value of a :class:`Chip`."""
 
 
 class ThreadTracker:
-    """What runs in threads beside the event loop. Implements `ThreadRunner`."""
+    """Runs work in threads and counts the calls in progress."""
 
     def __init__(self) -> None:
         self._running = 0
@@ -111,49 +108,48 @@ class ThreadTracker:
             self._ended.set()
             self._ended = trio.Event()
 
-    async def wait_for_others(self, within_s: float) -> None:
-        """Wait until all that was begun is done, but for what asks; at most for so long."""
-        with trio.move_on_after(within_s):
+    async def wait_for_others(self, timeout_s: float) -> None:
+        """Wait until only the calling worker thread is still running, or until the timeout."""
+        with trio.move_on_after(timeout_s):
             while self._running > 1:
                 await self._ended.wait()
 
 
 @dataclass(slots=True)
 class BenchHardware:
-    """Implements `Antenna` and `Display`: one wristband after the other, and what was shown."""
+    """An emulated NFC antenna and display that account for air time."""
 
     threads: ThreadTracker
     image: CardImage | None = None
     air_us: Sums[Measure] = field(default_factory=Sums)
-    """What the chip takes in each stage of the tap."""
+    """Modelled air time per tap stage."""
     passed_us: Sums[Measure] = field(default_factory=Sums)
-    """What of that went by while the program was busy."""
+    """The part of `air_us` that really elapsed, and is therefore already in the measured time."""
     cpu_ns: int = 0
-    """Of the whole process, from the poll that the wristband answered to the green light, while nothing is on air."""
+    """Process CPU time from detecting the wristband to approval, excluding work done during air time."""
     seen: Screen | None = None
     _on_air_us: float = 0.0
     _stages: list[Measure] = field(default_factory=list)
     """The stage of each command that is still to come in this tap."""
     _shown: trio.Event = field(default_factory=trio.Event)
-    _held: threading.Event = field(default_factory=threading.Event)
+    _presented: threading.Event = field(default_factory=threading.Event)
 
     def present_wristband(self, image: CardImage) -> None:
-        """Put a wristband onto the reader."""
         self.air_us.clear()
         self.passed_us.clear()
         self._stages = [Measure[stage.upper()] for stage, _ in tap_commands(image.chip)]
         self.image = image
-        self._held.set()
+        self._presented.set()
 
     def remove_wristband(self) -> None:
         self.image = None
-        self._held.clear()
+        self._presented.clear()
 
     async def wait_for_screen(self, kind: type[Screen]) -> None:
-        """Wait for a screen of this kind."""
+        """Wait for a screen of type `kind`. Raise `LocalError` if the tap is declined."""
         while not isinstance(self.seen, kind):
             if isinstance(self.seen, Red):
-                raise LocalError(f"the measurement does not count, a tap was refused: {self.seen.refusal.staff}")
+                raise LocalError(f"the measurement is invalid, a tap was refused: {self.seen.refusal.staff}")
             await self._shown.wait()
         self.seen = None
 
@@ -167,12 +163,12 @@ class BenchHardware:
         self._shown = trio.Event()
 
     def show_foreign_tag(self, reason: str) -> None:
-        raise LocalError(f"the measurement does not count: {reason}")
+        raise LocalError(f"the measurement is invalid: {reason}")
 
     # -- Antenna ---------------------------------------------------------------------------------------------------
 
     def poll(self) -> DetectedChip | None:
-        self._held.wait(POLL_S)
+        self._presented.wait(POLL_S)
         image = self.image
         if image is None:
             return None
@@ -194,7 +190,7 @@ class BenchHardware:
         response = chip.transceive(command)
         air_us, stage = cost_of(chip.image.chip, command).total_us, self._stages.pop(0)
         self.air_us[stage] += round(air_us)
-        # What it takes to find out what the chip would say goes by while the chip would say it.
+        # The time spent emulating the chip counts towards its air time.
         emulated_us = (time.monotonic_ns() - began_ns) / 1000
         self.passed_us[stage] += round(emulated_us)
         self._on_air_us += air_us - emulated_us
@@ -203,21 +199,21 @@ class BenchHardware:
         return response
 
     def _spend_air_time(self) -> None:
-        """All that was on air since the event loop was last needed takes its time, and now the loop is needed."""
+        """Let background work run for up to the accumulated air time, before the tap needs the event loop again."""
         on_air_us, self._on_air_us = self._on_air_us, 0.0
         began_ns, cpu_ns = time.monotonic_ns(), time.process_time_ns()
         trio.from_thread.run(self.threads.wait_for_others, on_air_us / 1_000_000)
         self.cpu_ns += time.process_time_ns() - cpu_ns
         passed_us = round(min(on_air_us, (time.monotonic_ns() - began_ns) / 1000))
         for stage, air_us in self.air_us.items():
-            of_stage_us = min(passed_us, air_us - self.passed_us[stage])
-            self.passed_us[stage] += of_stage_us
-            passed_us -= of_stage_us
+            stage_us = min(passed_us, air_us - self.passed_us[stage])
+            self.passed_us[stage] += stage_us
+            passed_us -= stage_us
 
 
 @dataclass(frozen=True, slots=True)
 class SyncProgress:
-    """How much of what others hold was taken in."""
+    """The reader's replication progress, in entries."""
 
     device: Device
     expected: int
@@ -227,75 +223,74 @@ class SyncProgress:
         return self.device.verifier.pending + self.device.verifier.verified
 
     def is_running(self) -> bool:
-        """Whether entries have come, and more are to come."""
         return 0 < self.received < self.expected
 
 
-async def sell(life: ReaderJob) -> None:
-    """Join, and sell until everything was taken in; then say how it went."""
-    beside = ThreadTracker()
-    surroundings = Runtime(vfs=FLASH_VFS if life.flash else None, in_thread=beside)
-    async with open_device(Path(life.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
-        counter, pauses = BenchHardware(beside), GcPauseTimer()
+async def sell(job: ReaderJob) -> None:
+    """Join the mesh, sell until replication completes, and print the timings."""
+    threads = ThreadTracker()
+    surroundings = Runtime(vfs=FLASH_VFS if job.flash else None, in_thread=threads)
+    async with open_device(Path(job.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
+        hardware, pauses = BenchHardware(threads), GcPauseTimer()
         recorder = LatencyRecorder(surroundings.monotonic_us, lambda: pauses.total_us)
         venue, identity = VenueViews(device.views, partial(author_name, device)), identity_of(device)
         journal = await open_journal(device)
         await warm(device, venue, identity, None)
-        precedence = device.precedence if life.gives_way else TapPriority()  # which nobody asks
+        precedence = device.precedence if job.gives_way else TapPriority()  # Replication ignores a separate instance.
         terminal = TapLoop(
-            counter, journal, venue, identity, counter, surroundings, recorder=recorder, precedence=precedence
+            hardware, journal, venue, identity, hardware, surroundings, recorder=recorder, precedence=precedence
         )
         send, receive = trio.open_memory_channel[Command](1)
         nursery.start_soon(terminal.run, receive)
-        peers = (Endpoint(LOOPBACK, life.port),)
+        peers = (Endpoint(LOOPBACK, job.port),)
         network = Network(device, NetworkSettings(Endpoint(LOOPBACK, 0), peers=peers, mdns=False))
         await nursery.start(network.run)
         with pauses:
-            click.echo(json.dumps(await _run_taps(counter, recorder, send, life, SyncProgress(device, life.arriving))))
+            click.echo(json.dumps(await _run_taps(hardware, recorder, send, job, SyncProgress(device, job.arriving))))
         nursery.cancel_scope.cancel()
 
 
 async def _run_taps(
-    counter: BenchHardware,
+    hardware: BenchHardware,
     recorder: LatencyRecorder,
     orders: trio.MemorySendChannel[Command],
-    life: ReaderJob,
-    others: SyncProgress,
+    job: ReaderJob,
+    sync: SyncProgress,
 ) -> dict[str, object]:
-    while not others.received:  # noqa: ASYNC110 - a measurement polls rather than slow the product down for it
+    while not sync.received:  # noqa: ASYNC110 - a hook would slow down production code
         await trio.sleep(0.001)
-    chance, began, before, taps = random.Random(life.seed), time.monotonic(), others.received, []
-    for serial, sealed in life.wristbands:
-        await trio.sleep(chance.uniform(0, BETWEEN_TAPS_S))
-        order = PricedOrder(bytes(32), tuple((product, 1) for product in chance.sample(PRODUCTS, PRODUCTS_PER_ORDER)))
+    rng, began, before, taps = random.Random(job.seed), time.monotonic(), sync.received, []
+    for serial, sealed in job.wristbands:
+        await trio.sleep(rng.uniform(0, BETWEEN_TAPS_S))
+        order = PricedOrder(bytes(32), tuple((product, 1) for product in rng.sample(PRODUCTS, PRODUCTS_PER_ORDER)))
         await orders.send(NewOrder(Operation.SALE, order.total_minor, products=order))
-        await counter.wait_for_screen(Amber)
-        counter.present_wristband(issued_image(bytes.fromhex(serial), Chip(life.chip), bytes.fromhex(sealed)))
-        await counter.wait_for_screen(Green)
-        counter.remove_wristband()
+        await hardware.wait_for_screen(Amber)
+        hardware.present_wristband(issued_image(bytes.fromhex(serial), Chip(job.chip), bytes.fromhex(sealed)))
+        await hardware.wait_for_screen(Green)
+        hardware.remove_wristband()
         (times,) = recorder.take()
-        taps.append({"overlaps": others.is_running(), **_tap_timings(times, counter)})
-        if not others.is_running():
+        taps.append({"overlaps": sync.is_running(), **_tap_timings(times, hardware)})
+        if not sync.is_running():
             break
-    return {"taps": taps, "seconds": time.monotonic() - began, "taken_in": others.received - before}
+    return {"taps": taps, "seconds": time.monotonic() - began, "taken_in": sync.received - before}
 
 
-def _tap_timings(times: TapTimes, counter: BenchHardware) -> dict[str, int]:
-    """Microseconds of one tap, with the air in the stages in which it passes."""
+def _tap_timings(times: TapTimes, hardware: BenchHardware) -> dict[str, int]:
+    """Return a tap's timings in microseconds, with the remaining air time added to each stage."""
     measured = times.durations_us
-    rest_us = counter.air_us - counter.passed_us
-    figures = {stage.name.lower(): measured.get(stage, 0) + rest_us[stage] for stage in STAGES}
-    passed_us = counter.passed_us.total()
-    nfc = sum(figures[stage] for stage in ("sense", "read", "write", "read_back"))
-    signature = figures["verify"] + figures["seal"]
-    ledger = figures["risk"] + figures["intent"] + figures["commit"] - measured[Measure.DISK]
-    return figures | {
+    rest_us = hardware.air_us - hardware.passed_us
+    timings = {stage.name.lower(): measured.get(stage, 0) + rest_us[stage] for stage in STAGES}
+    passed_us = hardware.passed_us.total()
+    nfc = sum(timings[stage] for stage in ("sense", "read", "write", "read_back"))
+    signature = timings["verify"] + timings["seal"]
+    ledger = timings["risk"] + timings["intent"] + timings["commit"] - measured[Measure.DISK]
+    return timings | {
         "nfc": nfc,
         "signature": signature,
         "ledger": ledger,
-        "air": counter.air_us.total(),
+        "air": hardware.air_us.total(),
         "fsync": measured[Measure.DISK],
-        "cpu": counter.cpu_ns // 1000,
+        "cpu": hardware.cpu_ns // 1000,
         "waited_for_store": measured[Measure.STORE],
         "waited_for_views": measured[Measure.VIEWS],
         "waited_for_loop": measured[Measure.LOOP],
@@ -308,11 +303,11 @@ def _tap_timings(times: TapTimes, counter: BenchHardware) -> dict[str, int]:
 def main(arguments: list[str]) -> None:
     match arguments:
         case [file]:
-            life = ReaderJob(**json.loads(Path(file).read_text(encoding="ascii")))
+            job = ReaderJob(**json.loads(Path(file).read_text(encoding="ascii")))
             with ExitStack() as disk:
-                if life.flash:
-                    disk.callback(flash_vfs(life.seed).unregister)
-                trio.run(sell, life)
+                if job.flash:
+                    disk.callback(flash_vfs(job.seed).unregister)
+                trio.run(sell, job)
         case _:
             sys.exit(__doc__)
 

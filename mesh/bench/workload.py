@@ -1,7 +1,7 @@
-"""A festival's worth of signed taps on disk, as a node would hold them after a busy day.
+"""Generator of benchmark data: the signed taps that a device would store after a busy festival day.
 
-Every entry is real: sealed card records that follow each other, signed entries, runs with verified tips. `clones` cards
-are spent twice from one record, at two different readers.
+The data is valid throughout: linked and authenticated wristband records, signed entries and verified batches. Each
+cloned wristband spends the same record at two readers.
 """
 
 from __future__ import annotations
@@ -53,19 +53,19 @@ START_BALANCE: Final = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class WorkloadSize:
-    """How much there is: `entries` in `logs` logs, over `cards` wristbands of which `clones` are spent twice."""
+    """`entries` entries in `logs` logs, for `cards` wristbands of which `clones` are double-spent."""
 
     entries: int
     logs: int
     cards: int
     clones: int
     readers: int | None = None
-    """Who write the logs: each opens one whenever it is switched on. None: each log has a reader of its own."""
+    """Number of readers that share the logs (a reader opens a log per start). None means one per log."""
 
 
 @dataclass(frozen=True, slots=True)
 class BenchWristband:
-    """What a chip holds at the end of the day: its serial number, and the record that its slot shows."""
+    """A chip's serial number and its final wristband record, including the signature or MAC."""
 
     serial: bytes
     sealed: bytes
@@ -73,7 +73,7 @@ class BenchWristband:
 
 @dataclass(frozen=True, slots=True)
 class GeneratedWorkload:
-    """What was written: the bytes of all entries, and the wristbands that were spent once."""
+    """The total size of the generated entries, and the wristbands that were not cloned."""
 
     entry_bytes: int
     wristbands: list[BenchWristband]
@@ -81,7 +81,7 @@ class GeneratedWorkload:
 
 @dataclass(slots=True)
 class _Writer:
-    """One reader's money log, growing."""
+    """A reader's money log under construction."""
 
     key: SigningKey
     certificate: DeviceCertificate
@@ -93,7 +93,7 @@ class _Writer:
 
 @dataclass(slots=True)
 class _WristbandState:
-    """The sealed record that a wristband carries now."""
+    """A wristband's current record. `sealed` is its encoding with the signature or MAC."""
 
     record: WristbandRecord
     sealed: bytes
@@ -101,7 +101,7 @@ class _WristbandState:
 
 
 class BenchVenue:
-    """A venue made for one measurement, in a directory of its own."""
+    """A temporary venue with its own root certificate."""
 
     def __init__(self, directory: Path, card_mac_key: bytes | None = None) -> None:
         """With `card_mac_key`, wristbands hold the packed records of NTAG21x chips instead of signed ones."""
@@ -124,7 +124,7 @@ class BenchVenue:
         )
 
     def device(self, name: str, *roles: Role) -> Path:
-        """A device on disk that holds nothing yet; a courier unless told otherwise."""
+        """Create an empty device and return its directory. The default role is courier."""
         directory = self.directory / name
         directory.mkdir()
         link, log = create_key_file(directory / LINK_KEY_FILE), create_key_file(directory / LOG_KEY_FILE)
@@ -134,30 +134,34 @@ class BenchVenue:
         return directory
 
     def fill(
-        self, directory: Path, scale: WorkloadSize, seed: int, card_id: Callable[[bytes], bytes] = lambda serial: serial
+        self, directory: Path, size: WorkloadSize, seed: int, card_id: Callable[[bytes], bytes] = lambda serial: serial
     ) -> GeneratedWorkload:
-        """Write `scale` into a device's replica as other readers' logs; `card_id` is that of a chip by its serial."""
+        """Generate readers' logs in a device's replica. `card_id` maps a chip's serial number to its wristband id."""
         rng = random.Random(seed)
-        readers = [self._reader(f"reader {number}", rng) for number in range(scale.readers or scale.logs)]
-        writers = [_open_log(readers[number % len(readers)], rng, self._card_mac_key) for number in range(scale.logs)]
-        cards, clones = _write_taps(writers, scale, rng, card_id)
+        readers = [self._reader(f"reader {number}", rng) for number in range(size.readers or size.logs)]
+        writers = [_open_log(readers[number % len(readers)], rng, self._card_mac_key) for number in range(size.logs)]
+        wristbands, clones = _write_taps(writers, size, rng, card_id)
         store = BatchStore(directory / REPLICA_FILE, Durability.PROCESS)
         BatchStore(directory / OWN_FILE, Durability.POWER_CUT).close()
         for writer in writers:
             with store.transaction():
                 store.add_log(writer.log_id, writer.entries[0])
                 store.add_branch(writer.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-                for at in range(0, len(writer.entries), BATCH_ENTRIES_MAX):
-                    run = validate_batch(writer.log_id, writer.entries[at : at + BATCH_ENTRIES_MAX])
-                    store.append_batch(run, 0, verified=True)
+                for index in range(0, len(writer.entries), BATCH_ENTRIES_MAX):
+                    batch = validate_batch(writer.log_id, writer.entries[index : index + BATCH_ENTRIES_MAX])
+                    store.append_batch(batch, 0, verified=True)
         store.close()
         return GeneratedWorkload(
             sum(len(entry) for writer in writers for entry in writer.entries),
-            [BenchWristband(card.serial, card.sealed) for at, card in enumerate(cards) if at not in clones],
+            [
+                BenchWristband(wristband.serial, wristband.sealed)
+                for index, wristband in enumerate(wristbands)
+                if index not in clones
+            ],
         )
 
     def publish(self, directory: Path, fields: ConfigFields) -> None:
-        """Write the venue document into a device's replica, as a manager's log."""
+        """Write the venue configuration into a device's replica, as a manager's log."""
         key = SigningKey.generate()
         link_key = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
         certificate = self._certificate("office", link_key, bytes(key.verify_key), Role.MANAGER)
@@ -181,7 +185,6 @@ class BenchVenue:
 
 
 def _open_log(reader: tuple[SigningKey, DeviceCertificate], rng: random.Random, card_mac_key: bytes | None) -> _Writer:
-    """A new log of this reader."""
     key, certificate = reader
     body = encode_genesis(certificate.der, rng.randbytes(16), Lane.MONEY, [])
     genesis = _sign(key, b"", 0, NO_PREV, NOON_MS, Kind.GENESIS, body)
@@ -197,45 +200,47 @@ def _sign(key: SigningKey, log_id: bytes, seq: int, prev: bytes, time_ms: int, k
 
 
 def _write_taps(
-    writers: list[_Writer], scale: WorkloadSize, rng: random.Random, card_id: Callable[[bytes], bytes]
+    writers: list[_Writer], size: WorkloadSize, rng: random.Random, card_id: Callable[[bytes], bytes]
 ) -> tuple[list[_WristbandState], set[int]]:
-    """Top every card up once, then sell, until there are `scale.entries`; the last sales are those of clones.
+    """Top up each wristband, then add sales up to `size.entries`, ending with the double spends.
 
-    Cards were issued before (on Thursday, in other logs), so every tap has a witness. Returns them as they are at the
-    end, and which were cloned.
+    The wristbands count as issued in earlier logs, so every tap has a previous record. Returns their final states and
+    the indexes of the cloned ones.
     """
-    serials = [rng.randbytes(8) for _ in range(scale.cards)]
-    cards = [_issue_wristband(card_id(serial), rng.choice(writers)) for serial in serials]
-    remaining = scale.entries - len(writers) - scale.cards - 2 * scale.clones
+    serials = [rng.randbytes(8) for _ in range(size.cards)]
+    wristbands = [_issue_wristband(card_id(serial), rng.choice(writers)) for serial in serials]
+    remaining = size.entries - len(writers) - size.cards - 2 * size.clones
     if remaining < 0:
         raise ValueError("more cards and clones than entries")
     written = 0
 
-    def tap(card: _WristbandState, writer: _Writer, operation: Operation, amount: int) -> _WristbandState:
+    def tap(wristband: _WristbandState, writer: _Writer, operation: Operation, amount: int) -> _WristbandState:
         nonlocal written
         written += 1
-        return _append_tap(card, writer, operation, amount, rng.randbytes(16), NOON_MS + written * 1000 // TAPS_PER_S)
+        return _append_tap(
+            wristband, writer, operation, amount, rng.randbytes(16), NOON_MS + written * 1000 // TAPS_PER_S
+        )
 
-    for number, card in enumerate(cards):
-        cards[number] = tap(card, rng.choice(writers), Operation.TOP_UP, START_BALANCE)
+    for number, wristband in enumerate(wristbands):
+        wristbands[number] = tap(wristband, rng.choice(writers), Operation.TOP_UP, START_BALANCE)
     for _ in range(remaining):
-        number = rng.randrange(scale.cards)
-        cards[number] = tap(cards[number], rng.choice(writers), Operation.SALE, rng.choice((350, 450, 650)))
-    clones = rng.sample(range(scale.cards), scale.clones)
+        number = rng.randrange(size.cards)
+        wristbands[number] = tap(wristbands[number], rng.choice(writers), Operation.SALE, rng.choice((350, 450, 650)))
+    clones = rng.sample(range(size.cards), size.clones)
     for number in clones:
         first, second = rng.sample(writers, 2)
-        tap(cards[number], first, Operation.SALE, 650)
-        tap(cards[number], second, Operation.SALE, 650)
-    for card, serial in zip(cards, serials, strict=True):
-        card.serial = serial
-    return cards, set(clones)
+        tap(wristbands[number], first, Operation.SALE, 650)
+        tap(wristbands[number], second, Operation.SALE, 650)
+    for wristband, serial in zip(wristbands, serials, strict=True):
+        wristband.serial = serial
+    return wristbands, set(clones)
 
 
-def _issue_wristband(card: bytes, writer: _Writer) -> _WristbandState:
-    """An empty card as the till left it."""
+def _issue_wristband(wristband_id: bytes, writer: _Writer) -> _WristbandState:
+    """Return a newly issued wristband with a zero balance."""
     version = RECORD_VERSION if writer.card_mac_key is None else PACKED_VERSION
     reader = reader_field(version, key_id(writer.certificate.log_key))
-    return _authenticate_record(writer, WristbandRecord(card, EVENT, 1, 0, 0, 0, 0, reader, NO_PARENT, version))
+    return _authenticate_record(writer, WristbandRecord(wristband_id, EVENT, 1, 0, 0, 0, 0, reader, NO_PARENT, version))
 
 
 def _authenticate_record(writer: _Writer, record: WristbandRecord) -> _WristbandState:
@@ -246,17 +251,17 @@ def _authenticate_record(writer: _Writer, record: WristbandRecord) -> _Wristband
 
 
 def _append_tap(
-    card: _WristbandState, writer: _Writer, operation: Operation, amount: int, tap_id: bytes, time_ms: int
+    wristband: _WristbandState, writer: _Writer, operation: Operation, amount: int, tap_id: bytes, time_ms: int
 ) -> _WristbandState:
     record = replace(
-        card.record,
-        seq=card.record.seq + 1,
-        balance=card.record.balance + (amount if operation is Operation.TOP_UP else -amount),
-        reader=reader_field(card.record.version, key_id(writer.certificate.log_key)),
-        parent=parent_field(card.record.version, record_hash(card.sealed)),
+        wristband.record,
+        seq=wristband.record.seq + 1,
+        balance=wristband.record.balance + (amount if operation is Operation.TOP_UP else -amount),
+        reader=reader_field(wristband.record.version, key_id(writer.certificate.log_key)),
+        parent=parent_field(wristband.record.version, record_hash(wristband.sealed)),
     )
     after = _authenticate_record(writer, record)
-    body = TapBody(tap_id, operation, amount, card.sealed, after.sealed, bytes(32)).encode()
+    body = TapBody(tap_id, operation, amount, wristband.sealed, after.sealed, bytes(32)).encode()
     entry = _sign(writer.key, writer.log_id, len(writer.entries), writer.head, time_ms, Kind.TAP, body)
     writer.entries.append(entry)
     writer.head = entry_id(entry)

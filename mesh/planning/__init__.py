@@ -1,6 +1,5 @@
-"""Planning a venue before the gates open: when a clone would be noticed, what it could spend, how late money settles.
+"""Risk models for planning a venue: clone detection time, fraud exposure and settlement delay.
 
-`plan` says what a venue is, `contacts` who can hear whom when, `clone` and `settle` what follows for a clone and for
-money; all of these are PURE. `plan_file` reads what people write, `changes` tries what would help, `report`, `plot` and
-`cli` show it.
+`tapmesh plan` is a Monte Carlo simulation: start with `plan.py` (input), `contacts.py` (propagation) and `clone.py`.
+`tapmesh exposure` computes the worst-case bounds in `exposure.py` and `stolen.py`. See docs/PLANNING.md.
 """

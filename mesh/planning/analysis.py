@@ -1,4 +1,4 @@
-"""One answer to a plan: everything that is shown of it, as a table, a plot, words, or JSON. PURE."""
+"""The complete analysis behind `tapmesh plan`, and its JSON form."""
 
 from __future__ import annotations
 
@@ -13,20 +13,21 @@ from mesh.planning.figures import (
     CloneFigures,
     CloneGroups,
     LastZone,
+    MoneyFigures,
     Quantiles,
     draw_samples,
     group_clones,
     last_zones,
+    money_figures,
 )
 from mesh.planning.plan import VenuePlan
-from mesh.planning.settle import MoneyFigures, money_figures
 
 FORMAT: Final = "tapmesh-plan/1"
 
 
 @dataclass(frozen=True, slots=True)
 class PlanAnalysis:
-    """What a run found out about a plan."""
+    """A plan with its samples, statistics and comparison of variants."""
 
     plan: VenuePlan
     seed: int
@@ -38,21 +39,21 @@ class PlanAnalysis:
 
 
 def analyse_plan(
-    plan: VenuePlan, seed: int, samples: int, progress: Callable[[float], None] = lambda part: None
+    plan: VenuePlan, seed: int, samples: int, progress: Callable[[float], None] = lambda fraction: None
 ) -> PlanAnalysis:
-    """Draw the clones and compare what would help; `progress` hears from 0 to 1 how much of the work is done."""
+    """Simulate the plan and its variants. `progress` receives the completed fraction, from 0 to 1."""
     drawn: list[CloneSample] = []
     for sample in draw_samples(plan, seed, samples):
         drawn.append(sample)
         if len(drawn) % 500 == 0:
             progress(len(drawn) / samples / 2)
-    venues = count_variants(plan, drawn)
+    variants = count_variants(plan, drawn)
     done = 0
 
     def step() -> None:
         nonlocal done
         done += 1
-        progress(0.5 + done / venues / 2)
+        progress(0.5 + done / variants / 2)
 
     return PlanAnalysis(
         plan=plan,
@@ -66,11 +67,11 @@ def analyse_plan(
 
 
 def warnings(plan: VenuePlan) -> list[str]:
-    """What an operator may not have meant, in sentences."""
-    found = []
+    """Describe likely mistakes in the plan, such as unreachable zones."""
+    messages = []
     if not any(zone.gateway for zone in plan.zones):
-        found.append("No zone has a gateway, so no money settles in this plan: name one with --gateway ZONE.")
-    found += [
+        messages.append("No zone has a gateway, so no money settles in this plan: name one with --gateway ZONE.")
+    messages += [
         f"The network {','.join(network)} has no gateway. Readers of different zones hear each other through a gateway "
         f"or a courier only, so it joins nothing: put a gateway into one of its zones."
         for network in plan.networks
@@ -78,25 +79,25 @@ def warnings(plan: VenuePlan) -> list[str]:
     ]
     reached = {name for network in plan.networks for name in network}
     reached |= {stop for courier in plan.couriers for stop in plan.stops(courier)}
-    lost = [zone.name for zone in plan.zones if zone.name not in reached]
-    if lost and len(plan.zones) > 1:
-        found.append(f"Nothing leads to {', '.join(lost)}: on no network, and no courier walks there.")
-    return found
+    unreachable = [zone.name for zone in plan.zones if zone.name not in reached]
+    if unreachable and len(plan.zones) > 1:
+        messages.append(f"Nothing leads to {', '.join(unreachable)}: on no network, and no courier walks there.")
+    return messages
 
 
-def as_json(outcome: PlanAnalysis) -> dict[str, Any]:
-    """For programs. A time that is never reached is `{"seconds": null, "never": true}`."""
-    money, comparison = outcome.money, outcome.comparison
+def as_json(analysis: PlanAnalysis) -> dict[str, Any]:
+    """Return the JSON report. An infinite time is `{"seconds": null, "never": true}`."""
+    money, comparison = analysis.money, analysis.comparison
     best, best_money, main = comparison.best_change, comparison.best_for_money, comparison.main_cause
     return {
         "format": FORMAT,
-        "seed": outcome.seed,
-        "samples": len(outcome.samples),
-        "currency": outcome.plan.currency.code,
+        "seed": analysis.seed,
+        "samples": len(analysis.samples),
+        "currency": analysis.plan.currency.code,
         "clones": {
-            "overall": _clones(outcome.groups.overall),
-            "same_zone": _clones(outcome.groups.same_zone),
-            "across_zones": _clones(outcome.groups.across_zones),
+            "overall": _clones(analysis.groups.overall),
+            "same_zone": _clones(analysis.groups.same_zone),
+            "across_zones": _clones(analysis.groups.across_zones),
         },
         "money": {
             "to_gateway": _times(money.to_gateway_s),
@@ -108,15 +109,15 @@ def as_json(outcome: PlanAnalysis) -> dict[str, Any]:
             "on_one_device_part": round(money.on_one_device, 6),
             "on_one_device_minor": money.on_one_device_minor,
         },
-        "last_to_know": [{"zone": last.zone, "part": round(last.fraction, 6)} for last in outcome.last],
+        "last_to_know": [{"zone": last.zone, "part": round(last.fraction, 6)} for last in analysis.last],
         "compared": comparison.clones,
         "as_planned": _effect(comparison.as_planned),
-        "causes": [_effect(effect) for effect in comparison.causes],
-        "changes": [_effect(effect) for effect in comparison.changes],
+        "causes": [_effect(result) for result in comparison.causes],
+        "changes": [_effect(result) for result in comparison.changes],
         "main_cause": None if main is None else main.text,
         "best_change": None if best is None else best.text,
         "best_change_for_money": None if best_money is None else best_money.text,
-        "warnings": warnings(outcome.plan),
+        "warnings": warnings(analysis.plan),
     }
 
 
@@ -135,14 +136,14 @@ def _clones(figures: CloneFigures | None) -> dict[str, Any] | None:
     }
 
 
-def _effect(effect: VariantResult) -> dict[str, Any]:
+def _effect(result: VariantResult) -> dict[str, Any]:
     return {
-        "what": effect.text,
-        "every_reader": _times(effect.every_reader_s),
-        "to_gateway": _times(effect.to_gateway_s),
-        "spent_minor": _numbers(effect.spent_minor),
-        "every_reader_mean_s": round(effect.every_reader_mean_s, 3),
-        "to_gateway_mean_s": round(effect.to_gateway_mean_s, 3),
+        "what": result.text,
+        "every_reader": _times(result.every_reader_s),
+        "to_gateway": _times(result.to_gateway_s),
+        "spent_minor": _numbers(result.spent_minor),
+        "every_reader_mean_s": round(result.every_reader_mean_s, 3),
+        "to_gateway_mean_s": round(result.to_gateway_mean_s, 3),
     }
 
 

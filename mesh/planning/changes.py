@@ -1,6 +1,6 @@
-"""What holds news up, and what would help most: found by drawing the same clones again for a venue that differs. PURE.
+"""Sensitivity analysis: finds the main cause of propagation delay and the most effective change to a plan.
 
-Each sample keeps its seed, so that two venues differ by the change alone and few samples are enough to compare them.
+Every variant is simulated with the same seeds (common random numbers), so few samples suffice to compare them.
 """
 
 from __future__ import annotations
@@ -27,20 +27,19 @@ from mesh.planning.plan import (
 
 SAMPLES_TO_COMPARE: Final = 4_000
 SAMPLE_BUDGET: Final = 52_000
+"""Total for all variants, which bounds the run time for venues with many zones."""
 SAMPLES_MIN: Final = 500
-"""A venue with many zones has many things to try: each is tried on fewer clones, so that the answer comes in time."""
 ZONES_TO_CHANGE: Final = 4
-"""Causes and changes are sought for the zones that have most to do with the slowest clones."""
+"""Variants cover only this many zones: those most involved in the slowest detections."""
 ROUNDS_TO_CHANGE: Final = 4
 FASTER_ROUND_FACTOR: Final = 0.75
-"""Of a round that is walked faster."""
 IMPROVEMENT_THRESHOLD: Final = 0.99
-"""A change helps if the mean delay falls below this part of what it was."""
+"""A variant helps if its mean delay is below this fraction of the original's."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlanVariant:
-    """A venue that differs in one thing; the text goes on after 'with' (a change) or 'without' (a cause)."""
+    """A plan with one modification. `text` names the change made or the cause of delay removed."""
 
     text: str
     plan: VenuePlan
@@ -48,7 +47,7 @@ class PlanVariant:
 
 @dataclass(frozen=True, slots=True)
 class VariantResult:
-    """What became of the same clones and the same taps. Means count what never happens as the whole event."""
+    """Statistics of a variant. The means cap infinite delays at `PLAN_HORIZON_S`."""
 
     text: str
     every_reader_s: Quantiles
@@ -60,19 +59,19 @@ class VariantResult:
 
 @dataclass(frozen=True, slots=True)
 class VariantComparison:
-    """The venue as it is planned, without each of its causes, and with each change; the best ones first."""
+    """Results for the original plan, each removed cause and each change, sorted best first."""
 
     as_planned: VariantResult
     causes: tuple[VariantResult, ...]
     changes: tuple[VariantResult, ...]
     clones: int
-    """How many of the run's clones, the first ones, this is about."""
+    """Number of samples per variant."""
 
-    def helps_clones(self, effect: VariantResult) -> bool:
-        return effect.every_reader_mean_s < self.as_planned.every_reader_mean_s * IMPROVEMENT_THRESHOLD
+    def helps_clones(self, result: VariantResult) -> bool:
+        return result.every_reader_mean_s < self.as_planned.every_reader_mean_s * IMPROVEMENT_THRESHOLD
 
-    def helps_money(self, effect: VariantResult) -> bool:
-        return effect.to_gateway_mean_s < self.as_planned.to_gateway_mean_s * IMPROVEMENT_THRESHOLD
+    def helps_money(self, result: VariantResult) -> bool:
+        return result.to_gateway_mean_s < self.as_planned.to_gateway_mean_s * IMPROVEMENT_THRESHOLD
 
     @property
     def main_cause(self) -> VariantResult | None:
@@ -84,75 +83,77 @@ class VariantComparison:
 
     @property
     def best_for_money(self) -> VariantResult | None:
-        best = min(self.changes, key=lambda effect: (effect.to_gateway_s.p99, effect.to_gateway_mean_s), default=None)
+        best = min(self.changes, key=lambda result: (result.to_gateway_s.p99, result.to_gateway_mean_s), default=None)
         return best if best is not None and self.helps_money(best) else None
 
 
 def compare(
     plan: VenuePlan, seed: int, samples: Sequence[CloneSample], step: Callable[[], None] = lambda: None
 ) -> VariantComparison:
-    """Try everything worth trying against the first samples of a run; calls `step` after each venue."""
+    """Simulate each variant with the seeds of the first `samples`. Call `step` after each variant."""
     zones = _slowest_zones(plan, samples)
-    tried = causes(plan, zones), changes(plan, zones)
-    first = samples[: clones_to_compare(sum(map(len, tried)))]
+    variants = causes(plan, zones), changes(plan, zones)
+    baseline = samples[: clones_to_compare(sum(map(len, variants)))]
 
-    def effect(change: PlanVariant) -> VariantResult:
-        found = _summarise(change.text, list(draw_samples(change.plan, seed, len(first))))
+    def evaluate(variant: PlanVariant) -> VariantResult:
+        result = _summarise(variant.text, list(draw_samples(variant.plan, seed, len(baseline))))
         step()
-        return found
+        return result
 
     return VariantComparison(
-        as_planned=_summarise("as planned", first),
-        causes=tuple(sorted(map(effect, tried[0]), key=_rank)),
-        changes=tuple(sorted(map(effect, tried[1]), key=_rank)),
-        clones=len(first),
+        as_planned=_summarise("as planned", baseline),
+        causes=tuple(sorted(map(evaluate, variants[0]), key=_rank)),
+        changes=tuple(sorted(map(evaluate, variants[1]), key=_rank)),
+        clones=len(baseline),
     )
 
 
-def clones_to_compare(venues: int) -> int:
-    """On how many clones each of so many venues is tried."""
-    return max(SAMPLES_MIN, min(SAMPLE_BUDGET // max(1, venues), SAMPLES_TO_COMPARE))
+def clones_to_compare(variants: int) -> int:
+    """Return the number of samples per variant."""
+    return max(SAMPLES_MIN, min(SAMPLE_BUDGET // max(1, variants), SAMPLES_TO_COMPARE))
 
 
 def count_variants(plan: VenuePlan, samples: Sequence[CloneSample]) -> int:
-    """How many venues :func:`compare` draws."""
+    """Return the number of variants that :func:`compare` will simulate."""
     zones = _slowest_zones(plan, samples)
     return len(causes(plan, zones)) + len(changes(plan, zones))
 
 
 def causes(plan: VenuePlan, zones: Sequence[PlannedZone]) -> list[PlanVariant]:
-    """The venue without one thing that holds news up, each."""
+    """Return variants that each remove one cause of delay."""
     hub = _hub(plan)
-    found = []
+    variants = []
     for zone in zones:
         if zone.outage is not None and plan.is_online(zone.name):
-            found.append(PlanVariant(f"the outages of {zone.name}", _with_zone(plan, replace(zone, outage=None))))
+            variants.append(PlanVariant(f"the outages of {zone.name}", _with_zone(plan, replace(zone, outage=None))))
         if zone.blackout is not None:
-            found.append(PlanVariant(f"the blackouts of {zone.name}", _with_zone(plan, replace(zone, blackout=None))))
+            variants.append(
+                PlanVariant(f"the blackouts of {zone.name}", _with_zone(plan, replace(zone, blackout=None)))
+            )
         if not plan.is_online(zone.name) and hub is not None:
             text = f"the lack of a network in {zone.name}"
-            found.append(PlanVariant(text, replace(plan, networks=(*plan.networks, (zone.name, hub)))))
-    return found
+            variants.append(PlanVariant(text, replace(plan, networks=(*plan.networks, (zone.name, hub)))))
+    return variants
 
 
 def changes(plan: VenuePlan, zones: Sequence[PlannedZone]) -> list[PlanVariant]:
-    """The venue with one thing that an operator can do, each."""
-    found = [*_extra_couriers(plan, zones), *_faster_rounds(plan)]
+    """Return variants that each make one change available to the operator."""
+    variants = [*_extra_couriers(plan, zones), *_faster_rounds(plan)]
     hub = _hub(plan)
     for zone in zones:
         if not plan.is_online(zone.name) and hub is not None:
             text = f"a network from {zone.name} to the gateway in {hub}"
-            found.append(PlanVariant(text, replace(plan, networks=(*plan.networks, (zone.name, hub)))))
+            variants.append(PlanVariant(text, replace(plan, networks=(*plan.networks, (zone.name, hub)))))
         if zone.outage is not None and plan.is_online(zone.name):
             shorter = replace(zone, outage=_halve(zone.outage))
-            found.append(PlanVariant(f"outages of {zone.name} half as long", _with_zone(plan, shorter)))
+            variants.append(PlanVariant(f"outages of {zone.name} half as long", _with_zone(plan, shorter)))
         if zone.blackout is not None:
             shorter = replace(zone, blackout=_halve(zone.blackout))
-            found.append(PlanVariant(f"blackouts of {zone.name} half as long", _with_zone(plan, shorter)))
+            variants.append(PlanVariant(f"blackouts of {zone.name} half as long", _with_zone(plan, shorter)))
         if not zone.gateway:
             text = f"a gateway in {zone.name}, with a cellular uplink of its own"
-            found.append(PlanVariant(text, _with_zone(plan, replace(zone, gateway=True))))
-    return found
+            variants.append(PlanVariant(text, _with_zone(plan, replace(zone, gateway=True))))
+    return variants
 
 
 def _extra_couriers(plan: VenuePlan, zones: Sequence[PlannedZone]) -> Iterator[PlanVariant]:
@@ -179,18 +180,18 @@ def _extra_couriers(plan: VenuePlan, zones: Sequence[PlannedZone]) -> Iterator[P
 def _faster_rounds(plan: VenuePlan) -> Iterator[PlanVariant]:
     for courier in list(dict.fromkeys(plan.couriers))[:ROUNDS_TO_CHANGE]:
         faster = replace(courier, round_s=round(courier.round_s * FASTER_ROUND_FACTOR))
-        others = tuple(faster if each == courier else each for each in plan.couriers)
+        couriers = tuple(faster if route == courier else route for route in plan.couriers)
         try:
-            changed = replace(plan, couriers=others)
+            changed = replace(plan, couriers=couriers)
         except BadPlan:
-            # The stays alone take that long: nobody can walk it faster.
+            # The stops alone would exceed the shorter round.
             continue
-        took = format_length(courier.round_s)
-        yield PlanVariant(f"the round {describe_round(faster)} instead of {took}", changed)
+        original = format_length(courier.round_s)
+        yield PlanVariant(f"the round {describe_round(faster)} instead of {original}", changed)
 
 
 def describe_round(courier: CourierRoute) -> str:
-    """A round as the command line takes it.
+    """Format a courier's route in command-line syntax.
 
     >>> describe_round(Courier(("main", "gate"), 1200.0, 60.0))
     'main,gate:20m'
@@ -199,7 +200,7 @@ def describe_round(courier: CourierRoute) -> str:
 
 
 def _slowest_zones(plan: VenuePlan, samples: Sequence[CloneSample]) -> list[PlannedZone]:
-    """Zones by how much they have to do with the slowest clones: where one was used, who was last to know."""
+    """Return the zones most involved in the slowest detections, plus a gateway zone that has outages."""
     slowest = sorted(samples, key=lambda sample: -sample.every_reader_s)[: ceil(len(samples) * SLOWEST_FRACTION)]
     counted: Counter[str] = Counter()
     for sample in slowest:
@@ -233,9 +234,9 @@ def _summarise(text: str, samples: Sequence[CloneSample]) -> VariantResult:
 
 
 def _mean(values: Sequence[float]) -> float:
-    # `sum` rounds otherwise in Python 3.12 than in 3.11; `fsum` rounds once in both.
+    # Unlike `sum`, `fsum` rounds identically in Python 3.11 and 3.12.
     return fsum(min(value, PLAN_HORIZON_S) for value in values) / len(values)
 
 
-def _rank(effect: VariantResult) -> tuple[float, float, str]:
-    return effect.every_reader_s.p99, effect.every_reader_mean_s, effect.text
+def _rank(result: VariantResult) -> tuple[float, float, str]:
+    return result.every_reader_s.p99, result.every_reader_mean_s, result.text

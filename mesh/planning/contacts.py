@@ -1,15 +1,12 @@
-"""Who can hear whom when, and how news travels over it: a time-varying contact graph and its earliest arrivals. PURE.
+"""A time-varying contact graph of the venue, and earliest-arrival times over it.
 
-A venue of one seed is a :class:`ContactGraph`. Its nodes are zones (what is heard on a zone's network) and couriers.
-Two nodes
-exchange what they have while they are in contact:
+Nodes are zones and couriers. Two nodes exchange their entries while they are in contact:
 
-* a courier and a zone, while the courier stays there and the zone's access point works;
-* a zone and the zone of a gateway on the same network, while neither is cut off and both access points work.
+* a courier and a zone, while the courier is there and the zone's access point works;
+* a zone and a gateway's zone on the same network, while neither has an outage and both access points work.
 
-Everything is drawn for all time before and after second 0, so that second 0 is as good as any other, and each zone and
-each courier draws from a stream of its own: what one is like changes nothing about the others. That makes plans
-comparable seed by seed: one more courier, or one outage less, can only bring news earlier.
+All processes are stationary, so time 0 is not special. Each zone and courier has its own random stream, which makes
+plans comparable seed by seed: adding a courier or removing an outage can only make arrivals earlier.
 """
 
 from __future__ import annotations
@@ -26,49 +23,49 @@ from mesh.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, OutagePa
 
 
 class UpTimes(Protocol):
-    """Half-open intervals of time, in order and apart."""
+    """Sorted, disjoint, half-open intervals during which a link is available."""
 
     def interval(self, at_s: float) -> tuple[float, float]:
-        """The interval that `at_s` (0 or later) is in, else the next one; `(inf, inf)` where there is none."""
+        """Return the interval that contains `at_s` (>= 0), else the next one, else `(inf, inf)`."""
         ...
 
 
 class AlwaysDown:
-    """Always down."""
+    """A link that is never available."""
 
     def interval(self, at_s: float) -> tuple[float, float]:
         return inf, inf
 
 
 class BetweenOutages:
-    """Up except during outages.
+    """A link that is available except during random outages.
 
-    The starts of outages are a Poisson process of mean distance `every_s`, and an outage takes the part
-    `down_s/every_s` of the time to the next start: exponential, with mean `down_s`. Of two outages from the same stream
-    the longer one is down whenever the shorter one is.
+    Outages start as a Poisson process with mean interval `every_s`. Each lasts for the fraction `down_s / every_s` of
+    its interval, so durations are exponential with mean `down_s`. With the same rng, longer outages contain shorter
+    ones.
     """
 
-    def __init__(self, outage: OutagePattern, stream: Random) -> None:
-        self._part = outage.down_s / outage.every_s
+    def __init__(self, outage: OutagePattern, rng: Random) -> None:
+        self._down_fraction = outage.down_s / outage.every_s
         self._every_s = outage.every_s
-        self._stream = stream
-        # The outage before second 0 is as long ago as the next one is ahead: a Poisson process has no beginning.
-        self._starts = [-self._distance(), self._distance()]
+        self._rng = rng
+        # The process is memoryless, so the gaps before and after time 0 have the same distribution.
+        self._starts = [-self._draw_gap(), self._draw_gap()]
 
     def interval(self, at_s: float) -> tuple[float, float]:
         starts = self._starts
         while starts[-1] <= at_s:
-            starts.append(starts[-1] + self._distance())
+            starts.append(starts[-1] + self._draw_gap())
         after = bisect_right(starts, at_s)
         start, end = starts[after - 1], starts[after]
-        return start + self._part * (end - start), end
+        return start + self._down_fraction * (end - start), end
 
-    def _distance(self) -> float:
-        return -log(1.0 - self._stream.random()) * self._every_s
+    def _draw_gap(self) -> float:
+        return -log(1.0 - self._rng.random()) * self._every_s
 
 
 class PeriodicVisits:
-    """When a courier is at one stop: from `first_s` on, and a round earlier and later, for `stay_s`."""
+    """A courier's visits to one stop: `stay_s` long, starting at `first_s` plus any multiple of `round_s`."""
 
     def __init__(self, first_s: float, round_s: float, stay_s: float) -> None:
         self._first_s = first_s
@@ -84,37 +81,37 @@ class PeriodicVisits:
 
 
 class RandomWalk:
-    """Where somebody is who wanders: every `step_s` in another zone, each of the others as likely."""
+    """A courier who moves to a uniformly chosen other zone every `courier.round_s` seconds."""
 
-    def __init__(self, zones: int, courier: CourierRoute, stream: Random) -> None:
+    def __init__(self, zones: int, courier: CourierRoute, rng: Random) -> None:
         self._step_s, self._stay_s = courier.round_s, courier.stay_s
-        self._stream = stream
-        self._next_s = -stream.random() * courier.round_s
-        self._zone = int(stream.random() * zones)
+        self._rng = rng
+        self._next_s = -rng.random() * courier.round_s
+        self._zone = int(rng.random() * zones)
         self._starts: list[list[float]] = [[] for _ in range(zones)]
         self._ends: list[list[float]] = [[] for _ in range(zones)]
 
     def interval(self, zone: int, at_s: float) -> tuple[float, float]:
-        """The stay in a zone that `at_s` is in, else the next one there."""
+        """Return the visit to `zone` that contains `at_s`, or else the next one."""
         ends = self._ends[zone]
         while not ends or ends[-1] <= at_s:
             if self._next_s > PLAN_HORIZON_S:
                 return inf, inf
             self._advance()
-        found = bisect_right(ends, at_s)
-        return self._starts[zone][found], ends[found]
+        index = bisect_right(ends, at_s)
+        return self._starts[zone][index], ends[index]
 
     def _advance(self) -> None:
         self._starts[self._zone].append(self._next_s)
         self._ends[self._zone].append(self._next_s + self._stay_s)
         self._next_s += self._step_s
         others = len(self._ends) - 1
-        self._zone = (self._zone + 1 + int(self._stream.random() * others)) % (others + 1)
+        self._zone = (self._zone + 1 + int(self._rng.random() * others)) % (others + 1)
 
 
 @dataclass(frozen=True, slots=True)
 class RandomVisits:
-    """When somebody who wanders is in one zone."""
+    """The visits of a random walk to one zone."""
 
     walk: RandomWalk
     zone: int
@@ -124,13 +121,12 @@ class RandomVisits:
 
 
 def next_exchange_s(needed: tuple[UpTimes, ...], at_s: float) -> float:
-    """When, from `at_s` on, something can be handed over: all of `needed` are up, and have been for
-    `CONTACT_SETUP_S`."""
+    """Return the first time from `at_s` at which all of `needed` have been up for `CONTACT_SETUP_S`, or `inf`."""
     while at_s < PLAN_HORIZON_S:
         start, end = -inf, inf
         for times in needed:
-            its_start, its_end = times.interval(at_s)
-            start, end = max(start, its_start), min(end, its_end)
+            up_start, up_end = times.interval(at_s)
+            start, end = max(start, up_start), min(end, up_end)
         ready = max(at_s, start + CONTACT_SETUP_S)
         if ready < end:
             return ready
@@ -143,7 +139,7 @@ _NEVER: Final = AlwaysDown()
 
 
 class ContactGraph:
-    """One drawing of everything that happens to a plan's networks and couriers."""
+    """A random realisation of a plan's outages and courier movements."""
 
     def __init__(self, plan: VenuePlan, seed: int) -> None:
         self.zones = [zone.name for zone in plan.zones]
@@ -154,32 +150,33 @@ class ContactGraph:
             for gateway in (zone.name for zone in plan.zones if zone.gateway and zone.name in network):
                 self._join_network(gateway, network)
         for number, courier in enumerate(plan.couriers):
-            stream = named_rng(seed, f"courier {number}")
+            rng = named_rng(seed, f"courier {number}")
             if courier.wanders:
-                self._join_wanderer(len(plan.zones) + number, RandomWalk(len(plan.zones), courier, stream))
+                self._join_wanderer(len(plan.zones) + number, RandomWalk(len(plan.zones), courier, rng))
             else:
-                self._join_courier(len(plan.zones) + number, courier, stream.random())
+                self._join_courier(len(plan.zones) + number, courier, rng.random())
 
     def earliest_arrivals(self, zone: str, at_s: float) -> list[float]:
-        """When each node knows what one reader of `zone` knows at `at_s`: zones in the plan's order, then couriers.
+        """Return when each node receives an entry written in `zone` at `at_s` (time-dependent Dijkstra).
 
-        A zone knows when its readers have it, also the first one; `inf` where news does not get to before the horizon.
+        The result lists zones in plan order, then couriers, with `inf` for nodes not reached within the horizon. A
+        zone, including the origin, counts as reached when all its readers have the entry.
         """
         origin = self.zones.index(zone)
-        known = [inf] * len(self._edges)
-        ahead: list[tuple[float, int]] = []
-        heappush(ahead, (next_exchange_s(self._local[origin], at_s) + GOSSIP_S, origin))
-        while ahead:
-            reached, node = heappop(ahead)
-            if reached >= known[node]:
+        arrivals = [inf] * len(self._edges)
+        queue: list[tuple[float, int]] = []
+        heappush(queue, (next_exchange_s(self._local[origin], at_s) + GOSSIP_S, origin))
+        while queue:
+            reached, node = heappop(queue)
+            if reached >= arrivals[node]:
                 continue
-            known[node] = reached
+            arrivals[node] = reached
             for other, needed in self._edges[node]:
-                if known[other] == inf:
-                    there = next_exchange_s(needed, reached) + GOSSIP_S
-                    if there < inf:
-                        heappush(ahead, (there, other))
-        return known
+                if arrivals[other] == inf:
+                    arrival = next_exchange_s(needed, reached) + GOSSIP_S
+                    if arrival < inf:
+                        heappush(queue, (arrival, other))
+        return arrivals
 
     def _join_network(self, gateway: str, network: tuple[str, ...]) -> None:
         hub = self.zones.index(gateway)
@@ -195,20 +192,20 @@ class ContactGraph:
         for number, name in enumerate(courier.stops):
             zone = self.zones.index(name)
             stays = PeriodicVisits(step_s * number - phase * courier.round_s, courier.round_s, courier.stay_s)
-            self._meet(node, zone, stays)
+            self._add_contact(node, zone, stays)
 
     def _join_wanderer(self, node: int, walk: RandomWalk) -> None:
         for zone in range(len(self.zones)):
-            self._meet(node, zone, RandomVisits(walk, zone))
+            self._add_contact(node, zone, RandomVisits(walk, zone))
 
-    def _meet(self, node: int, zone: int, stays: UpTimes) -> None:
+    def _add_contact(self, node: int, zone: int, stays: UpTimes) -> None:
         needed = (stays, *self._local[zone])
         self._edges[zone].append((node, needed))
         self._edges[node].append((zone, needed))
 
 
 def named_rng(seed: int, name: str) -> Random:
-    """Randomness for one thing of one seed; a text seeds alike in every process and every Python since 3.2."""
+    """Return an independent random stream. String seeds are stable across processes and Python versions since 3.2."""
     return Random(f"{seed} {name}")
 
 

@@ -1,4 +1,4 @@
-"""A venue as somebody wrote it, in a file or in options, before it is checked as a whole. PURE."""
+"""An unvalidated plan from a file or command-line options, and parsers for its values."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from mesh.planning.plan import (
 
 STAY_S: Final = 60.0
 NOTHING: Final = "none"
-"""In place of a value: there is none, whatever the file says."""
+"""The option value that clears a setting from the file."""
 SEED: Final = 1
 SAMPLES: Final = 4_000
 
@@ -32,17 +32,17 @@ _OUTAGE: Final = re.compile(r"([^/]+)/([^/]+)")
 
 @dataclass(frozen=True, slots=True)
 class CloneAssumptions:
-    """What `tapmesh exposure` reckons with: copied wristbands in a venue without any network, and a stolen device."""
+    """Assumptions of `tapmesh exposure`: the number of cloned wristbands, and detection and revocation delays."""
 
     wristbands: int = 10
     noticed_s: float = 3600.0
     revoked_s: float | None = None
-    """Until every reader has heard that a stolen device is revoked; None: as long as copies go unnoticed."""
+    """Time until every reader knows that a stolen device is revoked. None means the same as `noticed_s`."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlanDraft:
-    """A venue as somebody wrote it, not yet checked as a whole."""
+    """Plan settings that have not yet been checked for consistency."""
 
     zones: tuple[PlannedZone, ...] = ()
     networks: tuple[tuple[str, ...], ...] = ()
@@ -54,12 +54,12 @@ class PlanDraft:
     seed: int = SEED
     samples: int = SAMPLES
     ceiling: str | None = None
-    """The amount of the offline limits; the others are in `limits`."""
+    """The offline spending ceiling, unparsed until the currency is known. `limits` has the other offline limits."""
     limits: ConfiguredLimits = field(default_factory=ConfiguredLimits)
     copies: CloneAssumptions = field(default_factory=CloneAssumptions)
 
     def plan(self) -> VenuePlan:
-        """The plan, or :class:`BadPlan`."""
+        """Build the validated plan, or raise :class:`BadPlan`."""
         try:
             currency = currency_of(self.currency)
         except BadAmount as error:
@@ -75,7 +75,7 @@ class PlanDraft:
 
 
 def parse_outage(text: str) -> OutagePattern:
-    """An outage from `6m/40m`."""
+    """Parse a mean duration and interval, such as `6m/40m`."""
     match = _OUTAGE.fullmatch(text)
     if match is None:
         raise BadPlan(
@@ -85,7 +85,7 @@ def parse_outage(text: str) -> OutagePattern:
 
 
 def parse_velocity(text: str) -> tuple[int, int]:
-    """Taps and seconds from `12/10m`."""
+    """Parse a velocity limit such as `12/10m` into taps and seconds."""
     taps, slash, window = text.partition("/")
     if not slash or not taps.strip().isdecimal() or not taps.isascii():
         raise BadPlan(f"{text!r} does not say how many taps in which time: write 12/10m for 12 taps in 10 minutes")
@@ -93,35 +93,35 @@ def parse_velocity(text: str) -> tuple[int, int]:
 
 
 def parse_courier(text: str) -> CourierRoute:
-    """A courier from `main,forest,gate:20m` or, with the stay at each stop, `main,forest,gate:20m/90s`.
+    """Parse `STOPS:ROUND[/STAY]`, such as `main,forest,gate:20m/90s`.
 
-    `any:5m/1m` is somebody who wanders: every 5 minutes in another zone, 1 of them there.
+    `any:5m/1m` is a random walk that reaches another zone every 5 minutes and stays for 1.
     """
     stops, _, times = text.partition(":")
     every, slash, stay = times.partition("/")
     if not stops or not every:
-        raise BadPlan(f"{text!r} is no round: write the stops and how long one round takes, as main,forest,gate:20m")
+        raise BadPlan(
+            f"{text!r} is not a valid round: write the stops and how long one round takes, as main,forest,gate:20m"
+        )
     walked = () if stops.strip() == ANYWHERE else split_names(stops)
     return CourierRoute(walked, parse_length(every), parse_length(stay) if slash else STAY_S)
 
 
 def split_names(text: str) -> tuple[str, ...]:
-    """Names from a list with commas."""
+    """Split a comma-separated list, dropping empty items."""
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
-def with_zone(written: PlanDraft, name: str, changes: Mapping[str, Any]) -> PlanDraft:
-    """The same with fields of one zone changed; :class:`BadPlan` where there is none of that name."""
-    if all(zone.name != name for zone in written.zones):
-        known = ", ".join(zone.name for zone in written.zones) or "none yet: add it with --zone"
+def with_zone(draft: PlanDraft, name: str, changes: Mapping[str, Any]) -> PlanDraft:
+    """Return a copy with `changes` applied to one zone. Raise :class:`BadPlan` if the zone is unknown."""
+    if all(zone.name != name for zone in draft.zones):
+        known = ", ".join(zone.name for zone in draft.zones) or "none yet: add it with --zone"
         raise BadPlan(f"there is no zone {name!r}; the zones are {known}")
-    return replace(
-        written, zones=tuple(replace(zone, **changes) if zone.name == name else zone for zone in written.zones)
-    )
+    return replace(draft, zones=tuple(replace(zone, **changes) if zone.name == name else zone for zone in draft.zones))
 
 
 def parse_plan_amount(currency: Currency, key: str, text: str) -> int:
-    """An amount that somebody wrote, or :class:`BadPlan`."""
+    """Parse an amount into minor units, or raise :class:`BadPlan`."""
     try:
         return currency.parse(text)
     except BadAmount as error:

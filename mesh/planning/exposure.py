@@ -1,17 +1,15 @@
-"""The most that copied wristbands can cost a venue that is wholly disconnected, worked out before the gates open. PURE.
+"""An upper bound on the loss from cloned wristbands while a venue is partitioned.
 
-A copy is refused wherever the tap that used its record up is known. So each part of the venue that hears nothing of the
-others honours a copied wristband once, and of *p* parts one is paid with money that was really there::
+A clone is declined wherever a tap that consumed its record is known. Each partition therefore honours a wristband's
+balance once, and the genuine balance covers only one of them::
 
-    taps      = the least of: taps since the allowance was renewed; velocity taps x (noticed // window + 1);
-                noticed // pace + 1
-    spent     = the least of: offline ceiling, per-tap cap x taps                 in one part, until the copy is noticed
-    exposure  = wristbands x (parts - 1) x spent
+    taps      = min(offline tap limit, velocity taps x (noticed // window + 1), noticed // pace + 1)
+    spent     = min(offline ceiling, per-tap cap x taps)
+    exposure  = wristbands x (partitions - 1) x spent
 
-That is a bound, not a forecast: it has a thief at every part from the first minute on, who buys for the most there is.
-No limit of a venue says how much a wristband may hold, so what is on it bounds nothing, unless somebody asks what if.
-Nothing renews an allowance while the settlement service is away. How soon a copy is noticed where there is some network
-is the business of `tapmesh plan`.
+The bound assumes a thief in every partition who spends the maximum from the start. Balances are not capped, so they
+limit the loss only in a what-if calculation. Offline limits are not renewed while the settlement service is
+unreachable. `tapmesh plan` estimates detection times for a partly connected venue.
 """
 
 from __future__ import annotations
@@ -23,7 +21,7 @@ from mesh.core.offline_limits import OfflineLimits
 
 
 class ExposureFactor(Enum):
-    """What an operator can turn, by the words that name it."""
+    """The inputs of the bound. Values are report labels, and lower-case member names appear in JSON."""
 
     BALANCE = "what is on a wristband"
     CEILING = "the offline ceiling"
@@ -36,45 +34,45 @@ class ExposureFactor(Enum):
 
 @dataclass(frozen=True, slots=True)
 class CloneThreat:
-    """A venue without any network, and somebody with copies. Amounts in the currency's minor unit."""
+    """The limits and attack assumptions. Amounts are in minor currency units."""
 
     limits: OfflineLimits
     per_tap_cap_minor: int
     balance_minor: int | None
-    """On each copied wristband, where somebody supposes an amount; None: more than can be spent."""
+    """Assumed balance of each cloned wristband, or None for unlimited."""
     wristbands: int
-    """How many different ones were copied, each as often as it takes."""
+    """Number of distinct wristbands, each cloned any number of times."""
     noticed_s: float
-    """Until the parts of the venue hear of each other's taps."""
+    """Time until the partitions exchange their taps."""
     pace_s: float
-    """From one tap of a copy to the next, with the queue."""
+    """Time between a clone's taps, including queueing."""
 
     @property
     def taps(self) -> int:
-        """How often a copy can be used in one part of the venue."""
+        """Maximum taps by one clone in one partition."""
         limits = self.limits
         by_velocity = limits.velocity_taps_max * (int(self.noticed_s // limits.velocity_window_s) + 1)
         return min(limits.taps_max, by_velocity, int(self.noticed_s // self.pace_s) + 1)
 
     @property
     def spent_minor(self) -> int:
-        """The most that it spends there."""
+        """Maximum spending by one clone in one partition."""
         return min(self.unlimited_minor, self.limits.ceiling_minor)
 
     @property
     def unlimited_minor(self) -> int:
-        """What it would spend there if there were no ceiling."""
+        """The value of `spent_minor` without the offline ceiling."""
         spent = self.per_tap_cap_minor * self.taps
         return spent if self.balance_minor is None else min(spent, self.balance_minor)
 
-    def exposure_minor(self, parts: int) -> int:
-        """What is spent in all parts together beyond what was really there."""
-        return self.wristbands * max(0, parts - 1) * self.spent_minor
+    def exposure_minor(self, partitions: int) -> int:
+        """Return the total spending beyond the genuine balances."""
+        return self.wristbands * max(0, partitions - 1) * self.spent_minor
 
-    def halved(self, lever: ExposureFactor) -> CloneThreat:
-        """The same with half of one thing; counts are rounded down, to one at the least."""
+    def halved(self, factor: ExposureFactor) -> CloneThreat:
+        """Return a copy with one factor halved. Integers round down, and the velocity limit stays at least 1."""
         limits = self.limits
-        match lever:
+        match factor:
             case ExposureFactor.BALANCE:
                 return self if self.balance_minor is None else replace(self, balance_minor=self.balance_minor // 2)
             case ExposureFactor.CEILING:
@@ -93,12 +91,12 @@ class CloneThreat:
 
 
 LIMITS = (ExposureFactor.CEILING, ExposureFactor.CAP, ExposureFactor.TAPS, ExposureFactor.VELOCITY)
-"""What the venue document sets."""
+"""The factors that the venue configuration controls."""
 
 
 @dataclass(frozen=True, slots=True)
 class PartitionScenario:
-    """How far the venue has fallen apart."""
+    """The exposure when the venue splits into `parts` partitions."""
 
     name: str
     parts: int
@@ -107,7 +105,7 @@ class PartitionScenario:
 
 @dataclass(frozen=True, slots=True)
 class HalvingResult:
-    """What half of one thing leaves of the exposure in the worst situation."""
+    """The worst-case exposure after halving one factor."""
 
     factor: ExposureFactor
     exposure_minor: int
@@ -115,7 +113,7 @@ class HalvingResult:
 
 @dataclass(frozen=True, slots=True)
 class CloneExposure:
-    """The answer: situations from bad to worst, and every lever, the most useful first."""
+    """The exposure per scenario (worst last), and per halved factor (most effective first)."""
 
     threat: CloneThreat
     situations: tuple[PartitionScenario, ...]
@@ -127,19 +125,19 @@ class CloneExposure:
 
     @property
     def dominant(self) -> HalvingResult | None:
-        """The limit of the venue document that bounds the exposure; None where only a supposed balance does."""
+        """The configured limit whose halving helps most, or None if halving none of them helps."""
         best = next(halving for halving in self.halvings if halving.factor in LIMITS)
         return best if best.exposure_minor < self.worst.exposure_minor else None
 
 
 def compute_exposure(threat: CloneThreat, zones: int, readers: int) -> CloneExposure:
-    """Work it out for a venue with so many zones that have readers, and so many readers in all."""
+    """Compute the exposure. `zones` counts only zones with readers, and `readers` is the venue's total."""
     situations = (
         PartitionScenario("zones cut off from each other", zones, threat.exposure_minor(zones)),
         PartitionScenario("every reader alone", readers, threat.exposure_minor(readers)),
     )
-    levers = [
-        lever for lever in ExposureFactor if lever is not ExposureFactor.BALANCE or threat.balance_minor is not None
+    factors = [
+        factor for factor in ExposureFactor if factor is not ExposureFactor.BALANCE or threat.balance_minor is not None
     ]
-    halvings = [HalvingResult(lever, threat.halved(lever).exposure_minor(readers)) for lever in levers]
+    halvings = [HalvingResult(factor, threat.halved(factor).exposure_minor(readers)) for factor in factors]
     return CloneExposure(threat, situations, tuple(sorted(halvings, key=lambda halving: halving.exposure_minor)))

@@ -1,6 +1,6 @@
-"""Exposure by the offline ceiling, in the terminal or as an SVG, with the libraries of docs/adr/0047.
+"""Terminal and SVG plots of clone exposure against the offline ceiling (libraries: docs/adr/0047).
 
-Where a curve is flat, something else bounds what a copy spends, and a lower ceiling costs honest guests for nothing.
+A flat section means that another limit bounds the loss, so a lower ceiling there would only hinder honest guests.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from mesh.planning.plot import AXIS_COLUMNS, COLUMNS_MAX, ROWS, TICK_COLUMNS, wr
 
 _STEPS: Final = 240
 _STYLES: Final = (("z", "cyan", "#0277bd"), ("r", "magenta", "#ad1457"))
-"""A letter and two colours for each situation."""
+"""Marker letter, terminal colour and SVG colour for each scenario."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,58 +28,60 @@ class _ExposureCurve:
     """In the currency's major unit, one for each ceiling."""
 
 
-def terminal_plot(found: CloneExposure, currency: Currency, columns: int, *, colours: bool) -> str:
-    """The curves in at most `columns` columns of braille dots, each with its letter."""
+def terminal_plot(exposure: CloneExposure, currency: Currency, columns: int, *, colours: bool) -> str:
+    """Draw the curves with braille characters, at most `columns` wide."""
     import plotille  # noqa: PLC0415 - only this plot needs it
 
-    ceilings, lines = _ceilings(found, currency), _curves(found, currency)
-    most = max(1.0, *(max(line.amounts) for line in lines))
+    ceilings, curves = _ceilings(exposure, currency), _curves(exposure, currency)
+    maximum = max(1.0, *(max(curve.amounts) for curve in curves))
     room = min(columns, COLUMNS_MAX) - AXIS_COLUMNS - len("-> (ceiling)")
     figure = plotille.Figure()
     figure.width, figure.height = max(2, room // TICK_COLUMNS) * TICK_COLUMNS, ROWS
     figure.with_colors, figure.color_mode = colours, "names"
     figure.origin = False
     figure.set_x_limits(0, ceilings[-1])
-    figure.set_y_limits(0, most * 1.02)
+    figure.set_y_limits(0, maximum * 1.02)
     figure.x_ticks_fkt = lambda value, _next: f"{value:.0f}"
     figure.y_ticks_fkt = lambda value, _next: f"{value:.0f}"
     figure.x_label, figure.y_label = "ceiling", currency.code
-    for number, line in enumerate(lines):
-        figure.plot(ceilings, line.amounts, lc=line.colour, label=line.name)
-        at = slice(4 + 8 * number, None, 8 * len(lines))
-        figure.scatter(ceilings[at], line.amounts[at], lc=line.colour, marker=line.letter)
-    legend = [plotille.color(f"{line.letter} {line.name}", fg=line.colour, no_color=not colours) for line in lines]
+    for number, curve in enumerate(curves):
+        figure.plot(ceilings, curve.amounts, lc=curve.colour, label=curve.name)
+        markers = slice(4 + 8 * number, None, 8 * len(curves))
+        figure.scatter(ceilings[markers], curve.amounts[markers], lc=curve.colour, marker=curve.letter)
+    legend = [plotille.color(f"{curve.letter} {curve.name}", fg=curve.colour, no_color=not colours) for curve in curves]
     return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{text}" for text in legend)])
 
 
-def save_plot(found: CloneExposure, currency: Currency, path: Path) -> None:
-    """Write the curves as an SVG that loads nothing from anywhere; an earlier one is replaced."""
+def save_plot(exposure: CloneExposure, currency: Currency, path: Path) -> None:
+    """Write a self-contained SVG, replacing any existing file."""
     import leather  # noqa: PLC0415 - only this plot needs it
 
-    ceilings = _ceilings(found, currency)
+    ceilings = _ceilings(exposure, currency)
     chart = leather.Chart("The most that copied wristbands can cost")
     chart.add_x_axis(name=f"offline ceiling, {currency.code}")
     chart.add_y_axis(name=currency.code)
-    for line in _curves(found, currency):
-        points = list(zip(ceilings, line.amounts, strict=True))
-        chart.add_line(points, name=line.name, stroke_color=line.stroke, width=3)
+    for curve in _curves(exposure, currency):
+        points = list(zip(ceilings, curve.amounts, strict=True))
+        chart.add_line(points, name=curve.name, stroke_color=curve.stroke, width=3)
     write_svg(chart, path)
 
 
-def _ceilings(found: CloneExposure, currency: Currency) -> list[float]:
-    """In the major unit: from nothing to half as much again as the ceiling, or as what a copy could spend without."""
-    threat = found.threat
-    most = 1.5 * max(1, threat.limits.ceiling_minor, threat.unlimited_minor) / 10**currency.exponent
-    return [most * step / _STEPS for step in range(_STEPS + 1)]
+def _ceilings(exposure: CloneExposure, currency: Currency) -> list[float]:
+    """Return x values in major units, up to 1.5 times the larger of the ceiling and the uncapped spending."""
+    threat = exposure.threat
+    maximum = 1.5 * max(1, threat.limits.ceiling_minor, threat.unlimited_minor) / 10**currency.exponent
+    return [maximum * step / _STEPS for step in range(_STEPS + 1)]
 
 
-def _curves(found: CloneExposure, currency: Currency) -> list[_ExposureCurve]:
+def _curves(exposure: CloneExposure, currency: Currency) -> list[_ExposureCurve]:
     major = 10**currency.exponent
     threats = [
-        replace(found.threat, limits=replace(found.threat.limits, ceiling_minor=round(ceiling * major)))
-        for ceiling in _ceilings(found, currency)
+        replace(exposure.threat, limits=replace(exposure.threat.limits, ceiling_minor=round(ceiling * major)))
+        for ceiling in _ceilings(exposure, currency)
     ]
     return [
-        _ExposureCurve(one.name, *look, tuple(threat.exposure_minor(one.parts) / major for threat in threats))
-        for one, look in zip(found.situations, _STYLES, strict=True)
+        _ExposureCurve(
+            scenario.name, *style, tuple(threat.exposure_minor(scenario.parts) / major for threat in threats)
+        )
+        for scenario, style in zip(exposure.situations, _STYLES, strict=True)
     ]

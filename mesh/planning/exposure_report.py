@@ -1,4 +1,4 @@
-"""An exposure for people: a table, the plot, and what to turn; and for programs."""
+"""Text and JSON reports for `tapmesh exposure`."""
 
 from __future__ import annotations
 
@@ -20,56 +20,56 @@ FORMAT: Final = "tapmesh-exposure/1"
 BOUND: Final = "These are bounds, with a thief at every reader at once. 'tapmesh plan' says what is likely."
 
 
-def show(found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, console: Console) -> None:
-    """Print everything, as wide as the console is."""
-    console.print(_scenario_table(found, currency))
-    console.print(_factor_table(found, currency))
+def show(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency, console: Console) -> None:
+    """Print the tables, the plot and the explanation at the console's width."""
+    console.print(_scenario_table(exposure, currency))
+    console.print(_factor_table(exposure, currency))
     console.print(_theft_table(stolen, currency))
     console.print(_cash_table(stolen, currency))
     if console.options.ascii_only:
         console.print("This terminal shows no plot (its encoding has ASCII only): --plot FILE.svg writes one.")
     else:
-        drawn = terminal_plot(found, currency, console.width, colours=console.color_system is not None)
+        drawn = terminal_plot(exposure, currency, console.width, colours=console.color_system is not None)
         console.print(Text.from_ansi(drawn), no_wrap=True, crop=False, overflow="ignore")
-    for sentence in [*explain(found, currency), *explain_theft(found, stolen, currency), BOUND]:
+    for sentence in [*explain(exposure, currency), *explain_theft(exposure, stolen, currency), BOUND]:
         console.print()
         console.print(sentence, highlight=False, markup=False)
 
 
-def explain(found: CloneExposure, currency: Currency) -> list[str]:
-    """What it means, a paragraph each."""
-    threat, worst = found.threat, found.worst
+def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
+    """Return paragraphs that explain the clone exposure and the limit that determines it."""
+    threat, worst = exposure.threat, exposure.worst
     spent, total = currency.format(threat.spent_minor), currency.format(worst.exposure_minor)
-    words = [
+    paragraphs = [
         (
             f"With every reader alone for {format_length(threat.noticed_s)}, {threat.wristbands} copied wristbands can "
             f"cost up to {total}: each is spent at {worst.parts} readers, {spent} in at most {threat.taps} taps at "
-            f"each, and one of these is paid with money that was there."
+            f"each, and the genuine balance covers only one of them."
         )
     ]
-    if found.dominant is not None:
-        words.append(
-            f"The limit that decides is {found.dominant.factor.value}: half of it leaves "
-            f"{currency.format(found.dominant.exposure_minor)}."
+    if exposure.dominant is not None:
+        paragraphs.append(
+            f"The limit that decides is {exposure.dominant.factor.value}: half of it leaves "
+            f"{currency.format(exposure.dominant.exposure_minor)}."
         )
     elif worst.exposure_minor:
         lower = replace(threat, limits=replace(threat.limits, ceiling_minor=threat.spent_minor // 2))
-        words.append(
-            f"No limit of the venue document bounds this, only the balance that you supposed, which nothing enforces. "
-            f"Set an offline ceiling below {spent}: {currency.format(lower.limits.ceiling_minor)} leaves "
+        paragraphs.append(
+            "No configured limit bounds this, only the assumed balance, which nothing enforces. Set an offline "
+            f"ceiling below {spent}: {currency.format(lower.limits.ceiling_minor)} leaves "
             f"{currency.format(lower.exposure_minor(worst.parts))}, whatever is on the wristbands."
         )
-    best = found.halvings[0]
+    best = exposure.halvings[0]
     if best.factor not in LIMITS and best.exposure_minor < worst.exposure_minor:
-        words.append(f"Half of {best.factor.value} leaves {currency.format(best.exposure_minor)}.")
-    return words
+        paragraphs.append(f"Half of {best.factor.value} leaves {currency.format(best.exposure_minor)}.")
+    return paragraphs
 
 
-def explain_theft(found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> list[str]:
-    """The same for a stolen device: how it compares, and which limit decides there."""
+def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> list[str]:
+    """Return paragraphs that explain the exposure to a stolen device."""
     total, tap = currency.format(stolen.total_minor), currency.format(stolen.tap_minor)
     sales, cash = currency.format(stolen.exposure_minor), currency.format(max(map(stolen.cash_minor, CashSource)))
-    compared = "more than copies" if stolen.total_minor > found.worst.exposure_minor else "no more than copies"
+    compared = "more than copies" if stolen.total_minor > exposure.worst.exposure_minor else "no more than copies"
     thieves = " or ".join(f"{chip.written_by} ({chip.value})" for chip in stolen.chips)
     half = stolen.dominant
     return [
@@ -83,18 +83,18 @@ def explain_theft(found: CloneExposure, stolen: StolenDeviceExposure, currency: 
             f"is {half.factor.value}: half of it leaves {currency.format(half.exposure_minor)}."
         ),
         (
-            f"What a stolen till topped up is paid out at any time, at most "
-            f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. Other made-up money is paid out only at "
-            f"tills without a network, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No till pays out "
-            f"more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that puts more than "
-            f"{currency.format(stolen.caps.till_top_ups_minor)} on wristbands in a period is named."
+            "Top-ups by a stolen till are paid out at any time, at most "
+            f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. Other forged balances are paid out "
+            f"only at tills without a network, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
+            f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that puts "
+            f"more than {currency.format(stolen.caps.till_top_ups_minor)} on wristbands in a period is flagged."
         ),
     ]
 
 
-def as_json(found: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> dict[str, Any]:
-    """For programs; amounts in the currency's minor unit."""
-    threat, limits = found.threat, found.threat.limits
+def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> dict[str, Any]:
+    """Return the JSON report, with amounts in minor currency units."""
+    threat, limits = exposure.threat, exposure.threat.limits
     return {
         "format": FORMAT,
         "currency": currency.code,
@@ -114,11 +114,12 @@ def as_json(found: CloneExposure, stolen: StolenDeviceExposure, currency: Curren
         "taps": threat.taps,
         "spent_minor": threat.spent_minor,
         "situations": [
-            {"what": one.name, "parts": one.parts, "exposure_minor": one.exposure_minor} for one in found.situations
+            {"what": scenario.name, "parts": scenario.parts, "exposure_minor": scenario.exposure_minor}
+            for scenario in exposure.situations
         ],
-        "exposure_minor": found.worst.exposure_minor,
-        "dominant": None if found.dominant is None else found.dominant.factor.name.lower(),
-        "halved": {one.factor.name.lower(): one.exposure_minor for one in found.halvings},
+        "exposure_minor": exposure.worst.exposure_minor,
+        "dominant": None if exposure.dominant is None else exposure.dominant.factor.name.lower(),
+        "halved": {halving.factor.name.lower(): halving.exposure_minor for halving in exposure.halvings},
         "stolen": {
             "tap_minor": stolen.tap_minor,
             "taps": stolen.taps,
@@ -138,23 +139,25 @@ def as_json(found: CloneExposure, stolen: StolenDeviceExposure, currency: Curren
             "till_payouts_cap_minor": stolen.caps.till_payouts_minor,
             "total_minor": stolen.total_minor,
         },
-        "worst": "stolen" if stolen.total_minor > found.worst.exposure_minor else "copies",
-        "worst_minor": max(stolen.total_minor, found.worst.exposure_minor),
+        "worst": "stolen" if stolen.total_minor > exposure.worst.exposure_minor else "copies",
+        "worst_minor": max(stolen.total_minor, exposure.worst.exposure_minor),
     }
 
 
-def _scenario_table(found: CloneExposure, currency: Currency) -> Table:
+def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
     table = _table(f"The worst that copies can cost; amounts in {currency.code}", "parts", "a wristband", "in all")
-    for one in found.situations:
-        each = one.exposure_minor // found.threat.wristbands
-        table.add_row(one.name, str(one.parts), _amount(currency, each), _amount(currency, one.exposure_minor))
+    for scenario in exposure.situations:
+        each = scenario.exposure_minor // exposure.threat.wristbands
+        table.add_row(
+            scenario.name, str(scenario.parts), _amount(currency, each), _amount(currency, scenario.exposure_minor)
+        )
     return table
 
 
-def _factor_table(found: CloneExposure, currency: Currency) -> Table:
+def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
     table = _table("With every reader alone, and half of one thing", "now", "leaves")
-    for halving in found.halvings:
-        now = _current_value(halving, found, currency)
+    for halving in exposure.halvings:
+        now = _current_value(halving, exposure, currency)
         table.add_row(halving.factor.value, now, _amount(currency, halving.exposure_minor))
     return table
 
@@ -175,11 +178,11 @@ def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
     return table
 
 
-def _current_value(halving: HalvingResult, found: CloneExposure, currency: Currency) -> str:
-    threat, limits = found.threat, found.threat.limits
+def _current_value(halving: HalvingResult, exposure: CloneExposure, currency: Currency) -> str:
+    threat, limits = exposure.threat, exposure.threat.limits
     match halving.factor:
         case ExposureFactor.BALANCE:
-            assert threat.balance_minor is not None, "nobody halves what nobody supposed"
+            assert threat.balance_minor is not None, "BALANCE is a factor only if a balance was assumed"
             return _amount(currency, threat.balance_minor)
         case ExposureFactor.CEILING:
             return _amount(currency, limits.ceiling_minor)

@@ -1,23 +1,25 @@
-"""What a run of samples says about clones: quantiles by pair of zones, and which zone is the last to know. PURE."""
+"""Statistics over simulated clones: detection times, settlement delays and money in transit."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from math import ceil, inf
+from math import ceil, fsum, inf
 from typing import Final
 
 from mesh.planning.clone import CloneSample, sample_seed, simulate_clone
 from mesh.planning.plan import VenuePlan
 
 SLOWEST_FRACTION: Final = 0.05
-"""The part of the clones, noticed last, that is asked which zone was the last to know."""
+"""The tail of detection times that is examined to find the slowest zones."""
+WINDOW_S: Final = 3600.0
+"""Money in transit is reported relative to the revenue of this period at the peak rate."""
 
 
 @dataclass(frozen=True, slots=True)
 class Quantiles:
-    """Of the values of a sample, by nearest rank; `inf` is above every number."""
+    """Nearest-rank quantiles. Values may be `inf`."""
 
     p50: float
     p99: float
@@ -31,13 +33,13 @@ class Quantiles:
 
 @dataclass(frozen=True, slots=True)
 class CloneFigures:
-    """Clones of one class of pairs of readers. Times in seconds from when the copy is first shown."""
+    """Statistics for a group of samples. :class:`CloneSample` defines the measurements."""
 
     clones: int
     refused_at_once: float
-    """Part of them, 0 to 1."""
+    """Fraction of clones declined at their first tap."""
     never_everywhere: float
-    """Part of them that some reader never refuses."""
+    """Fraction of clones that at least one reader never detects."""
     first_bar_s: Quantiles
     both_bars_s: Quantiles
     every_reader_s: Quantiles
@@ -63,7 +65,7 @@ class CloneFigures:
 
 @dataclass(frozen=True, slots=True)
 class CloneGroups:
-    """All clones, and those whose two readers are in the same zone or in two; `None` where there are none of those."""
+    """Statistics overall and by whether the two readers share a zone. An empty group is None."""
 
     overall: CloneFigures
     same_zone: CloneFigures | None
@@ -72,14 +74,14 @@ class CloneGroups:
 
 @dataclass(frozen=True, slots=True)
 class LastZone:
-    """How often a zone is the last to know, among the slowest clones."""
+    """The fraction of the slowest clones that `zone` was the last to detect."""
 
     zone: str
     fraction: float
 
 
 def draw_samples(plan: VenuePlan, seed: int, samples: int) -> Iterator[CloneSample]:
-    """The samples of a run, one after the other, so that whoever asks can show how far it is."""
+    """Generate samples lazily, so that the caller can report progress."""
     return (simulate_clone(plan, sample_seed(seed, number)) for number in range(samples))
 
 
@@ -94,12 +96,55 @@ def group_clones(samples: Sequence[CloneSample]) -> CloneGroups:
 
 
 def last_zones(samples: Sequence[CloneSample]) -> tuple[LastZone, ...]:
-    """Which zones are the last to know, among the slowest twentieth of the clones, most often first."""
+    """Rank the zones by how often they are the last to detect one of the slowest clones."""
     slowest = sorted(samples, key=lambda sample: -sample.every_reader_s)[: ceil(len(samples) * SLOWEST_FRACTION)]
     counted = Counter(sample.last_zone for sample in slowest)
     ranked = sorted(counted.items(), key=lambda item: (-item[1], item[0]))
     return tuple(LastZone(zone, count / len(slowest)) for zone, count in ranked)
 
 
-def _quantile(ranked: Sequence[float], part: float) -> float:
-    return ranked[max(0, ceil(part * len(ranked)) - 1)]
+def _quantile(ranked: Sequence[float], fraction: float) -> float:
+    return ranked[max(0, ceil(fraction * len(ranked)) - 1)]
+
+
+@dataclass(frozen=True, slots=True)
+class MoneyFigures:
+    """Delays in seconds from a tap, and the fractions of the last peak hour's revenue that are still in transit."""
+
+    to_gateway_s: Quantiles
+    never_at_gateway: float
+    """Fraction of taps that never reach a gateway."""
+    second_copy_s: Quantiles
+    """Time until a tap is replicated to a second device."""
+    hour_minor: int
+    """Revenue per hour at the peak."""
+    not_at_gateway: float
+    on_one_device: float
+
+    @property
+    def not_at_gateway_minor(self) -> int:
+        return round(self.not_at_gateway * self.hour_minor)
+
+    @property
+    def on_one_device_minor(self) -> int:
+        return round(self.on_one_device * self.hour_minor)
+
+
+def money_figures(plan: VenuePlan, samples: Sequence[CloneSample]) -> MoneyFigures:
+    """Compute settlement statistics from each sample's genuine tap, an ordinary sale at a uniformly drawn reader."""
+    sales_per_hour = plan.readers * plan.money.sales_per_reader_minute * 60
+    return MoneyFigures(
+        to_gateway_s=Quantiles.of(sample.settled_s for sample in samples),
+        never_at_gateway=sum(sample.settled_s == inf for sample in samples) / len(samples),
+        second_copy_s=Quantiles.of(sample.unreplicated_s for sample in samples),
+        hour_minor=round(sales_per_hour * plan.money.sale_minor),
+        not_at_gateway=_in_transit_fraction([sample.settled_s for sample in samples]),
+        on_one_device=_in_transit_fraction([sample.unreplicated_s for sample in samples]),
+    )
+
+
+def _in_transit_fraction(delays_s: Iterable[float]) -> float:
+    """Apply Little's law: at a steady rate, E[min(delay, window)] / window of the window's revenue is in transit."""
+    fractions = [min(delay_s, WINDOW_S) / WINDOW_S for delay_s in delays_s]
+    # Unlike `sum`, `fsum` rounds identically in Python 3.11 and 3.12.
+    return fsum(fractions) / len(fractions)

@@ -1,8 +1,6 @@
-"""What a venue is to news that travels through it: zones, networks, outages, couriers, money and a thief. PURE.
+"""The planning model's input: zones, networks, outages, couriers, spending and a thief.
 
-Times are seconds (float), amounts are integers of the currency's minor unit. A :class:`VenuePlan` that exists is
-consistent:
-whoever makes one gets :class:`BadPlan` instead of figures about a venue that cannot be.
+Times are float seconds, and amounts are integers in minor currency units. :class:`VenuePlan` validates on construction.
 """
 
 from __future__ import annotations
@@ -24,16 +22,15 @@ from mesh.limits import (
 )
 
 GOSSIP_S: Final = 0.25
-"""From one device to the others it has links to. The node's own clock ticks four times a second
-(`mesh.replication.node`,
-`Node.deadline`) and announces news within hundredths of one: this is what a busy zone takes, not its best."""
+"""Delay per gossip hop in a busy zone: one tick of the replication node. Announcements usually take tens of ms."""
 CONTACT_SETUP_S: Final = 2.0
-"""From being in reach of each other to having compared and caught up: mDNS shows a joiner within 1.1 to 1.3 s, the TLS
-handshake takes 5 ms, and a link takes in 100,000 entries a second (experiment 001), an hour's taps of a large venue."""
+"""Time from coming into range to being synchronised. mDNS discovery takes 1.1 to 1.3 s and the TLS handshake 5 ms. A
+link then transfers 100,000 entries a second (experiment 001), about an hour of taps at a large venue.
+"""
 CYCLE_S_MIN: Final = 60.0
 """Shortest round of a courier and shortest mean time from one outage to the next."""
 ANYWHERE: Final = "any"
-"""Written in place of a round: somebody who wanders."""
+"""Replaces the list of stops for a courier who walks at random."""
 
 _NUMBER: Final = r"[0-9]{1,9}(?:\.[0-9]{1,9})?"
 _UNITS: Final = ("h(?:ours?)?", "m(?:in(?:utes?)?)?", "s(?:ec(?:onds?)?)?")
@@ -42,10 +39,10 @@ _NAME_FORBIDDEN: Final = frozenset(",:=/\"'")
 
 
 class BadPlan(LocalError):
-    """The venue as it was described cannot be; `field` says what of it, for whoever knows the line."""
+    """The plan is invalid. `table`, `index` and `key` locate the offending value in the TOML file."""
 
-    def __init__(self, sentence: str, *, table: str = "", index: int = 0, key: str = "") -> None:
-        super().__init__(sentence)
+    def __init__(self, message: str, *, table: str = "", index: int = 0, key: str = "") -> None:
+        super().__init__(message)
         self.table = table
         self.index = index
         self.key = key
@@ -53,7 +50,7 @@ class BadPlan(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class OutagePattern:
-    """Out for `down_s` on average of each `every_s` on average; both exponential (docs/PLANNING.md)."""
+    """Outages with mean duration `down_s` and mean interval `every_s`, both exponentially distributed."""
 
     down_s: float
     every_s: float
@@ -66,19 +63,18 @@ class PlannedZone:
     name: str
     readers: int
     outage: OutagePattern | None = None
-    """The zone is cut off from the others; its readers go on hearing each other."""
+    """Uplink failures. The zone's readers still reach each other."""
     blackout: OutagePattern | None = None
-    """The access point itself is out: its readers hear nobody, nor does a courier or a gateway that stands there."""
+    """Access point failures. No device in the zone reaches any other, including couriers and gateways."""
     gateway: bool = False
-    """A gateway stands in this zone."""
 
 
 @dataclass(frozen=True, slots=True)
 class CourierRoute:
-    """A person who walks one round again and again: arrives at each stop in even steps, and stays `stay_s` there."""
+    """A staff member's repeating round, with evenly spaced arrivals and `stay_s` at each stop."""
 
     stops: tuple[str, ...]
-    """Empty: somebody who wanders. `round_s` after each arrival follows the next one, in any of the other zones."""
+    """Zone names. If empty, the courier moves to a random other zone every `round_s`."""
     round_s: float
     stay_s: float
 
@@ -89,7 +85,7 @@ class CourierRoute:
 
 @dataclass(frozen=True, slots=True)
 class SpendingModel:
-    """What is on a wristband, what a sale is, and how fast bars sell at the peak."""
+    """The cloned wristband's balance, the average sale and the peak sales rate."""
 
     balance_minor: int
     sale_minor: int
@@ -103,22 +99,23 @@ class SpendingModel:
 
 @dataclass(frozen=True, slots=True)
 class ThiefModel:
-    """How fast a copy is used again."""
+    """The speed at which a thief uses a cloned wristband."""
 
     pace_s: float
-    """From a tap to the next one in the same zone, with the queue."""
+    """Time between taps in one zone, including queueing."""
     travel_s: float
-    """From the wristband's tap to the copy's first one in another zone, 0 where an accomplice stands there already; and
-    from then on, where it is longer than `pace_s`, between two taps in different zones."""
+    """Time from the genuine tap to the clone's first tap in another zone; 0 models a waiting accomplice. Later moves
+    between zones take the larger of this and `pace_s`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class VenuePlan:
-    """A venue. Raises :class:`BadPlan` where it cannot be one."""
+    """A validated venue description. Construction raises :class:`BadPlan` if it is inconsistent."""
 
     zones: tuple[PlannedZone, ...]
     networks: tuple[tuple[str, ...], ...]
-    """Zones that one network joins. News crosses it from and to the gateways on it (`mesh.core.zone`)."""
+    """Groups of connected zones. Entries cross a network only through its gateways (`mesh.core.zone`)."""
     couriers: tuple[CourierRoute, ...]
     money: SpendingModel
     thief: ThiefModel
@@ -144,11 +141,11 @@ class VenuePlan:
         return next(zone for zone in self.zones if zone.name == name)
 
     def stops(self, courier: CourierRoute) -> tuple[str, ...]:
-        """The zones that a courier comes to."""
+        """Return the zones that `courier` can visit."""
         return tuple(zone.name for zone in self.zones) if courier.wanders else courier.stops
 
     def is_online(self, name: str) -> bool:
-        """Whether a network ever takes news from this zone to a gateway."""
+        """True if the zone has a gateway or shares a network with one."""
         return self.zone(name).gateway or any(
             name in network and self.has_gateway(network) for network in self.networks
         )
@@ -158,7 +155,7 @@ class VenuePlan:
 
 
 def parse_length(text: str) -> float:
-    """Seconds from what a person wrote, such as `90s`, `20m`, `1h30m`; raises :class:`BadPlan`.
+    """Parse a duration such as `90s`, `20m` or `1h30m` into seconds, or raise :class:`BadPlan`.
 
     >>> parse_length("1h30m")
     5400.0
@@ -169,12 +166,12 @@ def parse_length(text: str) -> float:
     hours, minutes, seconds = (float(part or 0) for part in match.groups())
     total = hours * 3600 + minutes * 60 + seconds
     if total > PLAN_DURATION_S_MAX:
-        raise BadPlan(f"{text!r} is longer than anything planned here: at most {format_length(PLAN_DURATION_S_MAX)}")
+        raise BadPlan(f"{text!r} is too long: at most {format_length(PLAN_DURATION_S_MAX)}")
     return total
 
 
 def format_length(seconds: float) -> str:
-    """A length of time for people, in the two largest units it has.
+    """Format a duration in its two largest units.
 
     >>> format_length(5400.0), format_length(0.25), format_length(float("inf"))
     ('1h30m', '0.25s', 'never')
@@ -200,8 +197,8 @@ def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
         if any(other.name == zone.name for other in zones[:index]):
             raise BadPlan(f"there are two zones {zone.name!r}: rename one", table="zone", index=index, key="name")
         if not 0 <= zone.readers <= PLAN_READERS_PER_ZONE_MAX:
-            sentence = f"zone {zone.name!r} has {zone.readers} readers: write a number from 0 to "
-            raise BadPlan(f"{sentence}{PLAN_READERS_PER_ZONE_MAX}", table="zone", index=index, key="readers")
+            message = f"zone {zone.name!r} has {zone.readers} readers: write a number from 0 to "
+            raise BadPlan(f"{message}{PLAN_READERS_PER_ZONE_MAX}", table="zone", index=index, key="readers")
         for key, outage in (("outage", zone.outage), ("blackout", zone.blackout)):
             if outage is not None:
                 _check_outage(zone.name, outage, index, key)
@@ -212,31 +209,33 @@ def _check_zones(zones: tuple[PlannedZone, ...]) -> None:
 def _check_name(name: str, index: int) -> None:
     printable = name.isprintable() and name == name.strip() and not _NAME_FORBIDDEN & set(name)
     if not printable or not 1 <= len(name) <= ZONE_CHARS_MAX or name == "none":
-        sentence = f"{name!r} is no name for a zone: write 1 to {ZONE_CHARS_MAX} letters, digits or dashes, not 'none'"
-        raise BadPlan(sentence, table="zone", index=index, key="name")
+        message = (
+            f"{name!r} is not a valid zone name: write 1 to {ZONE_CHARS_MAX} letters, digits or dashes, not 'none'"
+        )
+        raise BadPlan(message, table="zone", index=index, key="name")
 
 
 def _check_outage(name: str, outage: OutagePattern, index: int, key: str) -> None:
     written = f"{format_length(outage.down_s)}/{format_length(outage.every_s)}"
     if outage.every_s < CYCLE_S_MIN:
-        sentence = f"zone {name!r} has an {key} every {format_length(outage.every_s)}: write at least "
-        raise BadPlan(f"{sentence}{format_length(CYCLE_S_MIN)} after the slash", table="zone", index=index, key=key)
+        message = f"zone {name!r} has an {key} every {format_length(outage.every_s)}: write at least "
+        raise BadPlan(f"{message}{format_length(CYCLE_S_MIN)} after the slash", table="zone", index=index, key=key)
     if not 0 < outage.down_s <= outage.every_s:
-        sentence = f"zone {name!r} cannot be down {written}: the first time is the part of the second, as in 6m/40m"
-        raise BadPlan(sentence, table="zone", index=index, key=key)
+        message = f"zone {name!r} cannot be down {written}: the duration must fit into the interval, as in 6m/40m"
+        raise BadPlan(message, table="zone", index=index, key=key)
     if 0 < outage.every_s - outage.down_s < CONTACT_SETUP_S * 5:
-        sentence = (
+        message = (
             f"zone {name!r} is down {written}: that leaves less than {format_length(CONTACT_SETUP_S * 5)} to exchange "
             f"anything. Write {format_length(outage.every_s)}/{format_length(outage.every_s)} for always"
         )
-        raise BadPlan(sentence, table="zone", index=index, key=key)
+        raise BadPlan(message, table="zone", index=index, key=key)
 
 
 def _check_zone_names(names: tuple[str, ...], known: list[str], table: str, index: int, key: str) -> None:
     for name in names:
         if name not in known:
-            sentence = f"there is no zone {name!r} for this {table}: the zones are {', '.join(known)}"
-            raise BadPlan(sentence, table=table, index=index, key=key)
+            message = f"there is no zone {name!r} for this {table}: the zones are {', '.join(known)}"
+            raise BadPlan(message, table=table, index=index, key=key)
     if len(set(names)) < 2:
         joins = "joins" if table == "network" else "walks between"
         raise BadPlan(f"a {table} {joins} two zones or more: name them with commas", table=table, index=index, key=key)
@@ -245,26 +244,28 @@ def _check_zone_names(names: tuple[str, ...], known: list[str], table: str, inde
 def _check_courier(courier: CourierRoute, known: list[str], index: int) -> None:
     _check_zone_names(courier.stops or tuple(known), known, "courier", index, "round")
     if len(courier.stops) > PLAN_STOPS_MAX:
-        sentence = f"a round of {len(courier.stops)} stops is too long: at most {PLAN_STOPS_MAX}"
-        raise BadPlan(sentence, table="courier", index=index, key="round")
+        message = f"a round of {len(courier.stops)} stops is too long: at most {PLAN_STOPS_MAX}"
+        raise BadPlan(message, table="courier", index=index, key="round")
     if courier.round_s < CYCLE_S_MIN:
-        sentence = f"a round of {format_length(courier.round_s)} is no walk: write {format_length(CYCLE_S_MIN)} or more"
-        raise BadPlan(sentence, table="courier", index=index, key="every")
+        message = (
+            f"a round of {format_length(courier.round_s)} is too short: write {format_length(CYCLE_S_MIN)} or more"
+        )
+        raise BadPlan(message, table="courier", index=index, key="every")
     if courier.stay_s < CONTACT_SETUP_S * 2:
-        sentence = f"a courier who stays {format_length(courier.stay_s)} takes nothing along: write 5s or more"
-        raise BadPlan(sentence, table="courier", index=index, key="stay")
+        message = f"a courier who stays {format_length(courier.stay_s)} cannot synchronise: write 5s or more"
+        raise BadPlan(message, table="courier", index=index, key="stay")
     if courier.wanders and courier.stay_s > courier.round_s:
-        sentence = (
-            f"who comes to another zone every {format_length(courier.round_s)} cannot stay "
+        message = (
+            f"a courier who changes zone every {format_length(courier.round_s)} cannot stay "
             f"{format_length(courier.stay_s)} in each: write a longer time or a shorter stay"
         )
-        raise BadPlan(sentence, table="courier", index=index, key="every")
+        raise BadPlan(message, table="courier", index=index, key="every")
     if courier.stay_s * len(courier.stops) > courier.round_s:
-        sentence = (
+        message = (
             f"{len(courier.stops)} stops of {format_length(courier.stay_s)} each take longer than the round of "
             f"{format_length(courier.round_s)}: write a longer round or a shorter stay"
         )
-        raise BadPlan(sentence, table="courier", index=index, key="every")
+        raise BadPlan(message, table="courier", index=index, key="every")
 
 
 def _check_money(money: SpendingModel, currency: Currency) -> None:
@@ -273,10 +274,10 @@ def _check_money(money: SpendingModel, currency: Currency) -> None:
         amounts["per_tap_cap"] = money.per_tap_cap_minor
     for key, amount_minor in amounts.items():
         if not 1 <= amount_minor <= AMOUNT_MINOR_MAX:
-            raise BadPlan(f"{key} must be more than nothing, as {currency.format(1250)[4:]}", table="money", key=key)
+            raise BadPlan(f"{key} must be positive, for example {currency.format(1250)[4:]}", table="money", key=key)
     if not 0 < money.sales_per_reader_minute <= 60:
-        sentence = f"a reader cannot make {money.sales_per_reader_minute:g} sales a minute: write up to 60, as 1.5"
-        raise BadPlan(sentence, table="money", key="sales_per_reader_minute")
+        message = f"a reader cannot make {money.sales_per_reader_minute:g} sales a minute: write up to 60, as 1.5"
+        raise BadPlan(message, table="money", key="sales_per_reader_minute")
 
 
 def _check_thief(thief: ThiefModel) -> None:

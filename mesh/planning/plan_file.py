@@ -1,7 +1,6 @@
-"""A venue as a TOML file: an example, what a file says, and a sentence where it is wrong.
+"""Parser for TOML plan files, with error messages that give the line number.
 
-A sentence about the file names its line. TOML's own library keeps no lines, so they are sought in the text: the nth
-`[[table]]`, and the key below it.
+`tomllib` does not report positions, so lines are found by scanning the text for the nth `[[table]]` and its key.
 """
 
 from __future__ import annotations
@@ -26,16 +25,16 @@ EXAMPLE: Final = """\
 currency = "EUR"
 
 [money]                            # all in the currency above
-balance = 60.00                    # on the wristband that is copied
+balance = 60.00                    # balance of the cloned wristband
 per_tap_cap = 20.00                # the most that one tap may take
 sale = 8.50                        # an average sale
 sales_per_reader_minute = 1.5      # at the peak
 
 [thief]
-pace = "1m"                        # from one tap of the copy to the next in the same zone, with the queue
+pace = "1m"                        # time between a clone's taps in one zone, including queueing
 travel = "5m"                      # to another zone; "0s" if an accomplice stands there already
 
-[[zone]]                           # readers that hear each other through one access point
+[[zone]]                           # readers that share an access point
 name = "main"
 readers = 18
 outage = "6m/40m"                  # cut off from the other zones for 6 minutes of each 40, on average
@@ -43,7 +42,7 @@ outage = "6m/40m"                  # cut off from the other zones for 6 minutes 
 [[zone]]
 name = "food"
 readers = 10
-blackout = "2m/4h"                 # its own access point fails: readers there do not even hear each other
+blackout = "2m/4h"                 # its own access point fails: readers there cannot reach each other
 
 [[zone]]
 name = "forest"                    # on no network: only couriers get there
@@ -52,7 +51,7 @@ readers = 6
 [[zone]]
 name = "gate"
 readers = 4
-gateway = true                     # stands here, and forwards money to the settlement service
+gateway = true                     # a gateway here forwards sales to the settlement service
 
 [[network]]                        # zones that a cable or a radio bridge joins to a gateway
 zones = ["main", "food", "gate"]
@@ -62,15 +61,15 @@ round = ["main", "forest", "gate"]
 every = "20m"                      # walks it once in twenty minutes, again and again
 stay = "1m"                        # at each stop
 
-[offline]                          # what a wristband may do while nobody hears of it: for `tapmesh exposure`
-ceiling = 60.00                    # all taps together
+[offline]                          # offline limits per wristband, for `tapmesh exposure`
+ceiling = 60.00                    # total spending
 taps = 20
-velocity = "12/10m"                # taps in a short time
+velocity = "12/10m"                # taps per time window
 
-[copies]                           # the worst that is reckoned with there: a venue without any network, and
-wristbands = 10                    # so many different wristbands copied, each used at every reader
-noticed = "1h"                     # until readers hear of each other's taps again
-revoked = "1h"                     # until all of them have heard that a stolen device is revoked
+[copies]                           # worst case for `tapmesh exposure`, with no network at all
+wristbands = 10                    # number of cloned wristbands, each used at every reader
+noticed = "1h"                     # time until readers synchronise again
+revoked = "1h"                     # time until all readers know that a stolen device is revoked
 """
 
 _TABLE: Final = re.compile(r"\s*\[\[?\s*([A-Za-z_]+)\s*\]\]?\s*(?:#.*)?")
@@ -78,24 +77,24 @@ _TABLE: Final = re.compile(r"\s*\[\[?\s*([A-Za-z_]+)\s*\]\]?\s*(?:#.*)?")
 
 @dataclass(frozen=True, slots=True)
 class PlanFile:
-    """A file's text and what it says."""
+    """A plan file's name, source text and parsed settings."""
 
     name: str
     text: str
     draft: PlanDraft
 
     def locate_error(self, error: BadPlan) -> BadPlan:
-        """The error with its line, where the file alone has it too; as it is, where options brought it in."""
+        """Add the file's line number to `error`, unless command-line options caused it."""
         try:
             self.draft.plan()
-        except BadPlan as own:
-            if str(own) == str(error):
-                return BadPlan(_message_with_line(self.name, self.text, own))
+        except BadPlan as file_error:
+            if str(file_error) == str(error):
+                return BadPlan(_message_with_line(self.name, self.text, file_error))
         return error
 
 
 def read_plan(name: str, data: bytes) -> PlanFile:
-    """What a plan file says, or :class:`BadPlan` with the line and what to write instead."""
+    """Parse a plan file, or raise :class:`BadPlan` with the line number and a suggested fix."""
     try:
         text = decode_text(data)
         values = tomllib.loads(text, parse_float=str)
@@ -114,7 +113,7 @@ def read_plan(name: str, data: bytes) -> PlanFile:
 
 @dataclass(frozen=True, slots=True)
 class _Table:
-    """One table of the file, from which every key is taken with what it may be; what is left over is a mistake."""
+    """Typed access to one TOML table. Keys that are not in `keys` are rejected."""
 
     values: Mapping[str, object]
     keys: tuple[str, ...]
@@ -125,12 +124,12 @@ class _Table:
         for key in self.values:
             if key not in self.keys:
                 close = difflib.get_close_matches(key, self.keys, n=1)
-                meant = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(self.keys)}"
+                hint = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(self.keys)}"
                 where = f" of a {self.name}" if self.name else ""
-                raise self.error(key, f"{key!r} is no key{where} ({meant})")
+                raise self.error(key, f"{key!r} is not a key{where} ({hint})")
 
-    def error(self, key: str, sentence: str) -> BadPlan:
-        return BadPlan(sentence, table=self.name, index=self.index, key=key)
+    def error(self, key: str, message: str) -> BadPlan:
+        return BadPlan(message, table=self.name, index=self.index, key=key)
 
     def text(self, key: str, default: str | None = None) -> str:
         value = self._value(key, default)
@@ -242,10 +241,10 @@ def _limits(table: _Table) -> ConfiguredLimits:
     if "velocity" not in table.values:
         return ConfiguredLimits(offline_taps_max=taps)
     try:
-        fast, window_s = parse_velocity(table.text("velocity"))
+        velocity_taps, window_s = parse_velocity(table.text("velocity"))
     except BadPlan as error:
         raise table.error("velocity", f"velocity: {error}") from error
-    return ConfiguredLimits(offline_taps_max=taps, velocity_taps_max=fast, velocity_window_s=window_s)
+    return ConfiguredLimits(offline_taps_max=taps, velocity_taps_max=velocity_taps, velocity_window_s=window_s)
 
 
 def _zone(table: _Table) -> PlannedZone:
@@ -259,14 +258,14 @@ def _zone(table: _Table) -> PlannedZone:
 
 
 def _round(table: _Table) -> tuple[str, ...]:
-    """The stops; none for somebody who wanders."""
+    """Return a courier's stops, which are empty for a random walk."""
     return () if table.values.get("round") == ANYWHERE else table.zones("round")
 
 
-def _bounded_number(table: _Table, key: str, default: int, most: int) -> int:
+def _bounded_number(table: _Table, key: str, default: int, maximum: int) -> int:
     value = table.number(key, default)
-    if not 1 <= value <= most:
-        raise table.error(key, f"{key} must be from 1 to {most}, and it is {value}")
+    if not 1 <= value <= maximum:
+        raise table.error(key, f"{key} must be from 1 to {maximum}, and it is {value}")
     return value
 
 
@@ -290,7 +289,7 @@ def _message_with_line(name: str, text: str, error: BadPlan) -> str:
 
 
 def _find_line(text: str, error: BadPlan) -> int | None:
-    """The line of the key, else of its table, else nothing; counted from 1."""
+    """Return the 1-based line of the error's key, else of its table, else None."""
     table, seen, header = "", -1, None
     for number, line in enumerate(text.splitlines(), start=1):
         if match := _TABLE.fullmatch(line):

@@ -1,6 +1,6 @@
-"""The curves of an outcome: part of clones refused, and of money settled, by time. In the terminal, or as an SVG.
+"""Cumulative distributions of clone detection time and settlement delay, on a logarithmic time axis.
 
-The terminal's plot is drawn by plotille, the file's by leather (docs/adr/0047).
+plotille draws the terminal plot and leather the SVG (docs/adr/0047).
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from mesh.planning.plan import format_length
 
 SUFFIX: Final = ".svg"
 _SHORTEST_S: Final = 0.1
-"""Where the axis begins: what takes less, or no time at all, stands there already."""
+"""Start of the time axis. Shorter delays are included in the first point."""
 AXIS_COLUMNS: Final = 13
-"""What plotille puts to the left of its canvas."""
+"""Width of plotille's y-axis labels."""
 TICK_COLUMNS: Final = 10
 COLUMNS_MAX: Final = 120
 ROWS: Final = 12
@@ -30,28 +30,26 @@ _TICKS_S: Final = (0.1, 1, 10, 60, 300, 900, 1800, 3600, 7200, 14400, 28800, 864
 
 
 class CannotPlot(LocalError):
-    """The plot cannot be made as it was asked for; nothing was written."""
+    """The plot file cannot be written."""
 
 
 @dataclass(frozen=True, slots=True)
 class Curve:
-    """A name, a letter that marks it in the terminal, colours, and the delays that it accumulates."""
+    """The distribution of the sorted `delays_s`. `letter` and `colour` style it in the terminal, `stroke` in SVG."""
 
     name: str
     letter: str
     colour: str
-    """In the terminal."""
     stroke: str
-    """In a file."""
     delays_s: Sequence[float]
 
     def percent(self, seconds: float) -> float:
         return 100.0 * bisect_right(self.delays_s, seconds) / len(self.delays_s)
 
 
-def curves(outcome: PlanAnalysis) -> tuple[Curve, ...]:
-    """Three curves, each from 0 to 100 % or to where the rest is never."""
-    samples = outcome.samples
+def curves(analysis: PlanAnalysis) -> tuple[Curve, ...]:
+    """Return the three curves. A curve stays below 100 % if some delays are infinite."""
+    samples = analysis.samples
     return (
         Curve("clone refused at both bars", "b", "cyan", "#0277bd", sorted(sample.both_bars_s for sample in samples)),
         Curve(
@@ -65,11 +63,11 @@ def curves(outcome: PlanAnalysis) -> tuple[Curve, ...]:
     )
 
 
-def terminal_plot(outcome: PlanAnalysis, columns: int, *, colours: bool) -> str:
-    """The curves in at most `columns` columns of braille dots, each with its letter."""
+def terminal_plot(analysis: PlanAnalysis, columns: int, *, colours: bool) -> str:
+    """Draw the curves with braille characters, at most `columns` wide."""
     import plotille  # noqa: PLC0415 - only this plot needs it
 
-    drawn = curves(outcome)
+    drawn = curves(analysis)
     low, high = _range(drawn)
     width = max(2, (min(columns, COLUMNS_MAX) - AXIS_COLUMNS - len("-> (time)")) // TICK_COLUMNS) * TICK_COLUMNS
     figure = plotille.Figure()
@@ -86,43 +84,46 @@ def terminal_plot(outcome: PlanAnalysis, columns: int, *, colours: bool) -> str:
         figure.plot(
             steps, [_clamp_to_canvas(curve.percent(10**step)) for step in steps], lc=curve.colour, label=curve.name
         )
-        apart = steps[4 + 8 * number :: 8 * len(drawn)]
+        markers = steps[4 + 8 * number :: 8 * len(drawn)]
         figure.scatter(
-            apart, [_clamp_to_canvas(curve.percent(10**step)) for step in apart], lc=curve.colour, marker=curve.letter
+            markers,
+            [_clamp_to_canvas(curve.percent(10**step)) for step in markers],
+            lc=curve.colour,
+            marker=curve.letter,
         )
     legend = [plotille.color(f"{curve.letter} {curve.name}", fg=curve.colour, no_color=not colours) for curve in drawn]
     return "\n".join([figure.show(), *(f"{' ' * AXIS_COLUMNS}{line}" for line in legend)])
 
 
 def require_plot_file(path: Path) -> None:
-    """Say before any work what stands in the way of `--plot path`, or nothing."""
+    """Validate the `--plot` path before the simulation starts, or raise :class:`CannotPlot`."""
     if path.suffix != SUFFIX:
-        raise CannotPlot(f"{path} should end in {SUFFIX}: that is what plots are written as. Nothing was done")
+        raise CannotPlot(f"{path} should end in {SUFFIX}: plots are SVG files. Nothing was done")
     if not path.resolve().parent.is_dir():
         raise CannotPlot(f"{path} cannot be written: there is no directory {path.resolve().parent}. Nothing was done")
 
 
-def save_plot(outcome: PlanAnalysis, path: Path) -> None:
-    """Write the curves as an SVG that loads nothing from anywhere; an earlier one is replaced."""
-    write_svg(_chart(outcome), path)
+def save_plot(analysis: PlanAnalysis, path: Path) -> None:
+    """Write a self-contained SVG, replacing any existing file."""
+    write_svg(_chart(analysis), path)
 
 
 def write_svg(chart: Any, path: Path) -> None:
-    """Write a chart of leather's."""
+    """Write a leather chart, or raise :class:`CannotPlot`."""
     svg: str = chart.to_svg(width=960, height=540)
     try:
-        # The library has one font, of one maker's machines.
+        # leather hard-codes a font that only macOS has.
         path.write_text(svg.replace('font-family="Monaco"', 'font-family="sans-serif"'), encoding="utf-8")
     except OSError as error:
         raise CannotPlot(f"{path} cannot be written: {error.strerror}") from error
 
 
-def _chart(outcome: PlanAnalysis) -> Any:
+def _chart(analysis: PlanAnalysis) -> Any:
     import leather  # noqa: PLC0415 - only this plot needs it
 
-    drawn = curves(outcome)
+    drawn = curves(analysis)
     low, high = _range(drawn)
-    # leather marks a zero among the ticks, so the axis begins at one: x is the power of ten of the shortest time.
+    # leather highlights the tick at zero, so shift the logarithms to put zero at the left edge.
     ticks = [log10(tick) - low for tick in _TICKS_S if log10(tick) <= high]
     chart = leather.Chart("When a clone is refused, and when money has reached a gateway")
     chart.add_x_scale(0.0, high - low)
@@ -138,7 +139,7 @@ def _chart(outcome: PlanAnalysis) -> Any:
 
 
 def _step_points(curve: Curve, low: float, high: float) -> list[tuple[float, float]]:
-    """The corners of the curve, and no more points than can be seen."""
+    """Sample the curve, keeping only its ends and the points where it changes."""
     steps = [low + (high - low) * step / _STEPS for step in range(_STEPS + 1)]
     points = [(step, curve.percent(10**step)) for step in steps]
     corners = [corner for before, here in pairwise(points) if before[1] != here[1] for corner in (before, here)]
@@ -146,7 +147,7 @@ def _step_points(curve: Curve, low: float, high: float) -> list[tuple[float, flo
 
 
 def _clamp_to_canvas(percent: float) -> float:
-    """Just below the top of plotille's canvas, which leaves out what is on its edge."""
+    """Keep a value just below the top edge, where plotille would drop it."""
     return min(percent, 98.9)
 
 
@@ -157,7 +158,7 @@ def _range(drawn: Sequence[Curve]) -> tuple[float, float]:
 
 
 def _format_tick(seconds: float) -> str:
-    """A time in two digits of its unit, short enough for an axis."""
+    """Format a duration with about two significant digits."""
     for unit_s, unit in ((3600, "h"), (60, "m"), (1, "s")):
         if seconds >= unit_s or unit_s == 1:
             value = seconds / unit_s

@@ -1,23 +1,22 @@
-"""The most that one stolen device can cost, until every reader has heard that it is revoked. PURE.
+"""An upper bound on the loss from one stolen device, until every reader knows of its revocation.
 
-Its key writes any record: whatever balance, nothing used up, on as many wristbands as the thief has. A reader lets each
-of them go beyond its account by the offline ceiling, and the next one costs the thief a few cents. So neither what was
-on a wristband nor the taps that it may make bound him. What is left is what one tap may take, and how fast bars sell::
+The device's key can write any balance, with unused offline limits, to any number of cheap wristbands. Readers let each
+one exceed its account by the offline ceiling. Only the amount per tap and the bars' throughput bound the loss::
 
-    a tap     = the least of: per-tap cap, offline ceiling
-    taps      = readers x (sales a minute at the peak x minutes until it is revoked, and one)
-    sales     = taps x a tap
+    per tap   = min(per-tap cap, offline ceiling)
+    taps      = readers x (peak sales per minute x minutes until revocation + 1)
+    sales     = taps x per tap
 
-Tills turn made-up money into cash as well, as fast as bars sell, and no till beyond its cap for a venue period::
+Tills (top-up stations) also pay out forged balances in cash, at the same rate, up to their cap per venue period::
 
-    a payout  = the payout cap                                      where a stolen till topped the wristband up
-                the least of: payout cap, offline ceiling           where another device wrote the balance
-    cash      = tills x the least of: till's cap, payouts x a payout
+    payout    = payout cap                          if a stolen till topped up the wristband
+                min(payout cap, offline ceiling)    if another stolen device wrote the balance
+    cash      = tills x min(till's cap, payouts x payout)
 
-What a till signed as a top-up is in the accounts, so that other tills pay it out at any time. A balance that another
-device wrote is in none: tills pay it out only while no network carries their question to the settlement service.
+A stolen till's top-ups are credited to the accounts, so other tills pay them out at any time. A balance from another
+device is in no account, and is paid out only while a till cannot reach the settlement service for an online check.
 
-What it costs is the same on every kind of wristband; who can do it is not (docs/CHIPS.md).
+The chip type determines which devices can forge records, but not the size of the loss (docs/CHIPS.md).
 """
 
 from __future__ import annotations
@@ -30,43 +29,42 @@ from mesh.planning.exposure import ExposureFactor, HalvingResult
 
 
 class ChipKind(Enum):
-    """How a record on a wristband is sealed, by the name that `tapmesh wristband` has for the chips."""
+    """Chip families by how they authenticate records. Values match `tapmesh wristband`."""
 
     ISO_DEP = "iso-dep"
-    """By the writing device's signature."""
+    """Records carry the writing device's signature."""
     NTAG = "ntag"
-    """By a MAC, whose key every device of the event has."""
+    """Records carry a MAC whose key all devices share."""
 
     @property
     def written_by(self) -> str:
-        """Whose theft is enough."""
+        """A description of the devices whose keys can forge records."""
         return "a reader or a till" if self is ChipKind.ISO_DEP else "any device of the event"
 
 
 class CashSource(Enum):
-    """Whose theft the cash comes from, in words for people."""
+    """The origin of a forged balance. Values are report labels, and lower-case member names are JSON keys."""
 
     TILL = "topped up with a stolen till"
     OTHER = "written with another stolen device"
-    """It is paid out only at tills that are cut off."""
 
 
 @dataclass(frozen=True, slots=True)
 class StolenDeviceExposure:
-    """A stolen device, and bars that sell as fast as they can to whoever has it. Amounts in the minor unit."""
+    """The bound for one venue. Amounts are in minor currency units."""
 
     limits: OfflineLimits
     per_tap_cap_minor: int
     readers: int
     sales_per_reader_minute: float
     revoked_s: float
-    """From the theft until every reader has heard of the revocation."""
+    """Time from the theft until every reader knows of the revocation."""
     chips: tuple[ChipKind, ...] = tuple(ChipKind)
-    """Those that the event takes."""
+    """The chip families that the event accepts."""
     tills: int = 1
-    """That pay out."""
+    """Number of tills that pay out cash."""
     stated: ConfiguredLimits = DEFAULT_LIMITS
-    """What the venue document says of caps."""
+    """The configured limits, from which the payout caps derive."""
 
     @property
     def caps(self) -> Caps:
@@ -74,12 +72,12 @@ class StolenDeviceExposure:
 
     @property
     def tap_minor(self) -> int:
-        """The most that one sale takes."""
+        """The maximum amount of one sale."""
         return min(self.per_tap_cap_minor, self.limits.ceiling_minor)
 
     @property
     def taps(self) -> int:
-        """What all readers sell meanwhile."""
+        """The number of sales at all readers before the revocation."""
         return self.readers * self._taps_each
 
     @property
@@ -88,25 +86,24 @@ class StolenDeviceExposure:
 
     @property
     def exposure_minor(self) -> int:
-        """In sales."""
+        """The maximum loss in sales."""
         return self.taps * self.tap_minor
 
     def payout_minor(self, source: CashSource) -> int:
-        """The most that one payout hands over."""
+        """Return the maximum amount of one payout."""
         payout_minor = self.caps.payout_minor
         return payout_minor if source is CashSource.TILL else min(payout_minor, self.limits.ceiling_minor)
 
     def cash_minor(self, source: CashSource) -> int:
-        """The most that all tills hand over."""
+        """Return the maximum cash paid out by all tills."""
         return self.tills * min(self.caps.till_payouts_minor, self._taps_each * self.payout_minor(source))
 
     @property
     def total_minor(self) -> int:
-        """In sales and in cash."""
         return self.exposure_minor + max(map(self.cash_minor, CashSource))
 
     @property
     def dominant(self) -> HalvingResult:
-        """The limit that bounds a tap, and what half of it would leave."""
-        lever = ExposureFactor.CEILING if self.limits.ceiling_minor < self.per_tap_cap_minor else ExposureFactor.CAP
-        return HalvingResult(lever, self.taps * (self.tap_minor // 2))
+        """The limit that bounds each sale, with the loss in sales after halving it."""
+        factor = ExposureFactor.CEILING if self.limits.ceiling_minor < self.per_tap_cap_minor else ExposureFactor.CAP
+        return HalvingResult(factor, self.taps * (self.tap_minor // 2))

@@ -17,8 +17,8 @@ import pytest
 from gateway.fiscal.chain import HOUR_MS, step
 from gateway.fiscal.ordering import MoneyLog, order_sales
 from gateway.fiscal.phases import ApiReachable, Due, Live, NotSent, Outage, RecordAccepted, ResponseLost, Stopped
+from gateway.fiscal.protocol import RecordRequest
 from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep, records_of
-from gateway.fiscal.requests import RecordRequest
 from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.state import Chain
 from mesh.core.chain import parse_genesis

@@ -11,8 +11,7 @@ from uuid import UUID
 
 import pytest
 
-from gateway.fiscal.canonical import canonical_json
-from gateway.fiscal.formats import format_timestamp
+from gateway.fiscal.formats import canonical_json, format_timestamp
 from gateway.fiscal.receipt import vat_codes
 from gateway.fiscal.records import records_of
 from gateway.fiscal.settings import Settings, WristbandPayment

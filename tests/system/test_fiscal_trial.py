@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from gateway.fiscal_trial.replay_hash import replay_hash
+from gateway.fiscal_trial.replay import replay_hash
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash
 from tests.programs import PATIENCE_S, Program, run
 

@@ -25,13 +25,13 @@ CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 PURE: Final = tuple(
     """
-    gateway.backends.delivery gateway.backends.event gateway.fiscal.canonical gateway.fiscal.chain
+    gateway.backends.delivery gateway.backends.event gateway.fiscal.chain
     gateway.fiscal.formats gateway.fiscal.ordering gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.receipt
-    gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.requests
-    gateway.fiscal.responses gateway.fiscal.serialisation gateway.fiscal.settings gateway.fiscal.state
-    gateway.fiscal.takeover gateway.fiscal_trial.canonical gateway.fiscal_trial.clock gateway.fiscal_trial.faults
+    gateway.fiscal.records gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.protocol
+    gateway.fiscal.serialisation gateway.fiscal.settings gateway.fiscal.state
+    gateway.fiscal.takeover gateway.fiscal_trial.canonical gateway.fiscal_trial.faults
     gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal gateway.fiscal_trial.record_shapes
-    gateway.fiscal_trial.records gateway.fiscal_trial.replay gateway.fiscal_trial.replay_hash
+    gateway.fiscal_trial.records gateway.fiscal_trial.replay
     gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources gateway.fiscal_trial.rules
     gateway.fiscal_trial.settings gateway.fiscal_trial.setup_shapes gateway.fiscal_trial.shape
     gateway.fiscal_trial.state gateway.fiscal_trial.tokens gateway.fiscal_trial.vat gateway.fiscal_trial.wire
@@ -40,7 +40,7 @@ PURE: Final = tuple(
     gateway.settlement.missing_taps gateway.settlement.online_checks gateway.settlement.posted_amounts
     gateway.settlement.rebuild gateway.settlement.reissues gateway.settlement.rows gateway.settlement.stock
     gateway.settlement.venue_ledger mesh.core mesh.device mesh.entries mesh.errors mesh.limits mesh.planning.changes
-    mesh.planning.clone mesh.planning.exposure mesh.planning.analysis mesh.planning.plan mesh.planning.settle
+    mesh.planning.clone mesh.planning.exposure mesh.planning.analysis mesh.planning.plan mesh.planning.figures
     mesh.planning.stolen mesh.redaction mesh.replication mesh.spreadsheets mesh.views reader.bank_cards.caisse_ap
     reader.card reader.display.lines reader.display.panels reader.orders.operations reader.register.escpos
     reader.register.receipt reader.register.unsent_age reader.screen.page_protocol reader.tap.checkout

@@ -12,11 +12,10 @@ from typing import Any, Final
 import pytest
 
 from gateway.fiscal_trial.canonical import NotCanonical, canonical_json
-from gateway.fiscal_trial.clock import parse_clock_offset
-from gateway.fiscal_trial.faults import ApiFault, ApiFaultKind, parse_fault
+from gateway.fiscal_trial.faults import ApiFault, ApiFaultKind, parse_clock_offset, parse_fault
 from gateway.fiscal_trial.initial_state import TrialKey, create_state, set_up_venue
 from gateway.fiscal_trial.journal import format_report, report
-from gateway.fiscal_trial.replay_hash import replay_hash
+from gateway.fiscal_trial.replay import replay_hash
 from gateway.fiscal_trial.request_validation import VERSION
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.settings import ReplayBase64, ReplayHash, TrialSettings

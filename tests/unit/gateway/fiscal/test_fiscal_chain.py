@@ -11,9 +11,8 @@ import pytest
 
 from gateway.fiscal import phases
 from gateway.fiscal.chain import HOUR_MS, step
+from gateway.fiscal.protocol import PollRecord, RetryRequest, classify_response, idempotency_key
 from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep
-from gateway.fiscal.requests import idempotency_key
-from gateway.fiscal.responses import PollRecord, RetryRequest, classify_response
 from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.settings import ReplayRecord, Settings
 from gateway.fiscal.state import Chain, InvalidChainEvent

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.fiscal.address import BadApiAddress, parse_api_address
+from gateway.fiscal.client import BadApiAddress, parse_api_address
 from gateway.fiscal.company import EXAMPLE, BadCompany, read_company
 from gateway.fiscal.prices import french_mistakes
 from gateway.fiscal.settings import BadFiscalSetting, Settings, read_settings

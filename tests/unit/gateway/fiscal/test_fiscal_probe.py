@@ -7,7 +7,7 @@ from itertools import product
 
 import pytest
 
-from gateway.fiscal.canonical import Base64Alphabet, JsonObject
+from gateway.fiscal.formats import Base64Alphabet, JsonObject
 from gateway.fiscal.probe import run_probes
 from gateway.fiscal.probe_requests import ProbeResponse
 from gateway.fiscal.replay_hash import HashVariant, replay_hash

@@ -9,8 +9,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from gateway.fiscal.canonical import canonical_json
-from gateway.fiscal.formats import document_number, format_euros, format_timestamp
+from gateway.fiscal.formats import canonical_json, document_number, format_euros, format_timestamp
 from gateway.fiscal.payments import PAYMENTS_MAX, build_payments
 from gateway.fiscal.receipt import NoVatCode, VatCodes, vat_codes
 from gateway.fiscal.records import (
@@ -245,9 +244,6 @@ def test_a_sale_waits_for_the_price_list_that_it_names() -> None:
 
 
 def test_a_rate_that_france_does_not_have_shows_before_anything_is_sold() -> None:
-    german = Catalogue((Product(1, "Bier", "", 500, 1900), Product(2, "Brot", "", 500, 550, away_rate=700)))
-    assert [product.number for product in CODES.unsupported_products(german)] == [1, 2]
-    assert CODES.unsupported_products(PRICES) == ()
     with pytest.raises(NoVatCode, match="no VAT of 19 %"):
         records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
 

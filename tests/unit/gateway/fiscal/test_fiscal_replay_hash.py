@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from gateway.fiscal.canonical import Base64Alphabet, Json, JsonObject, canonical_json, encode_base64, sanitise_text
+from gateway.fiscal.formats import Base64Alphabet, Json, JsonObject, canonical_json, encode_base64, sanitise_text
 from gateway.fiscal.replay_hash import HashVariant, replay_hash
 
 SYSTEM: Final = {"id": "019b3a00-0000-7000-8000-000000000001"}

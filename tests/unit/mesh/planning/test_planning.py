@@ -15,7 +15,7 @@ from mesh.planning.analysis import analyse_plan
 from mesh.planning.changes import clones_to_compare
 from mesh.planning.clone import CloneSample, _CloneAttack, sample_seed, simulate_clone
 from mesh.planning.contacts import ContactGraph, RandomWalk, named_rng
-from mesh.planning.figures import Quantiles, draw_samples, group_clones, last_zones
+from mesh.planning.figures import Quantiles, draw_samples, group_clones, last_zones, money_figures
 from mesh.planning.plan import (
     CONTACT_SETUP_S,
     GOSSIP_S,
@@ -29,7 +29,6 @@ from mesh.planning.plan import (
     format_length,
     parse_length,
 )
-from mesh.planning.settle import money_figures
 
 MONEY: Final = SpendingModel(balance_minor=5000, sale_minor=800, sales_per_reader_minute=1.5, per_tap_cap_minor=2000)
 ACCOMPLICE: Final = ThiefModel(pace_s=60.0, travel_s=0.0)

@@ -164,10 +164,10 @@ def _handed_over(joint: Sequence[tuple[float, float]], at_s: float) -> float:
 
 _PROGRAM: Final = """
 import json
-from mesh.planning.analysis import as_json, find_out
+from mesh.planning.analysis import analyse_plan, as_json
 from mesh.planning.plan_file import EXAMPLE, read_plan
-plan = read_plan("example", EXAMPLE.encode()).written.plan()
-print(json.dumps(as_json(find_out(plan, 7, 200))))
+plan = read_plan("example", EXAMPLE.encode()).draft.plan()
+print(json.dumps(as_json(analyse_plan(plan, 7, 200))))
 """
 _DIGEST: Final = "8f165a3b0399771682fc64ddc6f589fd956c34fd007e218f882a629f199967b5"
 """SHA-256 of the figures of the example's seed 7; the same on Python 3.11 and 3.12."""
