@@ -1,4 +1,4 @@
-"""`tapmesh gateway`: a node of the mesh that forwards everything to settlement services and other backends."""
+"""`tapmesh gateway`: run a mesh node that forwards to settlement services and backends."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.outbox import rewind_cursors
 from gateway.backends.secret import format_secret, read_secrets
 from gateway.forwarding.manager import open_upstreams
-from gateway.forwarding.notices import UpstreamReporter
-from gateway.forwarding.status import report_status
+from gateway.forwarding.service import UpstreamReporter, report_status
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
 from mesh.commands.output import echo, exit_on_error
@@ -31,7 +30,7 @@ SINCE_FORMATS: Final = ("%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M")
 
 @click.group()
 def gateway() -> None:
-    """Forward the venue's logs to the settlement service, and bring its receipts back."""
+    """Forward the venue's logs to the settlement service and publish its acknowledgements."""
 
 
 @gateway.command()
@@ -44,7 +43,7 @@ def run(context: click.Context, options: ProgramOptions) -> None:
         raise click.MissingParameter(ctx=context, param=upstream)
     with exit_on_error():
         addresses = parse_upstreams(options.upstreams)
-        # Forwarded here, where people can ask how it stands, and not beside the program.
+        # Disable background forwarding: this command runs the upstreams itself, to serve `status` and `resend`.
         run_program(replace(options, upstreams=()), partial(_run_gateway, addresses), role=Role.GATEWAY)
 
 
@@ -66,14 +65,15 @@ async def _run_gateway(addresses: list[AnyAddress], program: Program) -> None:
 @gateway.command()
 @click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
 def secret(directory: Path) -> None:
-    """Show the secret with which backends check that a request is from this device.
+    """Show the secret that webhook receivers use to verify this device's requests.
 
-    It is in DIR/webhook-secret. While you change it let both stand there, one a line: requests are signed with each.
+    The secret is stored in DIR/webhook-secret. To rotate it, list the old and the new secret on separate lines:
+    requests are signed with both.
     """
     with exit_on_error():
-        load_identity(directory)  # there is a device
-        for one in read_secrets(directory):
-            echo(format_secret(one))
+        load_identity(directory)  # Fails unless this is a device directory.
+        for key in read_secrets(directory):
+            echo(format_secret(key))
 
 
 @gateway.command("dead-letters")
@@ -96,22 +96,23 @@ def dead_letters(directory: Path, as_json: bool) -> None:
 
 @gateway.command()
 @click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
-@click.option("--upstream", "upstreams", multiple=True, help="Only to this backend; repeatable [default: to all].")
+@click.option("--upstream", "upstreams", multiple=True, help="Resend to this backend; repeatable [default: all].")
 @click.option(
     "--since",
     type=click.DateTime(SINCE_FORMATS),
     metavar="'DATE HH:MM'",
-    help="What was told from then on [default: everything].",
+    help="Resend the taps delivered since this time [default: all].",
 )
 def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) -> None:
-    """Tell backends everything again, for example after a backup was restored there. It is harmless.
+    """Resend taps to backends, for example after a backend was restored from a backup.
 
-    The program that forwards may run meanwhile, and does it. For settlement services type 'resend' there.
+    Resending is idempotent. The forwarding program does the work and may keep running. To resend to a settlement
+    service, type 'resend' in the running gateway instead.
     """
     with exit_on_error():
         addresses = parse_upstreams(upstreams)
-        if services := [str(one) for one in addresses if isinstance(one, SettlementAddress)]:
+        if services := [str(address) for address in addresses if isinstance(address, SettlementAddress)]:
             raise BadUpstream(f"{services[0]} is a settlement service: type 'resend' where its gateway runs")
-        since_s, what = (0.0, "everything") if since is None else (since.timestamp(), f"what is new since {since}")
-        for told in rewind_cursors(directory / LOCAL_LEDGER_FILE, [str(one) for one in addresses], since_s):
-            echo(f"{told} is told {what} again, as soon as this device's program runs")
+        since_s, scope = (0.0, "everything") if since is None else (since.timestamp(), f"taps since {since}")
+        for backend in rewind_cursors(directory / LOCAL_LEDGER_FILE, [str(address) for address in addresses], since_s):
+            echo(f"{scope} will be resent to {backend} as soon as this device's program runs")

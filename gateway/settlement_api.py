@@ -1,14 +1,16 @@
-"""What a gateway and the settlement service say to each other: the CBOR bodies of docs/spec/settlement.md. Pure.
+"""CBOR messages between a gateway and the settlement service, as specified in docs/spec/settlement.md. No I/O.
 
 ::
 
-    runs     = [[log_id(16), count, blob], ...]                      POST /v1/runs
-    answer   = [epoch, [outcome, ...], [receipt, ...]]               one outcome per run, in order
-    outcome  = [code, stored, known, set_aside, need_from, sentence]
-    heads    = [epoch, [[log_id, [[seq, id], ...]], ...]]            GET /v1/heads
-    receipts = [epoch, next, more, [receipt, ...]]                   GET /v1/receipts?since=N
-    checks   = [epoch, next, more, [answer, ...]]                    GET /v1/checks?since=N
-    request  = [[epoch, ...], [succession, ...], [receipt, ...]]     POST /v1/succession
+    upload   = [[log_id(16), count, blob], ...]                       POST /v1/runs
+    response = [epoch, [result, ...], [acknowledgement, ...]]         one result per batch, in order
+    result   = [code, stored, known, set_aside, need_from, sentence]
+    heads    = [epoch, [[log_id, [[seq, id], ...]], ...]]             GET /v1/heads
+    page     = [epoch, next, more, [statement, ...]]                  GET /v1/receipts, /v1/checks, /v1/marks
+    request  = [[epoch, ...], [succession, ...], [acknowledgement, ...]]      POST /v1/succession
+
+In routes and field names, a `run` is a batch of entries and a `receipt` is a signed acknowledgement. The `epoch` is a
+random id that changes when the ledger is restored. Every decoder raises a `PeerError` for invalid input.
 """
 
 from __future__ import annotations
@@ -42,23 +44,23 @@ EVIDENCE_PER_REQUEST_MAX: Final = 4
 
 
 class BadSettlementMessage(PeerError):
-    """A body is canonical CBOR but not what the settlement protocol says here."""
+    """A body is canonical CBOR but violates the settlement protocol."""
 
 
 class BatchStatus(IntEnum):
-    """What became of one run."""
+    """The service's decision on one batch."""
 
     ACCEPTED = 0
-    """Every entry of it is stored; `stored` of them are new, `known` were there."""
+    """All entries are stored: `stored` were new and `known` were duplicates."""
     NEED = 1
-    """What it follows is not stored: send the log from `need_from` on. Nothing of it was stored."""
+    """The preceding entry is missing, so nothing was stored. Resend the log from seq `need_from`."""
     REFUSED = 2
-    """It breaks a rule, told in `sentence`. Nothing of it was stored; other runs are not affected."""
+    """The batch is invalid, for the reason in `sentence`, and was not stored. Other batches are unaffected."""
 
 
 @dataclass(frozen=True, slots=True)
 class OfferedBatch:
-    """A contiguous piece of one log, its blob as made by `mesh.core.chain.encode_batch`."""
+    """`count` consecutive entries of one log, encoded by `mesh.core.chain.encode_batch`."""
 
     log_id: bytes
     count: int
@@ -67,31 +69,31 @@ class OfferedBatch:
 
 @dataclass(frozen=True, slots=True)
 class BatchResult:
-    """The answer to one run."""
+    """The result of one batch. :class:`BatchStatus` explains the fields."""
 
     code: BatchStatus
     stored: int = 0
     known: int = 0
     set_aside: int = 0
-    """Of the entries stored now, those that are not in order: kept, named, and never in the way of others."""
+    """The number of new entries that were quarantined: stored and reported as invalid, without blocking others."""
     need_from: int = 0
     sentence: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class UploadResponse:
-    """The answer to one batch, sent after its transaction has committed."""
+    """The response to an upload, sent after the commit."""
 
     epoch: bytes
     outcomes: tuple[BatchResult, ...]
     receipts: tuple[bytes, ...]
     busy_s: float = 0.0
-    """How long the service took for the batch once it had it. Not in the body: a header says it."""
+    """The service's processing time, which is sent in an HTTP header."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogHeads:
-    """Every head of one log: normally one, more where it forked."""
+    """The heads of one log: more than one only if it forked."""
 
     log_id: bytes
     heads: tuple[Position, ...]
@@ -99,7 +101,7 @@ class LogHeads:
 
 @dataclass(frozen=True, slots=True)
 class HeadsResponse:
-    """Everything the service holds, by its heads."""
+    """The heads of the logs that the service stores."""
 
     epoch: bytes
     logs: tuple[LogHeads, ...]
@@ -107,9 +109,9 @@ class HeadsResponse:
 
 @dataclass(frozen=True, slots=True)
 class StatementPage:
-    """Receipts of the logs that changed after `since`, or answers to checks that did; both are signed statements.
+    """A page of signed statements: `receipts` contains acknowledgements, check responses or fiscal acknowledgements.
 
-    Ask again with `next_since` while `more`.
+    While `more` is true, request the next page with `next_since`.
     """
 
     epoch: bytes
@@ -120,7 +122,7 @@ class StatementPage:
 
 @dataclass(frozen=True, slots=True)
 class SuccessionRequest:
-    """What the mesh remembers of a service and its ledger may have forgotten."""
+    """The mesh's knowledge of a service's epochs, which a restored ledger may have lost."""
 
     epochs: tuple[bytes, ...] = ()
     """Other epochs of this service that the mesh considers live."""
@@ -148,14 +150,14 @@ def decode_succession_request(body: bytes) -> SuccessionRequest:
 
 
 def encode_upload(runs: Sequence[OfferedBatch]) -> bytes:
-    return encode([[run.log_id, run.count, run.blob] for run in runs])
+    return encode([[batch.log_id, batch.count, batch.blob] for batch in runs])
 
 
 def decode_upload(body: bytes) -> list[OfferedBatch]:
-    """Parse a batch, or raise a `PeerError`; the runs themselves are checked one by one when they are stored."""
+    """Parse an upload. The entries in each batch are validated later, when they are stored."""
     items = decode_array(body, bytes_max=UPSTREAM_BATCH_BYTES_MAX)
     if not 1 <= len(items) <= UPSTREAM_RUNS_PER_BATCH_MAX:
-        raise BadSettlementMessage(f"a batch has 1 to {UPSTREAM_RUNS_PER_BATCH_MAX} runs, not {len(items)}")
+        raise BadSettlementMessage(f"an upload has 1 to {UPSTREAM_RUNS_PER_BATCH_MAX} batches, not {len(items)}")
     return [_parse_batch(item) for item in items]
 
 
@@ -164,7 +166,7 @@ def _parse_batch(item: object) -> OfferedBatch:
         case [bytes(log_id), int(count), bytes(blob)] if len(log_id) == LOG_ID_BYTES and count is not True:
             return OfferedBatch(log_id, count, blob)
         case _:
-            raise BadSettlementMessage("a run is [log_id(16), count, blob]")
+            raise BadSettlementMessage("a batch is [log_id(16), count, blob]")
 
 
 def encode_upload_response(answer: UploadResponse) -> bytes:
@@ -176,18 +178,18 @@ def encode_upload_response(answer: UploadResponse) -> bytes:
 
 
 def decode_upload_response(body: bytes, runs_count: int) -> UploadResponse:
-    """Parse the answer to a batch of `runs_count` runs, or raise a `PeerError`."""
+    """Parse the response to an upload of `runs_count` batches."""
     match decode_array(body, bytes_max=UPSTREAM_BATCH_BYTES_MAX):
         case [bytes(epoch), list(outcomes), list(receipts)] if len(outcomes) == runs_count:
             return UploadResponse(_parse_epoch(epoch), tuple(map(_parse_result, outcomes)), _parse_statements(receipts))
         case _:
-            raise BadSettlementMessage("an answer is [epoch, one outcome per run, receipts]")
+            raise BadSettlementMessage("an upload response is [epoch, one result per batch, acknowledgements]")
 
 
 def _parse_result(item: object) -> BatchResult:
     match item:
-        case [int(code), stored, known, set_aside, need_from, str(sentence)] if (
-            len(sentence) <= REFUSAL_CHARS_MAX and code is not True and code in set(BatchStatus)
+        case [int(code), stored, known, set_aside, need_from, str(message)] if (
+            len(message) <= REFUSAL_CHARS_MAX and code is not True and code in set(BatchStatus)
         ):
             return BatchResult(
                 BatchStatus(code),
@@ -195,10 +197,10 @@ def _parse_result(item: object) -> BatchResult:
                 _parse_int(known, BATCH_ENTRIES_MAX),
                 _parse_int(set_aside, BATCH_ENTRIES_MAX),
                 _parse_int(need_from, ENTRY_SEQ_MAX),
-                sentence,
+                message,
             )
         case _:
-            raise BadSettlementMessage("an outcome is [code, stored, known, set_aside, need_from, sentence]")
+            raise BadSettlementMessage("a batch result is [code, stored, known, set_aside, need_from, sentence]")
 
 
 def encode_heads(answer: HeadsResponse) -> bytes:
@@ -224,8 +226,8 @@ def _parse_log_heads(item: object) -> LogHeads:
 
 def _parse_position(item: object) -> Position:
     match item:
-        case [seq, bytes(identifier)] if len(identifier) == ID_BYTES:
-            return Position(_parse_int(seq, ENTRY_SEQ_MAX), identifier)
+        case [seq, bytes(entry_id)] if len(entry_id) == ID_BYTES:
+            return Position(_parse_int(seq, ENTRY_SEQ_MAX), entry_id)
         case _:
             raise BadSettlementMessage("a head is [seq, id(32)]")
 
@@ -239,17 +241,17 @@ def decode_statement_page(body: bytes) -> StatementPage:
         case [bytes(epoch), next_since, bool(more), list(receipts)]:
             return StatementPage(_parse_epoch(epoch), _parse_int(next_since, 2**53), more, _parse_statements(receipts))
         case _:
-            raise BadSettlementMessage("receipts are [epoch, next, more, [receipt, ...]]")
+            raise BadSettlementMessage("a page is [epoch, next, more, [statement, ...]]")
 
 
 def _parse_statements(items: Sequence[object]) -> tuple[bytes, ...]:
     return _parse_byte_strings(items, ACKS_PER_RESPONSE_MAX + BRANCHES_PER_LOG_MAX, "receipts")
 
 
-def _parse_byte_strings(items: Sequence[object], most: int, what: str) -> tuple[bytes, ...]:
+def _parse_byte_strings(items: Sequence[object], count_max: int, label: str) -> tuple[bytes, ...]:
     strings = tuple(item for item in items if isinstance(item, bytes))
-    if len(strings) != len(items) or len(items) > most:
-        raise BadSettlementMessage(f"{what} are byte strings, at most {most}")
+    if len(strings) != len(items) or len(items) > count_max:
+        raise BadSettlementMessage(f"{label} are byte strings, at most {count_max}")
     return strings
 
 
@@ -259,9 +261,9 @@ def _parse_epoch(value: bytes) -> bytes:
     return value
 
 
-def _parse_int(value: object, most: int) -> int:
-    if type(value) is not int or not 0 <= value <= most:
-        raise BadSettlementMessage(f"an integer from 0 to {most} is required here")
+def _parse_int(value: object, maximum: int) -> int:
+    if type(value) is not int or not 0 <= value <= maximum:
+        raise BadSettlementMessage(f"an integer from 0 to {maximum} is required here")
     return value
 
 

@@ -1,4 +1,4 @@
-"""The ledger's rows in plain dicts and lists: what comes out over these as over SQLite is decided in neither."""
+"""In-memory ledger storage. Comparing it with SQLite shows that neither contains business rules."""
 
 from __future__ import annotations
 
@@ -24,29 +24,32 @@ KEY_FIELDS = {
     CheckRow: 2,
     rows.RulesRow: 0,
 }
-"""How many fields at the beginning name a row; rows of other kinds never change."""
+"""The number of leading fields that form a row's key. Other row types are keyed by all their fields."""
 
 
 class MemoryRows:
-    """Implements :class:`gateway.settlement.rows.LedgerRows`; see there."""
+    """Implements :class:`gateway.settlement.rows.LedgerRows`."""
 
     def __init__(self) -> None:
         self.epoch = b"in memory only.."
-        self._kept: defaultdict[type, dict[tuple[Any, ...], Any]] = defaultdict(dict)
+        self._tables: defaultdict[type, dict[tuple[Any, ...], Any]] = defaultdict(dict)
         self._entries: defaultdict[int, dict[tuple[int, bytes], bytes]] = defaultdict(dict)
         self._taps: list[tuple[bytes, Transaction]] = []
         self._taken: dict[tuple[str, int, bytes], StockMovement] = {}
-        self._books: dict[bytes, tuple[rows.WristbandSums, PostingLines, bool]] = {}
-        """By card; the last one says whether it is in conflict."""
+        self._postings: dict[bytes, tuple[rows.WristbandSums, PostingLines, bool]] = {}
+        """(sums, lines, has a double spend), by wristband."""
+
+    def begin_epoch(self) -> None:
+        self.epoch = (int.from_bytes(self.epoch) + 1).to_bytes(len(self.epoch))
 
     def transaction(self) -> AbstractContextManager[None]:
         return nullcontext()
 
     def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
-        return [row for _, row in sorted(self._kept[kind].items())]
+        return [row for _, row in sorted(self._tables[kind].items())]
 
     def keep(self, row: rows.WritableRow) -> None:
-        self._kept[type(row)][row[: KEY_FIELDS.get(type(row))]] = row
+        self._tables[type(row)][row[: KEY_FIELDS.get(type(row))]] = row
 
     def add_entries(self, log: int, first_seq: int, ids: Sequence[bytes], entries: Sequence[bytes]) -> None:
         for seq, (identifier, data) in enumerate(zip(ids, entries, strict=True), first_seq):
@@ -61,7 +64,7 @@ class MemoryRows:
         return {identifier for identifier, _ in self.entries(log, first_seq, last_seq)}
 
     def set_aside(self, log: int) -> list[rows.QuarantineRow]:
-        return sorted(row for row in self._kept[rows.QuarantineRow].values() if row.log == log)
+        return sorted(row for row in self._tables[rows.QuarantineRow].values() if row.log == log)
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         self._taps += [(card, fact._replace(author=b"", voided=b"")) for card, fact in taps]
@@ -76,15 +79,15 @@ class MemoryRows:
         return {card for card, fact in self._taps if (fact.log, fact.tap_id) == (log, tap_id)}
 
     def sums(self, cards: Iterable[bytes]) -> Iterable[rows.WristbandSums]:
-        held = [self._books[card][0] for card in cards if card in self._books]
-        return [(card, list(amounts), seen) for card, amounts, seen in held]
+        stored = [self._postings[card][0] for card in cards if card in self._postings]
+        return [(card, list(amounts), seen) for card, amounts, seen in stored]
 
     def write_sums(self, sums: Iterable[rows.WristbandSums]) -> None:
         for one in sums:
-            self._books[one[0]] = (one, {}, False)
+            self._postings[one[0]] = (one, {}, False)
 
     def write_books(self, sums: rows.WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
-        self._books[sums[0]] = (sums, lines, bool(conflicts))
+        self._postings[sums[0]] = (sums, lines, bool(conflicts))
 
     def add_taken(self, taken: Iterable[StockMovement]) -> None:
         for one in taken:
@@ -96,17 +99,17 @@ class MemoryRows:
     def forget_books(self, kept_reason: str) -> None:
         self._taken.clear()
         self._taps.clear()
-        self._books.clear()
-        self._kept[AbortRow].clear()
-        self._kept[rows.ClaimRow].clear()
-        set_aside = self._kept[rows.QuarantineRow]
-        self._kept[rows.QuarantineRow] = {key: row for key, row in set_aside.items() if row.reason == kept_reason}
+        self._postings.clear()
+        self._tables[AbortRow].clear()
+        self._tables[rows.ClaimRow].clear()
+        set_aside = self._tables[rows.QuarantineRow]
+        self._tables[rows.QuarantineRow] = {key: row for key, row in set_aside.items() if row.reason == kept_reason}
 
     def count(self) -> tuple[int, int, int]:
         return sum(map(len, self._entries.values())), len(self._taps), len({card for card, _ in self._taps})
 
     def _of_card(self, card: bytes) -> Counter[Account]:
-        (_, amounts, _), lines, _ = self._books[card]
+        (_, amounts, _), lines, _ = self._postings[card]
         balances = Counter(dict(zip(rows.SUMMED_ACCOUNTS, amounts, strict=True)))
         for (_, account), amount in lines.items():
             balances[account] += amount
@@ -114,22 +117,22 @@ class MemoryRows:
 
     def balances(self) -> dict[Account, int]:
         balances: Counter[Account] = Counter()
-        for card in self._books:
+        for card in self._postings:
             balances.update(self._of_card(card))
         return balances
 
     def debtors(self) -> list[tuple[bytes, int]]:
-        owed = [(card, self._of_card(card)[Account.CARD_LIABILITY]) for card in self._books]
+        owed = [(card, self._of_card(card)[Account.CARD_LIABILITY]) for card in self._postings]
         return [(card, amount) for card, amount in owed if amount > 0]
 
     def creditors(self, limit: int) -> list[tuple[bytes, int]]:
-        left = [(card, -self._of_card(card)[Account.CARD_LIABILITY]) for card in self._books]
+        left = [(card, -self._of_card(card)[Account.CARD_LIABILITY]) for card in self._postings]
         return sorted((one for one in left if one[1] > 0), key=lambda one: (-one[1], one[0]))[:limit]
 
     def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
         found = []
         for card, fact in self._taps:
-            (_, _, seen), lines, _ = self._books[card]
+            (_, _, seen), lines, _ = self._postings[card]
             if (fact.entry_id, account) in lines:
                 found.append((fact.log, fact.operation, lines[fact.entry_id, account]))
             elif seen is not None and fact.operation in operations:
@@ -137,7 +140,7 @@ class MemoryRows:
         return found
 
     def cards_in_conflict(self, limit: int) -> list[bytes]:
-        return sorted(card for card, (_, _, is_in_conflict) in self._books.items() if is_in_conflict)[:limit]
+        return sorted(card for card, (_, _, is_in_conflict) in self._postings.items() if is_in_conflict)[:limit]
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
         written = {(card, fact.written) for card, fact in self._taps}

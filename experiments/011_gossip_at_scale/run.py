@@ -17,11 +17,12 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Operation, Role
 from mesh.replication.messages import Announce, BatchMessage, Message, decode_message
 from mesh.testing.scenario import CourierConfig, LinkQuality, PeopleConfig, Scenario, ZoneConfig
+from mesh.testing.venue_sim.attendee import CheckoutVisit
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.faults import FaultInjector
-from mesh.testing.venue_sim.people import CheckoutVisit, Crowd, wristband_id_of
+from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
-from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 
 READERS: Final = 300
 TILLS_SHARE: Final = 0.3

@@ -37,4 +37,4 @@ def read_dead_letters(path: Path) -> list[DeadLetter]:
             rows = select(db, _LIST)
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be read ({error})") from error
-    return [DeadLetter(display_name(key), tap.hex(), card.hex(), redact(reason)) for key, tap, card, reason in rows]
+    return [DeadLetter(display_name(key), tap.hex(), band.hex(), redact(reason)) for key, tap, band, reason in rows]

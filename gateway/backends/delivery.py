@@ -1,10 +1,10 @@
-"""The retry policy for one backend. Pure: responses come in, the next step goes out.
+"""The retry policy for one backend. No I/O.
 
 | Response | Next step |
 |---|---|
 | 2xx | advance the cursor; nothing else does |
 | no connection, 429, `Retry-After` | repeat after 1 s, doubling up to 5 min, or when the backend asks |
-| 5xx, dropped connection | repeat likewise, the fourth time as other bytes; then send a control request |
+| 5xx, dropped connection | repeat likewise, the fourth time with a new nonce; then send a control request |
 | timeout, 413, another 4xx | halve the batch; at one event, send a control request |
 | 401 | sign with the backend's time and repeat; report it if that fails too |
 | 3xx, 410 | report it and repeat; redirects are not followed |
@@ -41,44 +41,42 @@ _DEAD_LETTER_PAUSE_FACTOR: Final = 10
 
 
 class DeliveryStatus(Enum):
-    """How a request ended."""
+    """The classification of a request's result."""
 
-    ACCEPTED = "taken"
-    DISCONNECTED = "lost"
-    """No connection, or it broke off."""
-    TIMED_OUT = "slow"
-    """No answer in time."""
+    ACCEPTED = "accepted"
+    DISCONNECTED = "disconnected"
+    TIMED_OUT = "timed out"
     FAILED = "failed"
     """5xx, 429."""
     TOO_LARGE = "too large"
     UNAUTHORISED = "unauthorised"
     REFUSED = "refused"
-    MOVED = "elsewhere"
+    MOVED = "moved"
     """3xx, 410."""
-    MISCONFIGURED = "blocked"
-    """Something that only people can put right, before any event was looked at."""
+    MISCONFIGURED = "misconfigured"
+    """The operator must fix something. No event was processed."""
     ROLLED_BACK = "rolled back"
     """The backend has lost batches that it acknowledged. Nothing was written."""
 
 
 @dataclass(frozen=True, slots=True)
 class BackendResponse:
-    """What came back; `sentence` is for people, `pause_s` what the backend asks for, `clock_s` its time."""
+    """The result of a request, with an error `message`, and the backend's requested pause and Unix time, if given."""
 
     kind: DeliveryStatus
     message: str = ""
     pause_s: float = 0.0
     clock_s: float | None = None
     is_outage: bool = False
-    """Whether the failure is known to be independent of the batch's contents."""
+    """True if the failure is known to be independent of the batch's contents."""
     checkpoint: str = ""
-    """The backend's cursor, with `TAKEN` and `ROLLED_BACK`, if it keeps one."""
+    """The backend's cursor, with `ACCEPTED` and `ROLLED_BACK`, if it keeps one."""
     is_html: bool = False
-    """Whether a success response is a web page, which may not come from the receiver at all."""
+    """True if a success response is a web page, which may not come from the receiver at all."""
 
     @property
     def may_be_bad_record(self) -> bool:
-        """Whether an event in the batch could have caused this failure."""
+        """True if an event in the batch could have caused this failure."""
         return not self.is_outage and self.kind in {
             *_REJECTED,
             DeliveryStatus.FAILED,
@@ -91,16 +89,15 @@ _REJECTED: Final = frozenset({DeliveryStatus.REFUSED, DeliveryStatus.TOO_LARGE})
 
 
 class DeliveryStep(Enum):
-    """What to do about the batch that was answered."""
+    """The worker's next action for a batch."""
 
-    ADVANCE = "the cursor moves over it"
-    RETRY = "it is sent again"
-    CONTROL = "a control request is sent, and its result is passed to `DeliveryPolicy.on_control_response`"
-    DEAD_LETTER = "its only event becomes a dead letter, and the cursor moves over it"
+    ADVANCE = "advance the cursor"
+    RETRY = "send the batch again"
+    CONTROL = "send a control request, and pass its result to `DeliveryPolicy.on_control_response`"
+    DEAD_LETTER = "make the batch's only event a dead letter, and advance the cursor"
 
 
 def classify_status(status: int) -> DeliveryStatus:
-    """What an HTTP status means here."""
     match status:
         case 401:
             return DeliveryStatus.UNAUTHORISED
@@ -116,55 +113,54 @@ def classify_status(status: int) -> DeliveryStatus:
 
 
 class DeliveryPolicy:
-    """How one backend is told: how much at once, when, and by which clock."""
+    """The batch size, backoff and clock offset for one backend."""
 
     def __init__(self, random: Randomness, now_s: Callable[[], float], events_max: int = EVENTS_MAX) -> None:
-        """`now_s` is this device's own clock, in seconds since 1970; `events_max` go into one batch at most."""
+        """`now_s` returns the device's Unix time in seconds. `events_max` limits the batch size."""
         self._random = random
         self._now_s = now_s
         self.batch_size = EVENTS_INITIAL
         self.nonce = 0
-        """Changes the bytes of a batch."""
+        """Included in the request body, to make a retry differ from the original."""
         self.pause_s = 0.0
-        """How long to wait before the next request."""
+        """The delay before the next request."""
         self.last_error = ""
-        """What people are to be told; empty while all goes well."""
         self._events_max = self._events_allowed = events_max
         self._failures = 0
         self._suspect_failures = 0
         self._is_isolating = False
-        """Whether the last control request succeeded, so that failures point to bad records."""
+        """True if the last control request succeeded, so that failures point to bad records."""
         self._is_last_attempt = False
         self._offset_s = 0.0
-        self._was_set = False
-        """Whether the clock was set since the last batch that was taken."""
+        self._clock_adjusted = False
+        """True if the offset was adjusted since the last accepted batch."""
 
     @property
     def clock_s(self) -> float:
-        """The time by which a request is signed."""
+        """The Unix time to use in request signatures."""
         return self._now_s() + self._offset_s
 
     def unique_nonce(self) -> int:
-        """Return a random `cut`, so that a receiver cannot respond from its idempotency cache."""
+        """Return a random nonce, so that a receiver cannot respond from its idempotency cache."""
         return int(self._random.uniform(1, 2**31 - 1))
 
-    def on_response(self, events: int, answer: BackendResponse, took_s: float) -> DeliveryStep:
-        """Decide what follows the response to a batch of `events` events, which came after `took_s` seconds."""
+    def on_response(self, events: int, response: BackendResponse, elapsed_s: float) -> DeliveryStep:
+        """Return the next step after the response to a batch of `events` events."""
         is_last_attempt, self._is_last_attempt = self._is_last_attempt, False
         self.last_error, self.pause_s = "", 0.0
-        if answer.kind is DeliveryStatus.ACCEPTED:
-            self._on_accepted(events, took_s)
+        if response.kind is DeliveryStatus.ACCEPTED:
+            self._on_accepted(events, elapsed_s)
             return DeliveryStep.ADVANCE
-        if answer.kind is DeliveryStatus.ROLLED_BACK or self.adopt_clock(answer):
+        if response.kind is DeliveryStatus.ROLLED_BACK or self.adopt_clock(response):
             return DeliveryStep.RETRY
-        if not answer.may_be_bad_record:
-            self._back_off(answer)
+        if not response.may_be_bad_record:
+            self._back_off(response)
             return DeliveryStep.RETRY
         if is_last_attempt and events == 1:
-            if answer.kind is DeliveryStatus.TOO_LARGE:
+            if response.kind is DeliveryStatus.TOO_LARGE:
                 self._events_max = self._events_allowed  # The event was at fault, not the batch size.
             return DeliveryStep.DEAD_LETTER
-        return self._isolate(events, answer)
+        return self._isolate(events, response)
 
     def on_control_response(self, events: int, failure: BackendResponse, control: BackendResponse) -> None:
         """Record the response to the control request that followed the `failure` of a batch of `events` events."""
@@ -176,65 +172,65 @@ class DeliveryPolicy:
         elif control.kind is not DeliveryStatus.ROLLED_BACK:
             self._back_off(control if control.is_outage else failure)
 
-    def _isolate(self, events: int, answer: BackendResponse) -> DeliveryStep:
+    def _isolate(self, events: int, response: BackendResponse) -> DeliveryStep:
         self._suspect_failures += 1
-        is_narrowing = self._is_isolating or answer.kind in _REJECTED
-        if is_narrowing or answer.kind is DeliveryStatus.TIMED_OUT:
+        is_narrowing = self._is_isolating or response.kind in _REJECTED
+        if is_narrowing or response.kind is DeliveryStatus.TIMED_OUT:
             if events == 1:
                 return DeliveryStep.CONTROL
             self.batch_size = events // 2
-            if answer.kind is DeliveryStatus.TOO_LARGE:
+            if response.kind is DeliveryStatus.TOO_LARGE:
                 self._events_max = self.batch_size
         elif self._suspect_failures > FAILURES_PER_NONCE:
             return DeliveryStep.CONTROL
-        if not is_narrowing or answer.kind is DeliveryStatus.TIMED_OUT:
-            self._back_off(answer)
+        if not is_narrowing or response.kind is DeliveryStatus.TIMED_OUT:
+            self._back_off(response)
         return DeliveryStep.RETRY
 
-    def _on_accepted(self, events: int, took_s: float) -> None:
+    def _on_accepted(self, events: int, elapsed_s: float) -> None:
         self._failures = self._suspect_failures = self.nonce = 0
-        self._was_set = False
-        if events >= self.batch_size and took_s < _QUICK_S:
+        self._clock_adjusted = False
+        if events >= self.batch_size and elapsed_s < _QUICK_S:
             self.batch_size = min(2 * self.batch_size, self._events_max)
 
-    def _back_off(self, answer: BackendResponse) -> None:
-        """Pause exponentially, with jitter so that many devices do not come back together."""
-        self.last_error = answer.message
+    def _back_off(self, response: BackendResponse) -> None:
+        """Back off exponentially, with jitter so that devices do not all retry at once."""
+        self.last_error = response.message
         self._failures += 1
-        if answer.kind is DeliveryStatus.FAILED and self._failures % FAILURES_PER_NONCE == 0:
+        if response.kind is DeliveryStatus.FAILED and self._failures % FAILURES_PER_NONCE == 0:
             self.nonce += 1
         longest = min(RETRY_S_MAX, RETRY_S * 2.0 ** min(self._failures - 1, 16))
-        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(answer.pause_s, RETRY_AFTER_S_MAX))
+        self.pause_s = max(longest * self._random.uniform(0.5, 1.0), min(response.pause_s, RETRY_AFTER_S_MAX))
 
-    def adopt_clock(self, answer: BackendResponse) -> bool:
+    def adopt_clock(self, response: BackendResponse) -> bool:
         """After a 401, sign with the backend's time. Return whether that is worth an immediate retry.
 
         It is, once per accepted batch. If the device's own clock is corrected later, the next 401 adjusts the offset.
         """
-        if answer.kind is not DeliveryStatus.UNAUTHORISED or answer.clock_s is None:
+        if response.kind is not DeliveryStatus.UNAUTHORISED or response.clock_s is None:
             return False
-        is_first, self._was_set = not self._was_set, True
-        self._offset_s = answer.clock_s - self._now_s()
+        is_first, self._clock_adjusted = not self._clock_adjusted, True
+        self._offset_s = response.clock_s - self._now_s()
         return is_first
 
 
 class DeadLetterSchedule:
-    """When to retry which dead letter: one at a time, in passes over the list. Times are monotonic seconds."""
+    """Schedules dead-letter retries one at a time, in passes over the list. Times are monotonic seconds."""
 
     def __init__(self) -> None:
         self.due_s = float("-inf")
         self.after = 0
-        """The change number up to which the current pass has come."""
+        """The change number of the last dead letter tried in this pass."""
         self._pause_s = DEAD_LETTER_S
 
-    def record_attempt(self, change: int, answer: BackendResponse, started_s: float, now_s: float) -> None:
+    def record_attempt(self, change: int, response: BackendResponse, started_s: float, now_s: float) -> None:
         """Record one attempt. After a success the next is due at once."""
         self.after = change
-        if answer.kind is DeliveryStatus.ACCEPTED:
+        if response.kind is DeliveryStatus.ACCEPTED:
             self._pause_s = DEAD_LETTER_S
         else:
             share_s = _DEAD_LETTER_PAUSE_FACTOR * (now_s - started_s)
-            self.due_s = now_s + max(RETRY_S, share_s, min(answer.pause_s, RETRY_AFTER_S_MAX))
+            self.due_s = now_s + max(RETRY_S, share_s, min(response.pause_s, RETRY_AFTER_S_MAX))
 
     def finish_pass(self, now_s: float) -> None:
         """Schedule the next pass. The pause grows only while the list is not empty."""

@@ -1,7 +1,7 @@
-"""What a backend reads about a tap: names, amounts and times as docs/BACKENDS.md has them. Pure.
+"""The events that backends receive. docs/BACKENDS.md defines the fields. No I/O.
 
-An amount is what `account` has by this tap: sales sold, cash taken in. It is counted against the card, or against
-suspense. So for each account the sum over all taps is the ledger's.
+`amount` is the tap's contribution to `account`, positive for sales made and cash received. The other side of the
+posting, `against`, is the wristband or suspense. Summing an account over all taps gives the ledger's total.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _REASONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class BackendEvent:
-    """One tap as it is now."""
+    """The current revision of one tap."""
 
     tap: str
     revision: int
@@ -72,7 +72,7 @@ class BackendEvent:
     entry: bytes
 
     def to_json(self) -> dict[str, object]:
-        """As it stands in a batch; what is None is left out."""
+        """Return the JSON object, omitting fields that are None."""
         milliseconds = self.time.isoformat(timespec="milliseconds").removesuffix("+00:00")
         fields = {
             "id": f"{self.tap}.{self.revision}",
@@ -94,39 +94,39 @@ class BackendEvent:
         return {name: value for name, value in fields.items() if value is not None}
 
 
-def build_event(worth: PostedAmount, data: bytes, log: LedgerLog) -> BackendEvent:
-    """The event for a worth, with the signed entry that it rests on, and the log of that."""
+def build_event(posted: PostedAmount, data: bytes, log: LedgerLog) -> BackendEvent:
+    """Build the event for a posted amount. `data` is its signed entry in `log`."""
     entry = decode_entry(data)
     about = None
-    if worth.operation == Operation.VOID:
-        about = posting_id(worth.wristband, log.context.author.key_id, decode_tap(entry.body).about).hex()
+    if posted.operation == Operation.VOID:
+        about = posting_id(posted.wristband, log.context.author.key_id, decode_tap(entry.body).about).hex()
     return BackendEvent(
-        tap=worth.id.hex(),
-        revision=worth.revision,
-        type=_TYPES[worth.operation],
-        account=_ACCOUNTS[worth.account],
-        against=_ACCOUNTS[worth.holder],
-        amount=-worth.debit_minor if worth.account is Account.VENUE_SALES else worth.debit_minor,
-        bar="" if worth.operation == LOSS else log.certificate.name,
+        tap=posted.id.hex(),
+        revision=posted.revision,
+        type=_TYPES[posted.operation],
+        account=_ACCOUNTS[posted.account],
+        against=_ACCOUNTS[posted.holder],
+        amount=-posted.debit_minor if posted.account is Account.VENUE_SALES else posted.debit_minor,
+        bar="" if posted.operation == LOSS else log.certificate.name,
         time=_EPOCH + timedelta(milliseconds=min(entry.time_ms, _MS_MAX)),
-        wristband=worth.wristband.hex(),
+        wristband=posted.wristband.hex(),
         log=log.log_id.hex(),
-        seq=worth.seq,
+        seq=posted.seq,
         about=about,
-        reason=_REASONS[worth.reason],
+        reason=_REASONS[posted.reason],
         entry=data,
     )
 
 
-def encode_events(document: VenueConfig, events: Sequence[BackendEvent], cut: int = 0) -> bytes:
-    """The body of one request. Another `cut` makes other bytes of the same events."""
+def encode_events(config: VenueConfig, events: Sequence[BackendEvent], nonce: int = 0) -> bytes:
+    """Encode a webhook request body. A nonzero `nonce` changes the bytes without changing the events."""
     batch: dict[str, object] = {
         "version": VERSION,
-        "venue": document.name,
-        "currency": document.currency.code,
-        "decimals": document.currency.exponent,
+        "venue": config.name,
+        "currency": config.currency.code,
+        "decimals": config.currency.exponent,
     }
-    if cut:
-        batch["cut"] = cut
+    if nonce:
+        batch["cut"] = nonce
     batch["events"] = [event.to_json() for event in events]
     return json.dumps(batch, ensure_ascii=False, separators=(",", ":")).encode()

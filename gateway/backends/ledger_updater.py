@@ -1,7 +1,6 @@
-"""Keeps a device's books for backends in step with its logs. One thread has the books; a tap goes before all of this.
+"""Keeps the local ledger up to date with the device's logs, in a worker thread that yields to taps.
 
-To the sender that forwards the logs (`gateway.forwarding.sender`) the books are a settlement service that gives no
-receipts.
+A `gateway.forwarding.sender.Sender` drives it as if it were a settlement service that signs no acknowledgements.
 """
 
 from __future__ import annotations
@@ -25,80 +24,77 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME, ThreadRunner
 
 _Result = TypeVar("_Result")
 SLICE_ENTRIES: Final = 64
-"""Booked or verified in one go, in some milliseconds: a tap waits for no more than that."""
+"""Entries posted or verified per step. A step takes a few milliseconds, which bounds the delay to a tap."""
 
 
 class LedgerUpdater:
-    """The books while they are open; made by :func:`open_ledger_updater`. Implements
-    `gateway.forwarding.sender.LedgerUpstream`."""
+    """Async access to the open local ledger. Implements `gateway.forwarding.sender.LedgerUpstream`."""
 
     def __init__(
         self,
-        books: LocalLedger,
-        give_way: Callable[[], Awaitable[None]],
+        ledger: LocalLedger,
+        yield_to_tap: Callable[[], Awaitable[None]],
         in_thread: ThreadRunner,
         money_heads: Callable[[], list[LocalHead]],
     ) -> None:
         self._money_heads = money_heads
-        self._books = books
-        self._give_way = give_way
+        self._ledger = ledger
+        self._yield_to_tap = yield_to_tap
         self._in_thread = in_thread
-        self._one_thread = trio.CapacityLimiter(1)
+        self._limiter = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
 
     async def use(self, work: Callable[[LocalLedger], _Result]) -> _Result:
-        """Do something with the books in their thread, once no wristband is at the reader."""
-        await self._give_way()
-        return await self._in_thread(partial(work, self._books), limiter=self._one_thread)
+        """Run `work` in the ledger's thread, after any tap in progress has finished."""
+        await self._yield_to_tap()
+        return await self._in_thread(partial(work, self._ledger), limiter=self._limiter)
 
     async def heads(self) -> HeadsResponse:
-        """What the books hold, log by log."""
-        return HeadsResponse(self._books.epoch, tuple(await self.use(lambda books: books.heads())))
+        return HeadsResponse(self._ledger.epoch, tuple(await self.use(lambda ledger: ledger.heads())))
 
     async def count_unposted(self) -> int:
-        """Count the device's money entries that are not in the books yet. Any of them may be a tap."""
+        """Count the device's money entries that are not posted yet. Any of them may be a tap."""
         comparison = Forwarder(Random())
         comparison.compared(await self.heads())
         return sum(missing.entries for missing in comparison.missing(self._money_heads(), trio.current_time()))
 
     async def post_runs(self, runs: Sequence[OfferedBatch]) -> UploadResponse:
-        """Book a batch, a few entries at a time."""
-        outcomes = [await self._post_batch(run) for run in runs]
+        """Post batches of entries, `SLICE_ENTRIES` at a time."""
+        results = [await self._post_batch(batch) for batch in runs]
         self._new_entries.set()
-        return UploadResponse(self._books.epoch, tuple(outcomes), ())
+        return UploadResponse(self._ledger.epoch, tuple(results), ())
 
-    async def _post_batch(self, run: OfferedBatch) -> BatchResult:
-        entries = split_batch(run.count, run.blob)
-        stored, known, set_aside, first, end = 0, 0, 0, 0, 0
+    async def _post_batch(self, batch: OfferedBatch) -> BatchResult:
+        entries = split_batch(batch.count, batch.blob)
+        stored, known, quarantined, first, end = 0, 0, 0, 0, 0
         while first < len(entries):
             end = min(end + SLICE_ENTRIES, len(entries))
-            piece = OfferedBatch(run.log_id, end - first, encode_batch(entries[first:end]))
-            (outcome,) = await self.use(partial(LocalLedger.accept, runs=[piece]))
-            if outcome.code is BatchStatus.ACCEPTED:
-                stored, known = stored + outcome.stored, known + outcome.known
-                set_aside, first = set_aside + outcome.set_aside, end
-            elif outcome.code is BatchStatus.NEED or end == len(entries):
-                return outcome
-            # Else it may end with the one bad signature for which a later entry vouches: then it is taken with that.
-        return BatchResult(BatchStatus.ACCEPTED, stored, known, set_aside)
+            chunk = OfferedBatch(batch.log_id, end - first, encode_batch(entries[first:end]))
+            (result,) = await self.use(partial(LocalLedger.accept, runs=[chunk]))
+            if result.code is BatchStatus.ACCEPTED:
+                stored, known = stored + result.stored, known + result.known
+                quarantined, first = quarantined + result.set_aside, end
+            elif result.code is BatchStatus.NEED or end == len(entries):
+                return result
+            # A refused chunk may just end at a bad signature that a later entry covers. Extend it and try again.
+        return BatchResult(BatchStatus.ACCEPTED, stored, known, quarantined)
 
     async def receipts(self, since: int) -> StatementPage:
-        """None: only a settlement service vouches for what it has."""
-        return StatementPage(self._books.epoch, since, more=False, receipts=())
+        """Return an empty page: only a settlement service signs statements."""
+        return StatementPage(self._ledger.epoch, since, more=False, receipts=())
 
     async def checks(self, since: int) -> StatementPage:
-        """None, as :meth:`receipts`."""
         return await self.receipts(since)
 
     async def verify_signatures(self) -> None:
-        """Check every signature behind the booking; what is bad is contested, and told anew."""
+        """Verify posted entries until cancelled. A bad signature makes its log untrusted and requeues its taps."""
         while True:
             self._new_entries = trio.Event()
-            work = await self.use(lambda books: books.next_unverified(SLICE_ENTRIES))
+            work = await self.use(lambda ledger: ledger.next_unverified(SLICE_ENTRIES))
             if work is None:
                 await self._new_entries.wait()
                 continue
-            await self._give_way()
+            await self._yield_to_tap()
             bad = await self._in_thread(partial(find_bad_signatures, work.first_seq, work.entries, work.log_key))
             await self.use(partial(LocalLedger.mark_verified, work=work, bad_seqs=bad))
 
@@ -107,14 +103,14 @@ class LedgerUpdater:
 async def open_ledger_updater(
     path: Path,
     root: VenueRoot,
-    give_way: Callable[[], Awaitable[None]],
+    yield_to_tap: Callable[[], Awaitable[None]],
     in_thread: ThreadRunner = SYSTEM_RUNTIME.in_thread,
     money_heads: Callable[[], list[LocalHead]] = list,
 ) -> AsyncIterator[LedgerUpdater]:
-    """Open the books for as long as the block lasts. `money_heads` returns the heads of the device's money logs."""
-    books = await in_thread(partial(open_local_ledger, path, root))
+    """Open the local ledger for the duration of the block. `money_heads` returns the device's money log heads."""
+    ledger = await in_thread(partial(open_local_ledger, path, root))
     try:
-        yield LedgerUpdater(books, give_way, in_thread, money_heads)
+        yield LedgerUpdater(ledger, yield_to_tap, in_thread, money_heads)
     finally:
         with trio.CancelScope(shield=True):
-            await in_thread(books.close)
+            await in_thread(ledger.close)

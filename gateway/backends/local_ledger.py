@@ -1,7 +1,7 @@
-"""The books that a device keeps for backends: the settlement service's ledger over its logs, and what is told of it.
+"""The ledger that a device keeps for its backends, with an outbox of changed taps.
 
-So a backend's sums are the ledger's, and what an entry is worth stands once. There is one such file a device, however
-many backends it has. It can be lost: then everything is taken in, and told, again.
+Reusing the settlement service's ledger code guarantees that a backend's totals match the service's. All backends of a
+device share one file. The file is disposable: if it is lost, the logs are posted and delivered again.
 """
 
 from __future__ import annotations
@@ -28,30 +28,28 @@ NO_CURSOR: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class OutboxPage:
-    """What one backend may be told next, with what moves its cursor then."""
+    """The changes for one request to a backend, and their events."""
 
     since: int
-    """The cursor before."""
+    """The backend's cursor when the page was read, or `NO_CURSOR` if delivery must not advance it."""
     changes: Sequence[OutboxChange] = ()
     events: Sequence[BackendEvent] = ()
     document: VenueConfig | None = None
-    """None where the venue's currency is not known yet: then there are no events either."""
+    """The venue configuration. While it is None the currency is unknown, so the page is empty."""
 
 
 class LocalLedger(SqliteLedger):
-    """A ledger that also says what each tap is worth now. Not for two threads at once."""
+    """A ledger that writes each tap's posted amount to an outbox. Not thread-safe."""
 
     def __init__(self, path: Path, root: VenueRoot) -> None:
         super().__init__(path, root)
-        # What a power cut takes here is taken in again: no commit waits for the disk.
+        # Commits need no fsync: entries lost in a power cut are posted again from the logs.
         self._db.execute("PRAGMA synchronous=NORMAL")
         self.outbox = BackendOutbox(self._db)
-        self._books.on_posted = self._enqueue_changes
-
-    # -- Backends --------------------------------------------------------------------------------------------------
+        self._accounts.on_posted = self._enqueue_changes
 
     def next_page(self, address: str, limit: int) -> OutboxPage:
-        """What is to be told to the backend with this address, at most so many taps."""
+        """Return up to `limit` of the taps queued for a backend."""
         return self._page(self.outbox.cursor(address), self.outbox.queued(address, limit))
 
     def next_dead_letter(self, address: str, after: int) -> OutboxPage:
@@ -68,34 +66,39 @@ class LocalLedger(SqliteLedger):
         """Record that the backend committed a page, with the checkpoint that it returned."""
         self.outbox.mark_delivered(address, page.since, page.changes, checkpoint)
 
-    def add_dead_letter(self, address: str, page: OutboxPage, answer: str) -> None:
-        """The backend refuses the only tap of a page."""
+    def add_dead_letter(self, address: str, page: OutboxPage, error: str) -> None:
+        """Record that the backend rejected a single-tap page."""
         (change,) = page.changes
-        self.outbox.add_dead_letter(address, page.since, change.number, change.posted.id, answer)
+        self.outbox.add_dead_letter(address, page.since, change.number, change.posted.id, error)
 
     def _page(self, since: int, changes: Sequence[OutboxChange]) -> OutboxPage:
-        document = self.document()
-        if document is None:
+        config = self.document()
+        if config is None:
             return OutboxPage(since)
         logs = {log.number: log for log in self._logs.by_id.values()}
         events = [build_event(change.posted, change.entry, logs[change.posted.log]) for change in changes]
-        return OutboxPage(since, changes, events, document)
+        return OutboxPage(since, changes, events, config)
 
-    # -- Booking ---------------------------------------------------------------------------------------------------
-
-    def _enqueue_changes(self, alone: Mapping[bytes, Sequence[Transaction]], anew: Collection[bytes]) -> None:
-        aborts, watched = self._intake.aborts.of_record, self.outbox.loss_candidates
-        whole = {
-            card for card, facts in alone.items() if card in watched or any(fact.consumed in aborts for fact in facts)
+    def _enqueue_changes(
+        self, independent: Mapping[bytes, Sequence[Transaction]], recomputed: Collection[bytes]
+    ) -> None:
+        """Queue independent taps singly, and all taps of any wristband whose other amounts may have changed."""
+        aborts, loss_candidates = self._ingest.aborts.of_record, self.outbox.loss_candidates
+        affected = {
+            wristband
+            for wristband, transactions in independent.items()
+            if wristband in loss_candidates or any(tx.consumed in aborts for tx in transactions)
         }
-        self.outbox.enqueue_independent({card: facts for card, facts in alone.items() if card not in whole})
-        whole.update(anew, self.outbox.wristbands_consuming(self._intake.aborted_records))
-        for card in sorted(whole):
-            self.outbox.enqueue_wristband(self.card(card))
+        self.outbox.enqueue_independent(
+            {wristband: transactions for wristband, transactions in independent.items() if wristband not in affected}
+        )
+        affected.update(recomputed, self.outbox.wristbands_consuming(self._ingest.aborted_records))
+        for wristband in sorted(affected):
+            self.outbox.enqueue_wristband(self.card(wristband))
 
 
 def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
-    """Open a device's books, or begin them anew where they are damaged or were made by other rules."""
+    """Open the ledger, recreating it if it is damaged or uses another version of the posting rules."""
     if path.exists() and not _is_reusable(path, root):
         try:
             for name in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):

@@ -1,10 +1,9 @@
-"""What is to be told about taps, in the file of a device's own books: written with them, in the same transaction.
+"""The transactional outbox for backends, stored in the local ledger's database.
 
-One row a tap has its newest worth, under a number that grows with every change. So a backend needs one cursor: what has
-a higher number is to be told, in that order, and a tap that changed meanwhile is told once, as it is now. Setting the
-cursor back tells everything again.
-
-These rows are made from the ledger's books, and the file from the logs: whoever loses it sends everything again.
+The table `worth` has one row per tap, with its current posted amount and a change number that increases with every
+update. A backend therefore needs only a cursor (the column `told`): rows with higher numbers are queued, in that order,
+and a tap that changes while queued is delivered once. Rewinding the cursor resends taps. The table `refused` lists dead
+letters. All rows derive from the logs, so losing the file only causes a full resend.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
 
 FIRST_RULES: Final = 2
-"""The program's rules by which worths were first told: newer rules are newer knowledge."""
+"""The posting rules version of the first outbox. Each later version raises all revisions by one."""
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS worth (
     change INTEGER PRIMARY KEY, name BLOB NOT NULL UNIQUE, revision INTEGER NOT NULL, card BLOB NOT NULL,
@@ -52,7 +51,7 @@ CREATE TABLE IF NOT EXISTS refused (
 CREATE INDEX IF NOT EXISTS tap_reads ON tap (consumed);
 """
 PROGRESS_INTERVAL_S: Final = 60.0
-"""So often it is written down how far a backend was: "since nine o'clock" is known to the minute."""
+"""The interval between cursor snapshots, which is the resolution of `resend --since`."""
 _REWIND: Final = """
 UPDATE backend SET told = coalesce((
     SELECT told FROM progress WHERE progress.address = backend.address AND unix_s <= ? ORDER BY unix_s DESC LIMIT 1
@@ -78,7 +77,7 @@ _WITH_ENTRY: Final = (
 
 @dataclass(frozen=True, slots=True)
 class OutboxChange:
-    """One tap as it is now, with the number under which it is to be told, and the signed entry."""
+    """A tap's current posted amount, with its change number and signed entry."""
 
     number: int
     posted: PostedAmount
@@ -86,7 +85,7 @@ class OutboxChange:
 
 
 class BackendOutbox:
-    """The rows; those of taps are written within the transactions of the books, all others in their own."""
+    """The outbox tables. The `enqueue` methods join the ledger's open transaction; other writes open their own."""
 
     def __init__(self, db: apsw.Connection) -> None:
         self._db = db
@@ -96,38 +95,42 @@ class BackendOutbox:
         ((newest,),) = select(db, "SELECT coalesce(max(change), 0) FROM worth")
         self.newest: int = newest
         """The number of the newest change."""
-        self.loss_candidates = {card for (card,) in select(db, "SELECT card FROM worth WHERE operation = ?", (LOSS,))}
-        """Cards of which a loss is told, if only that there is none: every tap of theirs may change that."""
+        self.loss_candidates = {
+            wristband for (wristband,) in select(db, "SELECT card FROM worth WHERE operation = ?", (LOSS,))
+        }
+        """Wristbands that have a loss row, even of zero. Any further tap may change that row."""
 
     # -- Taps ------------------------------------------------------------------------------------------------------
 
     def enqueue_independent(self, taps: Mapping[bytes, Sequence[Transaction]]) -> None:
-        """New taps that changed nothing about others of their cards."""
-        self._write(independent_amount(card, fact) for card, facts in taps.items() for fact in facts)
+        """Queue new taps, given by wristband, that affect no other tap."""
+        self._write(
+            independent_amount(wristband, tx) for wristband, transactions in taps.items() for tx in transactions
+        )
 
-    def enqueue_wristband(self, card: WristbandHistory) -> None:
-        """Everything about one card, as far as more is known of it now."""
-        found = list(posted_amounts(card))
-        if found and found[-1].operation == LOSS:
-            self.loss_candidates.add(card.card)
-        self._write(found)
+    def enqueue_wristband(self, history: WristbandHistory) -> None:
+        """Queue every amount of a wristband whose revision has increased."""
+        amounts = list(posted_amounts(history))
+        if amounts and amounts[-1].operation == LOSS:
+            self.loss_candidates.add(history.card)
+        self._write(amounts)
 
     def wristbands_consuming(self, records: Collection[bytes]) -> set[bytes]:
-        """The cards of which a tap read one of these records, by 16 bytes of its hash."""
-        found = self._db.executemany("SELECT card FROM tap WHERE consumed = ?", [(record,) for record in records])
-        return {card for (card,) in found}
+        """Return the wristbands with a tap that consumed one of these records, given as 16-byte hash prefixes."""
+        matches = self._db.executemany("SELECT card FROM tap WHERE consumed = ?", [(record,) for record in records])
+        return {wristband for (wristband,) in matches}
 
-    def _write(self, worths: Iterable[PostedAmount]) -> None:
+    def _write(self, amounts: Iterable[PostedAmount]) -> None:
         rows = []
-        for change, worth in enumerate(worths, self.newest + 1):
-            rows.append((change, *worth._replace(revision=worth.revision + POSTING_RULES_VERSION - FIRST_RULES)))
+        for change, posted in enumerate(amounts, self.newest + 1):
+            rows.append((change, *posted._replace(revision=posted.revision + POSTING_RULES_VERSION - FIRST_RULES)))
         self._db.executemany(_WRITE, rows)
         self.newest += len(rows)
 
     # -- Backends --------------------------------------------------------------------------------------------------
 
     def queued(self, address: str, limit: int) -> list[OutboxChange]:
-        """What changed about taps since a backend was told, each as it is now, oldest change first."""
+        """Return up to `limit` changes after the backend's cursor, oldest first."""
         return self.changes_after(self.cursor(address), limit)
 
     def changes_after(self, change: int, limit: int) -> list[OutboxChange]:
@@ -153,15 +156,15 @@ class BackendOutbox:
         return self.count_queued(address) + self.count_dead_letters(address)
 
     def count_queued(self, address: str) -> int:
-        """How many taps a backend is still to be told, those that it refused left out."""
+        """Count the taps after the backend's cursor."""
         ((count,),) = select(self._db, "SELECT count(*) FROM worth WHERE change > ?", (self.cursor(address),))
         assert isinstance(count, int)
         return count
 
     def cursor(self, address: str) -> int:
-        """A backend knows every change up to this one, but for what it refused."""
-        found = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))
-        return found[0][0] if found else 0
+        """Return the change number up to which the backend has everything except its dead letters."""
+        matches = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))
+        return matches[0][0] if matches else 0
 
     def mark_delivered(self, address: str, since: int, changes: Sequence[OutboxChange], checkpoint: str) -> None:
         """Record that a backend committed `changes`. The cursor advances over them if it is still at `since`."""
@@ -169,17 +172,17 @@ class BackendOutbox:
             self._advance_cursor(address, since, changes[-1].number)
             if checkpoint:
                 self.journal.append(address, checkpoint, changes[0].number)
-            gone = [(address, change.posted.id) for change in changes]
-            self._db.executemany("DELETE FROM refused WHERE address = ? AND name = ?", gone)
+            delivered = [(address, change.posted.id) for change in changes]
+            self._db.executemany("DELETE FROM refused WHERE address = ? AND name = ?", delivered)
 
-    def add_dead_letter(self, address: str, since: int, change: int, name: bytes, answer: str) -> None:
-        """A backend refused this one tap alone: the others go on, and it is kept to be tried again."""
+    def add_dead_letter(self, address: str, since: int, change: int, posting_id: bytes, error: str) -> None:
+        """Keep a rejected tap for later retries, and advance the cursor past it."""
         with transaction(self._db):
             self._advance_cursor(address, since, change)
-            self._db.execute("INSERT OR REPLACE INTO refused VALUES (?, ?, ?)", (address, name, answer))
+            self._db.execute("INSERT OR REPLACE INTO refused VALUES (?, ?, ?)", (address, posting_id, error))
 
     def dead_letter_ids(self, address: str) -> list[bytes]:
-        """Return the names of a backend's dead letters, oldest first."""
+        """Return the posting ids of a backend's dead letters, oldest first."""
         return [name for (name,) in select(self._db, f"SELECT name FROM {_DEAD_LETTERS} ORDER BY change", (address,))]
 
     def next_dead_letter(self, address: str, after: int) -> list[OutboxChange]:
@@ -196,36 +199,35 @@ class BackendOutbox:
                 self._db.execute(f"UPDATE {table} SET told = min(told, ?) WHERE address = ?", (cursor, address))
 
     def reset_cursors(self, addresses: Iterable[str]) -> None:
-        """Forget what these backends were told."""
         with transaction(self._db):
-            self._db.executemany("INSERT OR REPLACE INTO backend VALUES (?, 0)", [(one,) for one in addresses])
+            self._db.executemany("INSERT OR REPLACE INTO backend VALUES (?, 0)", [(key,) for key in addresses])
 
     def _advance_cursor(self, address: str, since: int, change: int) -> None:
-        """Not where it was set back meanwhile: then everything is to be told again."""
+        """Compare and set the cursor, so that a concurrent rewind is not overwritten."""
         if self.cursor(address) == since < change:
             self._db.execute("INSERT OR REPLACE INTO backend VALUES (?, ?)", (address, change))
             now_s = time.time()
-            found = select(self._db, "SELECT max(unix_s) FROM progress WHERE address = ?", (address,))
-            if found[0][0] is None or not 0 <= now_s - found[0][0] < PROGRESS_INTERVAL_S:
+            matches = select(self._db, "SELECT max(unix_s) FROM progress WHERE address = ?", (address,))
+            if matches[0][0] is None or not 0 <= now_s - matches[0][0] < PROGRESS_INTERVAL_S:
                 self._db.execute("INSERT OR REPLACE INTO progress VALUES (?, ?, ?)", (address, now_s, change))
 
 
 def _decode_changes(rows: Iterable[tuple[Any, ...]]) -> Iterator[OutboxChange]:
-    for number, name, revision, card, operation, account, holder, debit_minor, reason, *place, entry in rows:
+    for number, name, revision, wristband, operation, account, holder, debit_minor, reason, *position, entry in rows:
         accounts = (Account(account), Account(holder))
-        worth = PostedAmount(name, revision, card, operation, *accounts, debit_minor, AdjustmentReason(reason), *place)
-        yield OutboxChange(number, worth, entry)
+        posted = PostedAmount(
+            name, revision, wristband, operation, *accounts, debit_minor, AdjustmentReason(reason), *position
+        )
+        yield OutboxChange(number, posted, entry)
 
 
 def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> list[str]:
-    """Forget what these backends, or all, were told since then, by this device's clock; returns their names.
+    """Rewind the named backends, or all if `names` is empty, to Unix time `since_s`. Return their display names.
 
-    The file may be in use by the program that tells them.
-
-    A name is an address as people see it (:func:`gateway.upstreams.addresses.display_name`).
+    The forwarding program may have the file open. Raises `LocalError` if no backend matches.
     """
     if not path.exists():
-        raise LocalError(f"no backend was told anything yet by this device: there is no {path}")
+        raise LocalError(f"this device has not delivered to any backend yet: there is no {path}")
     try:
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE)) as db:
             db.set_busy_timeout(BUSY_MS)
@@ -235,6 +237,6 @@ def rewind_cursors(path: Path, names: Collection[str], since_s: float = 0.0) -> 
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be written ({error}); nothing was changed") from error
     if not chosen:
-        told = ", ".join(map(display_name, known)) or "nobody"
-        raise LocalError(f"this device tells {told}, and not {', '.join(names)}; nothing was changed")
+        known_names = ", ".join(map(display_name, known)) or "no backend"
+        raise LocalError(f"this device delivers to {known_names}, and not to {', '.join(names)}; nothing was changed")
     return [display_name(address) for address in chosen]

@@ -35,7 +35,7 @@ CONNECT_S: Final = 10
 LOCK_MS: Final = 5_000
 STATEMENT_MS: Final = 20_000
 _THREADS_MAX: Final = 4
-"""Of one backend: threads that were let go and have not ended yet are among them."""
+"""The limit per backend, including abandoned threads that are still running."""
 TABLE: Final = """\
 CREATE TABLE IF NOT EXISTS tapmesh_tap (
   tap text PRIMARY KEY, revision bigint NOT NULL, type text NOT NULL, account text NOT NULL, against text NOT NULL,
@@ -72,12 +72,12 @@ _TAPS_KEPT: Final = "Every tap stays here meanwhile"
 
 
 class _Session:
-    """One connection, in the hands of one thread at a time. Whoever has it last closes it."""
+    """A connection used by one thread at a time. After `abort`, its last user closes it."""
 
     def __init__(self) -> None:
         self.connection: psycopg.Connection[Any] | None = None
         self.has_sent_rows = False
-        """Whether the current transaction got as far as its rows. An earlier failure is an outage."""
+        """True if the current transaction got as far as its rows. An earlier failure is an outage."""
         self._lock = threading.Lock()
         self._in_use = False
         self.is_aborted = False
@@ -93,7 +93,7 @@ class _Session:
                 self.disconnect()
 
     def abort(self) -> None:
-        """From another thread: one that waits for the server on this connection waits no longer."""
+        """End the session from another thread, interrupting any wait for the server."""
         with self._lock:
             self.is_aborted = True
             if not self._in_use:
@@ -109,7 +109,7 @@ class _Session:
 
 
 class PostgresBackend:
-    """The table `tapmesh_tap` of one database; batches go one after the other."""
+    """Writes one batch at a time to the table `tapmesh_tap`."""
 
     keeps_cursor = True
     probe_s = 5.0
@@ -122,20 +122,20 @@ class PostgresBackend:
         """An advisory lock that allows one transaction at a time: no timeout ends a COMMIT that waits for a replica."""
 
     async def deliver(
-        self, document: VenueConfig, events: Sequence[BackendEvent], cut: int, clock_s: float, checkpoint: str = ""
+        self, config: VenueConfig, events: Sequence[BackendEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Write one batch if the database is still at `checkpoint`. Failures are returned, not raised."""
         session = self._session
         session.has_sent_rows = False
-        write = partial(self._write, session, events, document.currency.code, checkpoint)
+        write = partial(self._write, session, events, config.currency.code, checkpoint)
         with trio.move_on_after(BATCH_TIMEOUT_S):
             return await trio.to_thread.run_sync(write, abandon_on_cancel=True, limiter=self._threads)
         await self.close()
-        text = f"{self._address} does not answer. {_TAPS_KEPT}, and is sent again by itself"
+        text = f"{self._address} does not answer. {_TAPS_KEPT}, and is retried automatically"
         return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not session.has_sent_rows)
 
     async def close(self) -> None:
-        """Let go of the connection, whatever is done on it."""
+        """Close the connection, aborting any transaction in progress."""
         session, self._session = self._session, _Session()
         session.abort()
 
@@ -143,14 +143,14 @@ class PostgresBackend:
         self, session: _Session, events: Sequence[BackendEvent], currency: str, checkpoint: str
     ) -> BackendResponse:
         try:
-            import psycopg  # noqa: PLC0415  (an extra: only who has a database needs it)
+            import psycopg  # noqa: PLC0415  (optional dependency)
         except ImportError:
             return BackendResponse(
                 DeliveryStatus.MISCONFIGURED,
                 f"{self._address} needs a library that is not installed: pip install 'tapmesh[postgres]', and start "
                 f"this program again. {_TAPS_KEPT}",
             )
-        # What it warns of is in our answer, in words.
+        # psycopg's warnings would duplicate the errors that this method returns.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
         with session:
             while True:
@@ -164,12 +164,12 @@ class PostgresBackend:
                         f"{self._address} has an invalid host name or encoding. {_TAPS_KEPT}",
                     )
                 except psycopg.Error as error:
-                    answer = self._classify_error(error, has_sent_rows=session.has_sent_rows)
+                    response = self._classify_error(error, has_sent_rows=session.has_sent_rows)
                     is_stale = was_open and session.connection is not None and session.connection.broken
-                    if not answer.may_be_bad_record:
+                    if not response.may_be_bad_record:
                         session.disconnect()  # The address may lead to a new primary by now.
                     if not is_stale or session.is_aborted:
-                        return answer
+                        return response
 
     def _connect(self, session: _Session) -> psycopg.Connection[Any]:
         import psycopg  # noqa: PLC0415
@@ -182,7 +182,7 @@ class PostgresBackend:
                 application_name="tapmesh",
                 client_encoding="UTF8",  # The server then rejects only the rows that it cannot convert.
                 autocommit=True,
-                prepare_threshold=None,  # poolers between here and the server may know no prepared statements
+                prepare_threshold=None,  # Connection poolers may not support prepared statements.
             )
             session.connection.execute(_KEEPALIVE, (session.connection.info.backend_pid,))
         return session.connection
@@ -217,41 +217,41 @@ class PostgresBackend:
         import psycopg  # noqa: PLC0415
 
         state, message = error.sqlstate or "", error.diag.message_primary or str(error).strip() or "no reason"
-        said = redact(message, *self._address.secrets).partition("\n")[0]
+        detail = redact(message, *self._address.secrets).partition("\n")[0]
         is_outage = not has_sent_rows or state.startswith(_OUTAGES)
         if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
             return BackendResponse(
-                DeliveryStatus.REFUSED, f"{self._address} refuses what it is sent ({said}). {_TAPS_KEPT}"
+                DeliveryStatus.REFUSED, f"{self._address} rejects the batch ({detail}). {_TAPS_KEPT}"
             )
         match error:
             case psycopg.ProgrammingError() if is_outage and not state:
-                cause = said.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
-                todo = "percent-encode special characters, or use a passfile"
+                cause = detail.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
+                remedy = "percent-encode special characters, or use a passfile"
                 return BackendResponse(
                     DeliveryStatus.MISCONFIGURED,
-                    f"{self._address} is not a valid address ({cause}): {todo}. {_TAPS_KEPT}",
+                    f"{self._address} is not a valid address ({cause}): {remedy}. {_TAPS_KEPT}",
                 )
-            case psycopg.errors.InsufficientPrivilege() if "schema" in said or "database" in said:
+            case psycopg.errors.InsufficientPrivilege() if "schema" in detail or "database" in detail:
                 grant = _GRANT.format(tables="tapmesh_tap, tapmesh_cursor")
-                todo = f"let its owner run this once:\n{TABLE};\n{CURSOR_TABLE};\n{grant}"
+                remedy = f"ask the owner to run this once:\n{TABLE};\n{CURSOR_TABLE};\n{grant}"
                 return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED, f"{self._address} has no table for taps ({said}): {todo}"
+                    DeliveryStatus.MISCONFIGURED, f"{self._address} has no table for taps ({detail}): {remedy}"
                 )
             case psycopg.errors.InsufficientPrivilege():
                 grant = _GRANT.format(tables="tapmesh_tap")
-                todo = f"this user needs three rights there, so let its owner run:\n{grant}"
+                remedy = f"this user lacks privileges. Ask the owner to run:\n{grant}"
                 return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED, f"{self._address} may not be written to ({said}): {todo}"
+                    DeliveryStatus.MISCONFIGURED, f"{self._address} may not be written to ({detail}): {remedy}"
                 )
             case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference() if is_outage:
-                todo = f"the table tapmesh_tap is another one. Rename it, or give it these columns:\n{TABLE};"
+                remedy = f"the table tapmesh_tap has another schema. Rename it, or give it these columns:\n{TABLE};"
                 return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED, f"{self._address} does not take taps ({said}): {todo}"
+                    DeliveryStatus.MISCONFIGURED, f"{self._address} cannot store taps ({detail}): {remedy}"
                 )
             case _:
                 kind = DeliveryStatus.TIMED_OUT if state in _TIMEOUTS else DeliveryStatus.FAILED
                 return BackendResponse(
-                    kind, f"{self._address} cannot be written to now: {said}. {_TAPS_KEPT}", is_outage=is_outage
+                    kind, f"{self._address} cannot be written to now: {detail}. {_TAPS_KEPT}", is_outage=is_outage
                 )
 
 
@@ -263,5 +263,5 @@ def _upsert(connection: psycopg.Connection[Any], events: Sequence[BackendEvent],
 
 
 def _row(event: BackendEvent, currency: str) -> tuple[object, ...]:
-    worth = (event.tap, event.revision, event.type, event.account, event.against, event.amount, currency)
-    return (*worth, event.bar, event.wristband, event.time, event.about, event.reason, event.entry)
+    posting = (event.tap, event.revision, event.type, event.account, event.against, event.amount, currency)
+    return (*posting, event.bar, event.wristband, event.time, event.about, event.reason, event.entry)

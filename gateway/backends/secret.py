@@ -1,7 +1,7 @@
-"""The secret that a backend checks signatures with, and the signatures, by Standard Webhooks 1.0.
+"""Webhook secrets and signatures, following Standard Webhooks 1.0.
 
-It is in a private file of the device, one secret a line. Two lines make two signatures: so a secret is changed without
-a request that is refused. The same file on two gateways gives the backend one secret for both.
+Secrets are stored in a private file, one per line. Requests are signed with each, which allows rotation without
+rejected requests. Gateways can share a secret by sharing the file.
 """
 
 from __future__ import annotations
@@ -26,31 +26,30 @@ _FILE_BYTES_MAX: Final = 4096
 
 
 class BadSecret(LocalError):
-    """A line of the file is no secret; nothing is sent before that is put right."""
+    """The secret file is empty or has an invalid line."""
 
 
 def read_secrets(directory: Path) -> list[bytes]:
-    """The secrets of the device in `directory`; the first one is made here where there is none."""
+    """Return the device's secrets, generating one if the file does not exist."""
     path = directory / SECRET_FILE
     if not path.exists():
-        with suppress(AlreadyExists):  # made by another program at this moment
+        with suppress(AlreadyExists):  # Another process created it first.
             write_new_file(path, f"{format_secret(secrets.token_bytes(_SECRET_BYTES))}\n".encode(), private=True)
     data = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the secret for backends")
     lines = data.decode("utf-8", "replace").split()
     if not lines:
-        raise BadSecret(f"{path} is empty: write a secret into it, whsec_..., or delete it, and a new one is made")
+        raise BadSecret(f"{path} is empty: add a secret (whsec_...), or delete the file to generate a new one")
     return [_parse_secret(line, path) for line in lines]
 
 
 def format_secret(secret: bytes) -> str:
-    """A secret as it is written: `whsec_` and its bytes in base64."""
     return _PREFIX + b64encode(secret).decode()
 
 
-def signature_header(secrets_: Sequence[bytes], identifier: str, timestamp: int, body: bytes) -> str:
-    """The value of the header `webhook-signature`."""
-    signed = f"{identifier}.{timestamp}.".encode() + body
-    return " ".join(f"v1,{b64encode(hmac.digest(secret, signed, 'sha256')).decode()}" for secret in secrets_)
+def signature_header(keys: Sequence[bytes], message_id: str, timestamp: int, body: bytes) -> str:
+    """Return the value of the `webhook-signature` header."""
+    signed = f"{message_id}.{timestamp}.".encode() + body
+    return " ".join(f"v1,{b64encode(hmac.digest(key, signed, 'sha256')).decode()}" for key in keys)
 
 
 def _parse_secret(line: str, path: Path) -> bytes:
@@ -60,7 +59,7 @@ def _parse_secret(line: str, path: Path) -> bytes:
         secret = b""
     if not line.startswith(_PREFIX) or len(secret) not in _BYTES_ALLOWED:
         raise BadSecret(
-            f"a line of {path} is no secret: it is {_PREFIX} and 24 to 64 bytes in base64. Nothing is sent to backends "
-            f"until that is put right; every tap stays here"
+            f"{path} has an invalid secret: each line must be {_PREFIX} and 24 to 64 bytes in base64. Webhook "
+            f"delivery is paused until this is fixed; every tap stays here"
         )
     return secret

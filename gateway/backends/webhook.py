@@ -1,4 +1,4 @@
-"""A backend that is sent batches of JSON over HTTP: one kept connection, every request signed anew."""
+"""The webhook backend: signed JSON batches over a persistent HTTP connection."""
 
 from __future__ import annotations
 
@@ -23,58 +23,57 @@ from mesh.views.config.document import VenueConfig
 from mesh.web.http import JSON, Request, Response
 
 _EXCERPT_CHARS: Final = 200
-"""So much of what a backend says to a refusal is passed on to people."""
+"""The maximum length of an error response quoted to the operator."""
 _INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
 _TAPS_KEPT: Final = "Every tap stays here"
 
 
 class WebhookBackend:
-    """One address; requests go one after the other."""
+    """Posts one batch at a time to a receiver. `directory` is the device directory, which contains the secret."""
 
     keeps_cursor = False
     probe_s = 15.0
 
     def __init__(self, address: WebAddress, directory: Path) -> None:
-        """`directory` is the device's: the secret is in it."""
         self._address = address
         self._directory = directory
-        self._line = KeepAliveConnection(address)
+        self._connection = KeepAliveConnection(address)
 
     async def deliver(
-        self, document: VenueConfig, events: Sequence[BackendEvent], cut: int, clock_s: float, checkpoint: str = ""
+        self, config: VenueConfig, events: Sequence[BackendEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
-        """Send one batch; never raises for what the backend or the network does."""
-        body = encode_events(document, events, cut)
-        identifier = sha256(body).hexdigest()[:32]
+        """Sign and send one batch. Failures are returned, not raised."""
+        body = encode_events(config, events, nonce)
+        message_id = sha256(body).hexdigest()[:32]
         try:
-            signed = signature_header(read_secrets(self._directory), identifier, int(clock_s), body)
+            signature = signature_header(read_secrets(self._directory), message_id, int(clock_s), body)
         except LocalError as error:
             return BackendResponse(DeliveryStatus.MISCONFIGURED, str(error))
         headers = {
             "content-type": JSON,
             "user-agent": "tapmesh",
-            "webhook-id": identifier,
-            "idempotency-key": f'"{identifier}"',
+            "webhook-id": message_id,
+            "idempotency-key": f'"{message_id}"',
             "webhook-timestamp": str(int(clock_s)),
-            "webhook-signature": signed,
+            "webhook-signature": signature,
         }
         request = Request("POST", self._address.target, {}, body, headers)
-        if self._line.is_open:
-            # The backend may have ended the kept connection long ago: that is no news, and another one is tried.
-            answer = await self._send(request, is_probe=not events)
-            if answer.kind is not DeliveryStatus.DISCONNECTED:
-                return answer
+        if self._connection.is_open:
+            # The server may have closed the idle connection. If so, retry on a new one without reporting an error.
+            response = await self._send(request, is_probe=not events)
+            if response.kind is not DeliveryStatus.DISCONNECTED:
+                return response
         return await self._send(request, is_probe=not events)
 
     async def _send(self, request: Request, *, is_probe: bool) -> BackendResponse:
-        is_connected = self._line.is_open
+        is_connected = self._connection.is_open
         try:
             if not is_connected:
-                await self._line.open()
+                await self._connection.open()
                 is_connected = True
-            response = await self._line.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
+            response = await self._connection.exchange(request, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX)
         except trio.TooSlowError:
-            text = f"{self._address} does not answer in time. {_TAPS_KEPT}, and is sent again by itself"
+            text = f"{self._address} does not answer in time. {_TAPS_KEPT}, and is retried automatically"
             return BackendResponse(DeliveryStatus.TIMED_OUT, text, is_outage=not is_connected)
         except CONNECTION_ERRORS as error:
             cause = redact(describe_connection_error(error), *self._address.secrets)
@@ -87,8 +86,7 @@ class WebhookBackend:
         return self._classify_response(response)
 
     async def close(self) -> None:
-        """Let go of the connection."""
-        await self._line.close()
+        await self._connection.close()
 
     def _classify_response(self, response: Response) -> BackendResponse:
         kind = classify_status(response.status)
@@ -97,12 +95,12 @@ class WebhookBackend:
             return BackendResponse(kind, is_html=is_html and response.status != HTTPStatus.NO_CONTENT)
         # Error pages often quote the request. Redact before shortening, which could cut a secret in two.
         body = response.body[: 64 * _EXCERPT_CHARS].decode("utf-8", "replace")
-        said = " ".join(redact(body, *self._address.secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
-        said = f" ({said})" if said.isprintable() and said and not said.startswith("<") else ""
-        sentence = f"{self._address} answers {response.status}{said}: {_explain(kind, response)}. {_TAPS_KEPT}"
+        excerpt = " ".join(redact(body, *self._address.secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
+        excerpt = f" ({excerpt})" if excerpt.isprintable() and excerpt and not excerpt.startswith("<") else ""
+        message = f"{self._address} answers {response.status}{excerpt}: {_explain(kind, response)}. {_TAPS_KEPT}"
         pause_s = _retry_after_s(response)
         is_outage = kind is DeliveryStatus.FAILED and (pause_s > 0 or response.status == HTTPStatus.TOO_MANY_REQUESTS)
-        return BackendResponse(kind, sentence, pause_s, _parse_http_date(response.headers.get("date", "")), is_outage)
+        return BackendResponse(kind, message, pause_s, _parse_http_date(response.headers.get("date", "")), is_outage)
 
 
 def _explain(kind: DeliveryStatus, response: Response) -> str:
@@ -110,18 +108,18 @@ def _explain(kind: DeliveryStatus, response: Response) -> str:
         case DeliveryStatus.UNAUTHORISED:
             return "it does not accept our signature. Give it the secret that 'tapmesh gateway secret' shows"
         case DeliveryStatus.MOVED if response.status == HTTPStatus.GONE:
-            return "it says that it is no more. Give another address with --upstream"
+            return "the endpoint is gone. Give another address with --upstream"
         case DeliveryStatus.MOVED:
-            where = redact_address(response.headers.get("location", "another address"))
-            return f"it points to {where}, and nothing is sent there by itself. Give the right one with --upstream"
+            location = redact_address(response.headers.get("location", "another address"))
+            return f"it redirects to {location}, and redirects are not followed. Give the final address with --upstream"
         case DeliveryStatus.REFUSED | DeliveryStatus.TOO_LARGE:
-            return "it refuses what it is sent"
+            return "it rejects the batch"
         case _:
-            return "it could not take this now, and is sent it again"
+            return "the request failed and will be retried"
 
 
 def _retry_after_s(response: Response) -> float:
-    """Seconds that a backend asks for; 0 where it does not."""
+    """Parse `Retry-After` as seconds or as an HTTP date. Return 0 if it is absent or invalid."""
     text = response.headers.get("retry-after", "")
     if text.isascii() and text.isdigit():
         return float(text[:9])

@@ -1,4 +1,4 @@
-"""Deliver each tap's current value to one backend until the program exits.
+"""Deliver each tap's current posted amount to one backend until the program exits.
 
 Delivery is at least once. The local cursor advances only after the backend acknowledges a batch, and goes back when
 the backend's own cursor shows a loss. Each backend has its own task and cannot block another. The retry policy is in
@@ -34,19 +34,19 @@ CONTROL_SAMPLES: Final = 4
 _GOLDEN_RATIO: Final = 0.6180339887498949
 """Its multiples, modulo 1, spread evenly over a queue of any length."""
 _NOT_CONTACTED: Final = "the backend has not been contacted yet"
-_NO_DOCUMENT: Final = "nothing is sent yet: this device has not received the venue document, which names the currency"
+_NO_DOCUMENT: Final = "nothing is sent yet: this device has not received the venue configuration with the currency"
 
 
 class Backend(Protocol):
     """The connection to a backend."""
 
     keeps_cursor: bool
-    """Whether the backend returns and verifies checkpoints."""
+    """True if the backend returns and verifies checkpoints."""
     probe_s: float
     """Seconds between empty batches while there is nothing to send."""
 
     async def deliver(
-        self, document: VenueConfig, events: Sequence[BackendEvent], cut: int, clock_s: float, checkpoint: str = ""
+        self, config: VenueConfig, events: Sequence[BackendEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Send one batch, signed at `clock_s`, to follow `checkpoint`. Failures are returned, not raised."""
         ...
@@ -56,7 +56,7 @@ class Backend(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class TapsDelivered:
-    """A backend has committed what so many taps are worth; `remaining` are still to be told."""
+    """A backend committed `taps` taps, and `remaining` are undelivered."""
 
     taps: int
     remaining: int
@@ -64,7 +64,7 @@ class TapsDelivered:
 
 @dataclass(frozen=True, slots=True)
 class TapRefused:
-    """A backend refuses one tap, and takes others."""
+    """A tap became a dead letter."""
 
     event: BackendEvent
     message: str
@@ -72,8 +72,6 @@ class TapRefused:
 
 @dataclass(frozen=True, slots=True)
 class BackendUnavailable:
-    """A backend takes nothing at the moment, and why."""
-
     message: str
 
 
@@ -100,29 +98,28 @@ BackendNotice = TapsDelivered | TapRefused | BackendUnavailable | BackendRecover
 
 
 class DeliveryWorker:
-    """The delivery worker of one backend."""
+    """The delivery task of one backend. `key` identifies the backend in the outbox."""
 
     def __init__(
         self,
         key: str,
         backend: Backend,
-        keeper: LedgerUpdater,
-        delivery: DeliveryPolicy,
+        updater: LedgerUpdater,
+        policy: DeliveryPolicy,
         notify: Callable[[BackendNotice], None],
     ) -> None:
-        """`key` names the backend in the books."""
         self._key = key
         self._backend = backend
-        self._keeper = keeper
-        self._delivery = delivery
+        self._updater = updater
+        self._policy = policy
         self._notify = notify
         self.last_error = _NOT_CONTACTED
-        """Why the backend is not reached, for people; empty while it is."""
+        """Empty while the backend is reachable."""
         self.warning = ""
         self.dead_letter_count = 0
         self.delivered_count = 0
         """Taps delivered since the start, including repeats."""
-        self._unanswered: OutboxPage | None = None
+        self._unacknowledged: OutboxPage | None = None
         self._control: OutboxPage | None = None
         """The last control request, if it succeeded."""
         self._dead_letters = DeadLetterSchedule()
@@ -132,7 +129,7 @@ class DeliveryWorker:
 
     @property
     def reached(self) -> bool:
-        """Whether the backend was working when it was last contacted."""
+        """True if the backend was working when it was last contacted."""
         return not self.last_error
 
     async def run(self) -> None:
@@ -140,12 +137,12 @@ class DeliveryWorker:
         try:
             if self._backend.keeps_cursor and not await self._checkpoint():
                 # Earlier versions kept no checkpoints, so what they delivered cannot be verified.
-                await self._keeper.use(lambda books: books.outbox.roll_back(self._key, ""))
+                await self._updater.use(lambda ledger: ledger.outbox.roll_back(self._key, ""))
             while True:
                 self._wake = trio.Event()
                 pause_s = await self.run_round()
-                self.dead_letter_count = await self._keeper.use(
-                    lambda books: books.outbox.count_dead_letters(self._key)
+                self.dead_letter_count = await self._updater.use(
+                    lambda ledger: ledger.outbox.count_dead_letters(self._key)
                 )
                 with trio.move_on_after(pause_s):
                     await self._wake.wait()
@@ -153,22 +150,22 @@ class DeliveryWorker:
             await self._backend.close()
 
     async def remaining(self) -> int:
-        """Taps that are still to be told, those that are refused left out."""
-        return await self._keeper.use(lambda books: books.outbox.count_queued(self._key))
+        """Count the queued taps, excluding dead letters."""
+        return await self._updater.use(lambda ledger: ledger.outbox.count_queued(self._key))
 
     async def undelivered(self) -> int:
         """Count everything that the backend lacks: queued taps, dead letters, and money entries not yet posted."""
-        unposted = await self._keeper.count_unposted()  # First, so that a tap posted meanwhile is not missed.
-        return unposted + await self._keeper.use(lambda books: books.outbox.count_undelivered(self._key))
+        unposted = await self._updater.count_unposted()  # First, so that a tap posted meanwhile is not missed.
+        return unposted + await self._updater.use(lambda ledger: ledger.outbox.count_undelivered(self._key))
 
     async def dead_letter_ids(self) -> list[str]:
         """Return the ids of the taps on the dead-letter list."""
-        return [name.hex() for name in await self._keeper.use(lambda books: books.outbox.dead_letter_ids(self._key))]
+        return [name.hex() for name in await self._updater.use(lambda ledger: ledger.outbox.dead_letter_ids(self._key))]
 
     async def resend(self) -> None:
-        """Everything, from the beginning, and at once."""
-        self._unanswered = None
-        await self._keeper.use(lambda books: books.outbox.reset_cursors([self._key]))
+        """Rewind the cursor to the beginning and wake the worker."""
+        self._unacknowledged = None
+        await self._updater.use(lambda ledger: ledger.outbox.reset_cursors([self._key]))
         self._wake.set()
 
     async def run_round(self) -> float:
@@ -186,97 +183,97 @@ class DeliveryWorker:
         return 0.0 if may_retry and await self._retry_dead_letter() else pause_s
 
     async def _next_page(self) -> OutboxPage:
-        """What was sent last, the same to the byte, if perhaps only its answer was lost; else what changed since."""
-        wanted = self._delivery.batch_size
-        if self._unanswered is not None and len(self._unanswered.events) <= wanted:
-            return self._unanswered
-        return await self._keeper.use(lambda books: books.next_page(self._key, wanted))
+        """Return the next queued page. An unacknowledged page is repeated unchanged, to keep its idempotency key."""
+        limit = self._policy.batch_size
+        if self._unacknowledged is not None and len(self._unacknowledged.events) <= limit:
+            return self._unacknowledged
+        return await self._updater.use(lambda ledger: ledger.next_page(self._key, limit))
 
     async def _deliver(self, page: OutboxPage) -> float:
-        delivery, cut = self._delivery, self._delivery.nonce
-        self._unanswered, started_s = page, trio.current_time()
-        answer = await self._send(page, cut)
-        step = delivery.on_response(len(page.events), answer, trio.current_time() - started_s)
+        policy, nonce = self._policy, self._policy.nonce
+        self._unacknowledged, started_s = page, trio.current_time()
+        response = await self._send(page, nonce)
+        step = policy.on_response(len(page.events), response, trio.current_time() - started_s)
         if step is DeliveryStep.ADVANCE:
             await self._report_delivered(page)
         elif step is DeliveryStep.DEAD_LETTER:
-            await self._keeper.use(lambda books: books.add_dead_letter(self._key, page, answer.message))
-            self._notify(TapRefused(page.events[0], answer.message))
+            await self._updater.use(lambda ledger: ledger.add_dead_letter(self._key, page, response.message))
+            self._notify(TapRefused(page.events[0], response.message))
         elif step is DeliveryStep.CONTROL:
-            if answer.kind is DeliveryStatus.TIMED_OUT:
-                self._report_error(answer.message)  # Control requests may take as long again.
-            delivery.on_control_response(len(page.events), answer, await self._send_control(page) or answer)
-        if step is not DeliveryStep.RETRY or cut != delivery.nonce:
-            self._unanswered = None
-        self._report_error(delivery.last_error)
-        return delivery.pause_s
+            if response.kind is DeliveryStatus.TIMED_OUT:
+                self._report_error(response.message)  # Control requests may take as long again.
+            policy.on_control_response(len(page.events), response, await self._send_control(page) or response)
+        if step is not DeliveryStep.RETRY or nonce != policy.nonce:
+            self._unacknowledged = None
+        self._report_error(policy.last_error)
+        return policy.pause_s
 
     async def _send_control(self, failed: OutboxPage) -> BackendResponse | None:
         """Send other taps singly until one is accepted. Return the last response, or None if there is no other tap."""
-        tried, answer = {failed.events[0].tap} if len(failed.events) == 1 else set(), None
+        tried, response = {failed.events[0].tap} if len(failed.events) == 1 else set(), None
         spread = [next(self._samples) * _GOLDEN_RATIO % 1 for _ in range(CONTROL_SAMPLES)]
         for fraction in (0.0, 1.0, *spread):
             page, self._control = self._control or await self._sample(fraction), None
             if not page.events or page.events[0].tap in tried:
                 continue
             tried.add(page.events[0].tap)
-            answer = await self._send(page)
-            if answer.kind is DeliveryStatus.ACCEPTED:
+            response = await self._send(page)
+            if response.kind is DeliveryStatus.ACCEPTED:
                 self._control = page
-            if not answer.may_be_bad_record:
+            if not response.may_be_bad_record:
                 break
-        return answer
+        return response
 
     async def _probe(self, empty: OutboxPage) -> None:
         """Check that an idle backend works and has lost nothing."""
         had_failed = self.last_error not in {"", _NOT_CONTACTED}
-        answer = await self._send(empty)
-        if self._delivery.adopt_clock(answer):
-            answer = await self._send(empty)
-        if answer.may_be_bad_record and (delivered := await self._sample(0.0)).events:
-            answer = await self._send(delivered)  # Some receivers fail on an empty batch.
+        response = await self._send(empty)
+        if self._policy.adopt_clock(response):
+            response = await self._send(empty)
+        if response.may_be_bad_record and (delivered := await self._sample(0.0)).events:
+            response = await self._send(delivered)  # Some receivers fail on an empty batch.
         if had_failed and self.reached:
             self._notify(BackendRecovered())
-        self._report_error(answer.message)
-        self._probe_due = trio.current_time() + max(self._backend.probe_s, min(answer.pause_s, RETRY_AFTER_S_MAX))
+        self._report_error(response.message)
+        self._probe_due = trio.current_time() + max(self._backend.probe_s, min(response.pause_s, RETRY_AFTER_S_MAX))
 
     async def _retry_dead_letter(self) -> bool:
         """Retry the next dead letter, and return whether it was delivered."""
         schedule = self._dead_letters
-        page = await self._keeper.use(lambda books: books.next_dead_letter(self._key, schedule.after))
+        page = await self._updater.use(lambda ledger: ledger.next_dead_letter(self._key, schedule.after))
         started_s = trio.current_time()
         if not page.events:
             schedule.finish_pass(started_s)
             return False
-        answer = await self._send(page)
-        schedule.record_attempt(page.changes[0].number, answer, started_s, trio.current_time())
-        if answer.kind is DeliveryStatus.ACCEPTED:
+        response = await self._send(page)
+        schedule.record_attempt(page.changes[0].number, response, started_s, trio.current_time())
+        if response.kind is DeliveryStatus.ACCEPTED:
             await self._report_delivered(page)
-        return answer.kind is DeliveryStatus.ACCEPTED
+        return response.kind is DeliveryStatus.ACCEPTED
 
-    async def _send(self, page: OutboxPage, cut: int | None = None) -> BackendResponse:
-        """Make one request and record an acknowledgement or a loss. Without `cut`, the request's bytes are unique."""
-        assert page.document is not None, "nothing is sent before the venue document arrives"
-        cut = self._delivery.unique_nonce() if cut is None else cut
+    async def _send(self, page: OutboxPage, nonce: int | None = None) -> BackendResponse:
+        """Make one request and record an acknowledgement or a loss. The default `nonce` is random."""
+        assert page.document is not None, "nothing is sent before the venue configuration arrives"
+        nonce = self._policy.unique_nonce() if nonce is None else nonce
         checkpoint = await self._checkpoint() if self._backend.keeps_cursor else ""
-        answer = await self._backend.deliver(page.document, page.events, cut, self._delivery.clock_s, checkpoint)
-        if answer.kind is DeliveryStatus.ROLLED_BACK:
-            self._unanswered = self._control = None
-            await self._keeper.use(lambda books: books.outbox.roll_back(self._key, answer.checkpoint))
+        response = await self._backend.deliver(page.document, page.events, nonce, self._policy.clock_s, checkpoint)
+        if response.kind is DeliveryStatus.ROLLED_BACK:
+            self._unacknowledged = self._control = None
+            await self._updater.use(lambda ledger: ledger.outbox.roll_back(self._key, response.checkpoint))
             self._notify(BackendRolledBack(await self.undelivered()))
-        elif answer.kind is DeliveryStatus.ACCEPTED:
-            if answer.is_html:
+        elif response.kind is DeliveryStatus.ACCEPTED:
+            if response.is_html:
                 self._warn_of_html()
             if page.events:
-                await self._keeper.use(lambda books: books.mark_delivered(self._key, page, answer.checkpoint))
+                await self._updater.use(lambda ledger: ledger.mark_delivered(self._key, page, response.checkpoint))
             self.last_error, self._probe_due = "", trio.current_time() + self._backend.probe_s
-        return answer
+        return response
 
     async def _checkpoint(self) -> str:
-        return await self._keeper.use(lambda books: books.outbox.journal.latest(self._key))
+        return await self._updater.use(lambda ledger: ledger.outbox.journal.latest(self._key))
 
     async def _sample(self, fraction: float) -> OutboxPage:
-        return await self._keeper.use(lambda books: books.sample(self._key, fraction))
+        return await self._updater.use(lambda ledger: ledger.sample(self._key, fraction))
 
     async def _report_delivered(self, page: OutboxPage) -> None:
         self.delivered_count += len(page.events)
@@ -292,8 +289,8 @@ class DeliveryWorker:
             )
             self._notify(BackendWarning(self.warning))
 
-    def _report_error(self, trouble: str) -> None:
+    def _report_error(self, error: str) -> None:
         """Report a failure once, not at every attempt."""
-        if trouble and trouble != self.last_error:
-            self.last_error = trouble
-            self._notify(BackendUnavailable(trouble))
+        if error and error != self.last_error:
+            self.last_error = error
+            self._notify(BackendUnavailable(error))

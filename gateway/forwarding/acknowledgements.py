@@ -1,9 +1,9 @@
-"""Which receipts a gateway publishes as entries, so that they travel back to the readers. Pure.
+"""Selects the settlement acknowledgements that a gateway publishes to the mesh. No I/O.
 
-* Only receipts of the money and telemetry lanes: a control log carries receipts itself, and two gateways that published
-  receipts for each other's receipts would never stop.
-* Only what advanced: another head, more signatures checked, more set aside, or another life of the service's database.
-* Not before every signature is checked, or `ACK_DELAY_S_MAX` have passed: one entry instead of several.
+* Acknowledgements of control logs are never published. Control logs carry the acknowledgements themselves, so two
+  gateways would prompt each other for ever.
+* An acknowledgement must report a change: a new head, more verified or quarantined entries, or a new epoch or signer.
+* Publication waits until all signatures are verified, or for `ACK_DELAY_S_MAX`, so that one entry replaces several.
 """
 
 from __future__ import annotations
@@ -11,10 +11,29 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from gateway.forwarding.acknowledgement_budget import AcknowledgementBudget
 from mesh.core.acknowledgement import Acknowledgement, VerifiedAcknowledgement
 from mesh.core.kinds import Lane
-from mesh.limits import ACK_DELAY_S_MAX
+from mesh.limits import ACK_BURST_BYTES_MAX, ACK_BYTES_PER_S_MAX, ACK_DELAY_S_MAX
+
+
+class AcknowledgementBudget:
+    """A token bucket per device, which limits the acknowledgements published for its logs.
+
+    An acknowledgement can be seventy times the size of the entry that prompts it, and counts against the gateway's
+    quota. Without a limit, one device could exhaust that quota and stop acknowledgements for everyone.
+    """
+
+    def __init__(self) -> None:
+        self._buckets: dict[int, tuple[float, float]] = {}
+
+    def spend(self, serial: int, size_bytes: int, now: float) -> bool:
+        """Charge an acknowledgement to a device, or return False if it must wait. `now` is monotonic seconds."""
+        tokens, since = self._buckets.get(serial, (ACK_BURST_BYTES_MAX, now))
+        tokens = min(ACK_BURST_BYTES_MAX, tokens + (now - since) * ACK_BYTES_PER_S_MAX)
+        if tokens <= 0:
+            return False
+        self._buckets[serial] = tokens - size_bytes, now
+        return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +43,7 @@ class _PendingAcknowledgement:
 
 
 class AcknowledgementQueue:
-    """Collects receipts as they come in and gives out the ones that are due."""
+    """Coalesces acknowledgements, by log and head, until they are due for publication."""
 
     def __init__(self) -> None:
         self._budget = AcknowledgementBudget()
@@ -32,38 +51,38 @@ class AcknowledgementQueue:
         self._pending: dict[bytes, dict[bytes, _PendingAcknowledgement]] = {}
 
     def offer(self, verified: VerifiedAcknowledgement, lane: Lane | None, now: float) -> None:
-        """Take in one receipt. `lane` is that of its log, None if the log is not held here."""
-        receipt = verified.receipt
+        """Queue an acknowledgement if it qualifies. `lane` is None if its log is not stored locally."""
+        ack = verified.receipt
         if lane is None or lane is Lane.CONTROL:
             return
-        if self._published.get(receipt.log_id, {}).get(receipt.head_id) == _significant_fields(receipt):
+        if self._published.get(ack.log_id, {}).get(ack.head_id) == _significant_fields(ack):
             return
-        pending = self._pending.setdefault(receipt.log_id, {})
+        pending = self._pending.setdefault(ack.log_id, {})
         since = min((waiting.since for waiting in pending.values()), default=now)
-        if receipt.count == receipt.head_seq + 1:
-            pending.clear()  # Not forked: this head follows the ones before it.
-        pending[receipt.head_id] = _PendingAcknowledgement(verified, since)
+        if ack.count == ack.head_seq + 1:
+            pending.clear()  # The log has not forked, so this head supersedes the earlier ones.
+        pending[ack.head_id] = _PendingAcknowledgement(verified, since)
 
     def pop_due(self, now: float, author: Callable[[bytes], int | None] = lambda log_id: None) -> list[bytes]:
-        """Bodies of the RECEIPT entries to append now; each is given out once. `author` maps a log to a serial."""
+        """Remove and return the acknowledgements to publish now. `author` maps a log id to its device's serial."""
         bodies: list[bytes] = []
         for log_id, pending in list(self._pending.items()):
             for head_id, waiting in list(pending.items()):
-                receipt = waiting.verified.receipt
-                if receipt.fully_verified or now - waiting.since >= ACK_DELAY_S_MAX:
+                ack = waiting.verified.receipt
+                if ack.fully_verified or now - waiting.since >= ACK_DELAY_S_MAX:
                     serial = author(log_id)
                     if serial is not None and not self._budget.spend(serial, len(waiting.verified.data), now):
                         continue
                     bodies.append(waiting.verified.data)
                     published = self._published.setdefault(log_id, {})
-                    if receipt.count == receipt.head_seq + 1:
+                    if ack.count == ack.head_seq + 1:
                         published.clear()
-                    published[head_id] = _significant_fields(receipt)
+                    published[head_id] = _significant_fields(ack)
                     del pending[head_id]
             if not pending:
                 del self._pending[log_id]
         return bodies
 
 
-def _significant_fields(receipt: Acknowledgement) -> tuple[object, ...]:
-    return (receipt.certificate, receipt.store_epoch, receipt.count, receipt.verified_up_to, receipt.set_aside_count)
+def _significant_fields(ack: Acknowledgement) -> tuple[object, ...]:
+    return (ack.certificate, ack.store_epoch, ack.count, ack.verified_up_to, ack.set_aside_count)

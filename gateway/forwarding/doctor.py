@@ -1,12 +1,17 @@
-"""What `tapmesh doctor` says about a device's upstreams: whether they can be meant, and what is missing for them."""
+"""The `tapmesh doctor` check of a device's upstream configuration."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from importlib.util import find_spec
 
-from gateway.forwarding.backend_only import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY, is_backend_only
-from gateway.upstreams.addresses import PostgresAddress, parse_upstreams
+from gateway.upstreams.addresses import (
+    BACKEND_ONLY_PROBLEM,
+    BACKEND_ONLY_REMEDY,
+    PostgresAddress,
+    is_backend_only,
+    parse_upstreams,
+)
 from gateway.upstreams.settlement import BadUpstream
 from mesh.errors import LocalError
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity, from_error
@@ -16,35 +21,35 @@ _NAME = "upstream"
 _STATUS_TIMEOUT_S = 5.0
 
 
-def upstreams(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Nothing is dialled: a bar has to be ready where there is no network, too."""
-    given = None if isinstance(patient.settings, LocalError) else patient.settings.value("upstream")
-    configured = [given] if isinstance(given, str) else given if isinstance(given, list) else []
+def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
+    """Validate addresses and dependencies without connecting: a bar must pass this check offline too."""
+    setting = None if isinstance(device.settings, LocalError) else device.settings.value("upstream")
+    configured = [setting] if isinstance(setting, str) else setting if isinstance(setting, list) else []
     try:
         addresses = parse_upstreams(configured)
-        addresses = parse_upstreams(_running_upstreams(patient)) or addresses
+        addresses = parse_upstreams(_running_upstreams(device)) or addresses
     except BadUpstream as error:
         return [from_error(_NAME, error)]
     if not addresses:
         return []
-    named = ", ".join(map(str, addresses))
+    names = ", ".join(map(str, addresses))
     if any(isinstance(address, PostgresAddress) for address in addresses) and find_spec("psycopg") is None:
         return [
             Diagnosis(
                 _NAME,
                 Severity.BAD,
-                f"{named}: the library for PostgreSQL is missing",
+                f"{names}: the library for PostgreSQL is missing",
                 "pip install 'tapmesh[postgres]'",
             )
         ]
     if is_backend_only(addresses):
-        return [Diagnosis(_NAME, Severity.REMARK, f"forwards to {named}; {BACKEND_ONLY_PROBLEM}", BACKEND_ONLY_REMEDY)]
-    return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {named}")]
+        return [Diagnosis(_NAME, Severity.REMARK, f"forwards to {names}; {BACKEND_ONLY_PROBLEM}", BACKEND_ONLY_REMEDY)]
+    return [Diagnosis(_NAME, Severity.GOOD, f"forwards to {names}")]
 
 
-def _running_upstreams(patient: ExaminedDevice) -> list[str]:
+def _running_upstreams(device: ExaminedDevice) -> list[str]:
     """Return the upstreams of the running program, whose flags override the settings."""
-    if patient.running is not None:
-        with suppress(NotRunning, NoStatusResponse), connect_status(patient.directory, _STATUS_TIMEOUT_S) as program:
-            return [one["upstream"] for one in program.request().get("upstreams") or ()]
+    if device.running is not None:
+        with suppress(NotRunning, NoStatusResponse), connect_status(device.directory, _STATUS_TIMEOUT_S) as program:
+            return [status["upstream"] for status in program.request().get("upstreams") or ()]
     return []

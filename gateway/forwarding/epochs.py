@@ -1,7 +1,8 @@
-"""The gateway's side of epoch succession: keep what the mesh believes about one service consistent with its ledger.
+"""The gateway's side of epoch succession, which tells the mesh that a settlement ledger was restored.
 
-The mesh remembers the epochs that a restored ledger has forgotten. The gateway reports them to the service, and
-publishes the succession that the service signs. While the two agree, this costs no request and no entry.
+An epoch identifies a ledger between two restores. The mesh remembers epochs that a restored ledger has forgotten. The
+gateway reports them to the service, and publishes the service's signed *succession*, which declares them superseded.
+While mesh and ledger agree, this costs no request and no entry.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ from mesh.limits import UPSTREAM_RETRY_S_MAX
 from mesh.views.device_views import DeviceViews
 
 OVERDUE_S: Final = 60.0
-"""How far another service may lag behind this one before the operator is warned."""
+"""The time that another service may lag behind this one before the operator is warned."""
 
 
 class EpochTracker:
     """Follows one settlement service for a :class:`gateway.forwarding.sender.Sender`.
 
     Args:
-        ask: Sends a request to the service and returns the signed succession.
+        fetch: Sends a request to the service and returns the signed succession.
         publish: Appends a SUCCESSION entry to this device's control log.
         now: Returns seconds on a monotonic clock.
     """
@@ -40,12 +41,12 @@ class EpochTracker:
         self,
         views: DeviceViews,
         root: VenueRoot,
-        ask: Callable[[SuccessionRequest], Awaitable[bytes]],
+        fetch: Callable[[SuccessionRequest], Awaitable[bytes]],
         publish: Callable[[bytes], Awaitable[object]],
         now: Callable[[], float],
     ) -> None:
         self._views, self._root = views, root
-        self._ask, self._publish, self._now = ask, publish, now
+        self._fetch, self._publish, self._now = fetch, publish, now
         self._service: DeviceCertificate | None = None
         self._epoch = b""
         self._heads: dict[bytes, int] = {}
@@ -53,26 +54,26 @@ class EpochTracker:
         self._retry_at = -math.inf
         self._refusal = ""
         self._sample: tuple[Acknowledgement, float] | None = None
-        """A published receipt and its time, kept until every other service has acknowledged as much."""
+        """A published acknowledgement and its time, kept until every other service has acknowledged as much."""
 
-    def on_connected(self, answer: HeadsResponse) -> None:
+    def on_connected(self, response: HeadsResponse) -> None:
         """Record the ledger's state at the start of a connection."""
-        if answer.epoch != self._epoch:
-            self._service, self._epoch = None, answer.epoch
-        self._heads = {log.log_id: max(head.seq for head in log.heads) for log in answer.logs}
+        if response.epoch != self._epoch:
+            self._service, self._epoch = None, response.epoch
+        self._heads = {log.log_id: max(head.seq for head in log.heads) for log in response.logs}
         self._retry_at = -math.inf
 
     def on_received(self, verified: VerifiedAcknowledgement) -> None:
-        """Record a receipt that came directly from the service."""
-        receipt = verified.receipt
-        if receipt.store_epoch == self._epoch:
+        """Record an acknowledgement that came directly from the service."""
+        ack = verified.receipt
+        if ack.store_epoch == self._epoch:
             self._service = verified.signer
-            self._heads[receipt.log_id] = max(receipt.head_seq, self._heads.get(receipt.log_id, -1))
+            self._heads[ack.log_id] = max(ack.head_seq, self._heads.get(ack.log_id, -1))
 
-    def on_published(self, receipt: Acknowledgement) -> None:
-        """Record a receipt that entered the mesh."""
+    def on_published(self, ack: Acknowledgement) -> None:
+        """Record an acknowledgement that entered the mesh."""
         if not self._lagging_services():
-            self._sample = receipt, self._now()
+            self._sample = ack, self._now()
 
     async def reconcile(self, *, drained: bool) -> None:
         """Obtain and publish a succession if one is needed.
@@ -86,7 +87,7 @@ class EpochTracker:
         if self._now() < self._retry_at:
             return
         try:
-            succession = verify_succession(await self._ask(request), self._root)
+            succession = verify_succession(await self._fetch(request), self._root)
         except SuccessionRefused as error:
             self._refusal, self._retry_at = str(error), self._now() + UPSTREAM_RETRY_S_MAX
             return
@@ -97,7 +98,7 @@ class EpochTracker:
             await self._publish(succession.data)
 
     def warning(self) -> str:
-        """Return why booked sales do not count as settled at the bars, or an empty string."""
+        """Return why posted sales do not count as settled at the bars, or an empty string."""
         if self._refusal or self._sample is None or self._now() - self._sample[1] < OVERDUE_S:
             return self._refusal
         names = " and ".join(repr(service.name) for service in self._lagging_services())
@@ -109,10 +110,10 @@ class EpochTracker:
     def _lagging_services(self) -> list[DeviceCertificate]:
         if self._sample is None:
             return []
-        receipt, _ = self._sample
+        ack, _ = self._sample
         with self._views.changing:
-            awaited = self._views.receipts.awaited_services(receipt.log_id, receipt.head_seq)
-        return [service for service in awaited if service.der != receipt.certificate]
+            awaited = self._views.receipts.awaited_services(ack.log_id, ack.head_seq)
+        return [service for service in awaited if service.der != ack.certificate]
 
     def _build_request(self, drained: bool) -> SuccessionRequest | None:
         if self._service is None:

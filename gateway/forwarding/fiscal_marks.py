@@ -1,13 +1,13 @@
-"""Bringing the settlement service's fiscal marks into the mesh, where the venue says `fiscal`. Elsewhere nobody asks.
+"""Relays fiscal acknowledgements from the settlement service to the mesh, if the venue configuration sets `fiscal`.
 
-After the sender's own work, and less often. Each mark becomes an entry on every device, and a register has hours: of
-those that only say that a few more sales were sent, one in :data:`FISCAL_MARK_DELAY_S_MAX` is enough. Published at once
-are
+A fiscal acknowledgement (`mark` in the protocol) states which sales of a register the tax authority's API has accepted.
+Each becomes an entry on every device, and a register can wait for hours, so routine progress is published only once per
+`FISCAL_MARK_DELAY_S_MAX`. These are published immediately:
 
-* the first mark of a register, and one that says that an outage begins or ends, or names another system;
-* one that is much later than what the mesh has: a courier may be waiting for it.
+* a register's first acknowledgement, and any that starts or ends an outage or names another fiscal system;
+* an acknowledgement much newer than the one in the mesh, because a courier may be waiting for it.
 
-Several gateways ask out of step, so that one brings a mark and the others find it there.
+Polling is jittered, so that usually one gateway publishes and the others see its entry.
 """
 
 from __future__ import annotations
@@ -30,24 +30,24 @@ from mesh.shell.devices.device import Device
 
 
 class FiscalAckSource(Protocol):
-    """The settlement service; errors are `PeerError`."""
+    """The settlement service. Requests raise `PeerError` on failure."""
 
     async def marks(self, since: int) -> StatementPage: ...
 
 
 @dataclass(frozen=True, slots=True)
 class _PendingFiscalAck:
-    """The newest mark of a register that the mesh has not got."""
+    """A register's newest fiscal acknowledgement, not yet published."""
 
-    mark: FiscalMark
+    ack: FiscalMark
     data: bytes
     since_s: float
-    known: tuple[int, int] | None
-    """The place of what the mesh had then."""
+    published_position: tuple[int, int] | None
+    """The position of the newest acknowledgement in the mesh at `since_s`."""
 
 
 class FiscalAckRelay:
-    """Of one service. Call :meth:`poll_if_due` as often as you like."""
+    """The relay for one settlement service. `now` returns monotonic seconds."""
 
     def __init__(
         self,
@@ -56,62 +56,63 @@ class FiscalAckRelay:
         notify: Callable[[FiscalAcksPublished], None],
         now: Callable[[], float] = trio.current_time,
     ) -> None:
-        """`now` gives seconds on a monotonic clock."""
         self._device, self._upstream, self._notify, self._now = device, upstream, notify, now
-        self._waiting: dict[int, _PendingFiscalAck] = {}
+        self._pending: dict[int, _PendingFiscalAck] = {}
         self._epoch, self._since = b"", 0
         self._next_s = -math.inf
 
     async def poll_if_due(self) -> None:
-        """Bring what is new, if it is time to ask. A service that does not answer is asked again later."""
-        document, now_s = self._device.venue.document(), self._now()
-        if document is None or document.fiscal is None or now_s < self._next_s:
+        """Poll if the interval has passed. A failed poll is retried after the next interval."""
+        config, now_s = self._device.venue.document(), self._now()
+        if config is None or config.fiscal is None or now_s < self._next_s:
             return
         self._next_s = now_s + FISCAL_POLL_S * self._device.surroundings.jitter(0.5, 1.5)
-        # The sender says where nobody answers, and a service of an earlier version has no marks.
+        # The sender already reports outages, and older services lack this endpoint.
         with suppress(PeerError):
             await self.poll()
 
     async def poll(self) -> None:
-        """Ask for what is new, and publish what is due."""
+        """Fetch new acknowledgements and publish those that are due."""
         more = True
         while more:
             page = await self._upstream.marks(self._since)
             if page.epoch != self._epoch:
-                asked_since, self._epoch, self._since = self._since, page.epoch, 0
-                if asked_since:
-                    continue  # Another file of marks, which counts from its own beginning.
+                old_cursor, self._epoch, self._since = self._since, page.epoch, 0
+                if old_cursor:
+                    continue  # The service's store was replaced, so the cursor was invalid.
             for data in page.receipts:
                 self._enqueue(data)
             self._since, more = page.next_since, page.more
-        due = [waiting for register in list(self._waiting) if (waiting := self._due_for(register)) is not None]
-        for waiting in due:
-            await self._device.append(Lane.CONTROL, Kind.FISCAL_MARK, waiting.data)
-            self._waiting.pop(waiting.mark.register, None)
+        due = [pending for register in list(self._pending) if (pending := self._due_for(register)) is not None]
+        for pending in due:
+            await self._device.append(Lane.CONTROL, Kind.FISCAL_MARK, pending.data)
+            self._pending.pop(pending.ack.register, None)
         if due:
             self._notify(FiscalAcksPublished(len(due)))
 
     def _enqueue(self, data: bytes) -> None:
-        mark = verify_mark(data, self._device.root).mark
-        before = self._waiting.get(mark.register)
+        ack = verify_mark(data, self._device.root).mark
+        before = self._pending.get(ack.register)
         if before is None:
-            known = self._device.views.fiscal_marks.newest(mark.register)
-            before = _PendingFiscalAck(mark, data, self._now(), None if known is None else known.place)
-        self._waiting[mark.register] = replace(before, mark=mark, data=data)
+            published = self._device.views.fiscal_marks.newest(ack.register)
+            before = _PendingFiscalAck(ack, data, self._now(), None if published is None else published.place)
+        self._pending[ack.register] = replace(before, ack=ack, data=data)
 
     def _due_for(self, register: int) -> _PendingFiscalAck | None:
-        """What is to be published of this register now."""
-        waiting, known = self._waiting[register], self._device.views.fiscal_marks.newest(register)
-        mark = waiting.mark
-        if known is None:
-            return waiting
-        if known.place >= mark.place:
-            del self._waiting[register]
+        """Return the register's pending acknowledgement if it is due. Drop it if the mesh has caught up."""
+        pending, published = self._pending[register], self._device.views.fiscal_marks.newest(register)
+        ack = pending.ack
+        if published is None:
+            return pending
+        if published.place >= ack.place:
+            del self._pending[register]
             return None
-        if known.place != waiting.known:
-            # Another gateway brought one meanwhile.
-            waiting = self._waiting[register] = replace(waiting, since_s=self._now(), known=known.place)
-        says_more = (known.state, known.system) != (mark.state, mark.system)
-        is_much_later = mark.acknowledged_ms - known.acknowledged_ms >= FISCAL_MARK_DELAY_S_MAX * 1000
-        has_waited = self._now() - waiting.since_s >= FISCAL_MARK_DELAY_S_MAX
-        return waiting if says_more or is_much_later or has_waited else None
+        if published.place != pending.published_position:
+            # Another gateway has published meanwhile: restart the delay.
+            pending = self._pending[register] = replace(
+                pending, since_s=self._now(), published_position=published.place
+            )
+        state_changed = (published.state, published.system) != (ack.state, ack.system)
+        is_much_later = ack.acknowledged_ms - published.acknowledged_ms >= FISCAL_MARK_DELAY_S_MAX * 1000
+        has_waited = self._now() - pending.since_s >= FISCAL_MARK_DELAY_S_MAX
+        return pending if state_changed or is_much_later or has_waited else None

@@ -1,7 +1,7 @@
-"""All upstreams of a device at once: settlement services are sent its logs, backends are told what taps are worth.
+"""Runs all upstreams of a device. Settlement services receive its logs; backends receive each tap's posted amount.
 
-Each has a task of its own, so one that is down holds up no other. What a backend needs besides is done once for all of
-them: the device's own books (`gateway.backends.local_ledger`).
+Each upstream has its own task, so an outage of one does not delay the others. All backends share one local ledger
+(`gateway.backends.local_ledger`).
 """
 
 from __future__ import annotations
@@ -23,10 +23,16 @@ from gateway.backends.postgres import PostgresBackend
 from gateway.backends.webhook import WebhookBackend
 from gateway.backends.worker import Backend, BackendNotice, BackendUnavailable, BackendWarning, DeliveryWorker
 from gateway.forward import LocalHead
-from gateway.forwarding.backend_only import BACKEND_ONLY_PROBLEM, BACKEND_ONLY_REMEDY, is_backend_only
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs, open_sender
-from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
+from gateway.upstreams.addresses import (
+    BACKEND_ONLY_PROBLEM,
+    BACKEND_ONLY_REMEDY,
+    AnyAddress,
+    BackendAddress,
+    WebAddress,
+    is_backend_only,
+)
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import SELLING, Lane
 from mesh.errors import StorageError, TapmeshError
@@ -35,22 +41,22 @@ from mesh.shell.devices.rules_version import announce_rules_version
 from mesh.shell.system.alerts import Alert
 
 LEDGER_REOPEN_S: Final = 60.0
-"""After an error of the disk the books for backends are opened again."""
+"""The delay before the local ledger is reopened after a storage error."""
 UpstreamNotice: TypeAlias = SenderNotice | BackendNotice
 Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
 
 
 @dataclass(frozen=True, slots=True)
 class UpstreamStatus:
-    """One upstream. `remaining` are entries for a settlement service, and undelivered taps for a backend."""
+    """An upstream's JSON status. `remaining` counts entries for a settlement service and taps for a backend."""
 
     upstream: str
     reached: bool
     remaining: int
     refused: tuple[str, ...]
-    """Logs that a settlement service refuses, each with its reason; taps that a backend refuses."""
+    """A settlement service's refused logs with their reasons, or the ids of a backend's dead letters."""
     trouble: str
-    """Why it is not reached, for people."""
+    """The last error message; empty while the upstream is reachable."""
 
     def __str__(self) -> str:
         refused = f", {len(self.refused)} refused" if self.refused else ""
@@ -58,54 +64,56 @@ class UpstreamStatus:
 
 
 class UpstreamManager:
-    """What is under way; made by :func:`open_upstreams`."""
+    """The running upstreams of a device, created by :func:`open_upstreams`."""
 
     def __init__(self, device: Device, backends: Sequence[BackendAddress], notify: Notify) -> None:
         self._device = device
         self._backends = backends
         self._notify = notify
-        self._trouble = "the books for backends are being opened"
+        self._ledger_error = "the local ledger for backends is being opened"
         self.senders: dict[SettlementAddress, Sender] = {}
         self.workers: dict[BackendAddress, DeliveryWorker] = {}
-        """Empty while the books are not open."""
+        """Empty while the local ledger is closed."""
         self.ledger_sender: Sender | None = None
-        """Takes the device's logs into its own books."""
+        """Copies the device's logs into the local ledger."""
 
     async def resend(self) -> None:
-        """Everything again, to everybody."""
+        """Resend everything to every upstream."""
         for sender in self.senders.values():
             sender.resend()
-        with suppress(StorageError):  # :meth:`run_backends` says it
-            for teller in self.workers.values():
-                await teller.resend()
+        with suppress(StorageError):  # Reported by `run_backends`.
+            for worker in self.workers.values():
+                await worker.resend()
 
     async def statuses(self) -> list[UpstreamStatus]:
-        """Of every upstream, settlement services first."""
-        found = []
+        """Return the status of every upstream, settlement services first."""
+        services = []
         for service, sender in self.senders.items():
             refused = tuple(f"{log_id.hex()}: {reason}" for log_id, reason in sender.refused().items())
-            found.append(UpstreamStatus(str(service), sender.reached, sender.remaining(), refused, sender.trouble))
-        return [*found, *[await self._backend_status(backend) for backend in self._backends]]
+            services.append(
+                UpstreamStatus(str(service), sender.reached, sender.remaining(), refused, sender.last_error)
+            )
+        return [*services, *[await self._backend_status(backend) for backend in self._backends]]
 
     async def _backend_status(self, backend: BackendAddress) -> UpstreamStatus:
-        teller, booking = self.workers.get(backend), self.ledger_sender
-        if teller is not None and booking is not None:
+        worker, ledger_sender = self.workers.get(backend), self.ledger_sender
+        if worker is not None and ledger_sender is not None:
             with suppress(StorageError):
-                # Unposted control entries count too: a revocation changes what taps are worth.
-                remaining = max(booking.remaining(), await teller.undelivered())
-                refused = tuple(await teller.dead_letter_ids())
-                return UpstreamStatus(str(backend), teller.reached, remaining, refused, teller.last_error)
-        # Without the books, no money entry is known to be delivered.
-        remaining = sum(one.head.seq for one in self._money_heads())
-        return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._trouble)
+                # Unposted control entries count too: a revocation changes posted amounts.
+                remaining = max(ledger_sender.remaining(), await worker.undelivered())
+                refused = tuple(await worker.dead_letter_ids())
+                return UpstreamStatus(str(backend), worker.reached, remaining, refused, worker.last_error)
+        # Without the local ledger, no money entry is known to be delivered.
+        remaining = sum(branch.head.seq for branch in self._money_heads())
+        return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=self._ledger_error)
 
     def alerts(self) -> Iterator[Alert]:
         """Yield the backends' warnings for `status` and `doctor`."""
-        for address, teller in self.workers.items():
-            if teller.warning:
-                yield Alert("backend", f"{address}: {teller.warning}")
-            if teller.dead_letter_count:
-                text = f"{address} does not accept {teller.dead_letter_count:,} of the taps; they are kept and retried"
+        for address, worker in self.workers.items():
+            if worker.warning:
+                yield Alert("backend", f"{address}: {worker.warning}")
+            if worker.dead_letter_count:
+                text = f"{address} does not accept {worker.dead_letter_count:,} of the taps; they are kept and retried"
                 yield Alert("dead_letters", text, "'tapmesh gateway dead-letters' lists them with the errors")
 
     def _money_heads(self) -> list[LocalHead]:
@@ -113,56 +121,58 @@ class UpstreamManager:
         return [head for head in logs.heads() if logs.lane(head.log_id) is Lane.MONEY]
 
     async def run_backends(self) -> None:
-        """Tell backends for ever. Where this device's disk fails the books wait; whatever else it does goes on."""
+        """Deliver to backends until cancelled. A storage error pauses delivery without stopping the device."""
         while True:
             try:
                 await self._run_workers()
             except* TapmeshError as errors:
-                self._trouble = (
-                    f"the books for backends cannot be used, and are opened again soon: {_first_leaf(errors)}"
-                )
+                self._ledger_error = f"the local ledger for backends failed and will be reopened: {_first_leaf(errors)}"
                 for address in self._backends:
-                    self._notify(address, BackendUnavailable(self._trouble))
+                    self._notify(address, BackendUnavailable(self._ledger_error))
             await trio.sleep(LEDGER_REOPEN_S)
 
     async def _run_workers(self) -> None:
-        device, give_way = self._device, self._device.precedence.yield_to_tap
+        device, yield_to_tap = self._device, self._device.precedence.yield_to_tap
         path, in_thread = device.identity.directory / LOCAL_LEDGER_FILE, device.surroundings.in_thread
-        async with open_ledger_updater(path, device.root, give_way, in_thread, self._money_heads) as keeper:
-            booking = Sender(DeviceLogs(device), keeper, device.root, Random(), lambda notice: None)
-            tellers = {address: self._create_worker(address, keeper) for address in self._backends}
-            self.ledger_sender, self.workers = booking, tellers
+        async with open_ledger_updater(path, device.root, yield_to_tap, in_thread, self._money_heads) as updater:
+            ledger_sender = Sender(DeviceLogs(device), updater, device.root, Random(), lambda notice: None)
+            workers = {address: self._create_worker(address, updater) for address in self._backends}
+            self.ledger_sender, self.workers = ledger_sender, workers
             try:
                 async with trio.open_nursery() as nursery:
-                    for work in (booking.run, keeper.verify_signatures, *(teller.run for teller in tellers.values())):
-                        nursery.start_soon(work)
+                    for task in (
+                        ledger_sender.run,
+                        updater.verify_signatures,
+                        *(worker.run for worker in workers.values()),
+                    ):
+                        nursery.start_soon(task)
             finally:
                 self.ledger_sender, self.workers = None, {}
 
-    def _create_worker(self, address: BackendAddress, keeper: LedgerUpdater) -> DeliveryWorker:
+    def _create_worker(self, address: BackendAddress, updater: LedgerUpdater) -> DeliveryWorker:
         backend: Backend = (
             WebhookBackend(address, self._device.identity.directory)
             if isinstance(address, WebAddress)
             else PostgresBackend(address)
         )
-        # A device that sells makes small batches: a tap waits while one is made. Randomness only decides on jitter.
+        # Selling devices keep batches small, because a tap waits while one is built. The rng is only for jitter.
         sells = bool(self._device.certificate.roles & SELLING)
-        delivery = DeliveryPolicy(Random(), time.time, EVENTS_INITIAL if sells else EVENTS_MAX)
-        return DeliveryWorker(address.key, backend, keeper, delivery, partial(self._notify, address))
+        policy = DeliveryPolicy(Random(), time.time, EVENTS_INITIAL if sells else EVENTS_MAX)
+        return DeliveryWorker(address.key, backend, updater, policy, partial(self._notify, address))
 
 
 class _RulesVersionCollector:
-    """Says in the mesh which rules of money all settlement services of this device know."""
+    """Announces the newest accounting rules version that all of this device's settlement services support."""
 
-    def __init__(self, device: Device, services: int) -> None:
+    def __init__(self, device: Device, service_count: int) -> None:
         self._device = device
-        self._services = services
-        self._known: dict[SettlementAddress, int] = {}
+        self._service_count = service_count
+        self._versions: dict[SettlementAddress, int] = {}
 
     async def record(self, service: SettlementAddress, rules: int) -> None:
-        self._known[service] = rules
-        if len(self._known) == self._services:
-            await announce_rules_version(self._device, min(self._known.values()))
+        self._versions[service] = rules
+        if len(self._versions) == self._service_count:
+            await announce_rules_version(self._device, min(self._versions.values()))
 
 
 def _first_leaf(errors: BaseExceptionGroup[TapmeshError]) -> BaseException:
@@ -176,14 +186,14 @@ def _first_leaf(errors: BaseExceptionGroup[TapmeshError]) -> BaseException:
 async def open_upstreams(
     device: Device, addresses: Sequence[AnyAddress], notify: Notify
 ) -> AsyncIterator[UpstreamManager]:
-    """Forward to all of these for as long as the block lasts; `notify` is told of each what happens."""
+    """Forward to `addresses` for the duration of the block, passing every notice to `notify`."""
     services = [address for address in addresses if isinstance(address, SettlementAddress)]
     backends = [address for address in addresses if not isinstance(address, SettlementAddress)]
     upstreams, rules = UpstreamManager(device, backends, notify), _RulesVersionCollector(device, len(services))
     async with trio.open_nursery() as nursery, AsyncExitStack() as stack:
         for service in services:
-            forwarded = open_sender(device, service, partial(notify, service), partial(rules.record, service))
-            upstreams.senders[service] = await stack.enter_async_context(forwarded)
+            sender = open_sender(device, service, partial(notify, service), partial(rules.record, service))
+            upstreams.senders[service] = await stack.enter_async_context(sender)
         if backends:
             nursery.start_soon(upstreams.run_backends)
             device.alerts.add_source(upstreams.alerts)

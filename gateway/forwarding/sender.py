@@ -1,6 +1,7 @@
-"""Carries out what the forwarder decides: read runs here, post them there, publish the receipts that come back.
+"""The forwarding loop for one ledger: upload local entries, and publish the signed statements that come back.
 
-One task. A service that cannot be reached is tried again with growing pauses; nothing waits for it but this.
+`gateway.forward` decides what to send; this module does the I/O. An unreachable service is retried with exponential
+backoff, which blocks only this task.
 """
 
 from __future__ import annotations
@@ -25,35 +26,33 @@ from mesh.limits import UPSTREAM_POLL_S
 
 
 class LocalLogs(Protocol):
-    """What is held here."""
+    """The sender's access to the device's logs."""
 
-    def heads(self) -> list[LocalHead]:
-        """Every head of every log."""
-        ...
+    def heads(self) -> list[LocalHead]: ...
 
     def lane(self, log_id: bytes) -> Lane | None:
-        """The lane of a log that is held here."""
+        """Return the log's lane, or None if the log is not stored locally."""
         ...
 
     async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedBatch:
-        """Return a non-empty run from `first_seq` that ends at a verified signature, by `last_seq` if possible."""
+        """Return a non-empty batch from `first_seq` that ends at a verified signature, by `last_seq` if possible."""
         ...
 
-    async def publish(self, receipt: bytes) -> None:
-        """Append a RECEIPT entry to this device's control log."""
+    async def publish(self, ack: bytes) -> None:
+        """Append an acknowledgement to this device's control log."""
         ...
 
-    def has_check_response(self, answer: bytes) -> bool:
-        """Whether the answer to a check, or a later one, is in the mesh already."""
+    def has_check_response(self, response: bytes) -> bool:
+        """True if this online check response, or a newer one, is already in the mesh."""
         ...
 
-    async def publish_check_response(self, answer: bytes) -> None:
-        """Append a CHECK_ANSWER entry to this device's control log."""
+    async def publish_check_response(self, response: bytes) -> None:
+        """Append an online check response to this device's control log."""
         ...
 
 
 class LedgerUpstream(Protocol):
-    """The settlement service; errors are `PeerError`."""
+    """The interface of `SettlementClient`, which the local ledger for backends also implements. Raises `PeerError`."""
 
     async def heads(self) -> HeadsResponse: ...
 
@@ -66,18 +65,18 @@ class LedgerUpstream(Protocol):
 
 @dataclass(slots=True)
 class SenderCounters:
-    """What was done since the start, in entries; `published` counts receipts."""
+    """Totals since the start. `published` counts acknowledgements; the other fields count entries."""
 
     sent: int = 0
     stored: int = 0
     known: int = 0
-    set_aside: int = 0
+    quarantined: int = 0
     published: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Forwarded:
-    """One batch was answered: of `sent` entries `stored` were new to the service."""
+    """An upload succeeded: `stored` of its `sent` entries were new to the service."""
 
     sent: int
     stored: int
@@ -86,29 +85,27 @@ class Forwarded:
 
 @dataclass(frozen=True, slots=True)
 class LogRefused:
-    """The service refuses one log; the others go on."""
+    """The service refused one log. Other logs are unaffected."""
 
     log_id: bytes
-    sentence: str
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceUnreachable:
-    """The service cannot be reached, or refused a whole request; tried again after a pause."""
+    """The connection failed, or the service refused a whole request. The sender will retry."""
 
-    sentence: str
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceConnected:
-    """The service answers (again)."""
-
     epoch: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class ResendFinished:
-    """Everything was sent once more: `changed` of `resent` entries were new to the service."""
+    """A full resend finished: `changed` of the `resent` entries were new to the service."""
 
     resent: int
     changed: int
@@ -116,23 +113,17 @@ class ResendFinished:
 
 @dataclass(frozen=True, slots=True)
 class CheckResponsesPublished:
-    """Answers to readers' checks were published as entries of this device."""
-
-    answers: int
+    count: int
 
 
 @dataclass(frozen=True, slots=True)
 class AcknowledgementsPublished:
-    """Receipts were published as entries of this device."""
-
-    receipts: int
+    count: int
 
 
 @dataclass(frozen=True, slots=True)
 class FiscalAcksPublished:
-    """Fiscal marks were published as entries of this device (gateway.marks)."""
-
-    marks: int
+    count: int
 
 
 SenderNotice = (
@@ -149,7 +140,7 @@ SenderNotice = (
 
 @dataclass(slots=True)
 class Sender:
-    """Runs until cancelled; see the module's docstring."""
+    """Keeps one upstream ledger up to date with the local logs."""
 
     local: LocalLogs
     upstream: LedgerUpstream
@@ -159,153 +150,145 @@ class Sender:
     now: Callable[[], float] = trio.current_time
     """Seconds on a monotonic clock."""
     after_round: Callable[[], Awaitable[None]] | None = None
-    """What else is asked of the service, at the end of each round."""
+    """A hook for further requests on the same connection."""
     epochs: EpochTracker | None = None
-    """None for an upstream that signs no receipts."""
+    """None for an upstream that signs no acknowledgements."""
     counters: SenderCounters = field(default_factory=SenderCounters)
     reached: bool = False
+    last_error: str = ""
     author: Callable[[bytes], int | None] = lambda log_id: None
-    """Maps a log to its device's serial, for :mod:`gateway.forwarding.acknowledgement_budget`."""
+    """Maps a log id to its device's serial, for rate-limiting acknowledgements."""
     _forwarder: Forwarder = field(init=False)
-    _receipts: AcknowledgementQueue = field(default_factory=AcknowledgementQueue)
-    _early: dict[bytes, VerifiedAcknowledgement] = field(default_factory=dict)
-    """Receipts that arrived before their log. The service does not repeat them unless the log grows."""
-    _since: int = 0
+    _acks: AcknowledgementQueue = field(default_factory=AcknowledgementQueue)
+    _early_acks: dict[bytes, VerifiedAcknowledgement] = field(default_factory=dict)
+    """Acknowledgements that arrived before their log. The service does not repeat them unless the log grows."""
+    _acks_since: int = 0
     _checks_since: int = 0
     _signer: int | None = None
-    """The serial number of the service that signed the latest receipt."""
+    """The serial of the latest acknowledgement's signer, in any epoch. `epochs` follows only the current epoch."""
     _signer_changed: bool = False
-    _resend: bool = False
+    _resend_requested: bool = False
     _wake: trio.Event = field(default_factory=trio.Event)
-    _last_trouble: str = ""
 
     def __post_init__(self) -> None:
         self._forwarder = Forwarder(self.random)
 
     def resend(self) -> None:
-        """Forget what is upstream and send everything again; answered by :class:`ResendFinished`."""
-        self._resend = True
+        """Request a full resend. A :class:`ResendFinished` notice reports its completion."""
+        self._resend_requested = True
         self._wake.set()
 
     def remaining(self) -> int:
-        """Entries held here that are not known to be upstream, refused logs left out, also while tried again."""
+        """Count the local entries not known to be upstream, excluding refused logs."""
         refused, missing = self._forwarder.refused(), self._forwarder.missing(self.local.heads(), self.now())
-        return sum(one.entries for one in missing if one.target.log_id not in refused)
-
-    @property
-    def trouble(self) -> str:
-        """Why the service is not reached, for people; empty where it is."""
-        return self._last_trouble
+        return sum(gap.entries for gap in missing if gap.target.log_id not in refused)
 
     def refused(self) -> dict[bytes, str]:
-        """Logs that the service refuses, and why."""
+        """Return the reason for each refused log, by log id."""
         return self._forwarder.refused()
 
     async def run(self) -> None:
-        """Forward for ever."""
+        """Forward until cancelled."""
         while True:
             self._wake = trio.Event()
-            pause = await self.run_round()
-            with trio.move_on_after(pause):
+            pause_s = await self.run_round()
+            with trio.move_on_after(pause_s):
                 await self._wake.wait()
 
     async def run_round(self) -> float:
-        """Everything that can be done now: compare, send, fetch receipts; returns how many seconds to wait then."""
+        """Upload the backlog and fetch new statements. Return the seconds until the next round."""
         try:
-            await self._round()
+            await self._synchronise()
         except PeerError as error:
-            self._trouble(str(error))
+            self._report_error(str(error))
             return self._forwarder.failed()
         return UPSTREAM_POLL_S
 
-    async def _round(self) -> None:
+    async def _synchronise(self) -> None:
         if not self.reached:
-            await self._compare()
-        heads = await self._send(self.local.heads)
-        if self._resend:
-            await self._send_again(heads)
+            await self._compare_heads()
+        heads = await self._upload_backlog(self.local.heads)
+        if self._resend_requested:
+            await self._resend_all(heads)
         if self._signer_changed:
             # The ledger file moved to another service with its epoch. That service must acknowledge idle logs too.
-            self._since = self._checks_since = 0
+            self._acks_since = self._checks_since = 0
             self._signer_changed = False
-        await self._fetch_answers()
-        await self._fetch_receipts()
+        await self._fetch_check_responses()
+        await self._fetch_acks()
         if self.epochs is not None:
             await self.epochs.reconcile(drained=True)
         if self.after_round is not None:
             await self.after_round()
 
-    async def _compare(self) -> None:
-        answer = await self.upstream.heads()
-        is_new_epoch = self._forwarder.epoch != answer.epoch
-        if self._forwarder.compared(answer) or is_new_epoch:
+    async def _compare_heads(self) -> None:
+        response = await self.upstream.heads()
+        is_new_epoch = self._forwarder.epoch != response.epoch
+        if self._forwarder.compared(response) or is_new_epoch:
             # A ledger that was rolled back numbers its changes from an earlier point, whatever its epoch.
-            self._since = self._checks_since = 0
-            self._early.clear()
+            self._acks_since = self._checks_since = 0
+            self._early_acks.clear()
         if self.epochs is not None:
-            self.epochs.on_connected(answer)
-        self.reached, self._last_trouble = True, ""
-        self.notify(ServiceConnected(answer.epoch))
+            self.epochs.on_connected(response)
+        self.reached, self.last_error = True, ""
+        self.notify(ServiceConnected(response.epoch))
 
-    async def _send(self, held: Callable[[], list[LocalHead]]) -> list[LocalHead]:
-        """Send what is missing of `held`, batch by batch, until all is upstream that was held before the last one.
-
-        Returns the heads of then.
-        """
-        while missing := self._forwarder.missing(heads := held(), self.now()):
-            await self._post(await self._batch(missing), heads)
+    async def _upload_backlog(self, get_heads: Callable[[], list[LocalHead]]) -> list[LocalHead]:
+        """Upload until the service has caught up with a snapshot of the heads, and return that snapshot."""
+        while missing := self._forwarder.missing(heads := get_heads(), self.now()):
+            await self._post(await self._build_upload(missing), heads)
             if not self._forwarder.missing(heads, self.now()):
                 break
-            # A guest stands at a bar and waits for these; the rest of the backlog may take an hour.
-            await self._fetch_answers()
+            # Guests are waiting for online checks, and the rest of the backlog may take an hour.
+            await self._fetch_check_responses()
             if self.epochs is not None:
                 await self.epochs.reconcile(drained=False)
         return heads
 
-    async def _batch(self, missing: list[MissingRange]) -> Upload:
-        batch = Upload(bytes_wanted=self._forwarder.pace.bytes_wanted)
-        for one in self._forwarder.next_to_send(missing, self.local.lane):
-            first_seq = one.first_seq
-            while first_seq <= one.target.head.seq and not batch.is_full:
-                last_seq = min(one.target.head.seq, first_seq + (batch.run_entries_max or one.entries) - 1)
-                run = await self.local.read(one.target, first_seq, last_seq)
-                batch.add(SentBatch(one.target, first_seq, run))
-                first_seq += run.count
-        return batch
+    async def _build_upload(self, missing: list[MissingRange]) -> Upload:
+        upload = Upload(bytes_wanted=self._forwarder.pace.bytes_wanted)
+        for gap in self._forwarder.next_to_send(missing, self.local.lane):
+            first_seq = gap.first_seq
+            while first_seq <= gap.target.head.seq and not upload.is_full:
+                last_seq = min(gap.target.head.seq, first_seq + (upload.run_entries_max or gap.entries) - 1)
+                batch = await self.local.read(gap.target, first_seq, last_seq)
+                upload.add(SentBatch(gap.target, first_seq, batch))
+                first_seq += batch.count
+        return upload
 
-    async def _post(self, batch: Upload, heads: list[LocalHead]) -> None:
-        began = self.now()
-        answer = await self.upstream.post_runs([sent.run for sent in batch.sent])
-        self._forwarder.pace.took(batch.size_bytes, self.now() - began - answer.busy_s)
-        progress = self._forwarder.answered(batch.sent, answer.outcomes, self.now())
+    async def _post(self, upload: Upload, heads: list[LocalHead]) -> None:
+        started = self.now()
+        response = await self.upstream.post_runs([sent.run for sent in upload.sent])
+        self._forwarder.pace.took(upload.size_bytes, self.now() - started - response.busy_s)
+        progress = self._forwarder.answered(upload.sent, response.outcomes, self.now())
         self.counters.sent += progress.sent
         self.counters.stored += progress.stored
         self.counters.known += progress.known
-        self.counters.set_aside += progress.set_aside
-        for log_id, sentence in progress.refused:
-            self.notify(LogRefused(log_id, sentence))
+        self.counters.quarantined += progress.set_aside
+        for log_id, message in progress.refused:
+            self.notify(LogRefused(log_id, message))
         left = self._forwarder.missing(heads, self.now())
-        self.notify(Forwarded(progress.sent, progress.stored, sum(one.entries for one in left)))
-        await self._take_receipts(answer.receipts)
-        if answer.epoch != self._forwarder.epoch:
-            await self._compare()
+        self.notify(Forwarded(progress.sent, progress.stored, sum(gap.entries for gap in left)))
+        await self._publish_acks(response.receipts)
+        if response.epoch != self._forwarder.epoch:
+            await self._compare_heads()
 
-    async def _send_again(self, heads: list[LocalHead]) -> None:
-        """Send what was just sent from its beginning; what has come meanwhile is new, not again."""
+    async def _resend_all(self, heads: list[LocalHead]) -> None:
+        """Resend every log up to `heads`. Later entries are excluded so that they do not count as changes."""
         sent, stored = self.counters.sent, self.counters.stored
         self._forwarder.forget()
-        await self._send(lambda: heads)
+        await self._upload_backlog(lambda: heads)
         self._forwarder.trust()
-        self._resend = False
+        self._resend_requested = False
         self.notify(ResendFinished(self.counters.sent - sent, self.counters.stored - stored))
 
-    async def _fetch_answers(self) -> None:
-        """Bring answers to readers' checks into the mesh, unless another gateway, or an earlier start, has done so."""
+    async def _fetch_check_responses(self) -> None:
+        """Publish the online check responses that are not in the mesh yet."""
         more, published = True, 0
         while more:
             page = await self.upstream.checks(self._checks_since)
             if page.epoch != self._forwarder.epoch:
-                await self._compare()
+                await self._compare_heads()
                 return
             for data in page.receipts:
                 verify_check_response(data, self.root)
@@ -316,31 +299,31 @@ class Sender:
         if published:
             self.notify(CheckResponsesPublished(published))
 
-    async def _fetch_receipts(self) -> None:
+    async def _fetch_acks(self) -> None:
         more = True
         while more:
-            answer = await self.upstream.receipts(self._since)
-            if answer.epoch != self._forwarder.epoch:
-                await self._compare()
+            page = await self.upstream.receipts(self._acks_since)
+            if page.epoch != self._forwarder.epoch:
+                await self._compare_heads()
                 return
-            await self._take_receipts(answer.receipts)
-            self._since, more = answer.next_since, answer.more
+            await self._publish_acks(page.receipts)
+            self._acks_since, more = page.next_since, page.more
 
-    async def _take_receipts(self, receipts: tuple[bytes, ...]) -> None:
+    async def _publish_acks(self, acks: tuple[bytes, ...]) -> None:
         now = self.now()
-        for log_id in [log_id for log_id in self._early if self.local.lane(log_id) is not None]:
-            self._receipts.offer(self._early.pop(log_id), self.local.lane(log_id), now)
-        for data in receipts:
+        for log_id in [log_id for log_id in self._early_acks if self.local.lane(log_id) is not None]:
+            self._acks.offer(self._early_acks.pop(log_id), self.local.lane(log_id), now)
+        for data in acks:
             verified = verify_acknowledgement(data, self.root)
             self._signer_changed |= self._signer not in {None, verified.signer.serial}
             self._signer = verified.signer.serial
             lane = self.local.lane(verified.receipt.log_id)
             if lane is None:
-                self._early[verified.receipt.log_id] = verified
-            self._receipts.offer(verified, lane, now)
+                self._early_acks[verified.receipt.log_id] = verified
+            self._acks.offer(verified, lane, now)
             if self.epochs is not None:
                 self.epochs.on_received(verified)
-        due = self._receipts.pop_due(now, self.author)
+        due = self._acks.pop_due(now, self.author)
         for data in due:
             await self.local.publish(data)
         if due:
@@ -349,9 +332,9 @@ class Sender:
             self.counters.published += len(due)
             self.notify(AcknowledgementsPublished(len(due)))
 
-    def _trouble(self, sentence: str) -> None:
-        """Say it once, not at every attempt."""
+    def _report_error(self, message: str) -> None:
+        """Mark the service unreachable, and notify only if the error has changed."""
         self.reached = False
-        if sentence != self._last_trouble:
-            self._last_trouble = sentence
-            self.notify(ServiceUnreachable(sentence))
+        if message != self.last_error:
+            self.last_error = message
+            self.notify(ServiceUnreachable(message))

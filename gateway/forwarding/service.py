@@ -1,24 +1,119 @@
-"""Forwarding beside other work: a reader on a phone's hotspot, a courier, a node that keeps copies."""
+"""Connects forwarding to a device program: progress output, the `status` command, and background forwarding."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
+from dataclasses import asdict
+from typing import Final
 
 import trio
 
-from gateway.forwarding.manager import open_upstreams
-from gateway.forwarding.notices import UpstreamReporter
+from gateway.backends import worker
+from gateway.forwarding import sender
+from gateway.forwarding.manager import UpstreamManager, UpstreamNotice, open_upstreams
 from gateway.upstreams.addresses import AnyAddress, parse_upstreams
 from mesh.shell.service.program import Program
+from mesh.shell.system.output import Json
+
+_PROBLEM_EVENTS: Final = frozenset({"refused", "unreachable", "warning"})
+
+
+class UpstreamReporter:
+    """Prints upstream notices as JSON events or text. With `problems_only`, routine text is hidden from bar staff."""
+
+    def __init__(self, program: Program, upstream_count: int, *, problems_only: bool = False) -> None:
+        self._program = program
+        self._has_several = upstream_count > 1
+        self._problems_only = problems_only
+
+    def report(self, address: AnyAddress, notice: UpstreamNotice) -> None:
+        """Emit one notice. JSON always names the upstream; text does so if there are several."""
+        match notice:
+            case sender.Forwarded(sent, stored, remaining):
+                text = f"forwarded {sent} entries, {stored} of them new upstream; {remaining} to go"
+                self._emit(address, "forwarded", text, sent=sent, stored=stored, remaining=remaining)
+            case sender.LogRefused(log_id, reason):
+                text = f"the service refuses log {log_id.hex()}: {reason}. It stays on this device; other logs continue"
+                self._emit(address, "refused", text, log=log_id.hex(), reason=reason)
+            case sender.ServiceUnreachable(text):
+                self._emit(address, "unreachable", text, text=text)
+            case sender.ServiceConnected(epoch):
+                self._emit(address, "reached", "connected to the settlement service", epoch=epoch.hex())
+            case sender.ResendFinished(resent, changed):
+                self._emit(address, "resent", f"resent {resent}, changed {changed}", resent=resent, changed=changed)
+            case sender.CheckResponsesPublished(answers):
+                self._emit(address, "checks", f"published {answers} online check responses", answers=answers)
+            case sender.FiscalAcksPublished(marks):
+                text = f"published {marks} fiscal acknowledgements"
+                self._emit(address, "fiscal_marks", text, marks=marks)
+            case sender.AcknowledgementsPublished(receipts):
+                self._emit(address, "receipts", f"published {receipts} acknowledgements", receipts=receipts)
+            case _:
+                self._report_backend(address, notice)
+
+    def _report_backend(self, address: AnyAddress, notice: worker.BackendNotice) -> None:
+        match notice:
+            case worker.BackendUnavailable(text):
+                self._emit(address, "unreachable", text, text=text)
+            case worker.BackendRecovered():
+                self._emit(address, "recovered", "the backend responds again")
+            case worker.BackendRolledBack(remaining):
+                text = f"the database may have lost taps that it acknowledged; resending, {remaining} to go"
+                self._emit(address, "rolled_back", text, remaining=remaining)
+            case worker.BackendWarning(text):
+                self._emit(address, "warning", f"WARNING: {text}", text=text)
+            case worker.TapsDelivered(taps, remaining):
+                self._emit(address, "told", f"delivered {taps} taps; {remaining} to go", taps=taps, remaining=remaining)
+            case worker.TapRefused(event, reason):
+                text = f"{reason}. Tap {event.tap} is retried while others continue: 'tapmesh gateway dead-letters'"
+                self._emit(address, "refused", text, log=event.log, tap=event.tap, reason=reason)
+
+    def _emit(self, address: AnyAddress, event: str, text: str, /, **fields: Json) -> None:
+        name = str(address)
+        line = f"{name}: {text}" if self._has_several and name not in text else text
+        is_hidden = self._problems_only and event not in _PROBLEM_EVENTS
+        self._program.emit(event, None if is_hidden else line, upstream=name, **fields)
+
+
+async def report_status(program: Program, upstreams: UpstreamManager) -> None:
+    """Emit the `status` event, with totals and the status of each upstream."""
+    statuses, entries = await upstreams.statuses(), program.device.entries_held
+    counters = [sender.counters for sender in upstreams.senders.values()]
+    reached, remaining = all(status.reached for status in statuses), sum(status.remaining for status in statuses)
+    refused = [text for status in statuses for text in status.refused]
+    sent = sum(counts.sent for counts in counters) + sum(
+        worker.delivered_count for worker in upstreams.workers.values()
+    )
+    stored, published = sum(counts.stored for counts in counters), sum(counts.published for counts in counters)
+    state = "reached" if reached else "not reached"
+    text = (
+        f"upstream {state}; {entries} entries held, {remaining} to forward, {sent} sent, {stored} of "
+        f"them new, {published} receipts published, {len(refused)} {'logs ' if counters else ''}refused"
+    )
+    program.emit(
+        "status",
+        "\n  ".join([text, *(map(str, statuses) if len(statuses) > 1 else ())]),
+        reached=reached,
+        entries=entries,
+        remaining=remaining,
+        sent=sent,
+        stored=stored,
+        published=published,
+        links=len(program.network.links),
+        refused=refused,
+        upstreams=[asdict(status) for status in statuses],
+    )
 
 
 def forward_beside(program: Program, upstreams: Sequence[str]) -> Awaitable[None]:
-    """Forward for as long as the program runs. No coroutine, so that a bad address ends it before it says READY."""
+    """Forward in the background of a reader, courier or replica until it exits.
+
+    This is a plain function so that an invalid address fails before the program prints READY.
+    """
     return _forward(program, parse_upstreams(upstreams))
 
 
 async def _forward(program: Program, addresses: Sequence[AnyAddress]) -> None:
-    async with open_upstreams(
-        program.device, addresses, UpstreamReporter(program, len(addresses), is_aside=True).report
-    ):
+    reporter = UpstreamReporter(program, len(addresses), problems_only=True)
+    async with open_upstreams(program.device, addresses, reporter.report):
         await trio.sleep_forever()

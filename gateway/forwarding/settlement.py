@@ -1,5 +1,4 @@
-"""Forwarding what a device holds to one settlement service. Wiring only; `gateway.forwarding.manager` has all
-upstreams."""
+"""Builds the `Sender` that connects an open device to one settlement service."""
 
 from __future__ import annotations
 
@@ -23,17 +22,15 @@ from mesh.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.errors import PeerError, StorageError
 from mesh.ports import BatchSource, Chunk
 from mesh.shell.devices.device import Device
-from mesh.shell.devices.rules_version import announce_rules_version
 from mesh.shell.system.alerts import Alert
 
 
 class DeviceLogs:
-    """The logs of an open device, as the sender wants them."""
+    """Implements `gateway.forwarding.sender.LocalLogs` for an open device."""
 
     def __init__(self, device: Device) -> None:
         self._device = device
         self._sells = bool(device.certificate.roles & SELLING)
-        """Then others' entries are written in batches as large as ever, and there may be forty like it."""
 
     def heads(self) -> list[LocalHead]:
         logs = self._device.node.frontier.logs.values()
@@ -49,32 +46,33 @@ class DeviceLogs:
         wanted, path = (log.path(log.branches[target.branch], first_seq, end) for end in (last_seq, target.head.seq))
         log_key = log.genesis.certificate.log_key
 
-        def work(store: BatchSource) -> Chunk | None:
-            piece = read_chunk(store, target.log_id, wanted, log_key) or read_chunk(store, target.log_id, path, log_key)
-            # What cannot be proven is sent all the same: the service names the log, and the others go on.
-            return piece or store.read_batch(target.log_id, path[0])
+        def read_from(store: BatchSource) -> Chunk | None:
+            chunk = read_chunk(store, target.log_id, wanted, log_key) or read_chunk(store, target.log_id, path, log_key)
+            # Send the entries even if no signature verifies: the service then reports this log and accepts the rest.
+            return chunk or store.read_batch(target.log_id, path[0])
 
-        piece = await self._device.read_store(target.log_id, work, hurry=not self._sells)
-        if piece is None:
+        # A selling device does not force an early flush, so that its disk writes stay batched.
+        chunk = await self._device.read_store(target.log_id, read_from, hurry=not self._sells)
+        if chunk is None:
             raise StorageError(
-                f"log {target.log_id.hex()} lacks seq {first_seq}, which this device holds by its own books. Nothing "
+                f"log {target.log_id.hex()} lacks seq {first_seq}, although this device's index lists it. Nothing "
                 f"upstream is affected; check this device's disk"
             )
-        return OfferedBatch(target.log_id, piece.count, piece.blob)
+        return OfferedBatch(target.log_id, chunk.count, chunk.blob)
 
-    async def publish(self, receipt: bytes) -> None:
+    async def publish(self, ack: bytes) -> None:
         view = self._device.views.receipts
         with self._device.views.changing:
             # A gateway also publishes a changed verdict on the same entries. Readers, being many, do not.
-            is_known = view.is_redundant(decode_acknowledgement(receipt)) if self._sells else view.contains(receipt)
+            is_known = view.is_redundant(decode_acknowledgement(ack)) if self._sells else view.contains(ack)
         if not is_known:
-            await self._device.append(Lane.CONTROL, Kind.RECEIPT, receipt)
+            await self._device.append(Lane.CONTROL, Kind.RECEIPT, ack)
 
-    def has_check_response(self, answer: bytes) -> bool:
-        return self._device.views.checks.holds(answer)
+    def has_check_response(self, response: bytes) -> bool:
+        return self._device.views.checks.holds(response)
 
-    async def publish_check_response(self, answer: bytes) -> None:
-        await self._device.append(Lane.CONTROL, Kind.CHECK_ANSWER, answer)
+    async def publish_check_response(self, response: bytes) -> None:
+        await self._device.append(Lane.CONTROL, Kind.CHECK_ANSWER, response)
 
 
 @asynccontextmanager
@@ -82,27 +80,27 @@ async def open_sender(
     device: Device,
     upstream: SettlementAddress,
     notify: Callable[[SenderNotice], None],
-    knows_rules: Callable[[int], Awaitable[None]] | None = None,
+    on_rules_version: Callable[[int], Awaitable[None]],
 ) -> AsyncIterator[Sender]:
-    """Forward an open device's logs for as long as the block lasts.
+    """Forward the device's logs for the duration of the block.
 
-    `knows_rules` is told the newest rules of money that the service knows; without it they are said in the mesh.
+    `on_rules_version` receives the newest accounting rules version that both the service and this program support.
     """
     client = _create_client(device, upstream)
-    reached, times_reached = trio.open_memory_channel[None](1)
+    connected, connections = trio.open_memory_channel[None](1)
 
-    def told(notice: SenderNotice) -> None:
+    def on_notice(notice: SenderNotice) -> None:
         if isinstance(notice, ServiceConnected):
             with suppress(trio.WouldBlock):
-                reached.send_nowait(None)
+                connected.send_nowait(None)
         notify(notice)
 
     publish = partial(device.append, Lane.CONTROL, Kind.SUCCESSION)
     epochs = EpochTracker(device.views, device.root, client.succession, publish, trio.current_time)
-    marks = FiscalAckRelay(device, client, notify)
-    # Jitter between retries is all that this randomness decides.
+    relay = FiscalAckRelay(device, client, notify)
+    # The rng is only for retry jitter.
     sender = Sender(
-        DeviceLogs(device), client, device.root, Random(), told, after_round=marks.poll_if_due, epochs=epochs
+        DeviceLogs(device), client, device.root, Random(), on_notice, after_round=relay.poll_if_due, epochs=epochs
     )
     sender.author = device.trust.author
     device.uplinks.append(sender)
@@ -110,13 +108,7 @@ async def open_sender(
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sender.run)
-            nursery.start_soon(
-                _query_rules_version,
-                device,
-                upstream,
-                times_reached,
-                knows_rules or partial(announce_rules_version, device),
-            )
+            nursery.start_soon(_query_rules_version, device, upstream, connections, on_rules_version)
             yield sender
             nursery.cancel_scope.cancel()
     finally:
@@ -125,27 +117,26 @@ async def open_sender(
 
 
 def _create_client(device: Device, upstream: SettlementAddress) -> SettlementClient:
-    """A revoked settlement service is told nothing."""
     return SettlementClient(device.identity, upstream, is_revoked=lambda serial: serial in device.trust.revocations)
 
 
 async def _query_rules_version(
     device: Device,
     upstream: SettlementAddress,
-    reached: trio.MemoryReceiveChannel[None],
-    knows_rules: Callable[[int], Awaitable[None]],
+    connections: trio.MemoryReceiveChannel[None],
+    on_rules_version: Callable[[int], Awaitable[None]],
 ) -> None:
-    """Find out which rules of money the settlement service knows, once it was reached. An event waits for that."""
-    async for _ in reached:
+    """Ask for the service's rules version after each connection. The venue cannot adopt newer rules without it."""
+    async for _ in connections:
         if device.views.rules.known(device.certificate.serial) >= RULES_LATEST:
             return
-        # A connection of its own: the sender's has one request at a time.
+        # Use a separate connection, because the sender's allows one request at a time.
         client = _create_client(device, upstream)
         try:
             rules = (await client.report("/v1/status")).get("rules")
         except PeerError:
-            continue  # asked again when the service is reached again
+            continue  # Retried after the next reconnection.
         finally:
             await client.close()
         if type(rules) is int and rules > RULES_INITIAL:
-            await knows_rules(min(rules, RULES_LATEST))
+            await on_rules_version(min(rules, RULES_LATEST))

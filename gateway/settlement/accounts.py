@@ -1,15 +1,12 @@
-"""The books of all wristbands: what is written for new taps, and what is read of it.
+"""Maintains the stored postings of every wristband.
 
-A wristband of which every tap counts has its sums: its accounts, and `seen`, the marks of its taps. A new tap
-that stands alone (:func:`gateway.settlement.ledger.is_independent`) is added to them, whatever the card has besides,
-so the cost of a tap does not grow with the ledger.
+Fast path: a wristband whose taps are all valid is stored as running sums, plus a fingerprint per tap. An independent
+new tap (:func:`gateway.settlement.ledger.is_independent`) is added to the sums, at a cost that does not grow with the
+ledger. Any other change marks the wristband dirty, and it is recomputed from all its taps. A wristband with an invalid
+tap, a double spend or a reimbursement is stored as individual posting lines.
 
-Everything else goes through :func:`gateway.settlement.ledger.compute_postings`, which folds the card from all its taps.
-Where
-not every tap counts there are no marks, and the card has lines instead, one by one.
-
-What a card spent beyond its credits is a loss, or in suspense while entries are missing. That changes with entries that
-are still to come, so it is judged when somebody asks for the totals, for the cards below zero only.
+An overdraft is a loss, or in suspense while entries are missing. Later entries can change which, so overdrafts are
+classified only when totals are requested.
 """
 
 from __future__ import annotations
@@ -39,127 +36,133 @@ from mesh.views.wristbands.missing_writes import record_consumed
 from mesh.views.wristbands.reimbursements import ReimbursementClaim
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
-"""Takes new taps that stand alone, by card, and the cards whose books were made anew."""
-_COLUMN: Final = {account: place for place, account in enumerate(SUMMED_ACCOUNTS)}
+"""Receives the new independent taps by wristband, and the wristbands that were recomputed."""
+_COLUMN: Final = {account: column for column, account in enumerate(SUMMED_ACCOUNTS)}
 
 
 class WristbandAccounts:
-    """Writes to the open transaction what the intake found, and answers for what is written."""
+    """Posts the changes collected by `LedgerIngest` in the open transaction, and reads balances."""
 
-    def __init__(self, rows: LedgerRows, logs: LedgerLogs, intake: LedgerIngest, questions: OnlineCheckTable) -> None:
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest, checks: OnlineCheckTable) -> None:
         self._rows = rows
         self._logs = logs
-        self._intake = intake
-        self._questions = questions
-        self._moved = ReissueTracker(rows, logs, questions.wristbands())
+        self._ingest = ingest
+        self._checks = checks
+        self._reissues = ReissueTracker(rows, logs, checks.wristbands())
         self.on_posted: PostedCallback | None = None
-        """Told of what is booked, in the transaction that books it."""
+        """Called inside the posting transaction."""
 
     # -- Writing ---------------------------------------------------------------------------------------------------
 
     def post_pending(self) -> None:
-        """Book all that was taken in since the last time."""
-        new = {} if self.on_posted is None else dict(self._intake.new_taps)
+        """Post everything ingested since the last call."""
+        new = {} if self.on_posted is None else dict(self._ingest.new_taps)
         self.add_new_taps()
-        anew = self._intake.dirty if self.on_posted is None else self._intake.dirty.copy()
+        recomputed = self._ingest.dirty if self.on_posted is None else self._ingest.dirty.copy()
         self.recompute_dirty()
         if self.on_posted is not None:
-            self.on_posted({card: taps for card, taps in new.items() if card not in anew}, anew)
-        self._intake.aborted_records.clear()
+            self.on_posted(
+                {wristband: taps for wristband, taps in new.items() if wristband not in recomputed}, recomputed
+            )
+        self._ingest.aborted_records.clear()
 
     def add_new_taps(self) -> None:
-        """Add the new taps that stand alone; the cards of all others are left to :meth:`recompute_dirty`."""
-        intake, dirty, asked = self._intake, self._intake.dirty, self._questions.wristbands()
-        dirty.update(card for card in intake.new_taps if card in asked or card in intake.claims)
-        cards = sorted(intake.new_taps.keys() - dirty)
-        held = {sums[0]: sums for sums in self._rows.sums(cards)}
+        """Add independent new taps to the running sums. Mark the wristbands of all other new taps dirty."""
+        ingest, dirty, checked = self._ingest, self._ingest.dirty, self._checks.wristbands()
+        dirty.update(wristband for wristband in ingest.new_taps if wristband in checked or wristband in ingest.claims)
+        wristbands = sorted(ingest.new_taps.keys() - dirty)
+        stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
         added: list[WristbandSums] = []
-        for card in cards:
-            _, sums, seen = held.get(card) or (card, [0] * len(SUMMED_ACCOUNTS), b"")
-            if seen is None:
-                dirty.add(card)
+        for wristband in wristbands:
+            _, sums, fingerprints = stored.get(wristband) or (wristband, [0] * len(SUMMED_ACCOUNTS), b"")
+            if fingerprints is None:
+                dirty.add(wristband)
                 continue
-            for fact in intake.new_taps[card]:
-                if not is_independent(fact, seen, intake.aborts):
-                    dirty.add(card)
+            for tx in ingest.new_taps[wristband]:
+                if not is_independent(tx, fingerprints, ingest.aborts):
+                    dirty.add(wristband)
                     break
-                against, debit = contra_line(fact)
-                sums[_COLUMN[against]] += debit
+                contra, debit = contra_line(tx)
+                sums[_COLUMN[contra]] += debit
                 sums[0] -= debit
-                seen += tap_fingerprint(fact)
+                fingerprints += tap_fingerprint(tx)
             else:
-                added.append((card, sums, seen))
+                added.append((wristband, sums, fingerprints))
         self._rows.write_sums(added)
-        intake.new_taps.clear()
+        ingest.new_taps.clear()
 
     def recompute_dirty(self) -> None:
-        """Book the cards about which anything else was learned, each from all its taps, and answer questions anew."""
-        dirty, asked = self._intake.dirty, self._questions.wristbands()
-        most_minor = tap_minor_max(self._logs.document.document())
-        for card in dirty | self._moved.successors(dirty):
-            facts = self._transactions(card)
-            books = self._compute_postings(card, facts)
-            self._write(card, facts, books)
-            if card in asked:
-                self._questions.update_decisions(
-                    card,
-                    facts,
-                    books.account,
-                    has_holes=books.has_holes,
-                    is_moved_twice=self._moved.is_reissued_twice(card, self.account, self._transactions),
-                    tap_minor_max=most_minor,
+        """Recompute the postings and online check decisions of all dirty wristbands."""
+        dirty, checked = self._ingest.dirty, self._checks.wristbands()
+        cap_minor = tap_minor_max(self._logs.document.document())
+        for wristband in dirty | self._reissues.successors(dirty):
+            transactions = self._transactions(wristband)
+            postings = self._compute_postings(wristband, transactions)
+            self._write(wristband, transactions, postings)
+            if wristband in checked:
+                self._checks.update_decisions(
+                    wristband,
+                    transactions,
+                    postings.account,
+                    has_gaps=postings.has_holes,
+                    is_reissued_twice=self._reissues.is_reissued_twice(wristband, self.account, self._transactions),
+                    tap_minor_max=cap_minor,
                 )
         dirty.clear()
 
-    def _write(self, card: bytes, facts: Sequence[Transaction], books: WristbandPostings) -> None:
-        sums, seen = [0] * len(SUMMED_ACCOUNTS), None
-        if books.is_plain:
-            seen = b"".join(map(tap_fingerprint, facts))
-            for (_, account), amount in books.lines.items():
+    def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: WristbandPostings) -> None:
+        sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
+        if postings.is_plain:
+            fingerprints = b"".join(map(tap_fingerprint, transactions))
+            for (_, account), amount in postings.lines.items():
                 sums[_COLUMN[account]] += amount
-        self._rows.write_books((card, sums, seen), {} if books.is_plain else books.lines, books.conflicts)
+        self._rows.write_books(
+            (wristband, sums, fingerprints), {} if postings.is_plain else postings.lines, postings.conflicts
+        )
 
     # -- Reading ---------------------------------------------------------------------------------------------------
 
     def accounts(self) -> dict[Account, int]:
-        """The balance of every account of the ledger."""
+        """Return the balance of every ledger account."""
         accounts = dict.fromkeys(Account, 0) | self._rows.balances()
-        for card, beyond in self._rows.debtors():
-            where = overdraft_account(
-                self._transactions(card), self._logs.contexts, self._intake.aborts, self._consumed_record
+        for wristband, overdraft in self._rows.debtors():
+            target = overdraft_account(
+                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._consumed_record
             )
-            accounts[where] += beyond
-            accounts[Account.CARD_LIABILITY] -= beyond
+            accounts[target] += overdraft
+            accounts[Account.CARD_LIABILITY] -= overdraft
         return accounts
 
-    def account(self, card: bytes) -> WristbandAccount:
-        """One card's account, from all its taps."""
-        return self._compute_postings(card, self._transactions(card)).account
+    def account(self, wristband: bytes) -> WristbandAccount:
+        """Compute a wristband's account from all its taps."""
+        return self._compute_postings(wristband, self._transactions(wristband)).account
 
-    def history(self, card: bytes) -> tuple[list[Transaction], WristbandPostings]:
-        """All taps of one card, and what the ledger says about it."""
-        facts = self._transactions(card)
-        return facts, self._compute_postings(card, facts)
+    def history(self, wristband: bytes) -> tuple[list[Transaction], WristbandPostings]:
+        """Return a wristband's transactions and the postings computed from them."""
+        transactions = self._transactions(wristband)
+        return transactions, self._compute_postings(wristband, transactions)
 
     def claims(self) -> list[tuple[bytes, list[ReimbursementClaim]]]:
-        """By card: what tills say that the venue bears."""
-        return sorted(self._intake.claims.items())
+        """Return the reimbursement claims, sorted by wristband."""
+        return sorted(self._ingest.claims.items())
 
-    def _compute_postings(self, card: bytes, facts: Sequence[Transaction]) -> WristbandPostings:
-        intake = self._intake
-        claims = intake.claims.get(card, ())
+    def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> WristbandPostings:
+        ingest = self._ingest
+        claims = ingest.claims.get(wristband, ())
         return compute_postings(
-            facts, self._logs.contexts, intake.aborts, self._consumed_record, claims, self._logs.rules_version()
+            transactions, self._logs.contexts, ingest.aborts, self._consumed_record, claims, self._logs.rules_version()
         )
 
-    def _consumed_record(self, fact: Transaction) -> bytes:
-        return record_consumed(self._logs.tap(fact), fact)
+    def _consumed_record(self, tx: Transaction) -> bytes:
+        return record_consumed(self._logs.tap(tx), tx)
 
-    def _transactions(self, card: bytes) -> list[Transaction]:
+    def _transactions(self, wristband: bytes) -> list[Transaction]:
         logs = self._logs.contexts
-        facts = [Transaction._make((*fact[:8], logs[fact.log].author.key_id, b"")) for fact in self._rows.taps(card)]
-        # What a void takes back only its entry says: voids are few.
+        transactions = [
+            Transaction._make((*tx[:8], logs[tx.log].author.key_id, b"")) for tx in self._rows.taps(wristband)
+        ]
+        # The id of a voided sale is stored only in the void's entry. Voids are rare, so reading it is cheap.
         return [
-            fact._replace(voided=self._logs.tap(fact).about) if fact.operation == Operation.VOID else fact
-            for fact in facts
+            tx._replace(voided=self._logs.tap(tx).about) if tx.operation == Operation.VOID else tx
+            for tx in transactions
         ]

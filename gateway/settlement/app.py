@@ -1,4 +1,4 @@
-"""Starting a settlement service from its directory. Wiring only."""
+"""Assembles and runs a settlement service from its device directory."""
 
 from __future__ import annotations
 
@@ -25,33 +25,32 @@ async def run_settlement(
     port: int,
     *,
     new_epoch: bool = False,
-    taken: Callable[[UploadSummary], None] = lambda batch: None,
+    on_upload: Callable[[UploadSummary], None] = lambda summary: None,
     report: Callable[[str], None] = lambda text: None,
     shop: ShopListener | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until cancelled; reports the port that is listened on when ready.
-
-    With a `shop` the online shop is answered too, on this machine.
-    """
+    """Serve until cancelled, passing the bound port to `task_status`. `shop` enables the online shop API."""
     identity = load_identity(directory)
     require_settlement(identity)
     with lock_directory(directory):
         listeners = await listen(host, port)
-        known = [] if shop is None else read_shop_secrets(directory)
-        for_shop = [] if shop is None else await shop.listen()
+        shop_secrets = [] if shop is None else read_shop_secrets(directory)
+        shop_listeners = [] if shop is None else await shop.listen()
         path = directory / DATABASE_FILE
         if inspect_ledger_file(path) is LedgerFileState.WAL_MISSING:
             report(missing_wal_warning(path))
             new_epoch = True
-        store = SqliteLedger(path, identity.root, new_epoch=new_epoch, progress=report)
+        ledger = SqliteLedger(path, identity.root, new_epoch=new_epoch, progress=report)
         try:
-            marks = FiscalAckStore(directory, identity.root)
-            service = SettlementService(store, identity.certificate, identity.signer, marks=marks, taken=taken)
+            fiscal_acks = FiscalAckStore(directory, identity.root)
+            service = SettlementService(
+                ledger, identity.certificate, identity.signer, marks=fiscal_acks, on_upload=on_upload
+            )
             async with trio.open_nursery() as nursery:
-                if for_shop:
-                    nursery.start_soon(trio.serve_listeners, ShopApi(service, known).connection, for_shop)
+                if shop_listeners:
+                    nursery.start_soon(trio.serve_listeners, ShopApi(service, shop_secrets).connection, shop_listeners)
                 await nursery.start(partial(serve, service, identity, listeners, report=report))
                 task_status.started(listeners[0].socket.getsockname()[1])
         finally:
-            store.close()
+            ledger.close()

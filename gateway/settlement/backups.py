@@ -1,15 +1,15 @@
-"""Backups of a ledger, and files that look like one.
+"""Creates ledger backups, and detects incomplete copies.
 
-``settlement.db`` may be copied whenever no service runs. While one runs, the newest entries are in the WAL beside it,
-and a copy of the file alone is an old ledger, or an empty one. SQLite's header tells the cases apart, because a service
-that ends leaves its file whole and out of WAL mode:
+``settlement.db`` may be copied while the service is stopped. While it runs, the newest entries are in the write-ahead
+log (WAL), so a copy of the main file alone is stale or empty. A clean shutdown leaves WAL mode, which lets the SQLite
+header distinguish the cases:
 
-| header says | ``settlement.db-wal`` | what it is |
+| Header | ``settlement.db-wal`` | Meaning |
 |---|---|---|
-| no WAL | is not there | a ledger at rest, or a backup |
-| WAL | is there | the ledger of a service that runs, or was cut off |
-| WAL | is not there | copied while the service ran: entries are missing |
-| no WAL | is there | a backup that was put beside the WAL of another ledger |
+| not WAL | absent | a cleanly closed ledger, or a backup |
+| WAL | present | the service is running, or crashed |
+| WAL | absent | copied while the service was running: entries are missing |
+| not WAL | present | a backup placed next to another ledger's WAL |
 """
 
 from __future__ import annotations
@@ -36,49 +36,46 @@ _APPLICATION: Final = slice(68, 72)
 
 
 class LedgerFileState(Enum):
-    """What lies where a ledger should be."""
-
     ABSENT = auto()
     COMPLETE = auto()
     WAL_MISSING = auto()
 
 
 def inspect_ledger_file(path: Path) -> LedgerFileState:
-    """What the file at `path` is, before anything opens it; :class:`LedgerDamaged` where it must not be opened."""
+    """Classify the file before SQLite opens it. Raises :class:`LedgerDamaged` if opening it would be unsafe."""
     if not path.exists():
         return LedgerFileState.ABSENT
-    log = path.with_name(f"{path.name}-wal")
-    has_log = log.exists()
+    wal = path.with_name(f"{path.name}-wal")
+    has_wal = wal.exists()
     with path.open("rb") as file:
         header = file.read(_HEADER_BYTES)
-    if not has_log and (len(header) < _HEADER_BYTES or header[_APPLICATION] == bytes(4)):
+    if not has_wal and (len(header) < _HEADER_BYTES or header[_APPLICATION] == bytes(4)):
         raise LedgerDamaged(
-            f"{path} is there, and there is no ledger in it. Either it was copied while the service ran: then nearly "
-            f"everything is in {log.name}, which has to lie beside it. Or the very first start was cut off. Nothing "
-            f"was changed, and every sale is still on the devices. Put a backup in its place ('tapmesh settlement "
-            f"backup' makes them), or move it away to begin a new ledger: gateways then send everything again"
+            f"{path} exists, but there is no ledger in it. Either it was copied without {wal.name} while the service "
+            f"ran, or the first start was interrupted. Nothing was changed, and every sale is still on the devices. "
+            f"Put {wal.name} beside it, restore a backup (from 'tapmesh settlement backup'), or move it away to start "
+            f"a new ledger: gateways then resend everything"
         )
-    if has_log and log.stat().st_size and header[_READ_VERSION] == 1:
+    if has_wal and wal.stat().st_size and header[_READ_VERSION] == 1:
         raise LedgerDamaged(
-            f"{log} belongs to another ledger than {path.name}: together they would be damaged. That happens where a "
-            f"backup is put in the place of a ledger. Nothing was changed. Move {log.name} away, and start again"
+            f"{wal} belongs to another ledger than {path.name}, and would corrupt it. This happens when a backup is "
+            f"restored over a ledger. Nothing was changed. Move {wal.name} away, and start again"
         )
-    return LedgerFileState.COMPLETE if has_log or header[_READ_VERSION] == 1 else LedgerFileState.WAL_MISSING
+    return LedgerFileState.COMPLETE if has_wal or header[_READ_VERSION] == 1 else LedgerFileState.WAL_MISSING
 
 
 def missing_wal_warning(path: Path) -> str:
-    """For people: what :attr:`LedgerFileState.WAL_MISSING` means."""
     return (
-        f"{path.name}-wal is not there. After an update of tapmesh that is as it should be. If {path.name} was copied "
-        f"while the service ran, its newest entries are missing: gateways send them again once the service runs"
+        f"{path.name}-wal is missing. This is normal after an upgrade of tapmesh. If {path.name} was copied while the "
+        f"service ran, it lacks the newest entries: gateways resend them once the service runs"
     )
 
 
 def back_up(ledger: Path, venue_id: bytes, path: Path) -> int:
-    """Write the ledger as it is now to a new file, whole and durable; returns how many entries it has.
+    """Write a durable snapshot of the ledger to the new file `path`, and return its entry count.
 
-    The service may go on meanwhile. Raises :class:`AlreadyExists`, :class:`LedgerDamaged` or another `TapmeshError`;
-    then there is no new file.
+    The service may keep running. Raises :class:`AlreadyExists`, :class:`LedgerDamaged` or another `TapmeshError`,
+    without creating the file.
     """
     require_absent(path)
     with closing(open_read_only(ledger, venue_id)) as source, _new_file(path) as partial:
@@ -103,14 +100,14 @@ def _check_integrity(copy: apsw.Connection, ledger: Path) -> None:
         faults = [str(error)]
     if faults:
         raise LedgerDamaged(
-            f"{ledger} is damaged ({'; '.join(faults)}); no backup was written. Keep the backups that there are: put "
-            f"the newest in its place, and gateways send again what came after it"
+            f"{ledger} is damaged ({'; '.join(faults)}); no backup was written. Keep the existing backups and restore "
+            f"the newest: gateways then resend the later entries"
         )
 
 
 @contextmanager
 def _new_file(path: Path) -> Iterator[Path]:
-    """A place to write to; what is there at the end gets the name `path` if nothing else has it."""
+    """Yield a temporary path, then sync it and rename it to `path`, which must not exist."""
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     try:
         os.close(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
@@ -118,21 +115,21 @@ def _new_file(path: Path) -> Iterator[Path]:
             yield partial
             with partial.open("rb") as file:
                 os.fsync(file.fileno())
-            # The name first, then what belongs there: so two commands cannot take it, on a USB stick neither.
+            # Reserve the name with O_EXCL. This excludes a concurrent backup even on a USB stick without hard links.
             os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
             partial.replace(path)
         finally:
-            # With SQLite's own files beside it, which stay where the disk was full.
-            for left in [file for file in path.parent.iterdir() if file.name.startswith(partial.name)]:
-                left.unlink()
+            # Include SQLite's journal files, which remain if the disk was full.
+            for leftover in [file for file in path.parent.iterdir() if file.name.startswith(partial.name)]:
+                leftover.unlink()
         sync_directory(path.parent)
     except FileExistsError as error:
-        raise AlreadyExists(f"{path} is there already and was not touched; give another name") from error
+        raise AlreadyExists(f"{path} already exists and was not changed; choose another name") from error
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
         raise LocalError(f"{path} cannot be written: {error.strerror}; there is no backup") from error
     except (OSError, apsw.Error) as error:
-        what = "no space is left" if isinstance(error, apsw.FullError) else error
+        cause = "no space is left" if isinstance(error, apsw.FullError) else error
         raise StorageError(
-            f"no backup was written to {path} ({what}). The ledger was only read, and is as it was: look at the space "
-            f"on both disks, and try again"
+            f"no backup was written to {path} ({cause}). The ledger is unchanged: check the free space on both disks, "
+            f"and try again"
         ) from error

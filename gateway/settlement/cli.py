@@ -1,4 +1,4 @@
-"""`tapmesh settlement`: run the service, look at its ledger, check it."""
+"""`tapmesh settlement`: run the service, and inspect, verify or back up its ledger."""
 
 from __future__ import annotations
 
@@ -55,12 +55,12 @@ _DIRECTORY = click.option(
     help="Directory of a device enrolled with --role settlement.",
 )
 _NEW_FILE: Final = click.Path(path_type=Path, dir_okay=False)
-_JSON = click.option("--json", "as_json", is_flag=True, help="For programs: JSON instead of sentences.")
+_JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
 
 
 @click.group()
 def settlement() -> None:
-    """The service that books every tap once and signs receipts for it."""
+    """Run and inspect the service that posts each tap once and acknowledges it."""
 
 
 @settlement.command()
@@ -70,7 +70,7 @@ def settlement() -> None:
     default="127.0.0.1:7443",
     show_default=True,
     type=EndpointType(),
-    help="Where to listen; port 0 lets the system choose.",
+    help="Address to listen on; port 0 selects a free port.",
 )
 @click.option(
     "--shop",
@@ -78,51 +78,51 @@ def settlement() -> None:
     type=click.IntRange(0, 65535),
     is_flag=False,
     flag_value=SHOP_PORT,
-    help=f"Let an online shop take from the bars' stock, through this machine only [port: {SHOP_PORT}].",
+    help=f"Serve the stock API for an online shop, on loopback only [port: {SHOP_PORT}].",
 )
 @click.option(
     "--after-restore",
     is_flag=True,
-    help="The ledger was restored from a copy of the disk: gateways compare all of it again. A file of 'settlement "
-    "backup' needs no such word.",
+    help="Make gateways reconcile the entire ledger. Use after restoring from a disk copy; not needed for files "
+    "created by 'settlement backup'.",
 )
 @_JSON
 def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore: bool, as_json: bool) -> None:
-    """Take entries from gateways until stopped (Ctrl-C)."""
+    """Accept entries from gateways until stopped (Ctrl-C)."""
     queue_standard_output(as_json=as_json)
     output = Output(as_json)
 
-    def taken(batch: UploadSummary) -> None:
+    def on_upload(upload: UploadSummary) -> None:
         output.emit(
             "batch",
-            f"{batch.sender}: {batch.stored} new entries, {batch.known} known",
-            sender=batch.sender,
-            stored=batch.stored,
-            known=batch.known,
-            set_aside=batch.set_aside,
+            f"{upload.sender}: {upload.stored} new entries, {upload.known} known",
+            sender=upload.sender,
+            stored=upload.stored,
+            known=upload.known,
+            set_aside=upload.set_aside,
         )
-        for sentence in batch.refused:
-            output.emit("refused", f"refused: {sentence}", text=sentence)
+        for message in upload.refused:
+            output.emit("refused", f"refused: {message}", text=message)
 
-    def remark(text: str) -> None:
+    def note(text: str) -> None:
         output.emit("note", text, text=text)
 
     def shop_opened(port: int) -> None:
-        where = f"http://{Endpoint(LOOPBACK, port)}"
+        url = f"http://{Endpoint(LOOPBACK, port)}"
         secret = directory / SECRET_FILE
-        text = f"SHOP {where}; its secret is in {secret}"
-        output.emit("shop", text, address=where, port=port, secret=str(secret))
+        text = f"SHOP {url}; its secret is in {secret}"
+        output.emit("shop", text, address=url, port=port, secret=str(secret))
 
     async def main() -> None:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             async with trio.open_nursery() as nursery:
-                start = partial(run_settlement, directory, listen.host, new_epoch=after_restore, taken=taken)
+                start = partial(run_settlement, directory, listen.host, new_epoch=after_restore, on_upload=on_upload)
                 shop = None if shop_port is None else ShopListener(shop_port, shop_opened)
-                bound: int = await nursery.start(partial(start, report=remark, shop=shop), listen.port)
-                where = f"https://{Endpoint(listen.host, bound)}"
+                bound_port: int = await nursery.start(partial(start, report=note, shop=shop), listen.port)
+                url = f"https://{Endpoint(listen.host, bound_port)}"
                 is_test = load_identity(directory).root.is_test
-                text = f"READY settlement service on {where}{f'. {TEST_EVENT}' if is_test else ''}"
-                output.emit("ready", text, address=where, port=bound, test_event=is_test)
+                text = f"READY settlement service on {url}{f'. {TEST_EVENT}' if is_test else ''}"
+                output.emit("ready", text, address=url, port=bound_port, test_event=is_test)
                 async for _ in signals:
                     nursery.cancel_scope.cancel()
 
@@ -134,29 +134,26 @@ def run(directory: Path, listen: Endpoint, shop_port: int | None, after_restore:
 @_DIRECTORY
 @_JSON
 def show(directory: Path, as_json: bool) -> None:
-    """Show the ledger: totals, cash by till, double spends, what to look at. Also while the service runs."""
+    """Show totals, cash by till, double spends and warnings. Works while the service runs."""
     with exit_on_error():
         identity = load_identity(directory)
-        with closing(SqliteLedger(_checked_ledger_path(directory), identity.root, read_only=True)) as store:
+        with closing(SqliteLedger(_checked_ledger_path(directory), identity.root, read_only=True)) as ledger:
             if as_json:
-                echo(json.dumps(ledger_report(store)))
+                echo(json.dumps(ledger_report(ledger)))
                 return
-            for line in format_ledger(store, SYSTEM_RUNTIME.unix_ms()):
+            for line in format_ledger(ledger, SYSTEM_RUNTIME.unix_ms()):
                 echo(line)
 
 
 @settlement.command("takings")
 @_DIRECTORY
 @click.option("--csv", "to_csv", type=_NEW_FILE, help="Write a row for each device and hour to this file.")
-@click.option(
-    "--wristbands", "to_wristbands", type=_NEW_FILE, help="Write what is left on each wristband to this file."
-)
-@click.option("--products", "to_products", type=_NEW_FILE, help="The same with what was sold, product by product.")
+@click.option("--wristbands", "to_wristbands", type=_NEW_FILE, help="Write each wristband's balance to this file.")
+@click.option("--products", "to_products", type=_NEW_FILE, help="Write sales by product to this file.")
 def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | None, to_products: Path | None) -> None:
-    """Show what each bar and till took, the venue by the hour, and what was sold. Also while the service runs.
+    """Show takings by device, hour and product. Works while the service runs.
 
-    What a bar is to be paid is what it sold, less what it gave back. Hours are those of the devices' clocks, in this
-    machine's time zone.
+    Each bar is owed its sales less its refunds. Hours follow the devices' clocks, in this machine's time zone.
     """
     with exit_on_error():
         for path in (to_csv, to_wristbands, to_products):
@@ -164,33 +161,33 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
                 require_absent(path)
         with closing(
             SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
-        ) as store:
-            document, report, names = store.document(), compute_takings(store, _start_of_hour), cashier_names(store)
-        if document is None:
-            raise LocalError("no venue document has come here yet, so the currency is not known: let a gateway forward")
-        for line in takings_lines(report, document.currency, _format_hour):
+        ) as ledger:
+            config, report, names = ledger.document(), compute_takings(ledger, _start_of_hour), cashier_names(ledger)
+        if config is None:
+            raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
+        for line in takings_lines(report, config.currency, _format_hour):
             echo(line)
-        for line in payment_lines(report, document.currency, lambda number: names.get(number, "")):
+        for line in payment_lines(report, config.currency, lambda number: names.get(number, "")):
             echo(line)
-        for line in product_lines(report.products, document.currency):
+        for line in product_lines(report.products, config.currency):
             echo(line)
         if to_products is not None:
-            write_new_file(to_products, _encode_csv(product_rows(report.products, document.currency)))
+            write_new_file(to_products, _encode_csv(product_rows(report.products, config.currency)))
         if to_csv is not None:
-            write_new_file(to_csv, _encode_csv(takings_rows(report, document.currency, _format_hour)))
+            write_new_file(to_csv, _encode_csv(takings_rows(report, config.currency, _format_hour)))
         if to_wristbands is not None:
-            write_new_file(to_wristbands, _encode_csv(wristband_rows(report, document.currency)))
+            write_new_file(to_wristbands, _encode_csv(wristband_rows(report, config.currency)))
 
 
 @settlement.command("stock")
 @_DIRECTORY
 @_JSON
 @click.option("--csv", "to_csv", type=_NEW_FILE, help="Write a row for each product at each bar to this file.")
-@click.option("--sales", "to_sales", type=_NEW_FILE, help="The same with who took what, in the order of the receipts.")
+@click.option("--sales", "to_sales", type=_NEW_FILE, help="Write each sale and shop order to this file, by receipt.")
 def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Path | None) -> None:
-    """Show what is left at each bar, and who was sold what was not there. Also while the service runs.
+    """Show the remaining and oversold stock at each bar. Works while the service runs.
 
-    Left is what was delivered ('tapmesh stock deliver'), less what the bar sold and the online shop took.
+    Remaining stock is deliveries ('tapmesh stock deliver') less the bar's sales and online shop orders.
     """
     with exit_on_error():
         for path in (to_csv, to_sales):
@@ -198,65 +195,65 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
                 require_absent(path)
         with closing(
             SqliteLedger(_checked_ledger_path(directory), load_identity(directory).root, read_only=True)
-        ) as store:
-            if not store.is_up_to_date:
+        ) as ledger:
+            if not ledger.is_up_to_date:
                 raise LocalError(f"there is no stock yet: {REBUILD_NEEDED}")
-            shelves, behind = store.stock(), store.bars_behind()
+            stocks, incomplete_bars = ledger.stock(), ledger.bars_behind()
         if as_json:
-            echo(json.dumps(stock_report(shelves, behind)))
+            echo(json.dumps(stock_report(stocks, incomplete_bars)))
         else:
-            for line in stock_lines(shelves, behind):
+            for line in stock_lines(stocks, incomplete_bars):
                 echo(line)
         if to_csv is not None:
-            write_new_file(to_csv, _encode_csv(stock_rows(shelves)))
+            write_new_file(to_csv, _encode_csv(stock_rows(stocks)))
         if to_sales is not None:
-            write_new_file(to_sales, _encode_csv(withdrawal_rows(shelves)))
+            write_new_file(to_sales, _encode_csv(withdrawal_rows(stocks)))
 
 
 def _start_of_hour(time_ms: int) -> int:
-    """In this machine's time zone, which may be half an hour off from others."""
+    """Round down to the local hour. The UTC offset may not be a whole number of hours."""
     moment = datetime.fromtimestamp(time_ms / 1000).astimezone()
     return int(moment.replace(minute=0, second=0, microsecond=0).timestamp()) * 1000
 
 
-def _format_hour(began_ms: int) -> str:
-    return datetime.fromtimestamp(began_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
+def _format_hour(start_ms: int) -> str:
+    return datetime.fromtimestamp(start_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M")
 
 
 def _encode_csv(table: Iterable[Sequence[object]]) -> bytes:
-    """As spreadsheets read it: with a byte order mark, or they take names for another encoding."""
-    written = StringIO(newline="")
-    csv.writer(written).writerows(table)
-    return written.getvalue().encode("utf-8-sig")
+    """Encode as UTF-8 with a byte order mark, which spreadsheets need to detect the encoding."""
+    buffer = StringIO(newline="")
+    csv.writer(buffer).writerows(table)
+    return buffer.getvalue().encode("utf-8-sig")
 
 
 @settlement.command()
 @_DIRECTORY
 def verify(directory: Path) -> None:
-    """Book every stored entry again, check every signature, and compare with the ledger. Changes nothing."""
+    """Replay all entries, verify their signatures, and compare the result with the ledger. Read-only."""
     with exit_on_error():
-        outcome = audit(_checked_ledger_path(directory).parent, load_identity(directory).root)
-        if outcome.differences:
+        result = audit(_checked_ledger_path(directory).parent, load_identity(directory).root)
+        if result.differences:
             raise StorageError(
-                f"the ledger differs from its own entries: {'; '.join(outcome.differences)}. It was left as it is; the "
-                f"entries decide. Put a backup in its place ('tapmesh settlement backup --help' says how); gateways "
-                f"then send again what came after it"
+                f"the ledger differs from its own entries: {'; '.join(result.differences)}. Nothing was changed; the "
+                f"entries are authoritative. Restore a backup (see 'tapmesh settlement backup --help'); gateways then "
+                f"resend the later entries"
             )
-    echo(f"{outcome.entries} entries booked again: the ledger is what its entries say")
+    echo(f"{result.entries} entries replayed: the ledger matches its entries")
 
 
 @settlement.command()
 @_DIRECTORY
 @click.argument("file", type=click.Path(path_type=Path))
 def backup(directory: Path, file: Path) -> None:
-    """Write the whole ledger to the new file FILE, also while the service runs.
+    """Back up the ledger to the new file FILE. Works while the service runs.
 
-    To restore it, stop the service, move settlement.db and settlement.db-wal away, copy FILE there as settlement.db,
-    and start the service. Gateways send again what came after the backup.
+    To restore, stop the service, move settlement.db and settlement.db-wal away, copy FILE to settlement.db, and start
+    the service. Gateways resend the entries that are newer than the backup.
     """
     with exit_on_error():
         entries = back_up(_checked_ledger_path(directory), load_identity(directory).root.venue_id, file)
-    echo(f"{entries} entries are in {file}; it was read through and is whole")
+    echo(f"{entries} entries are in {file}; the integrity check passed")
 
 
 def _checked_ledger_path(directory: Path) -> Path:

@@ -1,7 +1,4 @@
-"""What people look for when a night is closed: cash by till, bars still open, caps, what the venue bears of copies.
-
-Read from the books and from the entries of tills; nothing here changes anything.
-"""
+"""Read-only queries for the end-of-night report: cash, sales, caps, open bars, reimbursements and reused vouchers."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ from mesh.views.wristbands.caps import CapViolation, TillTotalsView
 
 
 def cash_by_till(rows: LedgerRows, logs: LedgerLogs) -> list[TillCash]:
-    """What each device took for top-ups and paid out, by name. Together it is the account "top-up cash"."""
+    """Return each device's top-ups and payouts, sorted by name. They sum to the account `TOP_UP_CASH`."""
     devices = {log.number: log.certificate for log in logs.by_id.values()}
     taken_minor: defaultdict[int, int] = defaultdict(int)
     paid_out_minor: defaultdict[int, int] = defaultdict(int)
@@ -40,25 +37,25 @@ def cash_by_till(rows: LedgerRows, logs: LedgerLogs) -> list[TillCash]:
 
 
 def sold_by_device(rows: LedgerRows, logs: LedgerLogs) -> list[DeviceSales]:
-    """What each device sold and gave back, by name. Together it is the account "venue sales"."""
+    """Return each device's sales and refunds, sorted by name. They sum to the account `VENUE_SALES`."""
     devices = {log.number: log.certificate for log in logs.by_id.values()}
     names: dict[int, str] = {}
     sold_minor: defaultdict[int, int] = defaultdict(int)
-    back_minor: defaultdict[int, int] = defaultdict(int)
+    refunded_minor: defaultdict[int, int] = defaultdict(int)
     for log, operation, amount_minor in rows.posted(Account.VENUE_SALES, SALES_OPERATIONS):
         device = devices[log]
         names[device.serial] = device.name
-        (sold_minor if operation == Operation.SALE else back_minor)[device.serial] += abs(amount_minor)
+        (sold_minor if operation == Operation.SALE else refunded_minor)[device.serial] += abs(amount_minor)
     return [
-        DeviceSales(name, serial, sold_minor[serial], back_minor[serial])
-        for serial, name in sorted(names.items(), key=lambda one: (one[1], one[0]))
+        DeviceSales(name, serial, sold_minor[serial], refunded_minor[serial])
+        for serial, name in sorted(names.items(), key=lambda item: (item[1], item[0]))
     ]
 
 
 def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
-    """The devices that signed more top-ups or payouts than the venue document allows; none where there is none."""
-    document = logs.document.document()
-    if document is None:
+    """Return the top-up and payout caps that devices exceeded. Empty without a venue configuration."""
+    config = logs.document.document()
+    if config is None:
         return []
     cash = TillTotalsView()
     for log in logs.by_id.values():
@@ -68,60 +65,62 @@ def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
             decoded = decode_taps([entry.body for entry in taps])
             cash.open_log(log.log_id, log.certificate)
             cash.fold(log.log_id, [entry.id for entry in taps], decoded, validate_taps(decoded, log.context.author))
-    return cash.beyond(document.caps, document.limits.period)
+    return cash.beyond(config.caps, config.limits.period)
 
 
 def open_bars(rows: LedgerRows, logs: LedgerLogs) -> list[OpenBar]:
-    """The selling devices that did not close: what they sold since they were last heard of may be on them only."""
-    devices, ends, bars = DevicesView(logs.root), ShutdownsView(), OpenBarsView()
+    """Return the selling devices that have not closed, and may therefore have unreplicated sales."""
+    devices, shutdowns, bars = DevicesView(logs.root), ShutdownsView(), OpenBarsView()
     for log in logs.by_id.values():
         roles = log.certificate.roles
         devices.add(log.certificate)
-        ends.open_log(log.log_id, log.genesis)
+        shutdowns.open_log(log.log_id, log.genesis)
         if roles & SELLING:
             last = max((head.position for head in log.heads), key=lambda position: position.seq)
             newest = dict(rows.entries(log.number, last.seq, last.seq))[last.id]
             first_ms, last_ms = (decode_entry(data).time_ms for data in (log.genesis.entry, newest))
             bars.hear(log.log_id, log.genesis, first_ms, last_ms)
         if log.lane is Lane.CONTROL and (roles & SELLING or Role.MANAGER in roles):
-            for identifier, data in rows.entries(log.number):
+            for entry_id, data in rows.entries(log.number):
                 entry = decode_entry(data)
                 if entry.kind == Kind.END:
-                    ends.fold(log.log_id, entry.seq, identifier, log.certificate, entry.body)
+                    shutdowns.fold(log.log_id, entry.seq, entry_id, log.certificate, entry.body)
                 elif entry.kind == Kind.DEVICE and Role.MANAGER in roles:
                     devices.fold(entry.body)
-    ended = {one.device.serial for one in ends.ended(logs.trust.counts)}
+    ended = {shutdown.device.serial for shutdown in shutdowns.ended(logs.trust.counts)}
     return bars.open_bars(devices.all(), ended | set(logs.trust.revocations.serials()))
 
 
-def list_reimbursements(books: WristbandAccounts, logs: LedgerLogs, limit: int) -> list[PostedReimbursement]:
-    """What tills gave back to owners of copied wristbands, by wristband."""
+def list_reimbursements(accounts: WristbandAccounts, logs: LedgerLogs, limit: int) -> list[PostedReimbursement]:
+    """Return the reimbursements paid to owners of cloned wristbands, sorted by wristband."""
     names = {log.number: log.certificate.name for log in logs.by_id.values()}
-    found = []
-    for card, claims in books.claims():
-        account, consumed = books.account(card), {claim.entry_id: claim.consumed for claim in claims}
-        for one in sorted(account.borne):
-            began = (consumed[one.entry_id], one.tap_id)
-            bought = next(fact for fact in account.counted if (fact.consumed, fact.tap_id) == began)
-            till, bar = logs.contexts[one.log].log_id, names[bought.log]
-            found.append(
-                PostedReimbursement(card, one.amount_minor, names[one.log], till, one.seq, bar, bought.amount_minor)
+    reimbursements = []
+    for wristband, claims in accounts.claims():
+        account, consumed = accounts.account(wristband), {claim.entry_id: claim.consumed for claim in claims}
+        for paid in sorted(account.borne):
+            purchase_key = (consumed[paid.entry_id], paid.tap_id)
+            purchase = next(tx for tx in account.counted if (tx.consumed, tx.tap_id) == purchase_key)
+            till, bar = logs.contexts[paid.log].log_id, names[purchase.log]
+            reimbursements.append(
+                PostedReimbursement(
+                    wristband, paid.amount_minor, names[paid.log], till, paid.seq, bar, purchase.amount_minor
+                )
             )
-    return found[:limit]
+    return reimbursements[:limit]
 
 
 def vouchers_used_twice(rows: LedgerRows, logs: LedgerLogs) -> list[ReusedVoucher]:
-    """Vouchers that paid more than one sale, by number."""
+    """Return the vouchers that paid for more than one sale, sorted by number."""
     vouchers = VouchersView(logs.trust)
     names = {log.log_id: log.certificate.name for log in logs.by_id.values()}
     for log in logs.by_id.values():
-        for identifier, data in rows.entries(log.number) if log.lane is Lane.MONEY else ():
+        for entry_id, data in rows.entries(log.number) if log.lane is Lane.MONEY else ():
             if (
                 VOUCHER_TENDER_PREFIX in data
                 and (entry := decode_entry(data)).kind == Kind.SALE
                 and log.certificate.roles & SELLING
             ):
-                vouchers.add(log.log_id, entry.seq, identifier, entry.time_ms, entry.body)
+                vouchers.add(log.log_id, entry.seq, entry_id, entry.time_ms, entry.body)
     return [
         ReusedVoucher(
             group_digits(number.decode()),

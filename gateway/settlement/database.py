@@ -1,11 +1,10 @@
-"""The settlement service's SQLite file: how it is opened so that a commit that returned is on the disk.
+"""Opens and closes the ledger's SQLite file so that every completed commit is durable.
 
-WAL with ``synchronous=FULL`` and ``psow=0`` (4 KiB flash sectors tear neighbours); the answer of ``journal_mode`` is
-read; the WAL is written out and truncated at every opening, because after a failed commit SQLite may show rows that
-were never synced. Any error of a transaction is a :class:`StorageError`: the process ends.
+The file uses a write-ahead log (WAL) with ``synchronous=FULL``, and ``psow=0`` because a torn write to a 4 KiB flash
+sector can damage adjacent data. Opening checkpoints and truncates the WAL, because after a failed commit SQLite may
+return rows that were never synced. A failed transaction raises :class:`StorageError`, and the process must exit.
 
-While the service runs, the newest entries are in ``settlement.db-wal`` alone. When it ends the file is whole by itself
-and says so in its header, so that a copy without its WAL can be told (:mod:`gateway.settlement.backups`).
+A clean shutdown leaves WAL mode, so that `gateway.settlement.backups` can detect a copy made without its WAL.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ DATABASE_FILE: Final = "settlement.db"
 APPLICATION_ID: Final = 0x74617073  # "taps"
 SCHEMA_VERSION: Final = 2
 READ_VERSIONS: Final = (1, SCHEMA_VERSION)
-"""Version 1 has the same columns in other keys. It is read as it is, and made anew before anything is written to it."""
+"""Version 1 has the same columns with different keys. It is readable, and is rebuilt before the first write."""
 BUSY_MS: Final = 5_000
 WAL_PAGES_MAX: Final = 4096
 """Pages in the WAL before a checkpoint: 16 MiB."""
 CACHE_KIB: Final = 32_000
-"""Pages that SQLite keeps in memory. A batch touches more than its own 2,000 KiB, and would write them many times."""
+"""The page cache size. An upload touches more than the default 2,000 KiB, and would write pages repeatedly."""
 BACKUP_EPOCH: Final = bytes(STORE_EPOCH_BYTES)
-"""In a backup: each ledger that is begun from it is another life of the database, and gets a name of its own."""
+"""The placeholder epoch in a backup. Each ledger restored from it draws a new epoch."""
 
 TAP_SCHEMA: Final = """
 CREATE TABLE tap (
@@ -46,7 +45,7 @@ CREATE TABLE tap (
 CREATE INDEX tap_of_card ON tap (card);
 CREATE INDEX tap_of_log ON tap (log, tap_id);
 """
-"""In the order of arrival, so that a batch writes only the last pages; its keys are small, or near each other."""
+"""Rows are in arrival order, and index keys are short or clustered, so that an upload dirties few pages."""
 _SCHEMA: Final = (
     TAP_SCHEMA
     + """
@@ -97,13 +96,13 @@ def open_database(
 ) -> apsw.Connection:
     """Open or create the ledger for writing.
 
-    `new_epoch` starts another life of the database, as is due after a backup was restored: gateways then compare
-    everything again. Raises :class:`LedgerDamaged`, :class:`WrongVenue` or :class:`StorageError`.
+    Pass `new_epoch` after a restore, so that gateways reconcile all logs. Raises :class:`LedgerDamaged`,
+    :class:`WrongVenue` or :class:`StorageError`.
     """
     flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
     with _connect(path, flags, vfs) as db:
         if not _is_empty(db):
-            # Before the journal mode is set: that writes to the file.
+            # Check first, because setting the journal mode writes to the file.
             _check_identity(db, path, venue_id)
         _prepare(db, path, venue_id, random_bytes(STORE_EPOCH_BYTES))
         if new_epoch or db.execute("SELECT epoch FROM store").fetchall() == [(BACKUP_EPOCH,)]:
@@ -120,11 +119,11 @@ def begin_epoch(db: apsw.Connection, random_bytes: Callable[[int], bytes]) -> by
 
 
 def open_read_only(path: Path, venue_id: bytes) -> apsw.Connection:
-    """Open a ledger to look at it, also while the service runs: as it is at this moment, until it is closed."""
+    """Open a read-only snapshot of the ledger. The service may be running."""
     if not path.exists():
         raise LocalError(f"there is no ledger at {path}: no settlement service has run there")
     with _connect(path, apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY, None) as db:
-        # One transaction around everything that is read, so that all of it belongs together. The service writes on.
+        # One long read transaction keeps all queries consistent without blocking the service.
         db.execute("BEGIN")
         _check_identity(db, path, venue_id)
         return db
@@ -132,10 +131,10 @@ def open_read_only(path: Path, venue_id: bytes) -> apsw.Connection:
 
 @contextmanager
 def transaction(db: apsw.Connection) -> Iterator[None]:
-    """Everything inside is durable together when this returns, or :class:`StorageError`: end the process.
+    """Commit the block atomically and durably, or raise :class:`StorageError`, after which the process must exit.
 
-    After one that failed the connection is closed: whoever still posts while the process ends is refused. That holds
-    for errors of the program too. What is in memory may be ahead of the disk then, and only a new start sets it right.
+    Any exception, including a bug, closes the connection: memory may be ahead of the disk, so further requests must
+    fail until a restart.
     """
     try:
         db.execute("BEGIN IMMEDIATE")
@@ -148,17 +147,17 @@ def transaction(db: apsw.Connection) -> Iterator[None]:
         if isinstance(error, StorageError):
             raise
         if isinstance(error, apsw.Error):
-            what, todo = str(error), "check disk and space, then start the service again"
+            cause, remedy = str(error), "check disk and space, then start the service again"
         else:
-            what, todo = repr(error), "start the service again, and report this line"
+            cause, remedy = repr(error), "start the service again, and report this line"
         raise StorageError(
-            f"the ledger could not be written ({what}). Nothing was acknowledged, and the gateways still hold every "
-            f"sale: {todo}"
+            f"the ledger could not be written ({cause}). Nothing was acknowledged, and the gateways still hold every "
+            f"sale: {remedy}"
         ) from error
 
 
 def close(db: apsw.Connection) -> None:
-    """Let go of the file, and leave it whole without its WAL if nobody else has it open."""
+    """Close the database. Merge and remove its WAL unless another connection is open."""
     try:
         try:
             _leave_wal_mode(db)
@@ -178,13 +177,13 @@ def _leave_wal_mode(db: apsw.Connection) -> None:
         db.set_busy_timeout(0)
         db.execute("PRAGMA journal_mode=delete").fetchall()
     except apsw.ConnectionClosedError:
-        pass  # By a transaction that failed.
+        pass  # A failed transaction closed it.
     except apsw.BusyError:
         db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
 
 
 def select(db: apsw.Connection, query: str, values: tuple[apsw.SQLiteValue, ...] = ()) -> list[tuple[Any, ...]]:
-    """All rows of a query. What their columns hold is said by the schema above."""
+    """Return all rows of a query, or raise :class:`StorageError`."""
     try:
         return db.execute(query, values).fetchall()
     except apsw.Error as error:
@@ -193,13 +192,13 @@ def select(db: apsw.Connection, query: str, values: tuple[apsw.SQLiteValue, ...]
 
 @contextmanager
 def _connect(path: Path, flags: int, vfs: str | None) -> Iterator[apsw.Connection]:
-    """A connection that is closed again, without a trace in the file, if anything in the block goes wrong."""
+    """Yield a new connection. If the block raises, close it without a checkpoint."""
     with _translate_open_errors(path):
         db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags, vfs=vfs)
         try:
             db.set_busy_timeout(BUSY_MS)
             db.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
-            # Closing writes the log into the file: not before it is known to be ours, or it is not left as it was.
+            # Closing normally checkpoints, which must not modify a file that turns out not to be our ledger.
             db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
             yield db
             db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0)
@@ -211,15 +210,15 @@ def _connect(path: Path, flags: int, vfs: str | None) -> Iterator[apsw.Connectio
 
 @contextmanager
 def _translate_open_errors(path: Path) -> Iterator[None]:
-    """Say whether a ledger is damaged, or whole on a disk that cannot be used now: one needs a backup, one does not."""
+    """Distinguish corruption, which needs a restore, from an unavailable disk, which does not."""
     try:
         yield
     except (apsw.CorruptError, apsw.NotADBError) as error:
         raise LedgerDamaged(f"{path} cannot be opened as a ledger ({error}); it was left as it is") from error
     except apsw.Error as error:
         raise StorageError(
-            f"{path} cannot be opened ({error}). That is no sign of damage: every receipt that was given still holds. "
-            f"Check the disk, its free space and who may write there, then start the service again"
+            f"{path} cannot be opened ({error}). This does not indicate damage: all acknowledgements remain valid. "
+            f"Check the disk, its free space and the file permissions, then start the service again"
         ) from error
 
 
@@ -236,14 +235,13 @@ def _prepare(db: apsw.Connection, path: Path, venue_id: bytes, epoch: bytes) -> 
             db.execute(_SCHEMA)
             db.execute("INSERT INTO store VALUES (?, ?)", (epoch, venue_id))
             db.execute(f"PRAGMA application_id={APPLICATION_ID}")
-        # Also where it is there already. The truncation is not synced: after a power cut the old log would be back,
-        # without what its failed sync had lost, and a batch that was answered as known would be gone. A commit that
-        # writes makes the truncation durable before anything is answered.
+        # Write the version even if it is unchanged, because a writing commit makes the WAL truncation durable.
+        # Otherwise a power cut could bring back the old WAL, without the pages lost by its failed sync, and entries
+        # since acknowledged as known would disappear.
         db.execute(f"PRAGMA user_version={SCHEMA_VERSION if is_new else schema_version(db)}")
 
 
 def schema_version(db: apsw.Connection) -> int:
-    """The version of the tables in this file."""
     ((version,),) = select(db, "PRAGMA user_version")
     assert isinstance(version, int)
     return version

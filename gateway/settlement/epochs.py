@@ -1,14 +1,14 @@
 """The settlement service's side of epoch succession: which epochs to supersede, and when to begin a new one.
 
-The ledger cannot know that it was rolled back, so gateways show it evidence. Only the service's own signatures count
-as evidence: no other device can make it abandon an epoch.
+An epoch identifies a ledger between two restores. The ledger cannot know that it was rolled back, so gateways send
+evidence. Only the service's own signatures count as evidence: no other device can make it abandon an epoch.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
 
-from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import SuccessionRequest
 from mesh.core.acknowledgement import verify_acknowledgement
 from mesh.core.certificate import DeviceCertificate
@@ -23,7 +23,7 @@ class DuplicateService(PeerError):
 class SuccessionHandler:
     """Decides succession requests for one run of a service. Call it in the ledger's thread."""
 
-    def __init__(self, ledger: SqliteLedger, certificate: DeviceCertificate) -> None:
+    def __init__(self, ledger: VenueLedger, certificate: DeviceCertificate) -> None:
         self._ledger = ledger
         self._certificate = certificate
         self._began_epoch = False
@@ -36,7 +36,7 @@ class SuccessionHandler:
             # Only a concurrent process can have seen this epoch. The two would supersede each other for ever.
             raise DuplicateService(
                 f"two machines run the settlement service {self._certificate.name!r} with one identity. Sales are "
-                f"booked, but do not count as settled at the bars. Stop one of them, then restart the other"
+                f"posted, but do not count as settled at the bars. Stop one of them, then restart the other"
             )
         if is_superseded or any(map(self._proves_loss, request.receipts)):
             self._ledger.begin_epoch()
@@ -52,10 +52,8 @@ class SuccessionHandler:
 
     def _proves_loss(self, data: bytes) -> bool:
         with suppress(PeerError):
-            receipt = verify_acknowledgement(data, self._ledger.root).receipt
-            if (receipt.certificate, receipt.store_epoch) == (self._certificate.der, self._ledger.epoch):
-                stored = [
-                    head.seq for log in self._ledger.heads() if log.log_id == receipt.log_id for head in log.heads
-                ]
-                return receipt.head_seq > max(stored, default=-1)
+            ack = verify_acknowledgement(data, self._ledger.root).receipt
+            if (ack.certificate, ack.store_epoch) == (self._certificate.der, self._ledger.epoch):
+                stored = [head.seq for log in self._ledger.heads() if log.log_id == ack.log_id for head in log.heads]
+                return ack.head_seq > max(stored, default=-1)
         return False

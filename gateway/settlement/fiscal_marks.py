@@ -1,8 +1,8 @@
-"""Where the fiscal agent leaves its marks, and the settlement service finds them.
+"""The store through which the fiscal agent passes fiscal acknowledgements to the settlement service.
 
-A file of its own beside the ledger, because the agent may be another process, and an earlier program that opens the
-ledger must find in it what it knows. There is no file before the first mark. The service signs a mark when it gives it
-out: the agent needs no key.
+A fiscal acknowledgement (`mark` in the schema) states which sales of a register the tax authority's API has accepted.
+The store is a separate file, created on first use, because the agent may be another process and older versions must
+still be able to open the ledger. The service signs each acknowledgement when serving it, so the agent needs no key.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ WITHOUT ROWID;
 
 
 class FiscalAckRegression(LocalError):
-    """A mark would say less than is said already; it was not kept."""
+    """An acknowledgement was rejected because it covers fewer receipts than the stored one."""
 
 
 @dataclass(frozen=True, slots=True)
 class FiscalAckPage:
-    """Marks that changed after some moment of this file's life, and the moment to ask from next."""
+    """A page of changed acknowledgements. The cursor `next_since` is valid only within `epoch`."""
 
     epoch: bytes
     marks: tuple[FiscalMark, ...]
@@ -50,55 +50,45 @@ class FiscalAckPage:
 
 
 class FiscalAckStore:
-    """What the fiscal API has of each register's sales. For the agent; its process may be another than the service's.
+    """The newest fiscal acknowledgement of each register, in the settlement service's directory.
 
-    ::
+    The agent calls :meth:`newest` at startup and :meth:`put` after each accepted record. Frequent calls are cheap for
+    the mesh, because gateways relay only the newest acknowledgement. On a replacement machine, wait until a gateway has
+    forwarded everything before calling :meth:`newest`, then submit the sales that follow.
 
-        marks = FiscalMarks(directory, identity.root)       # the settlement service's directory
-        known = marks.newest()                              # once, at the start: by serial number of the register
-        marks.put(FiscalMark(register=..., receipt=..., ...))   # after each record that was acknowledged
-
-    `put` returns when the mark is on the disk; gateways then bring it to the registers by themselves, also by couriers.
-    It may be called as often as there is something to say: only the newest mark of a register travels.
-
-    A new machine begins with what its settlement service has from the mesh. Wait until a gateway has forwarded
-    everything before you ask, and go on from there: sales behind the mark are the ones to send.
-
-    Errors are `LocalError`; `StorageError` where the disk fails, and then nothing was kept.
+    Methods raise `LocalError`, or `StorageError` if the disk fails; nothing is stored in either case.
     """
 
     def __init__(self, directory: Path, root: VenueRoot) -> None:
         self._directory, self._root = directory, root
         self._path = directory / FISCAL_ACKS_FILE
 
-    def put(self, mark: FiscalMark) -> None:
-        """Keep the newest mark of a register; its `turn` is counted here.
+    def put(self, ack: FiscalMark) -> None:
+        """Durably store a register's acknowledgement, assigning its `turn` (the revision within one receipt number).
 
-        :class:`FiscalAckRegression` where its receipt number is lower than the one that is kept, and `BadMark` where a
-        field
-        is out of its range.
+        Raises :class:`FiscalAckRegression` if the receipt number decreases, or `PeerError` if a field is out of range.
         """
-        decode_stored_mark(mark.encode())
+        decode_stored_mark(ack.encode())
         with self._open() as db, _transaction(db):
-            _put(db, mark)
+            _put(db, ack)
 
     def newest(self) -> dict[int, FiscalMark]:
-        """The newest mark of each register, by its serial number: of those put here, and those in the mesh.
+        """Merge in the acknowledgements replicated through the mesh, and return the newest by register serial.
 
-        Reads all control logs of the ledger: some seconds after a long event.
+        This scans all control logs in the ledger, which takes a few seconds after a long event.
         """
-        found = self._read_from_ledger()
-        if found or self._path.exists():
+        replicated = self._read_from_ledger()
+        if replicated or self._path.exists():
             with self._open() as db, _transaction(db):
-                kept = _read_all(db)
-                for mark in found:
-                    if mark.register not in kept or kept[mark.register].place < mark.place:
-                        _write(db, mark)
+                stored = _read_all(db)
+                for ack in replicated:
+                    if ack.register not in stored or stored[ack.register].place < ack.place:
+                        _write(db, ack)
                 return _read_all(db)
         return {}
 
     def page(self, since: int) -> FiscalAckPage:
-        """For the service: what changed after `since`, which is 0 or what an earlier page of this epoch gave."""
+        """Return the changes after `since`, which is 0 or the `next_since` of an earlier page in this epoch."""
         if not self._path.exists():
             return FiscalAckPage(bytes(STORE_EPOCH_BYTES), (), 0, more=False)
         with self._open() as db:
@@ -107,8 +97,8 @@ class FiscalAckStore:
             page = rows[:ACKS_PER_RESPONSE_MAX]
             ((epoch,),) = select(db, "SELECT epoch FROM life")
             next_since = page[-1][0] if page else since
-            marks = tuple(decode_stored_mark(body) for _, body in page)
-            return FiscalAckPage(epoch, marks, next_since, len(rows) > len(page))
+            acks = tuple(decode_stored_mark(body) for _, body in page)
+            return FiscalAckPage(epoch, acks, next_since, len(rows) > len(page))
 
     def _read_from_ledger(self) -> list[FiscalMark]:
         ledger = self._directory / DATABASE_FILE
@@ -119,7 +109,7 @@ class FiscalAckStore:
             for _, entry in store.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
                 view.fold(entry.body)
         newest = [view.newest(register) for register in sorted(view.registers())]
-        return [mark for mark in newest if mark is not None]
+        return [ack for ack in newest if ack is not None]
 
     @contextmanager
     def _open(self) -> Iterator[apsw.Connection]:
@@ -127,7 +117,7 @@ class FiscalAckStore:
             flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READWRITE | apsw.SQLITE_OPEN_CREATE
             with closing(apsw.Connection(f"file:{quote(str(self._path))}?psow=0", flags=flags)) as db:
                 db.set_busy_timeout(BUSY_MS)
-                # The directory too: a rollback journal that comes back after a power cut would undo what was said.
+                # EXTRA also syncs the directory. A journal that reappeared after a power cut would undo the commit.
                 db.execute("PRAGMA synchronous=EXTRA")
                 if not select(db, "SELECT count(*) FROM sqlite_schema")[0][0]:
                     with _transaction(db):
@@ -137,15 +127,14 @@ class FiscalAckStore:
                 yield db
         except (apsw.Error, PeerError) as error:
             raise StorageError(
-                f"{self._path} cannot be used ({error}). Registers do not hear what the fiscal API has until this is "
-                f"mended: check the disk. If the file is damaged, move it away and start the agent again: it goes on "
-                f"from the marks in the mesh"
+                f"{self._path} cannot be used ({error}). Registers receive no fiscal acknowledgements until this is "
+                f"fixed: check the disk. If the file is damaged, move it away and restart the agent, which resumes "
+                f"from the acknowledgements in the mesh"
             ) from error
 
 
 @contextmanager
 def _transaction(db: apsw.Connection) -> Iterator[None]:
-    """Durable when this returns; undone where anything in it fails."""
     db.execute("BEGIN IMMEDIATE")
     try:
         yield
@@ -156,27 +145,27 @@ def _transaction(db: apsw.Connection) -> Iterator[None]:
 
 
 def _read_all(db: apsw.Connection) -> dict[int, FiscalMark]:
-    marks = [decode_stored_mark(body) for (body,) in select(db, "SELECT body FROM mark")]
-    return {mark.register: mark for mark in marks}
+    acks = [decode_stored_mark(body) for (body,) in select(db, "SELECT body FROM mark")]
+    return {ack.register: ack for ack in acks}
 
 
-def _put(db: apsw.Connection, mark: FiscalMark) -> None:
-    known = None
-    for (body,) in select(db, "SELECT body FROM mark WHERE register = ?", (f"{mark.register:x}",)):
-        known = decode_stored_mark(body)
+def _put(db: apsw.Connection, ack: FiscalMark) -> None:
+    previous = None
+    for (body,) in select(db, "SELECT body FROM mark WHERE register = ?", (f"{ack.register:x}",)):
+        previous = decode_stored_mark(body)
     turn = 0
-    if known is not None:
-        if mark.receipt < known.receipt:
+    if previous is not None:
+        if ack.receipt < previous.receipt:
             raise FiscalAckRegression(
-                f"receipts up to {known.receipt} of this register are with the fiscal API already, so a mark cannot "
-                f"say {mark.receipt}. Nothing was changed: read newest() first, and go on from there"
+                f"the fiscal API has already accepted this register's receipts up to {previous.receipt}, so the "
+                f"acknowledgement cannot go back to {ack.receipt}. Nothing was changed: resume from newest()"
             )
-        if replace(mark, turn=known.turn) == known:
+        if replace(ack, turn=previous.turn) == previous:
             return
-        turn = known.turn + 1 if mark.receipt == known.receipt else 0
-    _write(db, replace(mark, turn=turn))
+        turn = previous.turn + 1 if ack.receipt == previous.receipt else 0
+    _write(db, replace(ack, turn=turn))
 
 
-def _write(db: apsw.Connection, mark: FiscalMark) -> None:
+def _write(db: apsw.Connection, ack: FiscalMark) -> None:
     query = "INSERT OR REPLACE INTO mark SELECT ?, coalesce(max(changed), 0) + 1, ? FROM mark"
-    db.execute(query, (f"{mark.register:x}", mark.encode()))
+    db.execute(query, (f"{ack.register:x}", ack.encode()))

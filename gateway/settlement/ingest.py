@@ -1,13 +1,13 @@
-"""Taking runs in: every rule is checked first, then the entries are stored, once each, whatever was sent before.
+"""Validates uploaded batches of entries and stores them idempotently.
 
-* The chain rules and a run's last signature are those of `mesh.core.chain`; the other signatures are checked later.
-* An entry's id names its log and seq, so (log, seq, id) holds an entry once. A second id at one seq is a fork: both are
-  kept, and the log is contested from there.
-* What is stored of a log is always complete down to its genesis: a run whose predecessor is not there is not stored.
-* As on readers, a log is contested too where an entry of some control log proves that it forked; such a proof is kept
-  for a log that is not held yet. A branch too many is refused, and the log is contested from it all the same.
-* New entries need room in their author's quota (`mesh.core.quota`).
-* A run that breaks a rule is refused by itself; the other runs of its batch are not affected.
+* Hash links and each batch's last signature are checked here (`mesh.core.chain`). Other signatures are verified later.
+* Entries are keyed by (log, seq, id). A second id at one seq is a fork: both entries are stored, and the log is
+  untrusted from that seq on.
+* Stored logs have no gaps. A batch whose predecessor is missing is not stored.
+* As on readers, a fork proof in any control log also makes the forked log untrusted, even if that log arrives later. A
+  branch beyond the limit is refused, but still makes its log untrusted.
+* New entries must fit in their author's quota (`mesh.core.quota`).
+* An invalid batch is refused without affecting the rest of the upload.
 """
 
 from __future__ import annotations
@@ -37,106 +37,106 @@ from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
 from mesh.views.wristbands.reimbursements import ReimbursementClaim
 
+# These quarantine reasons are stored in ledgers and compared by audits, so their wording must not change.
 TOO_MANY_CHECKS: Final = f"its log asked more than {CHECKS_PER_LOG_MAX} questions; this one is not answered"
 BAD_SIGNATURE: Final = "its signature does not verify, though a later entry vouches for it"
 
 
 class LedgerIngest:
-    """Takes runs into an open transaction; collects for `gateway.settlement.accounts` what is to be booked at its
-    end."""
+    """Stores batches in the open transaction, and collects the changes for `WristbandAccounts` to post."""
 
-    def __init__(self, rows: LedgerRows, root: VenueRoot, logs: LedgerLogs, questions: OnlineCheckTable) -> None:
-        self._questions = questions
+    def __init__(self, rows: LedgerRows, root: VenueRoot, logs: LedgerLogs, checks: OnlineCheckTable) -> None:
+        self._checks = checks
         self._rows = rows
         self._root = root
         self._logs = logs
         self.usage = LedgerUsage(rows, logs)
         self.enforces_quotas = True
         self.new_taps: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-        """By card: taps of logs that nobody contests and whose device is not revoked."""
+        """Unposted taps from fully trusted logs, by wristband."""
         self.dirty: set[bytes] = set()
-        """Cards about which anything else was learned: their books must be made anew from all their taps."""
+        """Wristbands affected by any other change, which must be recomputed from all their taps."""
         self.aborted_records: set[bytes] = set()
-        """Records about whose giving up anything was learned, by 16 bytes of their hashes."""
+        """Hash prefixes of the wristband records whose aborts have arrived or changed validity."""
         self.aborts = AbortIndex()
         for abort in rows.held(AbortRow):
             self.aborts.add(decode_abort(logs.body(abort.log, abort.seq, abort.entry_id)), abort)
         self.claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
-        """By card: what tills say that the venue bears. They are few."""
-        for card, *claim in rows.held(ClaimRow):
-            self.claims[card].append(ReimbursementClaim._make(claim))
+        """All reimbursement claims, by wristband. They are few enough to keep in memory."""
+        for wristband, *claim in rows.held(ClaimRow):
+            self.claims[wristband].append(ReimbursementClaim._make(claim))
 
     def ingest(self, offered: OfferedBatch) -> BatchResult:
-        """Check one run and store what is new of it. Never raises a `PeerError`: that is an outcome."""
+        """Validate a batch and store its new entries. A `PeerError` becomes a REFUSED result."""
         try:
-            run = validate_batch(offered.log_id, split_batch(offered.count, offered.blob))
-            log = self._logs.by_id.get(run.log_id)
+            batch = validate_batch(offered.log_id, split_batch(offered.count, offered.blob))
+            log = self._logs.by_id.get(batch.log_id)
             if log is None:
-                return self._ingest_new_log(run)
-            return self._ingest_known_log(log, run)
+                return self._ingest_new_log(batch)
+            return self._ingest_known_log(log, batch)
         except PeerError as error:
             return BatchResult(BatchStatus.REFUSED, sentence=f"log {offered.log_id.hex()}: {error}")
 
     def replay(self, log: LedgerLog) -> None:
-        """Read all that is stored of a log anew, as if it came now; raises a `PeerError` where that was damaged."""
-        taken: set[bytes] = set()
+        """Process a log's stored entries as if they had just arrived. Raises `PeerError` if they are corrupt."""
+        replayed: set[bytes] = set()
         for head in log.heads:
             head.sum_minor = 0
             chain = self._logs.chain(log, head.position, 0)
-            known = sum(identifier in taken for identifier, _ in chain)
+            known = sum(entry_id in replayed for entry_id, _ in chain)
             tip = NO_PREV
             for first, end in _batch_ranges(known, len(chain)):
                 ids, entries = zip(*chain[first:end], strict=True)
-                run = validate_batch(log.log_id, entries)
-                if (run.first_seq, run.prev, tuple(run.ids)) != (first, tip, ids):
+                batch = validate_batch(log.log_id, entries)
+                if (batch.first_seq, batch.prev, tuple(batch.ids)) != (first, tip, ids):
                     raise BrokenLink(
                         f"between seq {first} and {end - 1} an entry does not have the id that it is stored under"
                     )
-                contents = classify_batch(log, run, self._root)
-                head.sum_minor += signed_sales_minor(fact for _, fact in contents.transactions)
+                contents = classify_batch(log, batch, self._root)
+                head.sum_minor += signed_sales_minor(tx for _, tx in contents.transactions)
                 if first >= known:
                     self._apply(log, contents)
-                tip = run.tip_id
-            taken.update(identifier for identifier, _ in chain)
+                tip = batch.tip_id
+            replayed.update(entry_id for entry_id, _ in chain)
 
-    def _ingest_new_log(self, run: EntryBatch) -> BatchResult:
-        if run.first_seq == 0:
-            genesis = parse_genesis(run.entries[0], self._root)
-        elif (deferred := self.usage.quotas.deferred(run.log_id)) is not None and run.first_seq == 1:
-            genesis, run = deferred, validate_batch(run.log_id, [deferred.entry, *run.entries])
-            self._admit(genesis, run)
-            log = self._logs.open_log(run.log_id, genesis)
-            self._store(log, run.front(1), parent=None)
-            return self._store(log, run.tail(1), parent=log.heads[0])
+    def _ingest_new_log(self, batch: EntryBatch) -> BatchResult:
+        if batch.first_seq == 0:
+            genesis = parse_genesis(batch.entries[0], self._root)
+        elif (deferred := self.usage.quotas.deferred(batch.log_id)) is not None and batch.first_seq == 1:
+            genesis, batch = deferred, validate_batch(batch.log_id, [deferred.entry, *batch.entries])
+            self._admit(genesis, batch)
+            log = self._logs.open_log(batch.log_id, genesis)
+            self._store(log, batch.front(1), parent=None)
+            return self._store(log, batch.tail(1), parent=log.heads[0])
         else:
             return BatchResult(BatchStatus.NEED, need_from=0)
-        self._admit(genesis, run)
-        log = self._logs.open_log(run.log_id, genesis)
-        return self._store(log, run, parent=None)
+        self._admit(genesis, batch)
+        log = self._logs.open_log(batch.log_id, genesis)
+        return self._store(log, batch, parent=None)
 
     def _admit(self, genesis: Genesis, new: EntryBatch) -> None:
-        """Check the last signature of a run of new entries and its author's quota, or raise a `PeerError`."""
+        """Check the last signature of a batch of new entries and its author's quota, or raise a `PeerError`."""
         verify_tip(new, genesis.certificate.log_key)
         if self.enforces_quotas and not self.usage.quotas.admit(genesis, new):
             raise TooManyLogs(self.usage.quotas.usage(genesis.certificate, genesis.lane).problem())
 
-    def _ingest_known_log(self, log: LedgerLog, run: EntryBatch) -> BatchResult:
-        head = log.head_at(run.prev)
+    def _ingest_known_log(self, log: LedgerLog, batch: EntryBatch) -> BatchResult:
+        head = log.head_at(batch.prev)
         if head is None:
-            held = self._rows.ids(log.number, run.first_seq - 1, run.last_seq)
-            if run.first_seq and run.prev not in held:
-                return BatchResult(BatchStatus.NEED, need_from=_resend_from(log, run))
-            return self._ingest_overlapping(log, run, held)
-        self._admit(log.genesis, run)
-        return self._store(log, run, parent=head)
+            stored_ids = self._rows.ids(log.number, batch.first_seq - 1, batch.last_seq)
+            if batch.first_seq and batch.prev not in stored_ids:
+                return BatchResult(BatchStatus.NEED, need_from=_resend_from(log, batch))
+            return self._ingest_overlapping(log, batch, stored_ids)
+        self._admit(log.genesis, batch)
+        return self._store(log, batch, parent=head)
 
-    def _ingest_overlapping(self, log: LedgerLog, run: EntryBatch, held: Collection[bytes]) -> BatchResult:
-        """The run follows something that has a successor already: a repetition, an overlap, or a fork."""
-        # The first ones of the run, because held chains are complete.
-        known = sum(identifier in held for identifier in run.ids)
-        if known == len(run.ids):
+    def _ingest_overlapping(self, log: LedgerLog, batch: EntryBatch, stored_ids: Collection[bytes]) -> BatchResult:
+        """Handle a batch that does not extend a head: a duplicate, a partial overlap, or a fork."""
+        # Stored chains have no gaps, so the known entries are a prefix of the batch.
+        known = sum(entry_id in stored_ids for entry_id in batch.ids)
+        if known == len(batch.ids):
             return BatchResult(BatchStatus.ACCEPTED, known=known)
-        new = run.tail(known)
+        new = batch.tail(known)
         self._admit(log.genesis, new)
         parent = log.head_at(new.prev)
         if parent is None:
@@ -144,26 +144,24 @@ class LedgerIngest:
         return self._store(log, new, parent=parent, known=known)
 
     def _open_branch(self, log: LedgerLog, new: EntryBatch) -> BranchHead:
-        """A head for a second branch, standing where it leaves the first one."""
+        """Record a fork, and return a head for the new branch at the last common entry."""
         is_lowest = self.distrust(log, new.first_seq)
         cutoffs = self.usage.quotas.cutoffs(log.certificate, log.log_id)
-        missing = (one for one in cutoffs if one.id not in self._rows.ids(log.number, one.seq, one.seq))
+        missing = (cutoff for cutoff in cutoffs if cutoff.id not in self._rows.ids(log.number, cutoff.seq, cutoff.seq))
         if self.enforces_quotas and len(log.heads) >= branches_allowed(new, len(log.heads), missing):
             if is_lowest:
                 self._store_fork_proof(log, new)
-            raise TooManyBranches(
-                f"it forked more than {BRANCHES_PER_LOG_MAX - 1} times; this branch stays where it is"
-            )
-        at = Position(new.first_seq - 1, new.prev)
-        chain = self._logs.chain(log, at, 0)
+            raise TooManyBranches(f"it forked more than {BRANCHES_PER_LOG_MAX - 1} times; this branch was not stored")
+        fork_point = Position(new.first_seq - 1, new.prev)
+        chain = self._logs.chain(log, fork_point, 0)
         entries = [decode_entry(data) for _, data in chain]
         contents = classify_entries(log, ((e.seq, e.id, e.kind, e.body) for e in entries), self._root)
         verified = 0 if log.is_forked else min(log.heads[0].verified_up_to, new.first_seq)
         branch = 1 + max(head.branch for head in log.heads)
-        return BranchHead(branch, at, signed_sales_minor(fact for _, fact in contents.transactions), verified)
+        return BranchHead(branch, fork_point, signed_sales_minor(tx for _, tx in contents.transactions), verified)
 
     def _store(self, log: LedgerLog, new: EntryBatch, *, parent: BranchHead | None, known: int = 0) -> BatchResult:
-        """Store a run of which every entry is new, and move the head it follows over it."""
+        """Store a batch of new entries, and advance the head that it extends."""
         self.usage.charge(log, new)
         self._rows.add_entries(log.number, new.first_seq, new.ids, new.entries)
         contents = classify_batch(log, new, self._root)
@@ -172,75 +170,71 @@ class LedgerIngest:
             self._invalidate_log(log, 0)
         head = parent if parent is not None else BranchHead(0, Position(0, new.ids[0]), 0, 0)
         head.position = Position(new.last_seq, new.tip_id)
-        head.sum_minor += signed_sales_minor(fact for _, fact in contents.transactions)
+        head.sum_minor += signed_sales_minor(tx for _, tx in contents.transactions)
         self._logs.advance(log, head, len(new.ids))
         return BatchResult(BatchStatus.ACCEPTED, stored=len(new.ids), known=known, set_aside=len(contents.quarantined))
 
     def _apply(self, log: LedgerLog, contents: LogContents) -> None:
         self._rows.add_taps(contents.transactions)
         if self._logs.is_fully_trusted(log):
-            for card, fact in contents.transactions:
-                self.new_taps[card].append(fact)
+            for wristband, tx in contents.transactions:
+                self.new_taps[wristband].append(tx)
         else:
-            self.dirty.update(card for card, _ in contents.transactions)
-        for abort, seq, identifier in contents.aborts:
-            row = AbortRow(abort.tap_id, log.number, seq, identifier)
+            self.dirty.update(wristband for wristband, _ in contents.transactions)
+        for abort, seq, entry_id in contents.aborts:
+            row = AbortRow(abort.tap_id, log.number, seq, entry_id)
             self._rows.keep(row)
             self.aborts.add(abort, row)
             self._invalidate_aborted(log, abort)
-        for card, claim in contents.claims:
-            self._rows.keep(ClaimRow(card, *claim))
-            self.claims[card].append(claim)
-            self.dirty.add(card)
+        for wristband, claim in contents.claims:
+            self._rows.keep(ClaimRow(wristband, *claim))
+            self.claims[wristband].append(claim)
+            self.dirty.add(wristband)
         rules = self._logs.rules_version()
         for proof in contents.forks:
             self._apply_fork_proof(proof)
         for statement in contents.revocations:
             self._revoke(statement)
-        for decision in contents.manager_entries:
-            self._logs.apply_manager_entry(log, *decision)
+        for manager_entry in contents.manager_entries:
+            self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
         if contents.revocations or contents.manager_entries:
-            # Caps may be others now, and with them what is answered.
-            self.dirty.update(self._questions.wristbands())
-        for seq, identifier, request in contents.checks:
-            if self._questions.add_request(request, log.number):
+            # The caps may have changed, and online check decisions depend on them.
+            self.dirty.update(self._checks.wristbands())
+        for seq, entry_id, request in contents.checks:
+            if self._checks.add_request(request, log.number):
                 self.dirty.add(request.card)
             else:
-                contents.quarantined.append((seq, identifier, TOO_MANY_CHECKS))
-        for seq, identifier, reason in contents.quarantined:
-            self.quarantine(log, seq, identifier, reason)
+                contents.quarantined.append((seq, entry_id, TOO_MANY_CHECKS))
+        for seq, entry_id, reason in contents.quarantined:
+            self.quarantine(log, seq, entry_id, reason)
 
-    def quarantine(self, log: LedgerLog, seq: int, identifier: bytes, reason: str) -> None:
-        """Name an entry that is kept and is not in order."""
-        self._rows.keep(QuarantineRow(log.number, seq, identifier, reason))
+    def quarantine(self, log: LedgerLog, seq: int, entry_id: bytes, reason: str) -> None:
+        """Record why a stored entry is invalid."""
+        self._rows.keep(QuarantineRow(log.number, seq, entry_id, reason))
 
     def distrust(self, log: LedgerLog, from_seq: int) -> bool:
-        """A log forked at `from_seq`, or a signature there is bad below a verified one: its author's doing.
-
-        False if it was contested from there or earlier already.
-        """
+        """Distrust a log from a fork or bad signature at `from_seq`. Return False if it already was untrusted there."""
         if not self._logs.distrust(log, from_seq):
             return False
         self._invalidate_log(log, from_seq)
         return True
 
     def _store_fork_proof(self, log: LedgerLog, refused: EntryBatch) -> None:
-        """What is refused is not among the entries, from which the books must follow: its proof stands for it."""
+        """Store a proof in place of a refused branch, so that an audit can reproduce the log's loss of trust."""
         (_, ours), *_ = self._rows.entries(log.number, refused.first_seq, refused.first_seq)
         with suppress(PeerError):
             if (proof := prove_fork(log.genesis.entry, ours, refused.entries[0], self._root)) is not None:
                 self._rows.keep(RefusedForkRow(log.number, proof.body))
 
     def import_fork_proof(self, body: bytes) -> None:
-        """Take in a proof of a fork that another ledger kept; raises a `PeerError` where it proves none."""
+        """Apply a fork proof from another ledger. Raises `PeerError` if it is invalid."""
         self._apply_fork_proof(check_fork_proof(body, self._root))
 
     def _apply_fork_proof(self, proof: ForkProof) -> None:
-        """Some device proves that a log forked, whether or not the log is held."""
         log = self._logs.by_id.get(proof.log_id)
         if log is None:
             self._logs.record_early_fork(proof.log_id, proof.seq)
@@ -248,45 +242,46 @@ class LedgerIngest:
             self.distrust(log, proof.seq)
 
     def _revoke(self, statement: RevocationStatement) -> None:
-        """The authority's word is kept by itself, so that a start need not look for it among all entries."""
+        """Apply a revocation, and store it separately so that startup need not scan all entries."""
         self._rows.keep(RevocationRow(statement.body))
         for log in self._logs.revoke(statement):
             self._invalidate_log(log, 0)
 
     def _invalidate_log(self, log: LedgerLog, from_seq: int) -> None:
-        """What counts of a log from here on has changed: the cards it concerns are booked anew."""
+        """Mark dirty every wristband that depends on the log's entries from `from_seq` on."""
         self.dirty.update(self._rows.cards_of_log(log.number, from_seq))
-        for card, claims in self.claims.items():
-            if any(one.log == log.number and one.seq >= from_seq for one in claims):
-                self.dirty.add(card)
+        for wristband, claims in self.claims.items():
+            if any(claim.log == log.number and claim.seq >= from_seq for claim in claims):
+                self.dirty.add(wristband)
         for seq, abort in self.aborts.of_log.get(log.number, ()):
             if seq >= from_seq:
                 self._invalidate_aborted(log, abort)
 
     def _invalidate_aborted(self, log: LedgerLog, abort: AbortBody) -> None:
-        """The wristband of the tap or claim, where that is held; and one that shows its record, if that is asked about.
+        """Mark dirty the wristband of an aborted tap or claim, and any checked wristband that consumed its record.
 
-        A tap can only be undone from its own log, or from one whose genesis names that log
-        (`mesh.entries.tap_validation`).
+        An abort applies only to its own log and to logs that its genesis names (`mesh.entries.tap_validation`).
         """
         self.aborted_records.add(abort.written_hash[:HASH_PREFIX_BYTES])
         for log_id in {log.log_id, *(head.log_id for head in log.context.known_heads)}:
-            if (where := self._logs.by_id.get(log_id)) is not None:
-                self.dirty.update(self._rows.cards_of_tap(where.number, abort.tap_id))
-        self.dirty.update(self._questions.wristbands_consuming(abort.written_hash[:HASH_PREFIX_BYTES]))
+            if (tap_log := self._logs.by_id.get(log_id)) is not None:
+                self.dirty.update(self._rows.cards_of_tap(tap_log.number, abort.tap_id))
+        self.dirty.update(self._checks.wristbands_consuming(abort.written_hash[:HASH_PREFIX_BYTES]))
         self.dirty.update(
-            card for card, claims in self.claims.items() if abort.tap_id in [one.entry_id for one in claims]
+            wristband
+            for wristband, claims in self.claims.items()
+            if abort.tap_id in [claim.entry_id for claim in claims]
         )
 
 
 def _batch_ranges(known: int, count: int) -> Iterator[tuple[int, int]]:
-    """Where the runs of a chain begin and end: none has entries from both sides of `known`."""
+    """Split `range(count)` into batch-sized half-open ranges, with a boundary at `known`."""
     for first, end in ((0, known), (known, count)):
-        for at in range(first, end, BATCH_ENTRIES_MAX):
-            yield at, min(at + BATCH_ENTRIES_MAX, end)
+        for start in range(first, end, BATCH_ENTRIES_MAX):
+            yield start, min(start + BATCH_ENTRIES_MAX, end)
 
 
-def _resend_from(log: LedgerLog, run: EntryBatch) -> int:
-    """Where a sender should try next: right after what is held, or, on a branch unknown here, half way back."""
+def _resend_from(log: LedgerLog, batch: EntryBatch) -> int:
+    """Return the seq to request: the first missing one, or halfway back if the batch is on an unknown branch."""
     highest = max(head.position.seq for head in log.heads)
-    return highest + 1 if highest < run.first_seq - 1 else run.first_seq // 2
+    return highest + 1 if highest < batch.first_seq - 1 else batch.first_seq // 2

@@ -1,28 +1,26 @@
-"""What the settlement service books for one card: a pure function of the set of signed taps. No I/O.
+"""The posting rules: a wristband's double-entry postings, as a pure function of its signed taps.
 
-Lines are double entry: a positive amount is a debit, a negative one a credit, and the lines of one posting sum to zero.
+Debits are positive and credits negative. The lines of each posting sum to zero. "Card liability" is the money that the
+venue owes to wristband holders; "suspense" is money that cannot be attributed to a holder.
 
-| tap counted as | debit | credit |
+| Event | Debit | Credit |
 |---|---|---|
 | issue, top-up | top-up cash | card liability |
 | sale | card liability | venue sales |
 | void, refund | venue sales | card liability |
 | payout | card liability | top-up cash |
 | reissue, on the new wristband | moved | card liability |
-| reissue, on the one that it replaces | card liability | moved |
-| reissue onto the same wristband | - | -: it shows the account again |
-| any of them contested | the same, with suspense for the card liability | so the bar is paid |
-| what the venue bears of a copy's purchases | borne by the venue | card liability |
-| debits beyond credits, chain known without holes | loss | card liability |
-| debits beyond credits, entries of the chain missing | suspense | card liability: unknown is no accusation |
+| reissue, on the replaced wristband | card liability | moved |
+| reimbursement of a clone's purchases | borne by venue | card liability |
+| overdraft with a complete history | loss | card liability |
+| overdraft while entries are missing | suspense | card liability |
 
-Which taps count is decided by the same code as on every reader: `mesh.entries.tap_validation` and
-`mesh.views.wristbands.account`;
-whether entries are missing, by `mesh.views.wristbands.missing_writes`.
-A tap that its device aborted books nothing. :func:`compute_postings` makes the books of a card from all its taps, so
-the order
-of arrival cannot matter. Most taps change nothing about the others of their card: such a tap adds its own lines, and
-:func:`is_independent` says which ones may.
+An untrusted tap (after a fork, bad signature or revocation) posts to suspense instead of card liability, so the bar is
+still paid. An aborted tap, or a reissue onto the same wristband, posts nothing. Validity and gaps are decided by the
+code that readers use: `mesh.entries.tap_validation` and `mesh.views.wristbands`.
+
+:func:`compute_postings` uses all of a wristband's taps, so arrival order cannot matter. :func:`is_independent`
+identifies the common case in which a new tap can be posted incrementally.
 """
 
 from __future__ import annotations
@@ -47,7 +45,7 @@ from mesh.views.wristbands.uncorroborated import exclude_uncorroborated
 
 
 class Account(IntEnum):
-    """The accounts of the ledger; the numbers are on disk."""
+    """The ledger's accounts. The values are stored on disk, and the names appear in reports."""
 
     CARD_LIABILITY = 1
     VENUE_SALES = 2
@@ -55,9 +53,9 @@ class Account(IntEnum):
     SUSPENSE = 4
     LOSS = 5
     MOVED = 6
-    """On the way from one wristband to another; nothing stays here."""
+    """The clearing account for reissues, which nets to zero."""
     BORNE_BY_VENUE = 7
-    """What copies of wristbands bought and their owners got back."""
+    """Reimbursements to the owners of cloned wristbands."""
 
 
 CONTRA_ACCOUNT: Final[dict[int, Account]] = {
@@ -70,27 +68,25 @@ CONTRA_ACCOUNT: Final[dict[int, Account]] = {
     Operation.REISSUE: Account.MOVED,
     MOVED_AWAY: Account.MOVED,
 }
-"""Where an operation's money comes from, or goes to."""
+"""The account on the other side of card liability, by operation."""
 
 CASH_OPERATIONS: Final = frozenset(
     operation for operation, account in CONTRA_ACCOUNT.items() if account is Account.TOP_UP_CASH
 )
-"""Operations that put money into a till's box, or take it out."""
 SALES_OPERATIONS: Final = frozenset(
     operation for operation, account in CONTRA_ACCOUNT.items() if account is Account.VENUE_SALES
 )
-"""Operations that sell, or take a sale back."""
 _SELF_CONTAINED_OPERATIONS: Final = frozenset(int(operation) for operation in Operation) - ABOUT_BYTES.keys()
-"""Operations of taps that say nothing about another tap or wristband."""
+"""Operations that refer to no other tap or wristband."""
 _FINGERPRINT_PART_BYTES: Final = 4
 
 PostingLines: TypeAlias = dict[tuple[bytes, Account], int]
-"""(posting(16), account) -> amount in the currency's minor unit. A posting is named by 16 bytes of an entry id."""
+"""Amounts in minor units, keyed by (16-byte entry id prefix, account)."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogContext:
-    """What the books need to know about a log: who writes it, and which of its entries count."""
+    """A log's author and trust state."""
 
     log_id: bytes
     author: LogAuthor
@@ -102,16 +98,16 @@ class LogContext:
         return self.trust.is_revoked(self.log_id)
 
     def revision(self, seq: int, entry_id: bytes) -> int:
-        """How much was heard about the standing of an entry
-        (:meth:`mesh.views.membership.trust.TrustView.revision`)."""
+        """Return a counter that increases with each piece of evidence about the entry's trust."""
         return self.trust.revision(self.log_id, seq, entry_id)
 
     def is_contested(self, seq: int, entry_id: bytes) -> bool:
+        """True if the entry is untrusted."""
         return not self.trust.counts(self.log_id, seq, entry_id)
 
 
 class AbortRow(NamedTuple):
-    """An ABORT entry: what it gives up, and its place; `log` is the store's number of the log."""
+    """The aborted tap's id and the position of the ABORT entry. `log` is the ledger's log number."""
 
     tap_id: bytes
     log: int
@@ -121,14 +117,14 @@ class AbortRow(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AbortIndex:
-    """All that devices gave up."""
+    """All ABORT entries, indexed three ways."""
 
     of_tap: defaultdict[bytes, list[AbortRow]] = field(default_factory=lambda: defaultdict(list))
-    """By tap id; by 16 bytes of its own id for what the venue was to bear."""
+    """Keyed by tap id, or by entry id prefix for a reimbursement claim."""
     of_record: defaultdict[bytes, list[AbortRow]] = field(default_factory=lambda: defaultdict(list))
-    """By 16 bytes of the hash of the record that may be on a wristband all the same."""
+    """Keyed by the hash prefix of the aborted record, which may have reached the wristband anyway."""
     of_log: defaultdict[int, list[tuple[int, AbortBody]]] = field(default_factory=lambda: defaultdict(list))
-    """By the log that says so, each with its seq."""
+    """(seq, body) pairs, keyed by the number of the log that contains them."""
 
     def add(self, body: AbortBody, abort: AbortRow) -> None:
         self.of_tap[body.tap_id].append(abort)
@@ -143,18 +139,17 @@ class AbortIndex:
 
 @dataclass(frozen=True, slots=True)
 class WristbandPostings:
-    """Everything the ledger says about one card."""
+    """A wristband's posting lines and account."""
 
     lines: PostingLines
-    """Of what counts. What the card spent beyond its credits is judged when somebody asks:
-    :func:`overdraft_account`."""
+    """Excludes any overdraft, which :func:`overdraft_account` classifies on demand."""
     account: WristbandAccount
     has_holes: bool
-    """Some tap read a record whose writing is not known here (mesh.views.wristbands.missing_writes)."""
+    """True if the history has a gap: a tap consumed a record that no known tap wrote."""
 
     @property
     def is_plain(self) -> bool:
-        """Whether every tap of the card counts and none conflicts: its lines are those of its taps, each by itself."""
+        """True if running sums can represent the lines: no invalid tap, double spend or reimbursement."""
         return not (self.account.uncounted or self.account.conflicts or self.account.borne)
 
     @property
@@ -163,141 +158,137 @@ class WristbandPostings:
 
 
 def compute_postings(
-    facts: Sequence[Transaction],
+    transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
-    record_read: Callable[[Transaction], bytes],
+    consumed_record: Callable[[Transaction], bytes],
     claims: Iterable[ReimbursementClaim] = (),
     rules: int = RULES_INITIAL,
 ) -> WristbandPostings:
-    """The books of one card from all its facts, and from what tills say that the venue bears of it.
+    """Compute a wristband's postings from all its transactions and reimbursement claims.
 
-    `rules` are the event's (mesh.views.membership.rules_version); `record_read` is that of
-    :func:`mesh.views.wristbands.missing_writes.has_gaps`.
+    `consumed_record` returns the wristband record that a transaction read. `rules` is the venue's rules version.
     """
-    aborted = {fact for fact in facts if is_aborted(fact.tap_id, fact, aborts, logs)}
-    contested = {f for f in facts if logs[f.log].is_contested(f.seq, f.entry_id)}
-    account = compute_account(facts, {fact.entry_id for fact in aborted | contested})
+    aborted = {tx for tx in transactions if is_aborted(tx.tap_id, tx, aborts, logs)}
+    untrusted = {tx for tx in transactions if logs[tx.log].is_contested(tx.seq, tx.entry_id)}
+    account = compute_account(transactions, {tx.entry_id for tx in aborted | untrusted})
     if rules >= RULES_CORROBORATION:
-        heeded = exclude_uncorroborated(account, lambda log: logs[log].is_revoked)
-        contested |= set(account.counted) - set(heeded.counted)
-        account = heeded
-    standing = [
+        corroborated = exclude_uncorroborated(account, lambda log: logs[log].is_revoked)
+        untrusted |= set(account.counted) - set(corroborated.counted)
+        account = corroborated
+    valid_claims = [
         claim
         for claim in claims
         if not logs[claim.log].is_contested(claim.seq, claim.entry_id)
         and not is_aborted(claim.entry_id, claim, aborts, logs)
     ]
-    if standing:
-        account = apply_reimbursements(account, standing)
+    if valid_claims:
+        account = apply_reimbursements(account, valid_claims)
     lines: PostingLines = {}
-    for one in account.borne:
-        lines[one.entry_id, Account.BORNE_BY_VENUE] = one.amount_minor
-        lines[one.entry_id, Account.CARD_LIABILITY] = -one.amount_minor
-    for fact in account.counted:
-        _post(lines, fact, Account.CARD_LIABILITY)
-    # A void whose sale is contested counts for nothing on the card; the bar has taken it back all the same.
-    contested |= {fact for fact in account.uncounted if fact.operation == Operation.VOID}
-    if in_suspense := contested - aborted:
-        for fact in _suspense_transactions(facts, account.counted, in_suspense):
-            _post(lines, fact, Account.SUSPENSE)
-    return WristbandPostings(lines, account, _history_has_gaps(facts, logs, aborts, record_read))
+    for reimbursement in account.borne:
+        lines[reimbursement.entry_id, Account.BORNE_BY_VENUE] = reimbursement.amount_minor
+        lines[reimbursement.entry_id, Account.CARD_LIABILITY] = -reimbursement.amount_minor
+    for tx in account.counted:
+        _post(lines, tx, Account.CARD_LIABILITY)
+    # The void of an untrusted sale does not affect the wristband, but must still reduce the bar's takings.
+    untrusted |= {tx for tx in account.uncounted if tx.operation == Operation.VOID}
+    if in_suspense := untrusted - aborted:
+        for tx in _suspense_transactions(transactions, account.counted, in_suspense):
+            _post(lines, tx, Account.SUSPENSE)
+    return WristbandPostings(lines, account, _history_has_gaps(transactions, logs, aborts, consumed_record))
 
 
 def overdraft_account(
-    facts: Sequence[Transaction],
+    transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
-    record_read: Callable[[Transaction], bytes],
+    consumed_record: Callable[[Transaction], bytes],
 ) -> Account:
-    """What stands for the money that a card with these facts spent beyond its credits; see the module's table."""
-    return Account.SUSPENSE if _history_has_gaps(facts, logs, aborts, record_read) else Account.LOSS
+    """Return the account to debit for a wristband's overdraft."""
+    return Account.SUSPENSE if _history_has_gaps(transactions, logs, aborts, consumed_record) else Account.LOSS
 
 
 def _history_has_gaps(
-    facts: Sequence[Transaction],
+    transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
-    record_read: Callable[[Transaction], bytes],
+    consumed_record: Callable[[Transaction], bytes],
 ) -> bool:
-    def given_up_by(record: bytes) -> set[bytes]:
-        places = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
-        return {log.author.log_key for log, at in places if not log.is_contested(at.seq, at.entry_id)}
+    def aborted_by(record: bytes) -> set[bytes]:
+        candidates = [(logs[abort.log], abort) for abort in aborts.of_record.get(record, ())]
+        return {log.author.log_key for log, abort in candidates if not log.is_contested(abort.seq, abort.entry_id)}
 
-    return has_gaps(facts, given_up_by, record_read)
-
-
-def tap_fingerprint(fact: Transaction) -> bytes:
-    """By what another tap of the same card would meet this one: the record that it read, and its tap id."""
-    return fact.consumed[:_FINGERPRINT_PART_BYTES] + fact.tap_id[:_FINGERPRINT_PART_BYTES]
+    return has_gaps(transactions, aborted_by, consumed_record)
 
 
-def is_independent(fact: Transaction, seen: bytes, aborts: AbortIndex) -> bool:
-    """Whether a new tap counts, and changes nothing about the other taps of its card: then its lines are added.
+def tap_fingerprint(tx: Transaction) -> bytes:
+    """Return prefixes of the two keys through which taps interact: the consumed record and the tap id."""
+    return tx.consumed[:_FINGERPRINT_PART_BYTES] + tx.tap_id[:_FINGERPRINT_PART_BYTES]
 
-    `seen` has the marks of all others (:func:`tap_fingerprint`), whose books are plain, and the tap's log is not
-    contested. No
-    other tap consumed the same record, so there is no conflict and no second entry for one write. None has its tap id,
-    so no void names it either: a void counts only together with its sale. Bytes that are equal by chance only make this
-    False, and then :func:`compute_postings` decides.
+
+def is_independent(tx: Transaction, fingerprints: bytes, aborts: AbortIndex) -> bool:
+    """True if a new tap is valid and affects no other tap, so that it can be posted incrementally.
+
+    The tap's log must be trusted and the wristband's postings plain. `fingerprints` concatenates those of all its other
+    taps. An unseen consumed record rules out a double spend and a duplicate write. An unseen tap id rules out a void of
+    this tap, because a void is valid only together with its sale. A chance collision is harmless: the caller falls back
+    to :func:`compute_postings`.
     """
     return (
-        fact.consumed[:_FINGERPRINT_PART_BYTES] not in seen
-        and fact.tap_id[:_FINGERPRINT_PART_BYTES] not in seen
-        and fact.operation in _SELF_CONTAINED_OPERATIONS
-        and fact.tap_id not in aborts.of_tap
+        tx.consumed[:_FINGERPRINT_PART_BYTES] not in fingerprints
+        and tx.tap_id[:_FINGERPRINT_PART_BYTES] not in fingerprints
+        and tx.operation in _SELF_CONTAINED_OPERATIONS
+        and tx.tap_id not in aborts.of_tap
     )
 
 
-def contra_line(fact: Transaction) -> tuple[Account, int]:
-    """The account against which a tap that stands alone is booked, and its debit there: the card has the credit."""
-    return CONTRA_ACCOUNT[fact.operation], fact.delta_minor
+def contra_line(tx: Transaction) -> tuple[Account, int]:
+    """Return the contra account of an independent tap and the amount debited to it."""
+    return CONTRA_ACCOUNT[tx.operation], tx.delta_minor
 
 
-def _post(lines: PostingLines, fact: Transaction, holder: Account) -> None:
-    """Book one tap; `holder` is what stands for the attendee's money: the card, or suspense while contested."""
-    if fact.operation == CORRECTED:
+def _post(lines: PostingLines, tx: Transaction, holder: Account) -> None:
+    """Add a tap's two lines. `holder` is card liability, or suspense if the tap is untrusted."""
+    if tx.operation == CORRECTED:
         return
-    lines[fact.entry_id, holder] = -fact.delta_minor
-    lines[fact.entry_id, CONTRA_ACCOUNT[fact.operation]] = fact.delta_minor
+    lines[tx.entry_id, holder] = -tx.delta_minor
+    lines[tx.entry_id, CONTRA_ACCOUNT[tx.operation]] = tx.delta_minor
 
 
 def _suspense_transactions(
-    facts: Iterable[Transaction], counted: Sequence[Transaction], contested: set[Transaction]
+    transactions: Iterable[Transaction], valid: Sequence[Transaction], untrusted: set[Transaction]
 ) -> tuple[Transaction, ...]:
-    """Contested taps whose money is not posted yet: once per device and tap id and once per written record."""
-    tap_ids = {(fact.author, fact.tap_id) for fact in counted}
-    writes = {(fact.consumed, fact.written) for fact in counted}
-    open_money = [
-        fact
-        for fact in facts
-        if fact in contested
-        and (fact.author, fact.tap_id) not in tap_ids
-        and (fact.consumed, fact.written) not in writes
+    """Return the untrusted taps still to be posted, deduplicated by (device, tap id) and by record written."""
+    tap_ids = {(tx.author, tx.tap_id) for tx in valid}
+    writes = {(tx.consumed, tx.written) for tx in valid}
+    unposted = [
+        tx
+        for tx in transactions
+        if tx in untrusted and (tx.author, tx.tap_id) not in tap_ids and (tx.consumed, tx.written) not in writes
     ]
-    return compute_account(open_money, posted=counted).counted
+    return compute_account(unposted, posted=valid).counted
 
 
 def find_aborts(
-    tap_id: bytes, place: Transaction | ReimbursementClaim, aborts: AbortIndex, logs: Mapping[int, LogContext]
+    tap_id: bytes, target: Transaction | ReimbursementClaim, aborts: AbortIndex, logs: Mapping[int, LogContext]
 ) -> Iterator[AbortRow]:
-    """The aborts that are about a tap, or about what the venue was to bear, whether or not they count themselves."""
+    """Yield the aborts that apply to a tap or claim, including untrusted ones."""
     for abort in aborts.of_tap.get(tap_id, ()):
-        if abort_applies(logs[abort.log], abort.seq, logs[place.log], place.seq):
+        if abort_applies(logs[abort.log], abort.seq, logs[target.log], target.seq):
             yield abort
 
 
 def is_aborted(
-    tap_id: bytes, place: Transaction | ReimbursementClaim, aborts: AbortIndex, logs: Mapping[int, LogContext]
+    tap_id: bytes, target: Transaction | ReimbursementClaim, aborts: AbortIndex, logs: Mapping[int, LogContext]
 ) -> bool:
-    """Whether the device that signed it gave it up."""
+    """True if a trusted abort applies to the tap or claim."""
     return any(
         not logs[abort.log].is_contested(abort.seq, abort.entry_id)
-        for abort in find_aborts(tap_id, place, aborts, logs)
+        for abort in find_aborts(tap_id, target, aborts, logs)
     )
 
 
-def signed_sales_minor(facts: Iterable[Transaction]) -> int:
-    """A receipt's sum: signed sales less signed voids, before the ledger judges them."""
+def signed_sales_minor(transactions: Iterable[Transaction]) -> int:
+    """Return an acknowledgement's control total: signed sales less signed voids, however they are posted."""
     signs: dict[int, int] = {Operation.SALE: 1, Operation.VOID: -1}
-    return sum(signs.get(fact.operation, 0) * fact.amount_minor for fact in facts)
+    return sum(signs.get(tx.operation, 0) * tx.amount_minor for tx in transactions)

@@ -1,4 +1,4 @@
-"""What the entries of one log say, sorted by what the ledger does with it. No database."""
+"""Validates and classifies a log's entries for the ledger. No I/O."""
 
 from __future__ import annotations
 
@@ -25,95 +25,96 @@ from mesh.views.wristbands.reimbursements import ReimbursementClaim
 _LEDGER_KINDS: Final = frozenset(
     {Kind.TAP, Kind.ABORT, Kind.BORNE, Kind.REVOCATION, Kind.FORK_PROOF, Kind.CHECK_REQUEST, Kind.SALE, *MANAGER_KINDS}
 )
-"""Kinds that change the books, or what the service answers."""
+"""The entry kinds that affect postings or the service's responses."""
 
 
 @dataclass(slots=True)
 class LogContents:
-    """What the new entries of one run say, sorted by what is to be done with it."""
+    """Decoded entries, grouped by kind.
+
+    Transactions and claims are paired with their wristband id. In other tuples, `int, bytes` is the entry's seq and id.
+    """
 
     transactions: list[tuple[bytes, Transaction]] = field(default_factory=list)
     aborts: list[tuple[AbortBody, int, bytes]] = field(default_factory=list)
     claims: list[tuple[bytes, ReimbursementClaim]] = field(default_factory=list)
-    """By card: what the venue bears."""
     quarantined: list[tuple[int, bytes, str]] = field(default_factory=list)
     revocations: list[RevocationStatement] = field(default_factory=list)
     forks: list[ForkProof] = field(default_factory=list)
     manager_entries: list[tuple[int, bytes, int, bytes]] = field(default_factory=list)
-    """By the office: seq, id, kind and body."""
+    """(seq, id, kind, body)."""
     stock_withdrawals: list[StockMovement] = field(default_factory=list)
-    """From the stock of the log's bar."""
     checks: list[tuple[int, bytes, CheckRequest]] = field(default_factory=list)
 
 
-def classify_batch(log: LedgerLog, run: EntryBatch, root: VenueRoot) -> LogContents:
-    """Read a run whose links were checked."""
-    places = (
-        (fields[2], identifier, fields[5], fields[6]) for fields, identifier in zip(run.fields, run.ids, strict=True)
+def classify_batch(log: LedgerLog, batch: EntryBatch, root: VenueRoot) -> LogContents:
+    """Classify a batch whose hash links have been validated."""
+    rows = (
+        (fields[2], entry_id, fields[5], fields[6]) for fields, entry_id in zip(batch.fields, batch.ids, strict=True)
     )
-    return classify_entries(log, places, root)
+    return classify_entries(log, rows, root)
 
 
 def classify_entries(log: LedgerLog, entries: Iterable[tuple[int, bytes, int, bytes]], root: VenueRoot) -> LogContents:
-    """Read entries of one log, each as (seq, id, kind, body)."""
+    """Classify entries given as (seq, id, kind, body)."""
     contents = LogContents()
     taps: list[tuple[int, bytes, bytes]] = []
-    for seq, identifier, kind, body in entries:
+    for seq, entry_id, kind, body in entries:
         if kind == Kind.TAP and log.lane is Lane.MONEY:
-            taps.append((seq, identifier, body))
+            taps.append((seq, entry_id, body))
         elif kind in _LEDGER_KINDS:
             try:
-                found = DEFINITIONS[kind].read_valid(body, log.genesis, root)
+                parsed = DEFINITIONS[kind].read_valid(body, log.genesis, root)
             except InvalidEntry as error:
-                contents.quarantined.append((seq, identifier, str(error)))
+                contents.quarantined.append((seq, entry_id, str(error)))
             else:
                 if kind in MANAGER_KINDS:
-                    contents.manager_entries.append((seq, identifier, kind, body))
-                _classify_body(log, contents, (seq, identifier), kind, found)
+                    contents.manager_entries.append((seq, entry_id, kind, body))
+                _classify_body(log, contents, (seq, entry_id), kind, parsed)
     _classify_taps(log, contents, taps)
     return contents
 
 
 def _classify_taps(log: LedgerLog, contents: LogContents, taps: Sequence[tuple[int, bytes, bytes]]) -> None:
-    """Judge all taps of a run together, each as (seq, id, body): most of them are about their own wristband alone."""
+    """Validate (seq, id, body) taps in bulk. Taps that the fast path does not accept are parsed individually."""
     author, number = log.context.author, log.number
     decoded = decode_taps([body for _, _, body in taps])
-    for (seq, identifier, body), values, judged in zip(taps, decoded, validate_taps(decoded, author), strict=True):
-        if isinstance(judged, tuple):
-            assert values is not None, "what cannot be read is refused as malformed"
-            card, consumed = judged
+    for (seq, entry_id, body), values, validated in zip(taps, decoded, validate_taps(decoded, author), strict=True):
+        if isinstance(validated, tuple):
+            assert values is not None, "an undecodable tap is rejected as malformed"
+            wristband, consumed = validated
             tap_id, operation, amount, _, record, _ = values
-            written, entry = record_hash(record)[:HASH_PREFIX_BYTES], identifier[:HASH_PREFIX_BYTES]
-            fact = Transaction(consumed, written, tap_id, entry, number, seq, amount, operation, author.key_id)
-            contents.transactions.append((card, fact))
+            written, id_prefix = record_hash(record)[:HASH_PREFIX_BYTES], entry_id[:HASH_PREFIX_BYTES]
+            tx = Transaction(consumed, written, tap_id, id_prefix, number, seq, amount, operation, author.key_id)
+            contents.transactions.append((wristband, tx))
             continue
-        match read_tap(body, author, entry_id=identifier, log=number, seq=seq):
-            case ValidTap(card, fact, replaced):
-                contents.transactions.append((card, fact))
+        match read_tap(body, author, entry_id=entry_id, log=number, seq=seq):
+            case ValidTap(wristband, tx, replaced):
+                contents.transactions.append((wristband, tx))
                 if replaced is not None:
                     contents.transactions.append((replaced.card, replaced.fact))
             case TapRejection() as refusal:
-                contents.quarantined.append((seq, identifier, refusal.value))
+                contents.quarantined.append((seq, entry_id, refusal.value))
 
 
-def _classify_body(log: LedgerLog, contents: LogContents, place: tuple[int, bytes], kind: int, found: Any) -> None:
-    """Take in the checked body of an entry that is no tap."""
-    seq, identifier = place
+def _classify_body(log: LedgerLog, contents: LogContents, position: tuple[int, bytes], kind: int, parsed: Any) -> None:
+    """Add the validated body of a non-tap entry to `contents`."""
+    seq, entry_id = position
     match kind:
         case Kind.ABORT:
-            contents.aborts.append((found, seq, identifier))
+            contents.aborts.append((parsed, seq, entry_id))
         case Kind.BORNE:
-            at = (identifier[:HASH_PREFIX_BYTES], log.number, seq)
+            origin = (entry_id[:HASH_PREFIX_BYTES], log.number, seq)
             contents.claims.append(
-                (found.card, ReimbursementClaim(found.consumed, found.tap_id, found.amount_minor, *at))
+                (parsed.card, ReimbursementClaim(parsed.consumed, parsed.tap_id, parsed.amount_minor, *origin))
             )
         case Kind.REVOCATION:
-            contents.revocations.append(found)
+            contents.revocations.append(parsed)
         case Kind.FORK_PROOF:
-            contents.forks.append(found)
+            contents.forks.append(parsed)
         case Kind.SALE:
-            contents.stock_withdrawals += stock_movements(log.certificate.name, found)
+            contents.stock_withdrawals += stock_movements(log.certificate.name, parsed)
         case Kind.CHECK_REQUEST:
-            contents.checks.append((seq, identifier, found))
+            contents.checks.append((seq, entry_id, parsed))
         case _:
             pass

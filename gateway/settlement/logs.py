@@ -1,7 +1,7 @@
-"""The logs a ledger holds: who writes them, their heads, and whether they are contested. Memory over the rows.
+"""The ledger's in-memory index of logs: their authors, heads and trust state.
 
-Everything here is written through to the open transaction at once. If that transaction fails the process ends, so
-memory and disk cannot drift apart.
+Every change is written through to the open transaction. The process exits if that transaction fails, so memory and
+disk cannot diverge.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from mesh.views.lists.stock import StockView
 from mesh.views.membership.trust import TrustView
 
 MANAGER_KINDS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STOCK})
-"""What managers decide, in their control logs: few entries, which the ledger reads at every start."""
+"""The entry kinds that managers publish. They are rare, so the ledger rereads them at every start."""
 
 
 @dataclass(slots=True)
 class BranchHead:
-    """One head; `branch` is the store's number for it and stays when the head moves on."""
+    """The head of a branch. The number `branch` stays the same as the head advances."""
 
     branch: int
     position: Position
@@ -48,14 +48,14 @@ class BranchHead:
 
 @dataclass(slots=True)
 class LedgerLog:
-    """One log."""
+    """A stored log. Rows refer to it by `number`."""
 
     number: int
     genesis: Genesis
     context: LogContext
     entries: int = 0
     changed: int = 0
-    """The place of its newest change in the list of all changes."""
+    """The ledger-wide sequence number of this log's latest change."""
     heads: list[BranchHead] = field(default_factory=list)
 
     @property
@@ -79,8 +79,8 @@ class LedgerLog:
         """The heads that fit in a response, by position. The newest may have been admitted for a cutoff."""
         return sorted(self.heads[-BRANCHES_PER_LOG_MAX:], key=lambda head: head.position)
 
-    def head_at(self, identifier: bytes) -> BranchHead | None:
-        return next((head for head in self.heads if head.position.id == identifier), None)
+    def head_at(self, entry_id: bytes) -> BranchHead | None:
+        return next((head for head in self.heads if head.position.id == entry_id), None)
 
 
 class LedgerLogs:
@@ -90,45 +90,45 @@ class LedgerLogs:
         self._rows = rows
         self.root = root
         self.trust = TrustView()
-        """Which entries count. It is told the ids of a log's entries only once its device is revoked."""
+        """Decides which entries are trusted. It is given entry ids only for revoked devices."""
         self.document = VenueConfigView(self.trust)
-        """What managers decided, caps and currency among it."""
+        """The venue configuration."""
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
         self.stock = StockView(self.trust)
         self.by_id: dict[bytes, LedgerLog] = {}
         self.contexts: dict[int, LogContext] = {}
         self.changes = 0
-        """The place of the newest change of any log."""
+        """The sequence number of the latest change to any log."""
         for row in rows.held(LogRow):
             log = self._register(row.number, row.log_id, parse_genesis(row.genesis, root))
             log.entries, log.changed = row.entries, row.changed
             if row.contested_from is not None:
                 self.trust.contest(row.log_id, row.contested_from)
             self.changes = max(self.changes, row.changed)
-        numbers = {log.number: log for log in self.by_id.values()}
+        by_number = {log.number: log for log in self.by_id.values()}
         for head in rows.held(HeadRow):
-            at = Position(head.seq, head.id)
-            numbers[head.log].heads.append(BranchHead(head.branch, at, head.sum_minor, head.verified_up_to))
+            position = Position(head.seq, head.id)
+            by_number[head.log].heads.append(BranchHead(head.branch, position, head.sum_minor, head.verified_up_to))
         for (body,) in rows.held(RevocationRow):
             self.revoke(parse_revocation(body, root))
         for log in self.by_id.values():
             if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles:
                 self._load_manager_log(log)
         self._forked: dict[bytes, int] = dict(rows.held(ForkedRow))
-        """Logs that are not held yet, and the lowest seq at which somebody proved that they forked."""
+        """The lowest proven fork seq of each log that had not arrived when the proof did."""
 
     def rules_version(self) -> int:
-        """The rules of money that the event goes by."""
-        document = self.document.document()
-        return RULES_INITIAL if document is None else document.rules
+        """Return the accounting rules version that the venue has adopted."""
+        config = self.document.document()
+        return RULES_INITIAL if config is None else config.rules
 
     def _load_manager_log(self, log: LedgerLog) -> None:
-        for identifier, data in self._rows.entries(log.number):
+        for entry_id, data in self._rows.entries(log.number):
             entry = decode_entry(data)
-            self.apply_manager_entry(log, entry.seq, identifier, entry.kind, entry.body)
+            self.apply_manager_entry(log, entry.seq, entry_id, entry.kind, entry.body)
 
     def apply_manager_entry(self, log: LedgerLog, seq: int, entry_id: bytes, kind: int, body: bytes) -> None:
-        """Take in an entry of a control log, if it is of a kind in :data:`MANAGER_KINDS`."""
+        """Apply a control log entry if its kind is in :data:`MANAGER_KINDS`."""
         entry = (log.log_id, seq, entry_id, log.certificate.roles, body)
         match kind:
             case Kind.VENUE_CHANGE:
@@ -141,18 +141,18 @@ class LedgerLogs:
                 pass
 
     def body(self, log: int, seq: int, entry_id: bytes) -> bytes:
-        """Of a stored entry, by its id or the first bytes of it."""
-        for identifier, data in self._rows.entries(log, seq, seq):
-            if identifier.startswith(entry_id):
+        """Return the body of a stored entry. `entry_id` may be a prefix."""
+        for stored_id, data in self._rows.entries(log, seq, seq):
+            if stored_id.startswith(entry_id):
                 return decode_entry(data).body
         raise _missing_entry_error(entry_id)
 
-    def tap(self, fact: Transaction) -> TapBody:
-        """What was signed, from the entry of a fact."""
-        return decode_tap(self.body(fact.log, fact.seq, fact.entry_id))
+    def tap(self, tx: Transaction) -> TapBody:
+        """Load the signed tap behind a transaction."""
+        return decode_tap(self.body(tx.log, tx.seq, tx.entry_id))
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> LedgerLog:
-        """Begin to hold a log whose genesis and first run were checked."""
+        """Add a log whose genesis and first batch have been validated."""
         log = self._register(len(self.by_id) + 1, log_id, genesis)
         self.mark_changed(log)
         if (forked_from := self._forked.get(log_id)) is not None:
@@ -160,13 +160,13 @@ class LedgerLogs:
         return log
 
     def record_early_fork(self, log_id: bytes, from_seq: int) -> None:
-        """Remember the fork of a log that is not held yet, until it is."""
+        """Remember a proven fork until its log arrives."""
         if from_seq < self._forked.get(log_id, from_seq + 1):
             self._forked[log_id] = from_seq
             self._rows.keep(ForkedRow(log_id, from_seq))
 
     def advance(self, log: LedgerLog, head: BranchHead, new_entries: int) -> None:
-        """Write a head that moved on, or a new one, after `new_entries` were stored."""
+        """Save a new or advanced head after `new_entries` entries were stored."""
         if head not in log.heads:
             log.heads.append(head)
         log.entries += new_entries
@@ -174,18 +174,20 @@ class LedgerLogs:
         self.mark_changed(log)
 
     def write_head(self, log: LedgerLog, head: BranchHead) -> None:
-        at = head.position
-        self._rows.keep(HeadRow(log.number, head.branch, at.seq, at.id, head.sum_minor, head.verified_up_to))
+        position = head.position
+        self._rows.keep(
+            HeadRow(log.number, head.branch, position.seq, position.id, head.sum_minor, head.verified_up_to)
+        )
 
     def mark_changed(self, log: LedgerLog) -> None:
-        """Give the log's receipts a place at the end of the list of changes."""
+        """Assign the next change number, so that gateways fetch the log's acknowledgements again."""
         self.changes = log.changed = self.changes + 1
         self._write(log)
 
     def distrust(self, log: LedgerLog, from_seq: int) -> bool:
-        """Contest a log from `from_seq` on; False if it was contested from there or earlier already."""
-        known = self.trust.contested_from(log.log_id)
-        if known is not None and known <= from_seq:
+        """Distrust a log from `from_seq` on. Return False if it already was untrusted there."""
+        previous = self.trust.contested_from(log.log_id)
+        if previous is not None and previous <= from_seq:
             return False
         self.trust.contest(log.log_id, from_seq)
         self._write(log)
@@ -197,39 +199,37 @@ class LedgerLogs:
         self._rows.keep(row)
 
     def is_fully_trusted(self, log: LedgerLog) -> bool:
-        """Whether every entry of the log counts, as far as its author's trust goes: nothing speaks against any."""
+        """True if the log has no known fork or bad signature, and its device is not revoked."""
         return self.trust.contested_from(log.log_id) is None and log.certificate.serial not in self.trust.revocations
 
     def count_entries(self) -> int:
-        """Of all logs together."""
         return sum(log.entries for log in self.by_id.values())
 
     def track_if_revoked(self, log: LedgerLog, first_seq: int, prev: bytes, ids: list[bytes]) -> bool:
-        """Entries were stored; True if other entries of the log may count or not count by that."""
+        """Index a revoked device's new entries, which may link older ones to its cutoff. Return True if revoked."""
         if log.certificate.serial not in self.trust.revocations:
             return False
         self.trust.hold(log.log_id, first_seq, prev, ids)
         return True
 
     def revoke(self, statement: RevocationStatement) -> list[LedgerLog]:
-        """Take in a checked statement of the authority; returns the logs whose entries it says something about."""
-        known = statement.serial in self.trust.revocations
+        """Apply a verified revocation, and return the revoked device's logs."""
+        was_revoked = statement.serial in self.trust.revocations
         self.trust.revoke(statement)
         logs = [log for log in self.by_id.values() if log.certificate.serial == statement.serial]
-        for log in () if known else logs:
+        for log in () if was_revoked else logs:
             for head in log.heads:
                 chain = self.chain(log, head.position, 0)
-                self.trust.hold(log.log_id, 0, NO_PREV, [identifier for identifier, _ in chain])
+                self.trust.hold(log.log_id, 0, NO_PREV, [entry_id for entry_id, _ in chain])
         return logs
 
     def revoked_logs(self) -> list[LedgerLog]:
-        """The logs of devices that were revoked."""
         return [log for log in self.by_id.values() if log.certificate.serial in self.trust.revocations]
 
     def chain(
         self, log: LedgerLog, tip: Position, first_seq: int, *, entries_max: int = ENTRY_SEQ_MAX
     ) -> list[tuple[bytes, bytes]]:
-        """(id, entry) from `first_seq` towards `tip`, at most `entries_max`, along the one chain that ends there."""
+        """Return up to `entries_max` (id, entry) pairs from `first_seq`, on the branch that ends at `tip`."""
         last_seq = tip.seq if log.is_forked else min(tip.seq, first_seq + entries_max - 1)
         rows = self._rows.entries(log.number, first_seq, last_seq)
         if not log.is_forked and len(rows) == last_seq - first_seq + 1:
@@ -240,9 +240,9 @@ class LedgerLogs:
 
     def _register(self, number: int, log_id: bytes, genesis: Genesis) -> LedgerLog:
         self.trust.open_log(log_id, genesis.certificate.serial)
-        standing = LogContext(log_id, author_of(genesis.certificate), genesis.known_heads, self.trust)
-        log = self.by_id[log_id] = LedgerLog(number, genesis, standing)
-        self.contexts[number] = standing
+        context = LogContext(log_id, author_of(genesis.certificate), genesis.known_heads, self.trust)
+        log = self.by_id[log_id] = LedgerLog(number, genesis, context)
+        self.contexts[number] = context
         return log
 
 
@@ -251,10 +251,10 @@ def _missing_entry_error(entry_id: bytes) -> LedgerDamaged:
 
 
 def _ancestors(by_id: dict[bytes, bytes], tip_id: bytes, count: int) -> Iterator[tuple[bytes, bytes]]:
-    identifier = tip_id
+    entry_id = tip_id
     for _ in range(count):
-        data = by_id.get(identifier)
+        data = by_id.get(entry_id)
         if data is None:
-            raise _missing_entry_error(identifier)
-        yield identifier, data
-        identifier = decode_entry(data).prev
+            raise _missing_entry_error(entry_id)
+        yield entry_id, data
+        entry_id = decode_entry(data).prev

@@ -1,9 +1,8 @@
-"""What wristbands show and no entry in the ledger tells of: taps of devices that died, or that have not been heard yet.
+"""Infers taps whose entries have not arrived, for example because their device failed or is still offline.
 
-A tap has the record that it read. Where no entry here wrote that record, an entry is missing, and the records before
-and after say how much it was (`mesh.views.wristbands.gaps`). Who wrote it stands in the record, by a few bytes that no
-seal
-proves here. So this names what to look for, and books nothing.
+Every tap includes the wristband record that it read. If no stored entry wrote that record, an entry is missing, and the
+adjacent records reveal its amount (`mesh.views.wristbands.gaps`). A record identifies its writer only by a few bytes
+that cannot be authenticated here, so the results are advisory and nothing is posted.
 """
 
 from __future__ import annotations
@@ -19,41 +18,41 @@ from mesh.entries.wristband_record import RECORD_BYTES, decode_record, is_writer
 from mesh.views.wristbands.gaps import Gap, KnownRecord, gap_ending_at, known_record
 
 
-def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, cards_max: int) -> list[MissingTaps]:
-    """By the device that the wristbands name, as far as these many wristbands show; "" where it is not known here."""
+def find_missing_taps(rows: LedgerRows, logs: LedgerLogs, aborts: AbortIndex, limit: int) -> list[MissingTaps]:
+    """Summarise the gaps of up to `limit` wristbands by writing device. An unknown device has an empty name."""
     names = {log.context.author.log_key: log.certificate.name for log in logs.by_id.values()}
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
-    for card in rows.unexplained_cards(BLANK, MOVED_AWAY, cards_max):
-        for record, gap in _find_gaps(rows, logs, card):
+    for wristband in rows.unexplained_cards(BLANK, MOVED_AWAY, limit):
+        for record, gap in _find_gaps(rows, logs, wristband):
             writers = [log_key for log_key in names if is_writer(record, key_id(log_key))]
             hashed = known_record(decode_record(record)).hash
-            given_up = {logs.contexts[abort.log].author.log_key for abort in aborts.of_record.get(hashed, ())}
-            if gap.writes > 1 or not given_up.intersection(writers):
+            aborted_by = {logs.contexts[abort.log].author.log_key for abort in aborts.of_record.get(hashed, ())}
+            if gap.writes > 1 or not aborted_by.intersection(writers):
                 gaps[" or ".join(sorted({names[log_key] for log_key in writers}))].append(gap)
     return [
         MissingTaps(
             name,
-            sum(gap.writes for gap in found),
-            sum(gap.spent_minor or 0 for gap in found),
-            sum(gap.credited_minor or 0 for gap in found),
-            sum(gap.writes for gap in found if gap.spent_minor is None),
+            sum(gap.writes for gap in device_gaps),
+            sum(gap.spent_minor or 0 for gap in device_gaps),
+            sum(gap.credited_minor or 0 for gap in device_gaps),
+            sum(gap.writes for gap in device_gaps if gap.spent_minor is None),
         )
-        for name, found in sorted(gaps.items())
+        for name, device_gaps in sorted(gaps.items())
     ]
 
 
-def _find_gaps(rows: LedgerRows, logs: LedgerLogs, card: bytes) -> list[tuple[bytes, Gap]]:
-    """The holes of one card, each with the record that ends it."""
+def _find_gaps(rows: LedgerRows, logs: LedgerLogs, wristband: bytes) -> list[tuple[bytes, Gap]]:
+    """Return each gap in a wristband's history, with the record that ends it."""
     written: dict[bytes, KnownRecord] = {}
     read: dict[bytes, bytes] = {}
-    for fact in rows.taps(card):
-        if fact.operation == MOVED_AWAY:
+    for tx in rows.taps(wristband):
+        if tx.operation == MOVED_AWAY:
             continue
-        tap = logs.tap(fact)
-        written[fact.written] = known_record(decode_record(tap.written[:RECORD_BYTES]))
+        tap = logs.tap(tx)
+        written[tx.written] = known_record(decode_record(tap.written[:RECORD_BYTES]))
         if tap.witness:
-            read[fact.consumed] = tap.witness[:RECORD_BYTES]
+            read[tx.consumed] = tap.witness[:RECORD_BYTES]
     missing = {hashed: record for hashed, record in read.items() if hashed not in written}
-    shown = {hashed: known_record(decode_record(record)) for hashed, record in missing.items()}
-    known = [*written.values(), *shown.values()]
-    return [(missing[hashed], gap_ending_at(shown[hashed], known)) for hashed in sorted(missing)]
+    presented = {hashed: known_record(decode_record(record)) for hashed, record in missing.items()}
+    known = [*written.values(), *presented.values()]
+    return [(missing[hashed], gap_ending_at(presented[hashed], known)) for hashed in sorted(missing)]

@@ -1,18 +1,16 @@
-"""What each tap of a wristband is worth now, and how much is known about that. Pure.
+"""Presents a wristband's postings as one versioned amount per tap, for backends and reports. No I/O.
 
-The ledger books (`gateway.settlement.ledger`); this only says its lines tap by tap, for receivers that keep the newest
-word about each. "Newest" is the highest *revision*: the number of signed facts that a worth rests on. Such facts are
-only ever added, so of two devices the one that knows more says the higher number, and both say the same once they hold
-the same. What a worth rests on:
+A receiver keeps the highest *revision* of each amount. The revision counts the signed evidence that the amount depends
+on. Evidence is a grow-only set, so a better-informed device reports a higher revision, and devices with the same
+entries agree. The dependencies are:
 
-* A sale, a top-up or a payout: its own entry, and entries of this wristband with its tap id or for the same write.
-* A void: these, and the sale that it takes back with all its voids.
-* What a revoked device signed, what the venue bears, and a loss: everything about the wristband.
-* Of each entry that is counted: aborts of it, and what was heard about the standing of its log.
+* Sale, top-up or payout: its own entry, and the wristband's entries with the same tap id or record write.
+* Void: the same, plus the voided sale and all its other voids.
+* Reimbursement, loss, or tap by a revoked device: the wristband's entire history.
+* For each of those entries: its aborts, and the evidence about its log's trust.
 
-A loss is what a wristband spent beyond its credits. Somebody who knows less may have told one that is none, so it is
-told of every wristband that could seem to have one, also where it is nothing (:func:`may_be_overdrawn`). Where entries
-are missing there is no loss: that money is only on its way.
+A loss is an overdraft with no gap in the history. A device with partial knowledge may report a false loss, so every
+wristband that could appear overdrawn gets a loss amount, even of zero, to supersede it (:func:`may_be_overdrawn`).
 """
 
 from __future__ import annotations
@@ -31,13 +29,13 @@ from mesh.views.wristbands.reimbursements import ReimbursementClaim
 
 POSTING_ID_BYTES: Final = 16
 LOSS: Final = 0x100
-"""Beside the operations of taps: what a wristband spent beyond its credits."""
+"""The pseudo-operation for a wristband's overdraft."""
 REIMBURSEMENT: Final = 0x101
-"""What the venue bears of a copy's purchases."""
+"""The pseudo-operation for the venue's reimbursement of a clone's purchases."""
 
 
 class AdjustmentReason(IntEnum):
-    """Why a tap is not worth what it says; the numbers are on disk."""
+    """The reason that a tap is not posted as signed. The values are stored on disk; docs/BACKENDS.md explains them."""
 
     NONE = 0
     ABORTED = 1
@@ -48,19 +46,19 @@ class AdjustmentReason(IntEnum):
 
 
 class PostedAmount(NamedTuple):
-    """The whole worth of one tap, with the entry that says so."""
+    """The current posting of one tap, and the position of its entry."""
 
     id: bytes
-    """Of this money for ever: see :func:`posting_id`."""
+    """The same in all revisions: see :func:`posting_id`."""
     revision: int
     wristband: bytes
     operation: int
-    """As the wristband's account has it, or :data:`LOSS`, or :data:`REIMBURSEMENT`."""
+    """A transaction's operation, :data:`LOSS` or :data:`REIMBURSEMENT`."""
     account: ledger.Account
     holder: ledger.Account
-    """What stands for the guest's money: the card, or suspense."""
+    """The guest's side of the posting: card liability or suspense."""
     debit_minor: int
-    """On `account`; `holder` has the credit."""
+    """Debited to `account` and credited to `holder`."""
     reason: AdjustmentReason
     log: int
     seq: int
@@ -69,7 +67,7 @@ class PostedAmount(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WristbandHistory:
-    """All that is known about one wristband, with the ledger's books of it."""
+    """A wristband's id (`card`), transactions (`facts`) and postings (`books`), with the context that produced them."""
 
     card: bytes
     facts: Sequence[Transaction]
@@ -80,64 +78,69 @@ class WristbandHistory:
     rules: int
 
 
-def posting_id(card: bytes, author: bytes, tap_id: bytes) -> bytes:
-    """The name of a tap's money. The ledger posts once for each device and tap id, on each wristband."""
-    return sha256(b"tap" + card + author + tap_id).digest()[:POSTING_ID_BYTES]
+def posting_id(wristband: bytes, author: bytes, tap_id: bytes) -> bytes:
+    """Return a tap's permanent id. The ledger posts once per wristband, device and tap id."""
+    return sha256(b"tap" + wristband + author + tap_id).digest()[:POSTING_ID_BYTES]
 
 
-def independent_amount(card: bytes, fact: Transaction) -> PostedAmount:
-    """Of a tap that counts and meets no other of its wristband (:func:`gateway.settlement.ledger.is_independent`)."""
-    account, debit_minor = ledger.contra_line(fact)
-    name, holder = posting_id(card, fact.author, fact.tap_id), ledger.Account.CARD_LIABILITY
-    place = (fact.log, fact.seq, fact.entry_id)
-    return PostedAmount(name, 1, card, fact.operation, account, holder, debit_minor, AdjustmentReason.NONE, *place)
-
-
-def posted_amounts(card: WristbandHistory) -> Iterator[PostedAmount]:
-    """Of every tap of a wristband, of what the venue bears, and of its loss if it may seem to have one."""
-    by_name: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-    for fact in card.facts:
-        by_name[posting_id(card.card, fact.author, fact.tap_id)].append(fact)
-    everything, meets = _wristband_revision(card), _TapDependencies(card.facts)
-    for name, facts in by_name.items():
-        posted = (fact for fact in facts if _holder_account(card, fact) is not None)
-        said = next(posted, None) or min(facts, key=lambda fact: fact.entry_id)
-        met = meets.closure(said)
-        if any(card.logs[fact.log].is_revoked for fact in met):
-            revision = everything
-        else:
-            revision = sum(_entry_revision(card, fact.tap_id, fact) for fact in met)
-        yield _tap_amount(card, name, revision, said)
-    for claim in card.claims:
-        yield _reimbursement_amount(card, claim, everything)
-    if card.facts and may_be_overdrawn(card.facts, card):
-        yield _loss_amount(card, everything)
-
-
-def may_be_overdrawn(facts: Collection[Transaction], card: WristbandHistory) -> bool:
-    """Whether somebody who holds a part of these taps could see more spent than was ever credited, without a hole.
-
-    On any other wristband each record follows from the one before, down to the blank one, and none is below nothing.
-    """
-    return (
-        len({fact.consumed for fact in facts}) < len(facts)
-        or len({(fact.author, fact.tap_id) for fact in facts}) < len(facts)
-        or any(
-            fact.operation in {MOVED_AWAY, CORRECTED}
-            or fact.consumed in card.aborts.of_record
-            or _entry_revision(card, fact.tap_id, fact) > 1
-            for fact in facts
-        )
-        or _has_irregular_void(facts)
+def independent_amount(wristband: bytes, tx: Transaction) -> PostedAmount:
+    """Return the amount of a tap that satisfies :func:`gateway.settlement.ledger.is_independent`."""
+    account, debit_minor = ledger.contra_line(tx)
+    amount_id, holder = posting_id(wristband, tx.author, tx.tap_id), ledger.Account.CARD_LIABILITY
+    position = (tx.log, tx.seq, tx.entry_id)
+    return PostedAmount(
+        amount_id, 1, wristband, tx.operation, account, holder, debit_minor, AdjustmentReason.NONE, *position
     )
 
 
-def _has_irregular_void(facts: Collection[Transaction]) -> bool:
-    """Whether a void is not simply the tap after its sale: without the sale, such a one would show a hole."""
-    voids = [fact for fact in facts if fact.operation == Operation.VOID]
+def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
+    """Yield the amounts of a wristband's taps, then its reimbursements, then its loss if it may be overdrawn."""
+    by_id: defaultdict[bytes, list[Transaction]] = defaultdict(list)
+    for tx in history.facts:
+        by_id[posting_id(history.card, tx.author, tx.tap_id)].append(tx)
+    full_revision, dependencies = _wristband_revision(history), _TapDependencies(history.facts)
+    for amount_id, transactions in by_id.items():
+        posted = (tx for tx in transactions if _holder_account(history, tx) is not None)
+        representative = next(posted, None) or min(transactions, key=lambda tx: tx.entry_id)
+        related = dependencies.closure(representative)
+        if any(history.logs[tx.log].is_revoked for tx in related):
+            revision = full_revision
+        else:
+            revision = sum(_entry_revision(history, tx.tap_id, tx) for tx in related)
+        yield _tap_amount(history, amount_id, revision, representative)
+    for claim in history.claims:
+        yield _reimbursement_amount(history, claim, full_revision)
+    if history.facts and may_be_overdrawn(history.facts, history):
+        yield _loss_amount(history, full_revision)
+
+
+def may_be_overdrawn(transactions: Collection[Transaction], history: WristbandHistory) -> bool:
+    """True if some subset of these transactions could show an overdraft without a gap.
+
+    Otherwise the records form a single chain from the blank wristband, and none has a negative balance.
+    """
+    return (
+        len({tx.consumed for tx in transactions}) < len(transactions)
+        or len({(tx.author, tx.tap_id) for tx in transactions}) < len(transactions)
+        or any(
+            tx.operation in {MOVED_AWAY, CORRECTED}
+            or tx.consumed in history.aborts.of_record
+            or _entry_revision(history, tx.tap_id, tx) > 1
+            for tx in transactions
+        )
+        or _has_irregular_void(transactions)
+    )
+
+
+def _has_irregular_void(transactions: Collection[Transaction]) -> bool:
+    """True if a void is repeated, exceeds its sale, or does not directly follow it.
+
+    A regular void cannot cause a false loss: without its sale, the history shows a gap.
+    """
+    voids = [tx for tx in transactions if tx.operation == Operation.VOID]
     if not voids:
         return False
-    sales = {(fact.author, fact.tap_id): fact for fact in facts if fact.operation == Operation.SALE}
+    sales = {(tx.author, tx.tap_id): tx for tx in transactions if tx.operation == Operation.SALE}
     return len({(void.author, void.voided) for void in voids}) < len(voids) or any(
         (sale := sales.get((void.author, void.voided))) is None
         or sale.written != void.consumed
@@ -146,118 +149,122 @@ def _has_irregular_void(facts: Collection[Transaction]) -> bool:
     )
 
 
-def _tap_amount(card: WristbandHistory, name: bytes, revision: int, fact: Transaction) -> PostedAmount:
-    account, holder = ledger.CONTRA_ACCOUNT.get(fact.operation, ledger.Account.MOVED), _holder_account(card, fact)
-    debit_minor = 0 if holder is None else card.books.lines[fact.entry_id, account]
-    reason, place = _adjustment_reason(card, fact, holder), (fact.log, fact.seq, fact.entry_id)
+def _tap_amount(history: WristbandHistory, amount_id: bytes, revision: int, tx: Transaction) -> PostedAmount:
+    account, holder = ledger.CONTRA_ACCOUNT.get(tx.operation, ledger.Account.MOVED), _holder_account(history, tx)
+    debit_minor = 0 if holder is None else history.books.lines[tx.entry_id, account]
+    reason, position = _adjustment_reason(history, tx, holder), (tx.log, tx.seq, tx.entry_id)
     holder = holder or ledger.Account.CARD_LIABILITY
-    return PostedAmount(name, revision, card.card, fact.operation, account, holder, debit_minor, reason, *place)
+    return PostedAmount(
+        amount_id, revision, history.card, tx.operation, account, holder, debit_minor, reason, *position
+    )
 
 
-def _holder_account(card: WristbandHistory, fact: Transaction) -> ledger.Account | None:
-    """Which account the ledger has beside a tap's; None where nothing is posted."""
+def _holder_account(history: WristbandHistory, tx: Transaction) -> ledger.Account | None:
+    """Return the guest's side of a tap's posting, or None if the tap is not posted."""
     for holder in (ledger.Account.CARD_LIABILITY, ledger.Account.SUSPENSE):
-        if (fact.entry_id, holder) in card.books.lines:
+        if (tx.entry_id, holder) in history.books.lines:
             return holder
     return None
 
 
-def _adjustment_reason(card: WristbandHistory, fact: Transaction, holder: ledger.Account | None) -> AdjustmentReason:
-    if holder is ledger.Account.CARD_LIABILITY or (holder is None and fact.operation == CORRECTED):
+def _adjustment_reason(history: WristbandHistory, tx: Transaction, holder: ledger.Account | None) -> AdjustmentReason:
+    if holder is ledger.Account.CARD_LIABILITY or (holder is None and tx.operation == CORRECTED):
         return AdjustmentReason.NONE
-    log = card.logs[fact.log]
-    if ledger.is_aborted(fact.tap_id, fact, card.aborts, card.logs):
+    log = history.logs[tx.log]
+    if ledger.is_aborted(tx.tap_id, tx, history.aborts, history.logs):
         return AdjustmentReason.ABORTED
     if holder is ledger.Account.SUSPENSE:
         return AdjustmentReason.REVOKED if log.is_revoked else AdjustmentReason.CONTESTED
-    return AdjustmentReason.UNFOUNDED if fact.operation == Operation.VOID else AdjustmentReason.REPEATED
+    return AdjustmentReason.UNFOUNDED if tx.operation == Operation.VOID else AdjustmentReason.REPEATED
 
 
-def _reimbursement_amount(card: WristbandHistory, claim: ReimbursementClaim, revision: int) -> PostedAmount:
-    name = sha256(b"borne" + card.card + claim.entry_id).digest()[:POSTING_ID_BYTES]
-    debit_minor = card.books.lines.get((claim.entry_id, ledger.Account.BORNE_BY_VENUE), 0)
-    reason, place = (
+def _reimbursement_amount(history: WristbandHistory, claim: ReimbursementClaim, revision: int) -> PostedAmount:
+    amount_id = sha256(b"borne" + history.card + claim.entry_id).digest()[:POSTING_ID_BYTES]
+    debit_minor = history.books.lines.get((claim.entry_id, ledger.Account.BORNE_BY_VENUE), 0)
+    reason, position = (
         AdjustmentReason.NONE if debit_minor else AdjustmentReason.UNFOUNDED,
         (claim.log, claim.seq, claim.entry_id),
     )
     account, holder = ledger.Account.BORNE_BY_VENUE, ledger.Account.CARD_LIABILITY
-    return PostedAmount(name, revision, card.card, REIMBURSEMENT, account, holder, debit_minor, reason, *place)
-
-
-def _loss_amount(card: WristbandHistory, revision: int) -> PostedAmount:
-    """It is nobody's sale; the entry is one of the wristband's, the same for whoever holds the same."""
-    name = sha256(b"loss" + card.card).digest()[:POSTING_ID_BYTES]
-    debit_minor = 0 if card.books.has_holes else max(0, -card.books.account.balance_minor)
-    shown = max(card.facts, key=lambda fact: fact.entry_id)
-    place = (shown.log, shown.seq, shown.entry_id)
     return PostedAmount(
-        name,
+        amount_id, revision, history.card, REIMBURSEMENT, account, holder, debit_minor, reason, *position
+    )
+
+
+def _loss_amount(history: WristbandHistory, revision: int) -> PostedAmount:
+    """Build the loss amount. It has no entry of its own, so it cites a deterministically chosen tap."""
+    amount_id = sha256(b"loss" + history.card).digest()[:POSTING_ID_BYTES]
+    debit_minor = 0 if history.books.has_holes else max(0, -history.books.account.balance_minor)
+    anchor = max(history.facts, key=lambda tx: tx.entry_id)
+    position = (anchor.log, anchor.seq, anchor.entry_id)
+    return PostedAmount(
+        amount_id,
         revision,
-        card.card,
+        history.card,
         LOSS,
         ledger.Account.LOSS,
         ledger.Account.CARD_LIABILITY,
         debit_minor,
         AdjustmentReason.NONE,
-        *place,
+        *position,
     )
 
 
-# -- How much is known ---------------------------------------------------------------------------------------------
+# -- Revisions -----------------------------------------------------------------------------------------------------
 
 
-def _entry_revision(card: WristbandHistory, tap_id: bytes, place: Transaction | ReimbursementClaim) -> int:
-    """Of one entry: itself, what was heard about its log's standing, and its aborts with theirs."""
+def _entry_revision(history: WristbandHistory, tap_id: bytes, entry: Transaction | ReimbursementClaim) -> int:
+    """Count an entry, its aborts, and the trust evidence about each of them."""
     aborts = sum(
-        1 + _trust_revision(card, abort) for abort in ledger.find_aborts(tap_id, place, card.aborts, card.logs)
+        1 + _trust_revision(history, abort) for abort in ledger.find_aborts(tap_id, entry, history.aborts, history.logs)
     )
-    return 1 + _trust_revision(card, place) + aborts
+    return 1 + _trust_revision(history, entry) + aborts
 
 
-def _trust_revision(card: WristbandHistory, place: Transaction | ReimbursementClaim | ledger.AbortRow) -> int:
-    return card.logs[place.log].revision(place.seq, place.entry_id)
+def _trust_revision(history: WristbandHistory, entry: Transaction | ReimbursementClaim | ledger.AbortRow) -> int:
+    return history.logs[entry.log].revision(entry.seq, entry.entry_id)
 
 
-def _wristband_revision(card: WristbandHistory) -> int:
-    read = {fact.consumed for fact in card.facts}
-    given_up = (abort for record in read for abort in card.aborts.of_record.get(record, ()))
-    # Only what a revoked device signed counts otherwise by newer rules (mesh.views.membership.rules_version).
-    rules = card.rules if any(card.logs[fact.log].is_revoked for fact in card.facts) else 0
+def _wristband_revision(history: WristbandHistory) -> int:
+    consumed = {tx.consumed for tx in history.facts}
+    aborts = (abort for record in consumed for abort in history.aborts.of_record.get(record, ()))
+    # The rules version affects only entries signed by revoked devices.
+    rules = history.rules if any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (
         rules
-        + sum(_entry_revision(card, fact.tap_id, fact) for fact in card.facts)
-        + sum(_entry_revision(card, claim.entry_id, claim) for claim in card.claims)
-        + sum(1 + _trust_revision(card, abort) for abort in given_up)
+        + sum(_entry_revision(history, tx.tap_id, tx) for tx in history.facts)
+        + sum(_entry_revision(history, claim.entry_id, claim) for claim in history.claims)
+        + sum(1 + _trust_revision(history, abort) for abort in aborts)
     )
 
 
 class _TapDependencies:
-    """Which taps of a wristband decide about each other: by the ledger's rules, and nearly always none."""
+    """The dependency graph of a wristband's taps. Most taps depend on no other."""
 
-    def __init__(self, facts: Sequence[Transaction]) -> None:
-        self._facts: defaultdict[Hashable, list[Transaction]] = defaultdict(list)
-        for fact in facts:
-            for place in _index_keys(fact):
-                self._facts[place].append(fact)
+    def __init__(self, transactions: Sequence[Transaction]) -> None:
+        self._index: defaultdict[Hashable, list[Transaction]] = defaultdict(list)
+        for tx in transactions:
+            for key in _index_keys(tx):
+                self._index[key].append(tx)
 
-    def closure(self, fact: Transaction) -> Collection[Transaction]:
-        """The tap, and every other one that its worth rests on."""
-        found, pending = {fact}, [fact]
+    def closure(self, tx: Transaction) -> Collection[Transaction]:
+        """Return the tap and its transitive dependencies."""
+        reached, pending = {tx}, [tx]
         while pending:
-            for place in _lookup_keys(pending.pop()):
-                new = [other for other in self._facts.get(place, ()) if other not in found]
-                found.update(new)
+            for key in _lookup_keys(pending.pop()):
+                new = [other for other in self._index.get(key, ()) if other not in reached]
+                reached.update(new)
                 pending += new
-        return found
+        return reached
 
 
-def _index_keys(fact: Transaction) -> list[Hashable]:
-    """Under what others find this tap."""
-    places: list[Hashable] = [("id", fact.author, fact.tap_id), ("write", fact.consumed, fact.written)]
-    return [*places, ("voids", fact.author, fact.voided)] if fact.operation == Operation.VOID else places
+def _index_keys(tx: Transaction) -> list[Hashable]:
+    """Return the keys under which dependent taps find this one."""
+    keys: list[Hashable] = [("id", tx.author, tx.tap_id), ("write", tx.consumed, tx.written)]
+    return [*keys, ("voids", tx.author, tx.voided)] if tx.operation == Operation.VOID else keys
 
 
-def _lookup_keys(fact: Transaction) -> list[Hashable]:
-    """What a tap looks for. A sale does not ask for its voids: it is worth what it is."""
-    places = _index_keys(fact)
-    return [*places, ("id", fact.author, fact.voided)] if fact.operation == Operation.VOID else places
+def _lookup_keys(tx: Transaction) -> list[Hashable]:
+    """Return the keys of a tap's dependencies. A void depends on its sale, but a sale not on its voids."""
+    keys = _index_keys(tx)
+    return [*keys, ("id", tx.author, tx.voided)] if tx.operation == Operation.VOID else keys

@@ -1,8 +1,7 @@
-"""What was sold, by product and by VAT rate, from what registers signed line by line. Pure.
+"""Totals sales by product and VAT rate, from the itemised SALE entries of registers. No I/O.
 
-A line counts while all taps that paid it are booked as sales; what was taken back stands there as lines the other way
-round. Sums of VAT are sums of receipts, never worked out again. Where a sale's lines have not come yet, or an amount
-was typed, it is under "typed amounts".
+A sale is included only if all its wristband payments are posted. Refunds are negative lines. VAT is summed from the
+receipts and never recomputed. Open amounts, and taps whose SALE entry has not arrived, go under `OPEN_AMOUNT_LABEL`.
 """
 
 from __future__ import annotations
@@ -12,6 +11,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from mesh.entries.payment_methods import PaymentMethod
+
 from gateway.settlement.ledger import Account
 from gateway.settlement.posted_amounts import PostedAmount
 from gateway.settlement.venue_ledger import VenueLedger
@@ -19,7 +20,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, decode_catalogue
-from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
+from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.staff import decode_staff
 from mesh.entries.transaction import Transaction
 from mesh.errors import PeerError
@@ -28,7 +29,7 @@ from mesh.views.register.sales import OPEN_AMOUNT_LABEL, SalesTotal
 
 @dataclass(frozen=True, slots=True)
 class ProductTotals:
-    """By name, and by rate in hundredths of a percent (None: none stated)."""
+    """Totals by product name, and by VAT rate in hundredths of a percent (None if unspecified)."""
 
     by_name: defaultdict[str, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
     by_rate: defaultdict[int | None, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
@@ -36,7 +37,7 @@ class ProductTotals:
 
 @dataclass(frozen=True, slots=True)
 class SignedSale:
-    """One sale, with the device that signed it, and when by its clock."""
+    """A sale with its signing device and that device's timestamp."""
 
     device: DeviceCertificate
     time_ms: int
@@ -44,45 +45,42 @@ class SignedSale:
 
 
 class SaleMatcher:
-    """Matches what was sold with the taps that paid it.
-
-    What a tap is worth is worked out once, by who reads all wristbands.
-    """
+    """Matches itemised sales with the taps that paid for them."""
 
     def __init__(self, ledger: VenueLedger) -> None:
         self._ledger = ledger
         self._names = _product_names(ledger)
-        self._booked: dict[bytes, int] = {}
-        """By tap id: what was sold with it, less than nothing where it was given back."""
+        self._unmatched: dict[bytes, int] = {}
+        """Posted sales amounts by tap id; negative for refunds."""
 
-    def add(self, facts: Sequence[Transaction], worths: Sequence[PostedAmount]) -> None:
-        """Take in one wristband: its taps, and what they are worth."""
-        taps = {fact.entry_id: fact.tap_id for fact in facts}
-        for worth in worths:
-            if worth.account is Account.VENUE_SALES and worth.debit_minor and worth.entry_id in taps:
-                self._booked[taps[worth.entry_id]] = -worth.debit_minor
+    def add(self, transactions: Sequence[Transaction], amounts: Sequence[PostedAmount]) -> None:
+        """Add one wristband's transactions and their posted amounts."""
+        taps = {tx.entry_id: tx.tap_id for tx in transactions}
+        for posted in amounts:
+            if posted.account is Account.VENUE_SALES and posted.debit_minor and posted.entry_id in taps:
+                self._unmatched[taps[posted.entry_id]] = -posted.debit_minor
 
     def summarise(self) -> tuple[ProductTotals, list[SignedSale]]:
-        """Once all wristbands were read: the sums of products, and every receipt."""
-        products, receipts = ProductTotals(), list[SignedSale]()
+        """Return the product totals and all sales. Call once, after adding every wristband."""
+        products, sales = ProductTotals(), list[SignedSale]()
         for device, entry, sale in _unique_sales(self._ledger):
-            bands = [one for one in sale.tenders if one.kind is PaymentMethod.WRISTBAND]
-            if all(self._booked.get(one.reference) == one.amount_minor for one in bands):
-                for one in bands:
-                    del self._booked[one.reference]
+            tap_tenders = [tender for tender in sale.tenders if tender.kind is PaymentMethod.WRISTBAND]
+            if all(self._unmatched.get(tender.reference) == tender.amount_minor for tender in tap_tenders):
+                for tender in tap_tenders:
+                    del self._unmatched[tender.reference]
                 for line in sale.order.lines:
                     name = self._names.get((sale.order.catalogue, line.product), OPEN_AMOUNT_LABEL)
                     products.by_name[name].add(line.quantity, line.gross_minor, line.net_minor)
                     products.by_rate[line.rate].add(line.quantity, line.gross_minor, line.net_minor)
-            receipts.append(SignedSale(device, entry.time_ms, sale))
-        for amount in self._booked.values():
+            sales.append(SignedSale(device, entry.time_ms, sale))
+        for amount in self._unmatched.values():
             products.by_name[OPEN_AMOUNT_LABEL].add(0, amount, None)
             products.by_rate[None].add(0, amount, None)
-        return products, receipts
+        return products, sales
 
 
 def _unique_sales(ledger: VenueLedger) -> Iterator[tuple[DeviceCertificate, Entry, SaleBody]]:
-    """Each sale once: a log that forked may have one twice."""
+    """Yield each sale once, although a forked log may contain it twice."""
     seen = set[tuple[int, bytes]]()
     for device, entry in ledger.entries_of(Lane.MONEY, Kind.SALE):
         with suppress(PeerError):
@@ -93,7 +91,7 @@ def _unique_sales(ledger: VenueLedger) -> Iterator[tuple[DeviceCertificate, Entr
 
 
 def _product_names(ledger: VenueLedger) -> dict[tuple[bytes, int], str]:
-    """By price list and number."""
+    """Return product names by (catalogue digest, product number)."""
     return {
         (catalogue.digest, product.number): product.name
         for certificate, entry in ledger.entries_of(Lane.CONTROL, Kind.CATALOGUE)
@@ -111,10 +109,10 @@ def _decode_if_valid(body: bytes) -> list[Catalogue]:
 
 
 def cashier_names(ledger: VenueLedger) -> dict[int, str]:
-    """By number, from every list that a manager published: numbers are never given again."""
-    found: dict[int, str] = {}
+    """Return names by cashier number from all published staff lists. Numbers are never reused."""
+    names: dict[int, str] = {}
     for certificate, entry in ledger.entries_of(Lane.CONTROL, Kind.STAFF):
         if Role.MANAGER in certificate.roles:
             with suppress(PeerError):
-                found |= {one.number: one.name for one in decode_staff(entry.body).cashiers}
-    return found
+                names |= {cashier.number: cashier.name for cashier in decode_staff(entry.body).cashiers}
+    return names

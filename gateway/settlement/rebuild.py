@@ -1,11 +1,10 @@
-"""Booking a ledger anew from its own entries, where an earlier program booked some of them by other rules.
+"""Rebuilds a ledger from its entries after the posting rules have changed.
 
-The ledger says by which rules its books were made, and up to which change of the logs. A program of the first version
-knows nothing of that, so what it booked shows: the changes have gone on without it.
+The ledger records its rules version and the last log change posted under it. The first release does not update that
+row, so its writes show up as a mismatch in the change number.
 
-All of it is one transaction: after a power cut the old books are there, or the new ones, and the next start goes on
-from that. What does not follow from the entries stays as it is: the epoch, which signatures were checked and which of
-them are bad, and the answers that were given.
+A rebuild is one transaction, so a power cut leaves either the old postings or the new ones. State that does not derive
+from the entries is preserved: the epoch, signature verification results and online check decisions.
 """
 
 from __future__ import annotations
@@ -20,57 +19,59 @@ from gateway.settlement.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
 
 POSTING_RULES_VERSION: Final = 3
-"""The number of today's rules. It rises when some stored entry would be booked otherwise than before."""
+"""Increase this whenever a stored entry would be posted differently."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
-"""People are told of the progress after so many entries."""
 
 
 def current_rules_row(logs: LedgerLogs) -> RulesRow:
-    """What stands in a ledger of which everything is booked by the rules of today."""
+    """Return the row that an up-to-date ledger contains."""
     return RulesRow(POSTING_RULES_VERSION, logs.changes)
 
 
 def replay_entries(
-    rows: LedgerRows, logs: LedgerLogs, intake: LedgerIngest, books: WristbandAccounts, progress: Callable[[str], None]
+    rows: LedgerRows,
+    logs: LedgerLogs,
+    ingest: LedgerIngest,
+    accounts: WristbandAccounts,
+    progress: Callable[[str], None],
 ) -> None:
-    """Take every entry in again, in the open transaction; `intake.dirty` has the cards that are not booked then.
+    """Replay all entries in the open transaction. The caller must then recompute the wristbands in `ingest.dirty`.
 
-    `progress` takes sentences. Raises :class:`LedgerDamaged` where an entry is not the one that was stored.
+    `progress` receives messages for the operator. Raises :class:`LedgerDamaged` if an entry is missing or corrupt.
     """
     entries = logs.count_entries()
     if entries:
         progress(
-            f"this ledger was booked by an earlier version: its {entries:,} entries are booked anew, once. Meanwhile "
-            f"the gateways keep what they hold. If this is interrupted it begins again at the next start"
+            f"this ledger was posted by an earlier version: rebuilding it once from its {entries:,} entries. Gateways "
+            f"keep their entries meanwhile. An interrupted rebuild is repeated at the next start"
         )
-    set_aside = {log.number: _quarantined_entries(rows, log) for log in logs.by_id.values()}
+    quarantined = {log.number: _quarantined_entries(rows, log) for log in logs.by_id.values()}
     rows.forget_books(BAD_SIGNATURE)
-    intake.aborts.clear()
-    intake.claims.clear()
-    done, told = 0, 0
+    ingest.aborts.clear()
+    ingest.claims.clear()
+    done, reported = 0, 0
     for log in logs.by_id.values():
         sums = [head.sum_minor for head in log.heads]
         try:
-            intake.replay(log)
+            ingest.replay(log)
         except (PeerError, LedgerDamaged) as error:
             raise LedgerDamaged(
                 f"the ledger is damaged: a stored entry of {log.certificate.name!r}, log {log.log_id.hex()}, is "
-                f"missing or not the one that was taken ({error}). It was left as it is, with its old books. Put a "
-                f"backup in its place ('tapmesh settlement backup --help' says how): gateways then send again what it "
-                f"lacks"
+                f"missing or corrupt ({error}). Nothing was changed. Restore a backup (see 'tapmesh settlement backup "
+                f"--help'): gateways then resend the later entries"
             ) from error
-        if sums != [head.sum_minor for head in log.heads] or set_aside[log.number] != _quarantined_entries(rows, log):
-            # Its receipts say something else now.
+        if sums != [head.sum_minor for head in log.heads] or quarantined[log.number] != _quarantined_entries(rows, log):
+            # The log's acknowledgements have changed.
             for head in log.heads:
                 logs.write_head(log, head)
             logs.mark_changed(log)
-        # Log by log, so that the taps of a whole event need not be in memory together.
-        books.add_new_taps()
+        # Post after each log, to avoid keeping all of the event's taps in memory.
+        accounts.add_new_taps()
         done += log.entries
-        if done - told >= PROGRESS_INTERVAL_ENTRIES:
-            told = done
+        if done - reported >= PROGRESS_INTERVAL_ENTRIES:
+            reported = done
             progress(f"{done:,} of {entries:,} entries are read")
 
 
 def _quarantined_entries(rows: LedgerRows, log: LedgerLog) -> set[tuple[int, bytes]]:
-    return {(one.seq, one.id) for one in rows.set_aside(log.number)}
+    return {(row.seq, row.id) for row in rows.set_aside(log.number)}

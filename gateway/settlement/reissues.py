@@ -1,8 +1,6 @@
-"""Accounts that were moved to more than one new wristband: a question about one of these is answered HELD.
+"""Detects accounts that were reissued to more than one wristband. Online checks report those wristbands as blocked.
 
-The rule is the readers' (`mesh.views.wristbands.reissues`). Here is only where its facts come from, and which answers
-rest
-on the accounts of older wristbands.
+The rule is in `mesh.views.wristbands.reissues`. This module supplies its inputs from the ledger.
 """
 
 from __future__ import annotations
@@ -20,47 +18,46 @@ from mesh.views.wristbands.reissues import find_duplicate_reissues, record_after
 
 
 class ReissueTracker:
-    """Which wristbands that were asked about took over which others' accounts."""
+    """Tracks the predecessors of each wristband that has an online check."""
 
-    def __init__(self, rows: LedgerRows, logs: LedgerLogs, asked_about: Collection[bytes]) -> None:
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs, checked: Collection[bytes]) -> None:
         self._rows = rows
         self._logs = logs
-        self._heirs: defaultdict[bytes, set[bytes]] = defaultdict(set)
-        """By older wristband."""
-        for card in asked_about:
-            self._trace_predecessors(card)
+        self._successors: defaultdict[bytes, set[bytes]] = defaultdict(set)
+        """Keyed by replaced wristband."""
+        for wristband in checked:
+            self._trace_predecessors(wristband)
 
-    def successors(self, cards: Iterable[bytes]) -> set[bytes]:
-        """Wristbands that were asked about and whose answer rests on these accounts too."""
-        return {heir for card in cards if card in self._heirs for heir in self._heirs[card]}
+    def successors(self, wristbands: Iterable[bytes]) -> set[bytes]:
+        """Return the checked wristbands whose decisions depend on these wristbands' accounts."""
+        return {new for old in wristbands if old in self._successors for new in self._successors[old]}
 
     def is_reissued_twice(
         self,
-        card: bytes,
+        wristband: bytes,
         account_of: Callable[[bytes], WristbandAccount],
-        facts_of: Callable[[bytes], list[Transaction]],
+        transactions_of: Callable[[bytes], list[Transaction]],
     ) -> bool:
-        """Whether an account that came to this card went elsewhere too."""
-        replaces = self._trace_predecessors(card)
-        if not replaces[card]:
+        """True if an account that was moved to this wristband was also moved to another."""
+        replaces = self._trace_predecessors(wristband)
+        if not replaces[wristband]:
             return False
-        moves = [fact for old in replaces for fact in facts_of(old) if fact.operation == MOVED_AWAY]
+        moves = [tx for old in replaces for tx in transactions_of(old) if tx.operation == MOVED_AWAY]
         after = {
-            fact.consumed: record_hash(record_after_reissue(self._logs.tap(fact).about))[:HASH_PREFIX_BYTES]
-            for fact in moves
+            tx.consumed: record_hash(record_after_reissue(self._logs.tap(tx).about))[:HASH_PREFIX_BYTES] for tx in moves
         }
-        return bool(find_duplicate_reissues(card, account_of, replaces, after))
+        return bool(find_duplicate_reissues(wristband, account_of, replaces, after))
 
-    def _trace_predecessors(self, card: bytes) -> dict[bytes, set[bytes]]:
-        """The wristbands that each one replaced, from this one back."""
+    def _trace_predecessors(self, wristband: bytes) -> dict[bytes, set[bytes]]:
+        """Map this wristband and each predecessor to the wristbands that it replaced, and index the dependency."""
         replaces: dict[bytes, set[bytes]] = {}
-        pending = [card]
+        pending = [wristband]
         while pending:
             newer = pending.pop()
             if newer not in replaces:
-                reissues = [fact for fact in self._rows.taps(newer) if fact.operation == Operation.REISSUE]
-                replaces[newer] = {decode_record(self._logs.tap(fact).about[:RECORD_BYTES]).card for fact in reissues}
+                reissues = [tx for tx in self._rows.taps(newer) if tx.operation == Operation.REISSUE]
+                replaces[newer] = {decode_record(self._logs.tap(tx).about[:RECORD_BYTES]).card for tx in reissues}
                 pending += sorted(replaces[newer])
-        for old in replaces.keys() - {card}:
-            self._heirs[old].add(card)
+        for old in replaces.keys() - {wristband}:
+            self._successors[old].add(wristband)
         return replaces

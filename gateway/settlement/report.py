@@ -1,4 +1,4 @@
-"""The ledger as plain data, for people and programs: what `settlement show --json` and ``GET /v1/ledger`` say."""
+"""The JSON reports of `settlement show --json`, ``GET /v1/ledger`` and ``GET /v1/status`` (docs/spec/settlement.md)."""
 
 from __future__ import annotations
 
@@ -12,38 +12,47 @@ from mesh.entries.rules import RULES_LATEST
 from mesh.views.wristbands.number import wristband_number
 
 LISTED_MAX: Final = 1000
-"""Conflicts, contested logs and entries set aside that one report lists."""
+"""The maximum length of a report's lists of wristbands, conflicts, untrusted logs and quarantined entries."""
 
 
-def ledger_report(store: VenueLedger) -> dict[str, object]:
-    """Totals, every log's heads, and what a person should look at. Amounts are in minor units, debits positive."""
-    totals = store.totals()
+def ledger_report(ledger: VenueLedger) -> dict[str, object]:
+    """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
+    totals = ledger.totals()
     return {
         **_counts(totals),
-        "epoch": store.epoch.hex(),
+        "epoch": ledger.epoch.hex(),
         "accounts": {account.name.lower(): totals.accounts[account] for account in Account},
         "sales_minor": -totals.accounts[Account.VENUE_SALES],
         "balanced": totals.balanced,
         "heads": [
             {"log": log.log_id.hex(), "heads": [{"seq": head.seq, "id": head.id.hex()} for head in log.heads]}
-            for log in store.heads()
+            for log in ledger.heads()
         ],
-        "conflicts": [_conflict(conflict) for conflict in store.conflicts(LISTED_MAX)],
+        **_trust_section(ledger),
+        "up_to_date": ledger.is_up_to_date,
+        **_takings_section(ledger),
+        **_anomalies_section(ledger),
+    }
+
+
+def _trust_section(ledger: VenueLedger) -> dict[str, object]:
+    return {
+        "conflicts": [_conflict(conflict) for conflict in ledger.conflicts(LISTED_MAX)],
         "named": [
             {"device": device.name, "serial": str(device.serial), "cards": device.cards, "alone": device.alone}
-            for device in store.named_devices(LISTED_MAX)
+            for device in ledger.named_devices(LISTED_MAX)
         ],
         "contested": [
             {"log": log.log_id.hex(), "device": log.author, "from_seq": log.from_seq, "heads": log.heads}
-            for log in store.contested_logs(LISTED_MAX)
+            for log in ledger.contested_logs(LISTED_MAX)
         ],
         "revoked": [
             {"log": log.log_id.hex(), "device": log.author, "number": log.number, "counted_to": log.counted_to}
-            for log in store.revoked_logs(LISTED_MAX)
+            for log in ledger.revoked_logs(LISTED_MAX)
         ],
         "set_aside": [
             {"log": e.log_id.hex(), "device": e.author, "seq": e.seq, "entry": e.id.hex(), "reason": e.reason}
-            for e in store.set_aside(LISTED_MAX)
+            for e in ledger.set_aside(LISTED_MAX)
         ],
         "over_quota": [
             {
@@ -52,23 +61,27 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
                 "lane": usage.lane.name.lower(),
                 "entries_refused": usage.is_exceeded,
             }
-            for usage in store.quotas.limited()
+            for usage in ledger.quotas.limited()
         ],
-        "up_to_date": store.is_up_to_date,
-        "currency": None if (document := store.document()) is None else document.currency.code,
+    }
+
+
+def _takings_section(ledger: VenueLedger) -> dict[str, object]:
+    return {
+        "currency": None if (config := ledger.document()) is None else config.currency.code,
         "sold": [
             {
-                "device": one.name,
-                "serial": str(one.serial),
-                "sold_minor": one.sold_minor,
-                "back_minor": one.back_minor,
-                "owed_minor": one.owed_minor,
+                "device": sales.name,
+                "serial": str(sales.serial),
+                "sold_minor": sales.sold_minor,
+                "back_minor": sales.back_minor,
+                "owed_minor": sales.owed_minor,
             }
-            for one in store.sold_by_device()
+            for sales in ledger.sold_by_device()
         ],
         "left": [
-            {"card": card.hex(), "wristband": wristband_number(card), "left_minor": left}
-            for card, left in store.left_on_wristbands(LISTED_MAX)
+            {"card": wristband.hex(), "wristband": wristband_number(wristband), "left_minor": left}
+            for wristband, left in ledger.left_on_wristbands(LISTED_MAX)
         ],
         "cash": [
             {
@@ -78,18 +91,23 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
                 "paid_out_minor": till.paid_out_minor,
                 "box_minor": till.box_minor,
             }
-            for till in store.cash_by_till()
+            for till in ledger.cash_by_till()
         ],
+    }
+
+
+def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
+    return {
         "beyond_caps": [
             {
-                "device": one.device.name,
-                "serial": str(one.device.serial),
-                "cap": one.cap.name.lower(),
-                "period": one.period,
-                "signed_minor": one.signed_minor,
-                "cap_minor": one.cap_minor,
+                "device": violation.device.name,
+                "serial": str(violation.device.serial),
+                "cap": violation.cap.name.lower(),
+                "period": violation.period,
+                "signed_minor": violation.signed_minor,
+                "cap_minor": violation.cap_minor,
             }
-            for one in store.beyond_caps()
+            for violation in ledger.beyond_caps()
         ],
         "open": [
             {
@@ -98,51 +116,43 @@ def ledger_report(store: VenueLedger) -> dict[str, object]:
                 "heard_ms": bar.heard_ms,
                 "runs_twice": bar.runs_twice,
             }
-            for bar in store.open_bars()
+            for bar in ledger.open_bars()
         ],
-        "missing": [
-            {
-                "device": one.device,
-                "taps": one.taps,
-                "spent_minor": one.spent_minor,
-                "put_on_minor": one.put_on_minor,
-                "unclear": one.unclear,
-            }
-            for one in store.missing_taps(LISTED_MAX)
-        ],
+        "missing": [asdict(taps) for taps in ledger.missing_taps(LISTED_MAX)],
         "borne": [
             {
-                "card": one.card.hex(),
-                "wristband": wristband_number(one.card),
-                "amount_minor": one.amount_minor,
-                "device": one.till,
-                "log": one.log_id.hex(),
-                "seq": one.seq,
-                "bought_at": one.bar,
-                "bought_minor": one.bought_minor,
+                "card": reimbursement.card.hex(),
+                "wristband": wristband_number(reimbursement.card),
+                "amount_minor": reimbursement.amount_minor,
+                "device": reimbursement.till,
+                "log": reimbursement.log_id.hex(),
+                "seq": reimbursement.seq,
+                "bought_at": reimbursement.bar,
+                "bought_minor": reimbursement.bought_minor,
             }
-            for one in store.borne_by_venue(LISTED_MAX)
+            for reimbursement in ledger.borne_by_venue(LISTED_MAX)
         ],
         "vouchers_used_twice": [
-            {"number": one.number, "sales": [asdict(sale) for sale in one.sales]} for one in store.vouchers_used_twice()
+            {"number": voucher.number, "sales": [asdict(sale) for sale in voucher.sales]}
+            for voucher in ledger.vouchers_used_twice()
         ],
     }
 
 
 def suspect_device_warning(device: ImplicatedDevice) -> str:
-    """For people: why somebody should go and see that reader, and what to do if it is not where it should be."""
+    """Return the operator's warning about a device that is the only witness of many double spends."""
     others = f", or at {' or '.join(device.like)}, in the same double spends" if device.like else ""
     return (
-        f"look at {device.name}{others}: it is in the double spends of {device.cards} wristbands, and in "
-        f"{device.alone} of them by its word alone: nobody has read since what it says that it wrote. Either copies "
-        f"are spent there, or that reader lies. If it is not where it should be, or in wrong hands: tapmesh venue "
+        f"look at {device.name}{others}: it is in the double spends of {device.cards} wristbands, and is the only "
+        f"witness in {device.alone} of them: no other device has read the records that it claims to have written. "
+        f"Either clones are used there, or the reader is forging taps. If it is missing or stolen: tapmesh venue "
         f"revoke '{device.name}'"
     )
 
 
-def status_report(store: VenueLedger, name: str) -> dict[str, object]:
-    """Who answers here and how much it holds."""
-    return {"service": name, "epoch": store.epoch.hex(), "rules": RULES_LATEST, **_counts(store.totals())}
+def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:
+    """Return the service's name, epoch, newest supported rules version and counts."""
+    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **_counts(ledger.totals())}
 
 
 def _counts(totals: LedgerTotals) -> dict[str, object]:

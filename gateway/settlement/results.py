@@ -1,4 +1,4 @@
-"""What the ledger answers, for receipts and for people."""
+"""Result types of `VenueLedger` queries. `card` is a wristband id, and `*_minor` amounts are in minor units."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from mesh.core.kinds import Operation
 
 @dataclass(frozen=True, slots=True)
 class HeadState:
-    """One head of one log with everything a receipt says about it, except who signs."""
+    """The ledger's data for the acknowledgement of one head (`mesh.core.acknowledgement`)."""
 
     log_id: bytes
     head: Position
@@ -21,12 +21,12 @@ class HeadState:
     sum_minor: int
     verified_up_to: int
     set_aside: tuple[bytes, ...]
-    """All of them, by seq."""
+    """The ids of all quarantined entries on this branch, in seq order."""
 
 
 @dataclass(frozen=True, slots=True)
 class HeadChanges:
-    """Heads of the logs that changed after some moment, and the moment to ask from next."""
+    """A page of changed heads, with the cursor for the next page."""
 
     heads: tuple[HeadState, ...]
     next_since: int
@@ -35,7 +35,7 @@ class HeadChanges:
 
 @dataclass(frozen=True, slots=True)
 class DecidedChecks:
-    """Readers' questions whose answer was given or changed after some moment, and the moment to ask from next."""
+    """A page of new or changed online check decisions, with the cursor for the next page."""
 
     questions: Sequence[CheckRow]
     next_since: int
@@ -44,7 +44,7 @@ class DecidedChecks:
 
 @dataclass(frozen=True, slots=True)
 class UnverifiedEntries:
-    """Consecutive entries of one chain whose signatures are to be checked: `entries[0]` is at `first_seq`."""
+    """Consecutive entries from `first_seq` whose signatures are to be verified with `log_key`."""
 
     log_id: bytes
     branch: int
@@ -55,7 +55,7 @@ class UnverifiedEntries:
 
 @dataclass(frozen=True, slots=True)
 class QuarantinedEntry:
-    """An entry that is kept and is not in order."""
+    """A stored entry that is invalid."""
 
     log_id: bytes
     author: str
@@ -66,7 +66,7 @@ class QuarantinedEntry:
 
 @dataclass(frozen=True, slots=True)
 class ConflictTap:
-    """One branch of a conflict: the signed tap that began it."""
+    """The first tap of one branch of a double spend."""
 
     log_id: bytes
     author: str
@@ -77,7 +77,7 @@ class ConflictTap:
 
 @dataclass(frozen=True, slots=True)
 class PostedConflict:
-    """Taps that consumed one card record. All their bars are paid."""
+    """A double spend: taps that consumed the same wristband record. Every bar involved is paid."""
 
     card: bytes
     consumed: bytes
@@ -87,22 +87,21 @@ class PostedConflict:
 
 @dataclass(frozen=True, slots=True)
 class ImplicatedDevice:
-    """A device whose taps are in double spends."""
+    """A device whose taps appear in double spends."""
 
     name: str
     serial: int
     cards: int
-    """Wristbands that a double spend of theirs names it for."""
+    """The number of double-spent wristbands that involve this device."""
     alone: int
-    """Of these: those that rest on its word, because no other device has read them since
-    (mesh.views.wristbands.corroboration)."""
+    """The number of those for which it is the only witness: no other device has read the record that it wrote."""
     like: tuple[str, ...] = ()
-    """Devices that are in the same double spends: one of them may be the one to look at."""
+    """Other devices in the same double spends, which may be at fault instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class UntrustedLog:
-    """A log whose entries from a seq on are contested: it forked there, or a signature in it is bad."""
+    """A log with a fork or bad signature at `from_seq`."""
 
     log_id: bytes
     author: str
@@ -112,18 +111,18 @@ class UntrustedLog:
 
 @dataclass(frozen=True, slots=True)
 class RevokedLog:
-    """A log whose device was revoked: its entries up to `counted_to` count, None of them where that is None."""
+    """A revoked device's log. Entries up to seq `counted_to` are trusted, or none if that is None."""
 
     log_id: bytes
     author: str
     number: int
-    """Of the authority's statement that holds."""
+    """The number of the revocation statement in force."""
     counted_to: int | None
 
 
 @dataclass(frozen=True, slots=True)
 class TillCash:
-    """What one device took for top-ups and paid out: to be held against its cash box."""
+    """A device's top-ups and payouts, for reconciling its cash box."""
 
     name: str
     serial: int
@@ -132,13 +131,13 @@ class TillCash:
 
     @property
     def box_minor(self) -> int:
-        """What should be in the box beside the change that it began with."""
+        """The expected cash, excluding the opening float."""
         return self.taken_minor - self.paid_out_minor
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceSales:
-    """What one device sold: its trader is paid that, less what it gave back."""
+    """A device's gross sales and its refunds (`back_minor`). Its trader is owed the difference."""
 
     name: str
     serial: int
@@ -152,33 +151,33 @@ class DeviceSales:
 
 @dataclass(frozen=True, slots=True)
 class PostedReimbursement:
-    """Money that the owner of a copied wristband got back, because a copy had spent it."""
+    """The venue's reimbursement to the owner of a cloned wristband."""
 
     card: bytes
     amount_minor: int
     till: str
     log_id: bytes
     seq: int
-    """Where the till signed it."""
+    """With `log_id`, the position of the till's entry."""
     bar: str
     bought_minor: int
-    """The purchase with which the copy's side begins, and where it was."""
+    """The amount of the clone's first purchase, made at `bar`."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoucherSale:
-    """One sale that a voucher paid, or a part of it."""
+    """A sale paid wholly or partly with a voucher."""
 
     device: str
     receipt: int
     amount_minor: int
     time_ms: int
-    """By the device's clock."""
+    """Unix time on the device's clock."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReusedVoucher:
-    """A voucher that several bars took before they knew of each other. All of these sales stand."""
+    """A voucher that several bars accepted before they synchronised. All of the sales remain valid."""
 
     number: str
     sales: tuple[VoucherSale, ...]
@@ -186,21 +185,20 @@ class ReusedVoucher:
 
 @dataclass(frozen=True, slots=True)
 class MissingTaps:
-    """Taps that wristbands show and no entry here tells of; see gateway.settlement.missing_taps."""
+    """Taps inferred by `gateway.settlement.missing_taps`. The field names are keys of the JSON report."""
 
     device: str
-    """Which device wrote, by what the wristbands say; "" where it is not known here. Of several taps in a row only the
-    last names its writer."""
+    """The writer named on the wristbands, or "" if unknown. Consecutive missing taps reveal only the last writer."""
     taps: int
     spent_minor: int
     put_on_minor: int
     unclear: int
-    """Those of unknown amount."""
+    """The number of taps whose amount is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class LedgerTotals:
-    """The ledger in one look. Amounts are in the currency's minor unit; a debit is positive."""
+    """Counts and account balances. Debits are positive."""
 
     logs: int
     entries: int

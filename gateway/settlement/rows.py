@@ -1,12 +1,10 @@
-"""What the ledger's rules ask of the place where its rows are, as a Protocol. Whoever implements it decides nothing.
+"""The ledger's storage interface and row types. Implementations contain no business rules.
 
-Of some rows the ledger has all in memory: it reads them once, with :meth:`LedgerRows.held`, and writes each that is new
-or
-changed with :meth:`LedgerRows.keep`. Entries and taps are many, so it asks for those of one log or of one wristband.
-Books
-follow from the entries, and are kept so that nobody has to wait for them.
+Small tables are loaded once with :meth:`LedgerRows.held` and written through with :meth:`LedgerRows.keep`. Entries and
+taps are queried per log or wristband. Postings derive from the entries, and are stored only for speed.
 
-Logs have numbers here. Ids of entries, hashes and postings are the first 16 bytes, but where an entry stands by its id.
+`log` is the ledger's number for a log, and `card` a wristband id. Taps and postings use 16-byte prefixes of entry ids
+and record hashes.
 """
 
 from __future__ import annotations
@@ -25,11 +23,11 @@ from mesh.views.wristbands.account import ConflictBranches
 
 
 class LedgerDamaged(StorageError):
-    """The file is not a ledger of ours, or its contents do not hold together."""
+    """The file is not a tapmesh ledger, or is corrupt."""
 
 
 class LogRow(NamedTuple):
-    """One log, by `number`."""
+    """A log, keyed by `number`. Entries from seq `contested_from` on are untrusted."""
 
     number: int
     log_id: bytes
@@ -48,7 +46,7 @@ class LogSizeRow(NamedTuple):
 
 
 class HeadRow(NamedTuple):
-    """One head of a log, by `log` and `branch`."""
+    """A head, keyed by `log` and `branch`."""
 
     log: int
     branch: int
@@ -59,28 +57,27 @@ class HeadRow(NamedTuple):
 
 
 class RevocationRow(NamedTuple):
-    """A statement of the authority."""
+    """A revocation signed by the venue's root key."""
 
     body: bytes
 
 
 class ForkedRow(NamedTuple):
-    """Where a log forked that is not held yet, by `log_id`."""
+    """A proven fork of a log that has not arrived, keyed by `log_id`."""
 
     log_id: bytes
     from_seq: int
 
 
 class RefusedForkRow(NamedTuple):
-    """The proof of a fork whose branch is not among the entries, by `log`."""
+    """The proof of a fork whose branch was refused, keyed by `log`."""
 
     log: int
     proof: bytes
 
 
 class ClaimRow(NamedTuple):
-    """What a till says that the venue bears: a card, and the fields of
-    :class:`mesh.views.wristbands.reimbursements.ReimbursementClaim`."""
+    """A wristband id followed by the fields of a `ReimbursementClaim`."""
 
     card: bytes
     consumed: bytes
@@ -92,31 +89,31 @@ class ClaimRow(NamedTuple):
 
 
 class RulesRow(NamedTuple):
-    """By which rules the books were made, and up to which change of the logs. There is one such row, or none."""
+    """The posting rules version and the last log change posted under it. A ledger has at most one such row."""
 
     number: int
     changed: int
 
 
 class OrderRow(NamedTuple):
-    """An order of the online shop, by `id`, with what was answered. It follows from no entry."""
+    """An online shop order and its result, keyed by `id`. Orders cannot be rebuilt from entries."""
 
     place: int
-    """In the order in which the orders came."""
+    """The position in arrival order."""
     id: str
     state: int
-    """An :class:`gateway.settlement.stock.ShopOrderState`."""
+    """A :class:`gateway.settlement.stock.ShopOrderState`."""
     bar: str
     product: int
     name: str
-    """The product's, as the shop wrote it."""
+    """The product name as the shop spelled it."""
     quantity: int
     still: int
-    """What was left behind it."""
+    """The stock remaining after this order."""
 
 
 class QuarantineRow(NamedTuple):
-    """An entry that is not in order, and why."""
+    """The reason that a stored entry is invalid."""
 
     log: int
     seq: int
@@ -153,32 +150,33 @@ WritableRow: TypeAlias = (
     | QuarantineRow
 )
 SUMMED_ACCOUNTS: Final = (Account.CARD_LIABILITY, Account.VENUE_SALES, Account.TOP_UP_CASH, Account.MOVED)
-"""The accounts that taps touch which all count."""
+"""The accounts that valid taps post to."""
 
 
 WristbandSums: TypeAlias = tuple[bytes, list[int], bytes | None]
-"""The books of a card of which every tap counts: the card, an amount for each account in :data:`SUMMED_ACCOUNTS`, and
-the marks
-of its taps (:func:`gateway.settlement.ledger.tap_fingerprint`). Any other card has lines, amounts of 0, and no
-marks."""
+"""(wristband id, balances of `SUMMED_ACCOUNTS`, tap fingerprints). Zeros and None for a wristband stored as lines."""
 
 
 class LedgerRows(Protocol):
-    """The rows of one ledger. Not for two threads at once; writes belong into a transaction."""
+    """The storage of one ledger. Not thread-safe. Writes require an open transaction."""
 
     epoch: bytes
-    """16 bytes that name this life of the ledger."""
+    """A random 16-byte id that changes when the ledger is restored."""
+
+    def begin_epoch(self) -> None:
+        """Replace `epoch` with a random one, in a transaction of its own."""
+        ...
 
     def transaction(self) -> AbstractContextManager[None]:
-        """All that is written inside is durable together at its end, or StorageError is raised and the process ends."""
+        """Commit the block atomically and durably, or raise `StorageError`, after which the process must exit."""
         ...
 
     def held(self, kind: type[CachedRow]) -> list[CachedRow]:
-        """All rows of this kind, logs and heads by their numbers."""
+        """Return all rows of one type. Logs and heads are sorted by number."""
         ...
 
     def keep(self, row: WritableRow) -> None:
-        """Write one row, in the place of an older one about the same thing."""
+        """Insert a row, replacing any row with the same key."""
         ...
 
     # -- Entries and taps ------------------------------------------------------------------------------------------
@@ -186,79 +184,80 @@ class LedgerRows(Protocol):
     def add_entries(self, log: int, first_seq: int, ids: Sequence[bytes], entries: Sequence[bytes]) -> None: ...
 
     def entries(self, log: int, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> list[tuple[bytes, bytes]]:
-        """(id, entry) of all branches, by seq and id."""
+        """Return (id, entry) pairs of all branches in the inclusive range, sorted by seq and id."""
         ...
 
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]: ...
 
     def set_aside(self, log: int) -> list[QuarantineRow]:
-        """In order of seq, id and reason."""
+        """Return a log's quarantined entries, sorted by seq, id and reason."""
         ...
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
-        """Each with its card."""
+        """Store (wristband id, transaction) pairs."""
         ...
 
     def taps(self, card: bytes) -> list[Transaction]:
-        """Without what the fact's log and entry say of it: `author` and `voided` are empty."""
+        """Return a wristband's transactions, with `author` and `voided` left empty."""
         ...
 
     def cards_of_log(self, log: int, first_seq: int) -> Collection[bytes]:
-        """The cards of the taps from this seq on."""
+        """Return the wristbands that a log has taps for, from `first_seq` on."""
         ...
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> Collection[bytes]: ...
 
-    # -- Books -----------------------------------------------------------------------------------------------------
+    # -- Postings --------------------------------------------------------------------------------------------------
 
     def sums(self, cards: Iterable[bytes]) -> Iterable[WristbandSums]:
-        """Of those cards that have any."""
+        """Return the running sums of these wristbands, omitting unknown ones."""
         ...
 
     def write_sums(self, sums: Iterable[WristbandSums]) -> None: ...
 
     def write_books(self, sums: WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
-        """All that is booked of one card, in the place of what was."""
+        """Replace a wristband's sums, posting lines and double spends."""
         ...
 
     def forget_books(self, kept_reason: str) -> None:
-        """Delete taps, books, claims, aborts, what was taken from stocks, and what was set aside for another reason
-        than this one."""
+        """Delete taps, postings, claims, aborts, stock movements, and quarantine rows not for `kept_reason`."""
         ...
 
     def add_taken(self, taken: Iterable[StockMovement]) -> None:
-        """One row for each bar, product and nonce: of several the least one stays, whichever came first."""
+        """Store stock movements. Among duplicates of (bar, product, nonce) the smallest wins, in any arrival order."""
         ...
 
     def taken(self, bar: str, product: int) -> list[StockMovement]:
-        """All that receipts took from one stock, in any order."""
+        """Return a product's stock movements at a bar, in any order."""
         ...
 
     # -- Sums and lists --------------------------------------------------------------------------------------------
 
     def count(self) -> tuple[int, int, int]:
-        """Entries, taps, and cards that have taps."""
+        """Return the numbers of entries, taps, and wristbands with taps."""
         ...
 
     def balances(self) -> dict[Account, int]:
-        """Sums and lines of all cards together; accounts of which there are none may be missing."""
+        """Return the totals of all sums and lines. Unused accounts may be omitted."""
         ...
 
     def debtors(self) -> list[tuple[bytes, int]]:
-        """Cards with more debits than credits on their own account, and how much more."""
+        """Return (wristband id, overdraft) for each overdrawn wristband."""
         ...
 
     def creditors(self, limit: int) -> list[tuple[bytes, int]]:
-        """Cards with something left on their own account, and how much: most first, then by card."""
+        """Return (wristband id, balance) for positive balances, largest first, then by id."""
         ...
 
     def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
-        """(log, operation, amount) of taps booked to `account`, summed: by the lines of cards that have lines, and by
-        the taps with these operations of all others."""
+        """Return (log, operation, amount) subtotals of `account`.
+
+        Wristbands stored as lines contribute those lines. The others contribute their taps with these `operations`.
+        """
         ...
 
     def cards_in_conflict(self, limit: int) -> list[bytes]: ...
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
-        """Cards of which a tap consumed a record that no tap of theirs wrote, other than this record and operation."""
+        """Return wristbands with a consumed record that no tap wrote, ignoring the given record and operation."""
         ...

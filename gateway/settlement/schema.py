@@ -1,4 +1,4 @@
-"""The tables that a ledger has beside those of its first version: made when it is opened for writing."""
+"""The tables added since the ledger's first version, and their migration."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ _TABLES: Final = {
 
 
 def create_missing_tables(db: apsw.Connection, *, read_only: bool) -> None:
-    """Make the tables that this ledger is older than; one that is only looked at is not changed."""
-    held = {name for (name,) in select(db, "SELECT name FROM sqlite_schema WHERE type = 'table'")}
+    """Create the tables that an older ledger lacks. A read-only ledger gets temporary tables instead."""
+    existing = {name for (name,) in select(db, "SELECT name FROM sqlite_schema WHERE type = 'table'")}
     for name, columns in _TABLES.items():
-        if name not in held:
+        if name not in existing:
             db.execute(f"CREATE {'TEMP ' if read_only else ''}TABLE {name} {columns}")
 
 
 def clear_derived_tables(db: apsw.Connection) -> None:
-    """Take away what follows from the entries, in the open transaction; the tables are those of today then."""
+    """Delete the data derived from entries and upgrade the schema, in the open transaction."""
     db.execute(f"DROP TABLE tap; {TAP_SCHEMA}; PRAGMA user_version={SCHEMA_VERSION}")
     for table in ("abort", "claim", "line", "sums", "conflict", "taken"):
         db.execute(f"DELETE FROM {table}")

@@ -1,4 +1,4 @@
-"""The settlement service on the network: mutual TLS 1.3, one task per connection, a bound on everything."""
+"""The settlement service's listener: mutual TLS 1.3, one task per connection, and connection limits."""
 
 from __future__ import annotations
 
@@ -36,26 +36,26 @@ _CLOSE_S: Final = 2.0
 
 
 class WrongRole(LocalError):
-    """This device's certificate does not allow what it was asked to run."""
+    """The device's certificate lacks the settlement role."""
 
 
 class AddressTaken(LocalError):
-    """The service cannot listen where it should."""
+    """The listening address cannot be bound."""
 
 
 def require_settlement(identity: Identity) -> None:
-    """Only a device enrolled as settlement may sign receipts; any other is refused before anything is opened."""
+    """Raise :class:`WrongRole` unless this device may sign acknowledgements."""
     certificate = identity.certificate
     if Role.SETTLEMENT not in certificate.roles:
         roles = ", ".join(sorted(role.value for role in certificate.roles)) or "none"
         raise WrongRole(
-            f"{certificate.name!r} is not enrolled as settlement (its roles: {roles}), so nobody would believe its "
-            f"receipts. Nothing was started: enrol a device with --role settlement and give its directory"
+            f"{certificate.name!r} is not enrolled as settlement (its roles: {roles}), so devices would reject its "
+            f"acknowledgements. Nothing was started: enrol a device with --role settlement and give its directory"
         )
 
 
 async def listen(host: str, port: int) -> list[trio.SocketListener]:
-    """Open the service's address, or raise :class:`AddressTaken`. Port 0 lets the system choose."""
+    """Bind the address, or raise :class:`AddressTaken`. Port 0 selects a free port."""
     try:
         return await trio.open_tcp_listeners(port, host=host)
     except OSError as error:
@@ -73,25 +73,25 @@ async def serve(
     report: Callable[[str], None],
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until cancelled. `report` is told, in a sentence, about connections that were refused."""
+    """Serve until cancelled. `report` receives a message for each refused connection."""
     context = server_context(identity)
     admission = RequestAdmission()
     connected: defaultdict[int, deque[trio.CancelScope]] = defaultdict(deque)
-    strangers = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
+    handshakes = ConnectionLimit(min(SETTLEMENT_HANDSHAKES_MAX, _raise_descriptor_limit() // 3))
 
-    def let_go(serials: frozenset[int]) -> None:
+    def disconnect(serials: frozenset[int]) -> None:
         for scope in [scope for serial in serials for scope in connected[serial]]:
             scope.cancel()
 
-    async def greet(stream: trio.SSLStream[trio.SocketStream]) -> DeviceCertificate:
-        """Who is there. A crowd costs itself the oldest of its connections, and the service no file descriptors."""
+    async def authenticate(stream: trio.SSLStream[trio.SocketStream]) -> DeviceCertificate:
+        """Return the peer's certificate. A flood evicts the oldest handshakes, so descriptors cannot run out."""
         try:
-            with strangers.slot(HANDSHAKE_S_MAX):
+            with handshakes.slot(HANDSHAKE_S_MAX):
                 return await handshake(stream, identity.root)
         except trio.TooSlowError:
             raise HandshakeRefused("no TLS handshake in time") from None
 
-    async def answer(stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate) -> None:
+    async def serve_peer(stream: trio.SSLStream[trio.SocketStream], peer: DeviceCertificate) -> None:
         with trio.CancelScope() as scope:
             connected[peer.serial].append(scope)
             for oldest in list(connected[peer.serial])[:-SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX]:
@@ -99,26 +99,26 @@ async def serve(
             try:
                 if peer.serial in service.revoked:
                     report(revoked_message(peer))
-                    scope.deadline = trio.current_time() + _CLOSE_S  # long enough to be told why
+                    scope.deadline = trio.current_time() + _CLOSE_S  # Long enough to send the 403 response.
                 await _serve_requests(service, admission, stream, peer)
             finally:
                 connected[peer.serial].remove(scope)
 
-    async def connection(socket: trio.SocketStream) -> None:
+    async def handle_connection(socket: trio.SocketStream) -> None:
         stream = trio.SSLStream(socket, context, server_side=True, https_compatible=True)
         with ConnectionGuard(report):
             try:
-                await answer(stream, await greet(stream))
+                await serve_peer(stream, await authenticate(stream))
             finally:
                 with trio.move_on_after(_CLOSE_S), suppress(trio.BrokenResourceError):
                     await stream.aclose()
 
-    service.on_revoked = let_go
+    service.on_revoked = disconnect
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.verify_signatures)
         await nursery.start(serve_status, service, identity, lambda: sum(map(bool, connected.values())), report)
         task_status.started()
-        await trio.serve_listeners(connection, listeners, handler_nursery=nursery)
+        await trio.serve_listeners(handle_connection, listeners, handler_nursery=nursery)
 
 
 def _raise_descriptor_limit() -> int:

@@ -1,17 +1,17 @@
-"""The settlement service's answers: one method per endpoint, over a ledger that is touched by one thread at a time.
+"""The settlement service's HTTP handlers. docs/spec/settlement.md specifies the API.
 
-| endpoint | who | answer |
-|---|---|---|
-| ``POST /v1/runs`` | gateway, reader | CBOR: what became of each run, and signed receipts; sent after the commit |
-| ``POST /v1/succession`` | gateway, reader | the signed statement of which epochs have ended |
-| ``GET /v1/heads`` | any device of the venue | CBOR: every head of every log |
-| ``GET /v1/receipts?since=N`` | any device of the venue | CBOR: receipts of logs that changed since |
-| ``GET /v1/checks?since=N`` | any device of the venue | CBOR: signed answers to readers' questions |
-| ``GET /v1/marks?since=N`` | any device of the venue | CBOR: signed marks of the fiscal API, one a register |
-| ``GET /v1/ledger`` | any device of the venue | JSON: totals, conflicts, contested logs, entries set aside |
-| ``GET /v1/status`` | any device of the venue | JSON: who this is, epoch, counts |
+| Endpoint | Response |
+|---|---|
+| ``POST /v1/runs`` | CBOR, after the commit: a result per batch, and signed acknowledgements |
+| ``POST /v1/succession`` | the signed statement of which epochs are superseded |
+| ``GET /v1/heads`` | CBOR: the heads of all logs |
+| ``GET /v1/receipts?since=N`` | CBOR: acknowledgements of changed logs |
+| ``GET /v1/checks?since=N`` | CBOR: signed online check responses |
+| ``GET /v1/marks?since=N`` | CBOR: each register's signed fiscal acknowledgement |
+| ``GET /v1/ledger`` | JSON: totals, double spends, untrusted logs and quarantined entries |
+| ``GET /v1/status`` | JSON: the service's name, epoch and counts |
 
-Errors are JSON ``{"error": sentence}``. Normative text: docs/spec/settlement.md.
+Any unrevoked device of the venue may GET. Only gateways and readers may POST. Errors are JSON ``{"error": message}``.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.report import ledger_report, status_report
 from gateway.settlement.results import HeadState, UnverifiedEntries
 from gateway.settlement.rows import OrderRow
-from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock import ShopOrderRequest
+from gateway.settlement.venue_ledger import VenueLedger
 from gateway.settlement_api import (
     BatchResult,
     BatchStatus,
@@ -59,16 +59,15 @@ from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
 FORWARDING_ROLES: Final = frozenset({Role.GATEWAY, Role.READER})
-"""Who may post: gateways, and any reader with --upstream."""
 
-BAD_SINCE: Final = "since is a number that an earlier answer gave"
+BAD_SINCE: Final = "since must be 0 or the cursor from an earlier response"
 
 _Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
 class UploadSummary:
-    """What one batch brought, for whoever watches the service."""
+    """Entry counts and refusal reasons of one upload. `set_aside` counts quarantined entries."""
 
     sender: str
     stored: int
@@ -78,47 +77,47 @@ class UploadSummary:
 
 
 class SettlementService:
-    """One ledger, answered for. Create it and run :meth:`verify_signatures` in the same trio run."""
+    """Serves one ledger, from one worker thread at a time. Run :meth:`verify_signatures` as a background task."""
 
     def __init__(
         self,
-        store: SqliteLedger,
+        ledger: VenueLedger,
         certificate: DeviceCertificate,
         signer: StatementSigner,
         *,
         marks: FiscalAckStore | None = None,
-        taken: Callable[[UploadSummary], None] = lambda batch: None,
+        on_upload: Callable[[UploadSummary], None] = lambda summary: None,
     ) -> None:
-        """`taken` is told of every batch after its commit; `marks` is where the fiscal agent leaves its own."""
-        self._marks = marks
-        self._store = store
+        """`marks` is the fiscal agent's acknowledgement store. `on_upload` is called after each upload's commit."""
+        self._fiscal_acks = marks
+        self._ledger = ledger
         self._certificate = certificate
         self._signer = signer
-        self._epochs = SuccessionHandler(store, certificate)
-        self._one_thread = trio.CapacityLimiter(1)
+        self._epochs = SuccessionHandler(ledger, certificate)
+        self._limiter = trio.CapacityLimiter(1)
         self._new_entries = trio.Event()
-        self._taken = taken
-        self.revoked = store.revoked_serials()
-        """Serial numbers of devices that the authority has revoked, as far as that was heard here."""
+        self._on_upload = on_upload
+        self.revoked = ledger.revoked_serials()
+        """The serial numbers of the devices known to be revoked."""
         self.on_revoked: Callable[[frozenset[int]], None] = lambda serials: None
-        """Told of the certificates that were revoked just now: whoever carries connections ends theirs."""
+        """Called with newly revoked serial numbers, so that the server can close their connections."""
 
     async def handle(self, request: Request, peer: DeviceCertificate) -> Response:
-        """Answer one request of an authenticated device of this venue."""
+        """Respond to a request from an authenticated device of this venue."""
         if peer.serial in self.revoked:
             return error_response(HTTPStatus.FORBIDDEN, revoked_message(peer))
         match request.method, request.path:
             case "POST", "/v1/runs" | "/v1/succession":
                 return await self._post(request, peer)
             case "GET", "/v1/heads":
-                heads = await self._in_thread(self._store.heads)
-                return Response(HTTPStatus.OK, CBOR, encode_heads(HeadsResponse(self._store.epoch, tuple(heads))))
+                heads = await self._in_thread(self._ledger.heads)
+                return Response(HTTPStatus.OK, CBOR, encode_heads(HeadsResponse(self._ledger.epoch, tuple(heads))))
             case "GET", "/v1/receipts":
-                return await self._get_receipts(request)
+                return await self._get_acks(request)
             case "GET", "/v1/checks":
                 return await self._get_checks(request)
-            case "GET", "/v1/marks" if self._marks is not None:
-                return await self._get_marks(request, self._marks)
+            case "GET", "/v1/marks" if self._fiscal_acks is not None:
+                return await self._get_fiscal_acks(request, self._fiscal_acks)
             case "GET", "/v1/ledger" | "/v1/status":
                 return await self._report(request.path)
             case _, "/v1/runs" | "/v1/succession":
@@ -129,122 +128,121 @@ class SettlementService:
                 return error_response(HTTPStatus.NOT_FOUND, f"there is nothing at {request.path}")
 
     async def verify_signatures(self) -> None:
-        """Check every stored signature, behind the answers, for as long as the service runs."""
+        """Verify the signatures of stored entries until cancelled."""
         while True:
-            # A new event before looking, so that entries stored while this looks are not slept through.
+            # Reset the event before querying, so that a concurrent upload cannot be missed.
             self._new_entries = trio.Event()
-            work = await self._in_thread(lambda: self._store.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX))
+            work = await self._in_thread(lambda: self._ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX))
             if work is None:
                 await self._new_entries.wait()
             else:
                 await self._verify(work)
 
-    async def read(self, query: Callable[[SqliteLedger], _Result]) -> _Result:
+    async def read(self, query: Callable[[VenueLedger], _Result]) -> _Result:
         """Run `query` in the ledger's thread, in turn with the requests of devices."""
-        return await self._in_thread(lambda: query(self._store))
+        return await self._in_thread(lambda: query(self._ledger))
 
-    async def order(self, wanted: ShopOrderRequest) -> OrderRow:
-        """For the online shop: see :meth:`gateway.settlement.venue_ledger.VenueLedger.order`."""
-        return await self._in_thread(lambda: self._store.order(wanted))
+    async def order(self, request: ShopOrderRequest) -> OrderRow:
+        """Place an online shop order: see :meth:`VenueLedger.order`."""
+        return await self._in_thread(lambda: self._ledger.order(request))
 
     async def cancel_order(self, order: str) -> OrderRow:
-        """What an order of the online shop took."""
-        return await self._in_thread(lambda: self._store.give_back(order))
+        return await self._in_thread(lambda: self._ledger.give_back(order))
 
     async def _verify(self, work: UnverifiedEntries) -> None:
-        # Outside the ledger's thread: whoever posts meanwhile does not wait for this.
+        # Use a separate thread, so that uploads do not wait for verification.
         bad = await trio.to_thread.run_sync(find_bad_signatures, work.first_seq, work.entries, work.log_key)
-        await self._in_thread(lambda: self._store.mark_verified(work, bad))
+        await self._in_thread(lambda: self._ledger.mark_verified(work, bad))
 
     async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
         if not peer.roles & FORWARDING_ROLES:
             return error_response(
                 HTTPStatus.FORBIDDEN,
-                f"{peer.name!r} may not post entries here: its certificate says neither gateway nor reader. Nothing "
-                f"was stored; a gateway has to forward what it carries",
+                f"{peer.name!r} may not post entries here: its role is neither gateway nor reader. Nothing was "
+                f"stored; a gateway must forward its entries",
             )
         if request.path == "/v1/succession":
             return await self._post_succession(request)
-        return await self._post_runs(request, peer)
+        return await self._post_upload(request, peer)
 
-    async def _post_runs(self, request: Request, peer: DeviceCertificate) -> Response:
+    async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
-            runs = decode_upload(request.body)
+            batches = decode_upload(request.body)
         except PeerError as error:
-            return error_response(
-                HTTPStatus.BAD_REQUEST, f"the batch cannot be read, nothing of it was stored: {error}"
-            )
-        outcomes, revoked = await self._in_thread(lambda: (self._store.accept(runs), self._store.revoked_serials()))
+            return error_response(HTTPStatus.BAD_REQUEST, f"the upload cannot be read, nothing was stored: {error}")
+        results, revoked = await self._in_thread(lambda: (self._ledger.accept(batches), self._ledger.revoked_serials()))
         self._new_entries.set()
-        news, self.revoked = revoked - self.revoked, revoked
-        if news:
-            self.on_revoked(news)
-        self._taken(_summarise_upload(peer.name, outcomes))
-        accepted = [run.log_id for run, o in zip(runs, outcomes, strict=True) if o.code is BatchStatus.ACCEPTED]
-        states = await self._in_thread(lambda: self._store.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
-        receipts = self._sign(states[:ACKS_PER_RESPONSE_MAX])
+        newly_revoked, self.revoked = revoked - self.revoked, revoked
+        if newly_revoked:
+            self.on_revoked(newly_revoked)
+        self._on_upload(_summarise_upload(peer.name, results))
+        accepted = [
+            batch.log_id for batch, result in zip(batches, results, strict=True) if result.code is BatchStatus.ACCEPTED
+        ]
+        states = await self._in_thread(lambda: self._ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
+        acks = self._sign(states[:ACKS_PER_RESPONSE_MAX])
         return Response(
-            HTTPStatus.OK, CBOR, encode_upload_response(UploadResponse(self._store.epoch, tuple(outcomes), receipts))
+            HTTPStatus.OK, CBOR, encode_upload_response(UploadResponse(self._ledger.epoch, tuple(results), acks))
         )
 
     async def _post_succession(self, request: Request) -> Response:
         try:
-            asked = decode_succession_request(request.body)
+            succession_request = decode_succession_request(request.body)
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
         try:
-            epoch, superseded = await self._in_thread(lambda: self._epochs.decide(asked))
+            epoch, superseded = await self._in_thread(lambda: self._epochs.decide(succession_request))
         except DuplicateService as error:
             return error_response(HTTPStatus.CONFLICT, str(error))
         signed = sign_succession(self._signer.sign, epoch, superseded, self._certificate.der)
         return Response(HTTPStatus.OK, "application/octet-stream", signed)
 
-    async def _get_receipts(self, request: Request) -> Response:
+    async def _get_acks(self, request: Request) -> Response:
         since = _parse_since(request)
         if since is None:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
-        changes = await self._in_thread(lambda: self._store.changes(since, ACKS_PER_RESPONSE_MAX))
-        receipts = self._sign(changes.heads)
-        answer = StatementPage(self._store.epoch, changes.next_since, changes.more, receipts)
-        return Response(HTTPStatus.OK, CBOR, encode_statement_page(answer))
+        changes = await self._in_thread(lambda: self._ledger.changes(since, ACKS_PER_RESPONSE_MAX))
+        acks = self._sign(changes.heads)
+        response = StatementPage(self._ledger.epoch, changes.next_since, changes.more, acks)
+        return Response(HTTPStatus.OK, CBOR, encode_statement_page(response))
 
     async def _get_checks(self, request: Request) -> Response:
         since = _parse_since(request)
         if since is None:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
-        page = await self._in_thread(lambda: self._store.answered(since, ACKS_PER_RESPONSE_MAX))
-        answers = tuple(sign_decision(self._signer.sign, one, self._certificate.der) for one in page.questions)
-        answer = StatementPage(self._store.epoch, page.next_since, page.more, answers)
-        return Response(HTTPStatus.OK, CBOR, encode_statement_page(answer))
+        page = await self._in_thread(lambda: self._ledger.answered(since, ACKS_PER_RESPONSE_MAX))
+        responses = tuple(sign_decision(self._signer.sign, check, self._certificate.der) for check in page.questions)
+        response = StatementPage(self._ledger.epoch, page.next_since, page.more, responses)
+        return Response(HTTPStatus.OK, CBOR, encode_statement_page(response))
 
-    async def _get_marks(self, request: Request, marks: FiscalAckStore) -> Response:
+    async def _get_fiscal_acks(self, request: Request, marks: FiscalAckStore) -> Response:
         since = _parse_since(request)
         if since is None:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         try:
-            # Not in the ledger's thread: the agent may be writing, and no gateway's batch waits for that.
+            # Use a separate thread, so that uploads do not wait while the fiscal agent locks its store.
             page = await trio.to_thread.run_sync(marks.page, since)
         except StorageError as error:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
-        signed = tuple(sign_mark(self._signer.sign, mark, self._certificate.der) for mark in page.marks)
-        answer = StatementPage(page.epoch, page.next_since, page.more, signed)
-        return Response(HTTPStatus.OK, CBOR, encode_statement_page(answer))
+        signed = tuple(sign_mark(self._signer.sign, ack, self._certificate.der) for ack in page.marks)
+        response = StatementPage(page.epoch, page.next_since, page.more, signed)
+        return Response(HTTPStatus.OK, CBOR, encode_statement_page(response))
 
     async def _report(self, path: str) -> Response:
         if path == "/v1/ledger":
-            return _json_response(await self._in_thread(lambda: ledger_report(self._store)))
-        return _json_response(await self._in_thread(lambda: status_report(self._store, self._certificate.name)))
+            return _json_response(await self._in_thread(lambda: ledger_report(self._ledger)))
+        return _json_response(await self._in_thread(lambda: status_report(self._ledger, self._certificate.name)))
 
     def _sign(self, states: Sequence[HeadState]) -> tuple[bytes, ...]:
         return tuple(
             sign_acknowledgement(
-                self._signer.sign, build_acknowledgement(state, self._store.epoch, self._certificate.der)
+                self._signer.sign, build_acknowledgement(state, self._ledger.epoch, self._certificate.der)
             )
             for state in states
         )
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
-        return await trio.to_thread.run_sync(work, limiter=self._one_thread)
+        return await trio.to_thread.run_sync(work, limiter=self._limiter)
 
 
 def _parse_since(request: Request) -> int | None:
@@ -253,25 +251,23 @@ def _parse_since(request: Request) -> int | None:
 
 
 def revoked_message(peer: DeviceCertificate) -> str:
-    """Why a revoked device is not answered."""
     return (
-        f"{peer.name!r} was revoked by the venue's authority: nothing is taken from it or told to it. What it carries "
-        f"is welcome from any other device"
+        f"{peer.name!r} was revoked by the venue's authority, so its requests are refused. Any other device may "
+        f"forward the entries that it carries"
     )
 
 
-def _summarise_upload(sender: str, outcomes: Sequence[BatchResult]) -> UploadSummary:
+def _summarise_upload(sender: str, results: Sequence[BatchResult]) -> UploadSummary:
     return UploadSummary(
         sender,
-        stored=sum(outcome.stored for outcome in outcomes),
-        known=sum(outcome.known for outcome in outcomes),
-        set_aside=sum(outcome.set_aside for outcome in outcomes),
-        refused=tuple(outcome.sentence for outcome in outcomes if outcome.code is BatchStatus.REFUSED),
+        stored=sum(result.stored for result in results),
+        known=sum(result.known for result in results),
+        set_aside=sum(result.set_aside for result in results),
+        refused=tuple(result.sentence for result in results if result.code is BatchStatus.REFUSED),
     )
 
 
 def build_acknowledgement(state: HeadState, epoch: bytes, certificate: bytes) -> Acknowledgement:
-    """What is to be signed about one head."""
     return Acknowledgement(
         state.log_id,
         state.head.seq,
@@ -286,23 +282,23 @@ def build_acknowledgement(state: HeadState, epoch: bytes, certificate: bytes) ->
     )
 
 
-def sign_decision(sign: SignStatement, question: CheckRow, certificate: bytes) -> bytes:
-    """The signed answer to a question that has one; the same bytes every time."""
-    judgement = question.judgement
-    assert judgement is not None, "only what the ledger can say is signed"
-    answer = CheckResponse(
-        question.card,
-        question.record_hash,
-        judgement.verdict,
-        judgement.allowed_minor,
-        question.entries,
+def sign_decision(sign: SignStatement, check: CheckRow, certificate: bytes) -> bytes:
+    """Sign the response to a decided online check. The bytes are deterministic."""
+    decision = check.judgement
+    assert decision is not None, "only decided checks are signed"
+    response = CheckResponse(
+        check.card,
+        check.record_hash,
+        decision.verdict,
+        decision.allowed_minor,
+        check.entries,
         certificate,
     )
-    return sign_check_response(sign, answer)
+    return sign_check_response(sign, response)
 
 
 def find_bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes) -> list[int]:
-    """The seqs of the entries whose own signature does not verify."""
+    """Return the seqs of the entries whose signature is invalid."""
     bad: list[int] = []
     for seq, entry in enumerate(entries, first_seq):
         try:
@@ -312,15 +308,13 @@ def find_bad_signatures(first_seq: int, entries: Sequence[bytes], log_key: bytes
     return bad
 
 
-def error_response(status: int, sentence: str, headers: Mapping[str, str] = MappingProxyType({})) -> Response:
-    """An error response: one sentence for a person."""
-    return Response(status, JSON, json.dumps({"error": sentence}).encode() + b"\n", headers=headers)
+def error_response(status: int, message: str, headers: Mapping[str, str] = MappingProxyType({})) -> Response:
+    return Response(status, JSON, json.dumps({"error": message}).encode() + b"\n", headers=headers)
 
 
 def method_not_allowed(request: Request, allow: str) -> Response:
-    """There is something at this path, but for other methods."""
-    sentence = f"{request.method} is not for {request.path}, but {allow}"
-    return replace(error_response(HTTPStatus.METHOD_NOT_ALLOWED, sentence), allow=allow)
+    message = f"{request.method} is not allowed for {request.path}; use {allow}"
+    return replace(error_response(HTTPStatus.METHOD_NOT_ALLOWED, message), allow=allow)
 
 
 def _json_response(report: dict[str, object]) -> Response:

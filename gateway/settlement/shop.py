@@ -1,23 +1,17 @@
-"""The online shop's way to the stock: two requests on 127.0.0.1, and a secret instead of a certificate.
+"""The stock API for an online shop, authenticated with a bearer token (docs/API.md).
 
-==========================  ==========================================================================================
-PUT     /v1/orders/ID       take something from a bar's stock, if there is that much
-DELETE  /v1/orders/ID       give it back
-==========================  ==========================================================================================
+``PUT /v1/orders/ID`` reserves stock at a bar if enough is left, and ``DELETE /v1/orders/ID`` cancels the order.
 
-The shop chooses the id. The same request again gets the same answer, so whoever heard none asks again. A refused order
-stays refused, and one that was given back takes nothing any more: a request that was delayed on its way changes nothing
-that the shop was told. Answers are JSON, and are sent after the commit.
+The shop chooses the id, and requests are idempotent. Refusal and cancellation are final, so a delayed request cannot
+contradict an earlier response. Responses are JSON, and are sent after the commit.
 
-The secret is not encrypted on the way, so this listens on 127.0.0.1 only. A shop on another machine comes through
-whatever serves HTTPS here. For people who write shops: docs/API.md.
+The token is sent in plain text, so the API listens on 127.0.0.1 only. A remote shop needs an HTTPS reverse proxy.
 """
 
 from __future__ import annotations
 
 import hmac
 import json
-import math
 import re
 import secrets
 from collections.abc import Callable
@@ -28,6 +22,7 @@ from pathlib import Path
 from typing import Final
 
 import trio
+from mesh.web.server import serve_client
 
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.server import listen
@@ -35,10 +30,9 @@ from gateway.settlement.service import SettlementService, error_response, method
 from gateway.settlement.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
 from mesh.errors import LocalError
 from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQUEST_BYTES_MAX, STOCK_NUMBER_MAX
-from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.system.files import AlreadyExists, read_private_file, write_new_file
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import JSON, Request, Response, serve_connection
+from mesh.web.http import JSON, Request, Response
 
 SHOP_PORT: Final = 7444
 SECRET_FILE: Final = "shop-secret"
@@ -50,27 +44,27 @@ _ORDER: Final = re.compile(rf"/v1/orders/([A-Za-z0-9._~-]{{1,{SHOP_ORDER_ID_CHAR
 
 
 class BadShopSecret(LocalError):
-    """The file with the shop's secret cannot be used; nothing was started."""
+    """The shop's secret file is empty or contains a secret that is too short."""
 
 
 def read_shop_secrets(directory: Path) -> list[bytes]:
-    """The secrets that the shop may show, one a line; the first one is made here where there is none."""
+    """Return the accepted secrets, one per line of the file. Generate one if the file does not exist."""
     path = directory / SECRET_FILE
     if not path.exists():
-        with suppress(AlreadyExists):  # made by another program at this moment
+        with suppress(AlreadyExists):  # Another process created it first.
             write_new_file(path, f"{secrets.token_urlsafe(_SECRET_BYTES)}\n".encode(), private=True)
-    found = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the online shop's secret").split()
-    if not found or min(map(len, found)) < _SECRET_CHARS_MIN:
+    lines = read_private_file(path, bytes_max=_FILE_BYTES_MAX, meaning="the online shop's secret").split()
+    if not lines or min(map(len, lines)) < _SECRET_CHARS_MIN:
         raise BadShopSecret(
             f"{path} has no secret, or one with less than {_SECRET_CHARS_MIN} characters: nothing was started. Delete "
-            f"the file, and a new one is made"
+            f"the file to generate a new one"
         )
-    return found
+    return lines
 
 
 @dataclass(frozen=True, slots=True)
 class ShopListener:
-    """Where the shop is let in: a port of this machine, 0 for any, and who is told which one it is."""
+    """The loopback port for the shop API (0 for any), and a callback that receives the bound port."""
 
     port: int
     on_listening: Callable[[int], None]
@@ -83,29 +77,28 @@ class ShopListener:
 
 
 class ShopApi:
-    """Answers the online shop for one service."""
+    """Handles the shop's requests. Any of `tokens` authorises a request."""
 
-    def __init__(self, service: SettlementService, known: list[bytes]) -> None:
-        """`known` are the secrets, any of which lets a request in."""
+    def __init__(self, service: SettlementService, tokens: list[bytes]) -> None:
         self._service = service
-        self._known = known
-        self._crowd = ConnectionLimit(SHOP_CONNECTIONS_MAX)
+        self._tokens = tokens
+        self._limit = ConnectionLimit(SHOP_CONNECTIONS_MAX)
 
     async def connection(self, stream: trio.SocketStream) -> None:
-        """One connection; whatever is wrong with it ends it and nothing else."""
-        with ConnectionGuard():
-            async with stream:
-                with self._crowd.slot(math.inf):
-                    await serve_connection(stream, self.handle, error_response, body_bytes_max=SHOP_REQUEST_BYTES_MAX)
+        """Serve one connection. An error closes only that connection."""
+        await serve_client(
+            stream, self.handle, error_response, body_bytes_max=SHOP_REQUEST_BYTES_MAX, limit=self._limit
+        )
 
     async def handle(self, request: Request) -> Response:
-        """Answer one request."""
         if not self._is_authorised(request.headers.get("authorization", "")):
             text = f"this needs the header 'Authorization: Bearer SECRET', with the secret in the file {SECRET_FILE}"
             return error_response(HTTPStatus.UNAUTHORIZED, text, {"www-authenticate": "Bearer"})
         match = _ORDER.fullmatch(request.path)
         if match is None:
-            text = f"there is /v1/orders/ID; an id has 1 to {SHOP_ORDER_ID_CHARS_MAX} letters, digits and . _ ~ -"
+            text = (
+                f"the path must be /v1/orders/ID; an id has 1 to {SHOP_ORDER_ID_CHARS_MAX} letters, digits and . _ ~ -"
+            )
             return error_response(HTTPStatus.NOT_FOUND, text)
         try:
             match request.method:
@@ -123,19 +116,19 @@ class ShopApi:
         except InvalidShopOrder as error:
             return error_response(HTTPStatus.BAD_REQUEST, f"{error}. Nothing was taken")
 
-    def _is_authorised(self, shown: str) -> bool:
-        scheme, _, secret = shown.partition(" ")
-        # All of them are compared, each in constant time: how long it takes says nothing about any.
-        same = [hmac.compare_digest(secret.strip().encode(), one) for one in self._known]
-        return scheme.lower() == "bearer" and any(same)
+    def _is_authorised(self, authorization: str) -> bool:
+        scheme, _, secret = authorization.partition(" ")
+        # Compare with every token in constant time, so that timing reveals nothing.
+        matches = [hmac.compare_digest(secret.strip().encode(), token) for token in self._tokens]
+        return scheme.lower() == "bearer" and any(matches)
 
 
 def _parse_order(order: str, body: bytes) -> ShopOrderRequest:
     try:
-        said = json.loads(body)
+        payload = json.loads(body)
     except (ValueError, RecursionError):
-        said = None
-    match said:
+        payload = None
+    match payload:
         case {"bar": str(bar), "product": str(product), "number": int(number), **others} if (
             not others and type(number) is int and 1 <= number <= STOCK_NUMBER_MAX
         ):
@@ -145,18 +138,18 @@ def _parse_order(order: str, body: bytes) -> ShopOrderRequest:
 
 
 def _order_response(order: OrderRow) -> Response:
-    """Made of what is stored alone, so that it is the same every time."""
-    said = {"order": order.id, "taken": order.state == ShopOrderState.TAKEN}
+    """Build the response from the stored row alone, so that a retry gets the same response."""
+    payload = {"order": order.id, "taken": order.state == ShopOrderState.TAKEN}
     if order.state == ShopOrderState.GIVEN_BACK:
         error = "this order was given back: a new one needs a new id"
-        return _json_response(HTTPStatus.GONE, {**said, "error": error})
-    said |= {"bar": order.bar, "product": order.name, "number": order.quantity, "left": order.still}
+        return _json_response(HTTPStatus.GONE, {**payload, "error": error})
+    payload |= {"bar": order.bar, "product": order.name, "number": order.quantity, "left": order.still}
     if order.state == ShopOrderState.TAKEN:
-        return _json_response(HTTPStatus.OK, said)
+        return _json_response(HTTPStatus.OK, payload)
     return _json_response(
-        HTTPStatus.CONFLICT, {**said, "error": f"only {order.still} {order.name} were left at {order.bar}"}
+        HTTPStatus.CONFLICT, {**payload, "error": f"only {order.still} {order.name} were left at {order.bar}"}
     )
 
 
-def _json_response(status: int, said: dict[str, object]) -> Response:
-    return Response(status, JSON, json.dumps(said).encode() + b"\n")
+def _json_response(status: int, payload: dict[str, object]) -> Response:
+    return Response(status, JSON, json.dumps(payload).encode() + b"\n")

@@ -1,4 +1,4 @@
-"""A ledger in words: what `tapmesh settlement show` prints, line by line."""
+"""The text report of `tapmesh settlement show`."""
 
 from __future__ import annotations
 
@@ -21,39 +21,39 @@ from mesh.views.wristbands.number import wristband_number
 _BALANCES_SHOWN: Final = 5
 
 
-def format_ledger(store: VenueLedger, now_ms: int) -> Iterator[str]:
-    """Totals and cash first, then what somebody should look at."""
-    if not store.is_up_to_date:
-        yield f"Note: {REBUILD_NEEDED}. Until then this is what the earlier version booked:"
-    yield from _totals_lines(store.totals())
-    document = store.document()
-    yield from _sales_lines(store, document)
-    yield from _cash_lines(store, document)
-    yield from _balance_lines(store, document)
-    yield from _open_bar_lines(store.open_bars(), now_ms)
-    if document is not None:
-        for one in store.beyond_caps():
-            yield describe_cap_violation(one, document.currency)
-    for missing in store.missing_taps(LISTED_MAX):
-        yield _missing_taps_line(missing, _money_formatter(document))
-    yield from _reimbursement_lines(store.borne_by_venue(LISTED_MAX), document)
-    for voucher in store.vouchers_used_twice():
-        yield _reused_voucher_line(voucher, _money_formatter(document))
-    for conflict in store.conflicts(100):
-        places = " and ".join(f"{tap.author} ({tap.amount_minor})" for tap in conflict.taps)
-        yield f"conflict: card {conflict.card.hex()}, {places}; at risk {conflict.at_risk_minor}"
-    for device in store.named_devices(LISTED_MAX):
+def format_ledger(ledger: VenueLedger, now_ms: int) -> Iterator[str]:
+    """Yield the report's lines: totals and cash first, then warnings."""
+    if not ledger.is_up_to_date:
+        yield f"Note: {REBUILD_NEEDED}. These figures are from the earlier version:"
+    yield from _totals_lines(ledger.totals())
+    config = ledger.document()
+    yield from _sales_lines(ledger, config)
+    yield from _cash_lines(ledger, config)
+    yield from _balance_lines(ledger, config)
+    yield from _open_bar_lines(ledger.open_bars(), now_ms)
+    if config is not None:
+        for violation in ledger.beyond_caps():
+            yield describe_cap_violation(violation, config.currency)
+    for missing in ledger.missing_taps(LISTED_MAX):
+        yield _missing_taps_line(missing, _money_formatter(config))
+    yield from _reimbursement_lines(ledger.borne_by_venue(LISTED_MAX), config)
+    for voucher in ledger.vouchers_used_twice():
+        yield _reused_voucher_line(voucher, _money_formatter(config))
+    for conflict in ledger.conflicts(100):
+        taps = " and ".join(f"{tap.author} ({tap.amount_minor})" for tap in conflict.taps)
+        yield f"conflict: card {conflict.card.hex()}, {taps}; at risk {conflict.at_risk_minor}"
+    for device in ledger.named_devices(LISTED_MAX):
         if device.alone > ACCUSATIONS_PER_READER_MAX:
             yield suspect_device_warning(device)
-    for usage in store.quotas.limited():
-        advice = "It has been revoked" if usage.device.serial in store.revoked_serials() else usage.advice()
+    for usage in ledger.quotas.limited():
+        advice = "It has been revoked" if usage.device.serial in ledger.revoked_serials() else usage.advice()
         yield f"quota: {usage.problem()}. {advice}"
-    for log in store.contested_logs(100):
+    for log in ledger.contested_logs(100):
         yield f"contested: {log.author}, log {log.log_id.hex()} from seq {log.from_seq}, {log.heads} heads"
-    for revoked in store.revoked_logs(100):
+    for revoked in ledger.revoked_logs(100):
         end = "nothing of it counts" if revoked.counted_to is None else f"counts to seq {revoked.counted_to}"
         yield f"revoked: {revoked.author}, log {revoked.log_id.hex()}, {end}; the rest is in suspense"
-    for entry in store.set_aside(100):
+    for entry in ledger.set_aside(100):
         yield f"set aside: {entry.author}, log {entry.log_id.hex()} seq {entry.seq}: {entry.reason}"
 
 
@@ -65,33 +65,33 @@ def _totals_lines(totals: LedgerTotals) -> Iterator[str]:
     yield "the books balance" if totals.balanced else "THE BOOKS DO NOT BALANCE: run 'tapmesh settlement verify'"
 
 
-def _money_formatter(document: VenueConfig | None) -> Callable[[int], str]:
-    """Amounts in the event's currency; where no venue document has come here yet, in its minor unit."""
-    return str if document is None else document.currency.format
+def _money_formatter(config: VenueConfig | None) -> Callable[[int], str]:
+    """Format amounts in the venue's currency, or in minor units while the configuration is unknown."""
+    return str if config is None else config.currency.format
 
 
-def _sales_lines(store: VenueLedger, document: VenueConfig | None) -> Iterator[str]:
-    money = _money_formatter(document)
-    devices = store.sold_by_device()
+def _sales_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[str]:
+    money = _money_formatter(config)
+    devices = ledger.sold_by_device()
     if devices:
         yield "what each bar sold, and is to be paid for:"
-    for one in devices:
-        back = f" ({money(one.sold_minor)} sold, {money(one.back_minor)} given back)" if one.back_minor else ""
-        yield f"  {one.name}: {money(one.owed_minor)}{back}"
+    for sales in devices:
+        detail = f" ({money(sales.sold_minor)} sold, {money(sales.back_minor)} given back)" if sales.back_minor else ""
+        yield f"  {sales.name}: {money(sales.owed_minor)}{detail}"
 
 
-def _balance_lines(store: VenueLedger, document: VenueConfig | None) -> Iterator[str]:
-    money, most = _money_formatter(document), store.left_on_wristbands(_BALANCES_SHOWN)
-    if most:
-        named = ", ".join(f"{wristband_number(card)} {money(left)}" for card, left in most)
-        yield f"most is left on these wristbands ('tapmesh settlement takings' lists all): {named}"
+def _balance_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[str]:
+    money, largest = _money_formatter(config), ledger.left_on_wristbands(_BALANCES_SHOWN)
+    if largest:
+        listing = ", ".join(f"{wristband_number(wristband)} {money(left)}" for wristband, left in largest)
+        yield f"most is left on these wristbands ('tapmesh settlement takings' lists all): {listing}"
 
 
-def _cash_lines(store: VenueLedger, document: VenueConfig | None) -> Iterator[str]:
-    money = _money_formatter(document)
-    tills = store.cash_by_till()
+def _cash_lines(ledger: VenueLedger, config: VenueConfig | None) -> Iterator[str]:
+    money = _money_formatter(config)
+    tills = ledger.cash_by_till()
     if tills:
-        unit = "" if document is not None else ", in minor units"
+        unit = "" if config is not None else ", in minor units"
         yield f"cash that should be in each box, beside the change that it began with{unit}:"
     for till in tills:
         taken, paid_out = money(till.taken_minor), money(till.paid_out_minor)
@@ -110,33 +110,33 @@ def _open_bar_lines(bars: list[OpenBar], now_ms: int) -> Iterator[str]:
 
 
 def _missing_taps_line(missing: MissingTaps, money: Callable[[int], str]) -> str:
-    by = missing.device or "a device that is not known here"
+    writer = missing.device or "a device that is not known here"
     unclear = f", and {missing.unclear} of unknown amount" if missing.unclear else ""
     taps = "1 tap" if missing.taps == 1 else f"{missing.taps} taps"
     return (
         f"not in the books: {taps} whose entries have not come here, {money(missing.spent_minor)} spent and "
-        f"{money(missing.put_on_minor)} put on{unclear}. Wristbands show them, and that {by} was the last to write"
+        f"{money(missing.put_on_minor)} put on{unclear}. Wristbands show them, and that {writer} was the last to write"
     )
 
 
 def _reused_voucher_line(voucher: ReusedVoucher, money: Callable[[int], str]) -> str:
-    sales = ", ".join(f"{money(one.amount_minor)} at {one.device}, receipt {one.receipt}" for one in voucher.sales)
+    sales = ", ".join(f"{money(sale.amount_minor)} at {sale.device}, receipt {sale.receipt}" for sale in voucher.sales)
     return f"voucher {voucher.number} was used {len(voucher.sales)} times, and each of these sales stands: {sales}"
 
 
-def _reimbursement_lines(borne: list[PostedReimbursement], document: VenueConfig | None) -> Iterator[str]:
-    money = _money_formatter(document)
-    of_card: defaultdict[bytes, int] = defaultdict(int)
-    for one in borne:
-        of_card[one.card] += one.amount_minor
+def _reimbursement_lines(reimbursements: list[PostedReimbursement], config: VenueConfig | None) -> Iterator[str]:
+    money = _money_formatter(config)
+    totals: defaultdict[bytes, int] = defaultdict(int)
+    for paid in reimbursements:
+        totals[paid.card] += paid.amount_minor
         yield (
-            f"borne by the venue: {money(one.amount_minor)} for wristband {wristband_number(one.card)}, by {one.till}: a copy "
-            f"of it bought for {money(one.bought_minor)} at {one.bar}"
+            f"borne by the venue: {money(paid.amount_minor)} for wristband {wristband_number(paid.card)}, by "
+            f"{paid.till}: a copy of it bought for {money(paid.bought_minor)} at {paid.bar}"
         )
-    for card, amount_minor in of_card.items():
-        if document is not None and amount_minor > document.caps.copy_minor:
-            tills = ", ".join(sorted({one.till for one in borne if one.card == card}))
+    for wristband, amount_minor in totals.items():
+        if config is not None and amount_minor > config.caps.copy_minor:
+            tills = ", ".join(sorted({paid.till for paid in reimbursements if paid.card == wristband}))
             yield (
-                f"look at {tills}: the venue bears {money(amount_minor)} for wristband {wristband_number(card)}, and at most "
-                f"{money(document.caps.copy_minor)} is allowed for one"
+                f"look at {tills}: the venue bears {money(amount_minor)} for wristband {wristband_number(wristband)}, "
+                f"and at most {money(config.caps.copy_minor)} is allowed for one"
             )

@@ -1,4 +1,4 @@
-"""The ledger in SQLite. What its rows mean is decided elsewhere: here they are written and found."""
+"""SQLite storage for the ledger. `SqliteLedger` is the public entry point."""
 
 from __future__ import annotations
 
@@ -96,12 +96,16 @@ SELECT DISTINCT card FROM tap AS later WHERE consumed != ? AND operation != ? AN
 
 
 class SqliteRows:
-    """Implements :class:`gateway.settlement.rows.LedgerRows`; see there."""
+    """Implements :class:`gateway.settlement.rows.LedgerRows`, which documents the methods."""
 
-    def __init__(self, db: apsw.Connection) -> None:
+    def __init__(self, db: apsw.Connection, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
+        self._random_bytes = random_bytes
         self._db = db
         self.epoch: bytes
         ((self.epoch,),) = select(db, "SELECT epoch FROM store")
+
+    def begin_epoch(self) -> None:
+        self.epoch = begin_epoch(self._db, self._random_bytes)
 
     def transaction(self) -> AbstractContextManager[None]:
         return transaction(self._db)
@@ -115,67 +119,67 @@ class SqliteRows:
     # -- Entries and taps ------------------------------------------------------------------------------------------
 
     def add_entries(self, log: int, first_seq: int, ids: Sequence[bytes], entries: Sequence[bytes]) -> None:
-        places = zip(range(first_seq, first_seq + len(ids)), ids, entries, strict=True)
-        new = [(log, seq, identifier, data) for seq, identifier, data in places]
+        numbered = zip(range(first_seq, first_seq + len(ids)), ids, entries, strict=True)
+        new = [(log, seq, entry_id, data) for seq, entry_id, data in numbered]
         self._db.executemany("INSERT INTO entry VALUES (?, ?, ?, ?)", new)
 
     def entries(self, log: int, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> list[tuple[bytes, bytes]]:
         if first_seq == last_seq:
-            # Nearly always a single one, and ORDER BY would take longer than finding it.
+            # There is almost always one row, and ORDER BY would cost more than the lookup.
             return sorted(select(self._db, "SELECT id, data FROM entry WHERE log = ? AND seq = ?", (log, first_seq)))
         query = "SELECT id, data FROM entry WHERE log = ? AND seq BETWEEN ? AND ? ORDER BY seq, id"
         return select(self._db, query, (log, first_seq, last_seq))
 
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]:
         query = "SELECT id FROM entry WHERE log = ? AND seq BETWEEN ? AND ?"
-        return self._first(query, (log, first_seq, last_seq))
+        return self._select_set(query, (log, first_seq, last_seq))
 
     def set_aside(self, log: int) -> list[rows.QuarantineRow]:
         query = "SELECT log, seq, id, reason FROM set_aside WHERE log = ? ORDER BY seq, id, reason"
         return [rows.QuarantineRow._make(row) for row in select(self._db, query, (log,))]
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
-        self._db.executemany(_ADD_TAP, [(card, *fact[:8]) for card, fact in taps])
+        self._db.executemany(_ADD_TAP, [(wristband, *tx[:8]) for wristband, tx in taps])
 
     def taps(self, card: bytes) -> list[Transaction]:
         return [Transaction._make((*row, b"", b"")) for row in select(self._db, _TAPS, (card,))]
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
-        return self._first("SELECT card FROM tap WHERE log = ? AND seq >= ?", (log, first_seq))
+        return self._select_set("SELECT card FROM tap WHERE log = ? AND seq >= ?", (log, first_seq))
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
-        return self._first("SELECT card FROM tap WHERE log = ? AND tap_id = ?", (log, tap_id))
+        return self._select_set("SELECT card FROM tap WHERE log = ? AND tap_id = ?", (log, tap_id))
 
-    def _first(self, query: str, values: tuple[apsw.SQLiteValue, ...]) -> set[bytes]:
+    def _select_set(self, query: str, values: tuple[apsw.SQLiteValue, ...]) -> set[bytes]:
         return {value for (value,) in select(self._db, query, values)}
 
-    # -- Books -----------------------------------------------------------------------------------------------------
+    # -- Postings --------------------------------------------------------------------------------------------------
 
     def sums(self, cards: Iterable[bytes]) -> Iterable[rows.WristbandSums]:
-        found = self._db.executemany("SELECT * FROM sums WHERE card = ?", [(card,) for card in cards])
-        return [(card, amounts, seen) for card, *amounts, seen in found]
+        selected = self._db.executemany("SELECT * FROM sums WHERE card = ?", [(wristband,) for wristband in cards])
+        return [(wristband, amounts, seen) for wristband, *amounts, seen in selected]
 
     def write_sums(self, sums: Iterable[rows.WristbandSums]) -> None:
-        flat = [(card, *amounts, seen) for card, amounts, seen in sums]
+        flat = [(wristband, *amounts, seen) for wristband, amounts, seen in sums]
         self._db.executemany("INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?, ?, ?)", flat)
 
     def write_books(self, sums: rows.WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
-        card = sums[0]
+        wristband = sums[0]
         self.write_sums([sums])
-        self._write_lines(card, lines)
-        self._db.execute("DELETE FROM conflict WHERE card = ?", (card,))
-        for one in conflicts:
-            taps = encode([[fact.log, fact.seq, int(fact.named_operation), fact.amount_minor] for fact in one.facts])
-            row = (card, one.consumed, one.at_risk_minor, taps)
+        self._write_lines(wristband, lines)
+        self._db.execute("DELETE FROM conflict WHERE card = ?", (wristband,))
+        for conflict in conflicts:
+            taps = encode([[tx.log, tx.seq, int(tx.named_operation), tx.amount_minor] for tx in conflict.facts])
+            row = (wristband, conflict.consumed, conflict.at_risk_minor, taps)
             self._db.execute("INSERT INTO conflict VALUES (?, ?, ?, ?)", row)
 
-    def _write_lines(self, card: bytes, lines: PostingLines) -> None:
-        """Write what differs: of a card with many taps most lines stay."""
-        found = select(self._db, "SELECT posting, account, amount_minor FROM line WHERE card = ?", (card,))
-        held = {(posting, account): amount for posting, account, amount in found}
-        gone = [(card, posting, account) for posting, account in held.keys() - lines.keys()]
-        new = [(card, *place, amount) for place, amount in lines.items() if held.get(place) != amount]
-        self._db.executemany("DELETE FROM line WHERE card = ? AND posting = ? AND account = ?", gone)
+    def _write_lines(self, wristband: bytes, lines: PostingLines) -> None:
+        """Write only the difference, because most of a wristband's lines are unchanged."""
+        selected = select(self._db, "SELECT posting, account, amount_minor FROM line WHERE card = ?", (wristband,))
+        stored = {(posting, account): amount for posting, account, amount in selected}
+        removed = [(wristband, posting, account) for posting, account in stored.keys() - lines.keys()]
+        new = [(wristband, *key, amount) for key, amount in lines.items() if stored.get(key) != amount]
+        self._db.executemany("DELETE FROM line WHERE card = ? AND posting = ? AND account = ?", removed)
         self._db.executemany("INSERT OR REPLACE INTO line VALUES (?, ?, ?, ?)", new)
 
     def forget_books(self, kept_reason: str) -> None:
@@ -198,8 +202,8 @@ class SqliteRows:
         return counts
 
     def balances(self) -> dict[Account, int]:
-        found = select(self._db, "SELECT account, sum(amount_minor) FROM line GROUP BY account")
-        balances = {Account(account): amount for account, amount in found}
+        selected = select(self._db, "SELECT account, sum(amount_minor) FROM line GROUP BY account")
+        balances = {Account(account): amount for account, amount in selected}
         columns = ", ".join(f"coalesce(sum({account.name.lower()}), 0)" for account in rows.SUMMED_ACCOUNTS)
         (sums,) = select(self._db, f"SELECT {columns} FROM sums")
         for account, amount in zip(rows.SUMMED_ACCOUNTS, sums, strict=True):
@@ -218,14 +222,16 @@ class SqliteRows:
 
     def cards_in_conflict(self, limit: int) -> list[bytes]:
         query = "SELECT DISTINCT card FROM conflict ORDER BY card LIMIT ?"
-        return [card for (card,) in select(self._db, query, (limit,))]
+        return [wristband for (wristband,) in select(self._db, query, (limit,))]
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
-        return [card for (card,) in select(self._db, _UNEXPLAINED, (but_for_record, but_for_operation, limit))]
+        return [
+            wristband for (wristband,) in select(self._db, _UNEXPLAINED, (but_for_record, but_for_operation, limit))
+        ]
 
 
 class SqliteLedger(VenueLedger):
-    """One open ledger. Not for two threads at once."""
+    """A :class:`VenueLedger` in a SQLite file. Not thread-safe."""
 
     def __init__(
         self,
@@ -236,31 +242,27 @@ class SqliteLedger(VenueLedger):
         read_only: bool = False,
         new_epoch: bool = False,
         random_bytes: Callable[[int], bytes] = secrets.token_bytes,
-        progress: Callable[[str], None] = lambda sentence: None,
+        progress: Callable[[str], None] = lambda message: None,
     ) -> None:
-        """`random_bytes` names the life of a new database; with `new_epoch`, of an old one that begins another.
+        """Open or create the ledger. Unless `read_only`, rebuild it first if it was posted under older rules.
 
-        A ledger that an earlier program booked by other rules is booked anew first, unless it is only looked at;
-        `progress` is told of that, for people.
+        `new_epoch` declares that the file was restored, `random_bytes` generates epochs, and `progress` receives
+        messages during a rebuild. Raises `StorageError` if the file is damaged or unreadable, and `LocalError` if it
+        belongs to another venue or, with `read_only`, does not exist.
         """
         if read_only:
             self._db = open_read_only(path, root.venue_id)
         else:
             self._db = open_database(path, root.venue_id, vfs=vfs, new_epoch=new_epoch, random_bytes=random_bytes)
-        self.root, self._random_bytes = root, random_bytes
         try:
             create_missing_tables(self._db, read_only=read_only)
-            super().__init__(SqliteRows(self._db), root)
-            has_todays_tables = schema_version(self._db) == SCHEMA_VERSION
+            super().__init__(SqliteRows(self._db, random_bytes), root)
+            has_current_schema = schema_version(self._db) == SCHEMA_VERSION
         except (apsw.Error, PeerError, StorageError) as error:
             close(self._db)
             raise StorageError(f"{path} cannot be read ({error}); it was left as it is") from error
-        if not read_only and not (self.is_up_to_date and has_todays_tables):
+        if not read_only and not (self.is_up_to_date and has_current_schema):
             self.book_anew(progress)
-
-    def begin_epoch(self) -> None:
-        """Durably begin a new epoch, keeping every entry."""
-        self.epoch = begin_epoch(self._db, self._random_bytes)
 
     def close(self) -> None:
         close(self._db)

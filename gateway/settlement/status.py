@@ -19,7 +19,7 @@ from mesh.shell.identity.keys import Identity
 from mesh.shell.service.notice_text import unix_ms
 from mesh.shell.service.status import status_without_mesh
 from mesh.shell.service.status_socket import StatusSocketError
-from mesh.shell.service.status_socket import serve_status as answering
+from mesh.shell.service.status_socket import serve_status as serve_status_socket
 from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
@@ -33,7 +33,7 @@ async def serve_status(
     *,
     task_status: trio.TaskStatus[None],
 ) -> None:
-    """Answer on the status socket until cancelled. The ledger's thread answers, so a hung ledger fails the probe."""
+    """Serve the status socket until cancelled. Queries run in the ledger's thread, so a hung ledger fails the probe."""
 
     async def document() -> dict[str, Json]:
         ledger, alerts = await service.read(lambda store: _summarise(store, identity.certificate))
@@ -44,7 +44,7 @@ async def serve_status(
         }
 
     try:
-        async with answering(identity.directory, document):
+        async with serve_status_socket(identity.directory, document):
             task_status.started()
             await trio.sleep_forever()
     except StatusSocketError as error:
@@ -55,12 +55,12 @@ async def serve_status(
 def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     """Return the `settlement` field and the warnings of a stopped service. Changes nothing."""
     path = directory / DATABASE_FILE
-    found = inspect_ledger_file(path)
-    if found is LedgerFileState.ABSENT:
+    state = inspect_ledger_file(path)
+    if state is LedgerFileState.ABSENT:
         return {"ledger": None, "devices_connected": None}, []
     with closing(SqliteLedger(path, root, read_only=True)) as store:
         ledger, alerts = _summarise(store, certificate)
-    if found is LedgerFileState.WAL_MISSING:
+    if state is LedgerFileState.WAL_MISSING:
         alerts.append(Alert("ledger", missing_wal_warning(path)))
     return {"ledger": ledger, "devices_connected": None}, alerts
 

@@ -1,10 +1,10 @@
-"""The stock of every bar: what was delivered, less what landed of its sales, less what the online shop took.
+"""Stock at each bar: deliveries, less sales and online shop orders.
 
-What receipts took is a row for each, written in the transaction that books their entries; deliveries are read from the
-entries of managers. A signed sale takes from the stock whatever becomes of its log: what was handed out is gone, as the
-bar is paid. The orders of the shop follow from no entry: they are kept when the books are made anew, and in backups.
+Deliveries come from managers' entries. Sales are stored as stock movements in the transaction that ingests them. A
+signed sale reduces stock even if its log is untrusted, because the goods were handed out. Shop orders have no entries,
+so rebuilds and backups preserve their rows.
 
-Who is oversold, and why the order of arrival cannot matter, is said in :mod:`mesh.views.lists.stock`.
+`mesh.views.lists.stock` determines which sales are oversold, independently of arrival order.
 """
 
 from __future__ import annotations
@@ -25,25 +25,24 @@ from mesh.views.lists.stock import StockLevel, kept_by_receipt, shortfalls
 
 
 class InvalidShopOrder(PeerError):
-    """An order of the shop cannot be understood: nothing was taken, and its id is still free."""
+    """An order was rejected without reserving stock or using up its id."""
 
 
 class OrderIdReused(InvalidShopOrder):
-    """The id is that of an order for something else."""
+    """The id belongs to an order with different contents."""
 
 
 class ShopOrderState(IntEnum):
-    """What became of an order; the numbers are on disk."""
+    """Reserved (TAKEN), refused for lack of stock, or cancelled (GIVEN_BACK). The values are stored on disk."""
 
     TAKEN = 1
     REFUSED = 2
-    """There was not enough."""
     GIVEN_BACK = 3
 
 
 @dataclass(frozen=True, slots=True)
 class ShopOrderRequest:
-    """What the shop asks for. Bar and product are named as on the price list and in deliveries."""
+    """A request with the id `order`. Bar and product are named as in deliveries and the price list."""
 
     order: str
     bar: str
@@ -53,23 +52,23 @@ class ShopOrderRequest:
 
 @dataclass(frozen=True, slots=True)
 class ProductStock:
-    """One product at one bar."""
+    """The stock of one product at one bar."""
 
     bar: str
     product: str
     delivered: int
     line: tuple[tuple[int | str, int], ...]
-    """Who took how many: receipts by their numbers, without what came back, then orders of the online shop by id."""
+    """Withdrawals in priority order: (receipt number, quantity net of returns), then (shop order id, quantity)."""
 
     @property
     def sold(self) -> int:
-        """By the bar."""
-        return sum(number for who, number in self.line if isinstance(who, int))
+        """The quantity sold at the bar."""
+        return sum(quantity for buyer, quantity in self.line if isinstance(buyer, int))
 
     @property
     def ordered(self) -> int:
-        """By the online shop."""
-        return sum(number for who, number in self.line if isinstance(who, str))
+        """The quantity reserved by the online shop."""
+        return sum(quantity for buyer, quantity in self.line if isinstance(buyer, str))
 
     @property
     def left(self) -> int:
@@ -77,59 +76,59 @@ class ProductStock:
 
     @property
     def lacked(self) -> list[int]:
-        """How much of what each of them took was not there."""
-        return shortfalls(self.delivered, [number for _, number in self.line])
+        """The shortfall of each withdrawal in `line`."""
+        return shortfalls(self.delivered, [quantity for _, quantity in self.line])
 
     @property
     def oversold(self) -> list[tuple[int | str, int]]:
-        """Who took something that was not there, and how much of it."""
-        return [(who, number) for (who, _), number in zip(self.line, self.lacked, strict=True) if number]
+        """(receipt number or order id, shortfall) for each withdrawal that exceeded the stock."""
+        return [(buyer, quantity) for (buyer, _), quantity in zip(self.line, self.lacked, strict=True) if quantity]
 
 
 class LedgerStock:
-    """Answers from the rows of one ledger."""
+    """The stock levels and shop orders of one ledger."""
 
     def __init__(self, rows: LedgerRows, logs: LedgerLogs) -> None:
         self._rows = rows
         self._logs = logs
         self._orders: dict[str, OrderRow] = {}
-        self._taken: defaultdict[StockKey, dict[str, OrderRow]] = defaultdict(dict)
-        """Orders that hold something, by bar and product, as they came."""
+        self._active_orders: defaultdict[StockKey, dict[str, OrderRow]] = defaultdict(dict)
+        """Orders that reserve stock, by (bar, product), in arrival order."""
         for order in rows.held(OrderRow):
             self._cache(order)
 
     # -- The online shop -------------------------------------------------------------------------------------------
 
-    def plan_order(self, wanted: ShopOrderRequest) -> OrderRow:
-        """What the shop is answered; nothing is written yet. Raises :class:`InvalidShopOrder`."""
-        known = self._orders.get(wanted.order)
-        if known is not None:
-            if known.product and (known.bar, known.name, known.quantity) != (
-                wanted.bar,
-                wanted.product,
-                wanted.quantity,
-            ):
-                raise OrderIdReused(f"order {wanted.order} was for {known.quantity} {known.name} at {known.bar}")
-            return known
-        place = folded_name(wanted.bar), self._product_number(wanted.product)
+    def plan_order(self, request: ShopOrderRequest) -> OrderRow:
+        """Return the row for an order without storing it. Raises :class:`InvalidShopOrder`."""
+        existing = self._orders.get(request.order)
+        if existing is not None:
+            requested = (request.bar, request.product, request.quantity)
+            if existing.product and (existing.bar, existing.name, existing.quantity) != requested:
+                raise OrderIdReused(
+                    f"order {request.order} was for {existing.quantity} {existing.name} at {existing.bar}"
+                )
+            return existing
+        key = folded_name(request.bar), self._product_number(request.product)
         delivered = self._logs.stock.delivered()
-        if place not in delivered:
-            raise InvalidShopOrder(f"no {wanted.product} was ever delivered to a bar {wanted.bar!r}")
-        level = StockLevel(delivered[place], sum(kept for _, kept in self._withdrawals(place)))
-        state = ShopOrderState.TAKEN if level.left >= wanted.quantity else ShopOrderState.REFUSED
-        still = level.left - wanted.quantity if state is ShopOrderState.TAKEN else level.left
-        return self._new_order(wanted.order, state, wanted.bar, place[1], wanted.product, wanted.quantity, still)
+        if key not in delivered:
+            raise InvalidShopOrder(f"no {request.product} was ever delivered to a bar {request.bar!r}")
+        level = StockLevel(delivered[key], sum(count for _, count in self._withdrawals(key)))
+        state = ShopOrderState.TAKEN if level.left >= request.quantity else ShopOrderState.REFUSED
+        remaining = level.left - request.quantity if state is ShopOrderState.TAKEN else level.left
+        return self._new_order(request.order, state, request.bar, key[1], request.product, request.quantity, remaining)
 
     def plan_cancellation(self, order: str) -> OrderRow:
-        """An order as it is once it holds nothing; nothing is written yet."""
-        known = self._orders.get(order)
-        if known is None:
-            # Its request may still be on the way: it must not take anything when it comes.
+        """Return the row for a cancelled order without storing it."""
+        existing = self._orders.get(order)
+        if existing is None:
+            # Leave a tombstone, because the order itself may still be in transit.
             return self._new_order(order, ShopOrderState.GIVEN_BACK, "", 0, "", 0, 0)
-        return known._replace(state=ShopOrderState.GIVEN_BACK) if known.state == ShopOrderState.TAKEN else known
+        return (
+            existing._replace(state=ShopOrderState.GIVEN_BACK) if existing.state == ShopOrderState.TAKEN else existing
+        )
 
     def is_stored(self, order: OrderRow) -> bool:
-        """Whether exactly this is written already."""
         return self._orders.get(order.id) == order
 
     def store(self, order: OrderRow) -> None:
@@ -138,19 +137,19 @@ class LedgerStock:
         self._cache(order)
 
     def _new_order(
-        self, order: str, state: ShopOrderState, bar: str, product: int, name: str, quantity: int, still: int
+        self, order: str, state: ShopOrderState, bar: str, product: int, name: str, quantity: int, remaining: int
     ) -> OrderRow:
         if len(self._orders) >= SHOP_ORDERS_MAX:
             raise InvalidShopOrder(f"this service remembers {SHOP_ORDERS_MAX} orders, and takes no more")
-        return OrderRow(len(self._orders), order, state, bar, product, name, quantity, still)
+        return OrderRow(len(self._orders), order, state, bar, product, name, quantity, remaining)
 
     def _cache(self, order: OrderRow) -> None:
         self._orders[order.id] = order
-        held = self._taken[folded_name(order.bar), order.product]
+        active = self._active_orders[folded_name(order.bar), order.product]
         if order.state == ShopOrderState.TAKEN:
-            held[order.id] = order
+            active[order.id] = order
         else:
-            held.pop(order.id, None)
+            active.pop(order.id, None)
 
     def _product_number(self, name: str) -> int:
         catalogue = self._logs.catalogue.current()
@@ -159,35 +158,35 @@ class LedgerStock:
                 return product.number
         raise InvalidShopOrder(f"{name!r} is not on the price list")
 
-    # -- What is left ----------------------------------------------------------------------------------------------
+    # -- Stock levels ----------------------------------------------------------------------------------------------
 
     def levels(self) -> list[ProductStock]:
-        """Everything that was ever delivered, by bar and product."""
+        """Return the stock of every delivered product, sorted by bar and product."""
         names = self._logs.stock.bar_names(log.certificate.name for log in self._logs.by_id.values())
-        found = [
+        stocks = [
             ProductStock(
-                names[place[0]],
-                product_name(self._logs.catalogue, place[1]),
+                names[key[0]],
+                product_name(self._logs.catalogue, key[1]),
                 delivered,
-                tuple(self._withdrawals(place)),
+                tuple(self._withdrawals(key)),
             )
-            for place, delivered in self._logs.stock.delivered().items()
+            for key, delivered in self._logs.stock.delivered().items()
         ]
-        return sorted(found, key=lambda shelf: (shelf.bar, shelf.product))
+        return sorted(stocks, key=lambda stock: (stock.bar, stock.product))
 
     def incomplete_bars(self) -> list[str]:
-        """Bars of which something from before their last start has not come here: they may have sold more."""
-        held = {log.log_id: max(head.position.seq for head in log.heads) for log in self._logs.by_id.values()}
+        """Return the bars with missing entries from before their last start. They may have sold more."""
+        last_seqs = {log.log_id: max(head.position.seq for head in log.heads) for log in self._logs.by_id.values()}
         return sorted(
             {
                 log.certificate.name
                 for log in self._logs.by_id.values()
                 if log.certificate.roles & SELLING
-                and any(held.get(head.log_id, -1) < head.seq for head in log.genesis.known_heads)
+                and any(last_seqs.get(head.log_id, -1) < head.seq for head in log.genesis.known_heads)
             }
         )
 
-    def _withdrawals(self, place: StockKey) -> list[tuple[int | str, int]]:
-        """All who took something: receipts of the bar by their numbers, then orders of the shop as they came."""
-        orders = self._taken.get(place, {}).values()
-        return [*kept_by_receipt(self._rows.taken(*place)), *((order.id, order.quantity) for order in orders)]
+    def _withdrawals(self, key: StockKey) -> list[tuple[int | str, int]]:
+        """Return the bar's sales by receipt number, then the shop's orders in arrival order."""
+        orders = self._active_orders.get(key, {}).values()
+        return [*kept_by_receipt(self._rows.taken(*key)), *((order.id, order.quantity) for order in orders)]

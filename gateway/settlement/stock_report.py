@@ -1,4 +1,4 @@
-"""The stock for people, for spreadsheets and for programs. Pure: shelves in, lines and rows out."""
+"""Formats stock levels as text, CSV rows and JSON. No I/O."""
 
 from __future__ import annotations
 
@@ -13,68 +13,70 @@ _NAME_CHARS: Final = 24
 _OVERSOLD_LISTED_MAX: Final = 5
 
 
-def stock_lines(shelves: Sequence[ProductStock], behind: Sequence[str]) -> Iterator[str]:
-    """What is oversold first, then a line for each product at each bar."""
-    if not shelves:
+def stock_lines(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> Iterator[str]:
+    """Yield warnings, then a table with a line per bar and product."""
+    if not stocks:
         yield "nothing was delivered yet: 'tapmesh stock deliver' says what is where"
         return
-    for shelf in shelves:
-        if shelf.oversold:
-            yield f"oversold at {shelf.bar}: {sum(shelf.lacked)} {shelf.product}, {_format_oversold(shelf)}"
-    for bar in behind:
+    for stock in stocks:
+        if stock.oversold:
+            yield f"oversold at {stock.bar}: {sum(stock.lacked)} {stock.product}, {_format_oversold(stock)}"
+    for bar in incomplete_bars:
         yield f"something that {bar} wrote before its last start has not come here yet: it may have sold more"
-    heads = "".join(f"{head:>10}" for head in ("delivered", "sold", "shop", "left", "oversold"))
-    yield f"{'bar':<{_NAME_CHARS}}{'product':<{_NAME_CHARS}}{heads}"
-    for shelf in shelves:
-        numbers = "".join(f"{number:>10,}" for number in _quantities(shelf))
-        yield f"{truncate(shelf.bar, _NAME_CHARS):<{_NAME_CHARS}}{truncate(shelf.product, _NAME_CHARS):<{_NAME_CHARS}}{numbers}"
+    headings = "".join(f"{heading:>10}" for heading in ("delivered", "sold", "shop", "left", "oversold"))
+    yield f"{'bar':<{_NAME_CHARS}}{'product':<{_NAME_CHARS}}{headings}"
+    for stock in stocks:
+        numbers = "".join(f"{quantity:>10,}" for quantity in _quantities(stock))
+        yield "".join(f"{truncate(name, _NAME_CHARS):<{_NAME_CHARS}}" for name in (stock.bar, stock.product)) + numbers
 
 
-def stock_rows(shelves: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
-    """For a spreadsheet: one row for each product at each bar."""
+def stock_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
+    """Yield a CSV header and a row per bar and product."""
     yield ("bar", "product", "delivered", "sold", "shop", "left", "oversold", "by")
-    for shelf in shelves:
-        yield escape_formula(shelf.bar), escape_formula(shelf.product), *_quantities(shelf), _format_oversold(shelf)
+    for stock in stocks:
+        yield escape_formula(stock.bar), escape_formula(stock.product), *_quantities(stock), _format_oversold(stock)
 
 
-def withdrawal_rows(shelves: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
-    """For a spreadsheet: who took what, in the order in which the stock goes down."""
+def withdrawal_rows(stocks: Sequence[ProductStock]) -> Iterator[Sequence[str | int]]:
+    """Yield a CSV header and a row per sale or shop order, in priority order."""
     yield ("bar", "product", "receipt", "order", "number", "not there")
-    for shelf in shelves:
-        for (who, number), lacked in zip(shelf.line, shelf.lacked, strict=True):
-            receipt, order = (who, "") if isinstance(who, int) else ("", escape_formula(who))
-            yield escape_formula(shelf.bar), escape_formula(shelf.product), receipt, order, number, lacked
+    for stock in stocks:
+        for (buyer, quantity), shortfall in zip(stock.line, stock.lacked, strict=True):
+            receipt, order = (buyer, "") if isinstance(buyer, int) else ("", escape_formula(buyer))
+            yield escape_formula(stock.bar), escape_formula(stock.product), receipt, order, quantity, shortfall
 
 
-def stock_report(shelves: Sequence[ProductStock], behind: Sequence[str]) -> dict[str, object]:
-    """What `tapmesh settlement stock --json` says."""
+def stock_report(stocks: Sequence[ProductStock], incomplete_bars: Sequence[str]) -> dict[str, object]:
+    """Return the output of `tapmesh settlement stock --json`."""
     return {
         "stock": [
             {
-                "bar": shelf.bar,
-                "product": shelf.product,
-                "delivered": shelf.delivered,
-                "sold": shelf.sold,
-                "shop": shelf.ordered,
-                "left": shelf.left,
-                "oversold": sum(shelf.lacked),
+                "bar": stock.bar,
+                "product": stock.product,
+                "delivered": stock.delivered,
+                "sold": stock.sold,
+                "shop": stock.ordered,
+                "left": stock.left,
+                "oversold": sum(stock.lacked),
                 "oversold_by": [
-                    {"receipt" if isinstance(who, int) else "order": who, "number": number}
-                    for who, number in shelf.oversold
+                    {"receipt" if isinstance(buyer, int) else "order": buyer, "number": quantity}
+                    for buyer, quantity in stock.oversold
                 ],
             }
-            for shelf in shelves
+            for stock in stocks
         ],
-        "behind": list(behind),
+        "behind": list(incomplete_bars),
     }
 
 
-def _quantities(shelf: ProductStock) -> tuple[int, ...]:
-    return shelf.delivered, shelf.sold, shelf.ordered, shelf.left, sum(shelf.lacked)
+def _quantities(stock: ProductStock) -> tuple[int, ...]:
+    return stock.delivered, stock.sold, stock.ordered, stock.left, sum(stock.lacked)
 
 
-def _format_oversold(shelf: ProductStock) -> str:
-    """Who took what was not there; the last ones, because they are the ones who still ask for it."""
-    names = [f"receipt {who}" if isinstance(who, int) else f"order {who} of the shop" for who, _ in shelf.oversold]
+def _format_oversold(stock: ProductStock) -> str:
+    """List the most recent oversold sales and orders, whose customers may still be waiting."""
+    names = [
+        f"receipt {buyer}" if isinstance(buyer, int) else f"order {buyer} of the shop" for buyer, _ in stock.oversold
+    ]
     more = f"{len(names) - _OVERSOLD_LISTED_MAX} earlier ones, " if len(names) > _OVERSOLD_LISTED_MAX else ""
     return more + ", ".join(names[-_OVERSOLD_LISTED_MAX:])

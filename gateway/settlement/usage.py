@@ -41,12 +41,14 @@ class LedgerUsage:
             quotas.charge(log.genesis, log.log_id, row.size_bytes)
         return quotas
 
-    def charge(self, log: LedgerLog, run: EntryBatch) -> None:
-        """Count a run of new entries in the open transaction, before it is stored."""
-        size_bytes = charged_bytes(run)
+    def charge(self, log: LedgerLog, batch: EntryBatch) -> None:
+        """Count a batch of new entries in the open transaction, before it is stored."""
+        size_bytes = charged_bytes(batch)
         self.quotas.charge(log.genesis, log.log_id, size_bytes)
         before = self._sizes.get(log.number, LogSizeRow(log.number, 0, 0))
-        self._sizes[log.number] = LogSizeRow(log.number, before.entries + len(run.ids), before.size_bytes + size_bytes)
+        self._sizes[log.number] = LogSizeRow(
+            log.number, before.entries + len(batch.ids), before.size_bytes + size_bytes
+        )
         for row in (*self._unsaved, self._sizes[log.number]):
             self._rows.keep(row)
         self._unsaved.clear()

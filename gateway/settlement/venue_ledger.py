@@ -1,4 +1,4 @@
-"""The ledger of one venue, whatever its rows are kept in: what is one transaction, and what the service is answered."""
+"""The ledger's public interface and transaction boundaries, independent of the storage backend."""
 
 from __future__ import annotations
 
@@ -33,23 +33,24 @@ from mesh.views.wristbands.corroboration import SoleWitness, find_sole_witnesses
 
 
 class VenueLedger:
-    """One ledger. Not for two threads at once: every method may block on the disk.
+    """The ledger of one venue. Not thread-safe, and every method may block on the disk.
 
-    One call is one transaction: when it returns its effects are durable, and when it raises
-    :class:`~mesh.errors.StorageError` the process must end.
+    Each write is one transaction, durable when the call returns. After a :class:`~mesh.errors.StorageError` the process
+    must exit. Amounts are in the currency's minor unit, and `card` means a wristband id.
     """
 
     def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
         self._rows = rows
+        self.root = root
         self.epoch = rows.epoch
-        """16 bytes that name this life of the ledger."""
+        """A random 16-byte id that changes when the ledger is restored."""
         self._logs = LedgerLogs(rows, root)
-        self._questions = OnlineCheckTable(rows, self._logs)
-        self._intake = LedgerIngest(rows, root, self._logs, self._questions)
-        self._books = WristbandAccounts(rows, self._logs, self._intake, self._questions)
+        self._checks = OnlineCheckTable(rows, self._logs)
+        self._ingest = LedgerIngest(rows, root, self._logs, self._checks)
+        self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks)
         self._stock = LedgerStock(rows, self._logs)
         self.is_up_to_date = rows.held(RulesRow) == [current_rules_row(self._logs)]
-        """Whether all books were made by the rules of today; else the next start of the service makes them anew."""
+        """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
         self._unverified = {
             (log.log_id, head.branch): None
             for log in self._logs.by_id.values()
@@ -60,110 +61,115 @@ class VenueLedger:
     # -- Writing ---------------------------------------------------------------------------------------------------
 
     def accept(self, runs: Sequence[OfferedBatch]) -> list[BatchResult]:
-        """One transaction: every run that keeps the rules is stored, and the cards it concerns are booked."""
-        with self._booked():
-            outcomes = [self._intake.ingest(run) for run in runs]
-        for log_id in dict.fromkeys(run.log_id for run in runs):
+        """Idempotently store and post the valid batches in `runs`. Return one result per batch, in order."""
+        with self._posting_transaction():
+            outcomes = [self._ingest.ingest(batch) for batch in runs]
+        for log_id in dict.fromkeys(batch.log_id for batch in runs):
             log = self._logs.by_id.get(log_id)
             for head in log.heads if log is not None else ():
                 if not head.is_verified:
                     self._unverified[log_id, head.branch] = None
         return outcomes
 
+    def begin_epoch(self) -> None:
+        """Durably begin a new epoch, keeping every entry."""
+        self._rows.begin_epoch()
+        self.epoch = self._rows.epoch
+
     def disable_quotas(self) -> None:
-        """Accept runs of any size from now on: for an audit, which replays what another ledger has admitted."""
-        self._intake.enforces_quotas = False
+        """Stop enforcing quotas, for an audit that replays entries which another ledger has admitted."""
+        self._ingest.enforces_quotas = False
 
     def mark_verified(self, work: results.UnverifiedEntries, bad_seqs: Sequence[int]) -> None:
-        """Record that every signature of `work` was checked; those at `bad_seqs` do not verify."""
+        """Record that `work` was verified. Quarantine the entries at `bad_seqs`, and distrust the log from there."""
         log = self._logs.by_id[work.log_id]
         head = self._head(log, work.branch)
-        with self._booked():
+        with self._posting_transaction():
             head.verified_up_to = max(head.verified_up_to, work.first_seq + len(work.entries))
             for seq in bad_seqs:
-                identifier = entry_id(work.entries[seq - work.first_seq])
-                self._intake.quarantine(log, seq, identifier, BAD_SIGNATURE)
-                self._intake.distrust(log, seq)
+                bad_id = entry_id(work.entries[seq - work.first_seq])
+                self._ingest.quarantine(log, seq, bad_id, BAD_SIGNATURE)
+                self._ingest.distrust(log, seq)
             self._logs.write_head(log, head)
             self._logs.mark_changed(log)
         if head.is_verified:
             del self._unverified[work.log_id, work.branch]
 
     def heed(self, proofs: Iterable[bytes]) -> None:
-        """Take in what :meth:`refused_forks` of another ledger has; what proves nothing contests nothing."""
-        with self._booked():
+        """Apply the fork proofs from another ledger's :meth:`refused_forks`, ignoring invalid ones."""
+        with self._posting_transaction():
             for proof in proofs:
                 with suppress(PeerError):
-                    self._intake.import_fork_proof(proof)
+                    self._ingest.import_fork_proof(proof)
 
-    def book_anew(self, progress: Callable[[str], None] = lambda sentence: None) -> None:
-        """Make all books from the stored entries, by the rules of today; `progress` is told of that, for people."""
+    def book_anew(self, progress: Callable[[str], None] = lambda message: None) -> None:
+        """Rebuild all postings from the stored entries. `progress` receives messages for the operator."""
         with self._rows.transaction():
-            replay_entries(self._rows, self._logs, self._intake, self._books, progress)
-            if cards := len(self._intake.dirty):
-                progress(f"all entries are read; now the books of {cards:,} unusual wristbands are made")
-            self._books.recompute_dirty()
+            replay_entries(self._rows, self._logs, self._ingest, self._accounts, progress)
+            if count := len(self._ingest.dirty):
+                progress(f"all entries are read; recomputing {count:,} wristbands with irregular histories")
+            self._accounts.recompute_dirty()
             self._rows.keep(current_rules_row(self._logs))
         self.is_up_to_date = True
 
     def order(self, wanted: ShopOrderRequest) -> OrderRow:
-        """Take something from a bar's stock for the online shop, if there is that much; the same answer every time.
+        """Idempotently reserve stock for an online shop order. The result's `state` shows if enough was left.
 
-        Raises :class:`~gateway.settlement.stock.InvalidShopOrder` where nobody can say what is meant.
+        Raises :class:`~gateway.settlement.stock.InvalidShopOrder` for an unknown bar or product, or a reused id.
         """
-        return self._keep_order(self._stock.plan_order(wanted))
+        return self._store_order(self._stock.plan_order(wanted))
 
     def give_back(self, order: str) -> OrderRow:
-        """Put back what an order of the shop took; from then on it takes nothing, also where it had not come yet."""
-        return self._keep_order(self._stock.plan_cancellation(order))
+        """Permanently cancel the shop order with this id, even if it has not arrived yet."""
+        return self._store_order(self._stock.plan_cancellation(order))
 
-    def _keep_order(self, order: OrderRow) -> OrderRow:
-        # One thread has the ledger, so nothing lands between the look at the stock and this.
+    def _store_order(self, order: OrderRow) -> OrderRow:
+        # Access is single-threaded, so the stock cannot have changed since the order was planned.
         if not self._stock.is_stored(order):
             with self._rows.transaction():
                 self._stock.store(order)
         return order
 
     @contextmanager
-    def _booked(self) -> Iterator[None]:
-        """One transaction, at the end of which the cards that it concerns are booked."""
+    def _posting_transaction(self) -> Iterator[None]:
+        """Open a transaction that posts the ingested changes before it commits."""
         before = self._logs.changes
         with self._rows.transaction():
             yield
-            self._books.post_pending()
+            self._accounts.post_pending()
             if self._logs.changes != before:
-                # Not for what is known already: then nothing is written, and nothing has to wait for the disk.
+                # Skipped for an upload of duplicates, which then needs no write and no fsync.
                 self._rows.keep(current_rules_row(self._logs))
 
     # -- Reading ---------------------------------------------------------------------------------------------------
 
     def heads(self) -> list[LogHeads]:
-        """Every head of every log, as far as they fit in one response."""
+        """Return the heads of all logs, or as many as fit in one response."""
         return heads_that_fit(self._logs.by_id.values())
 
     @property
     def quotas(self) -> Quotas:
         """Each device's quota usage in this ledger."""
-        return self._intake.usage.quotas
+        return self._ingest.usage.quotas
 
     def chains(self) -> Iterator[results.UnverifiedEntries]:
-        """Every chain from its genesis to each head of its log, whole."""
+        """Yield every branch of every log in full, from genesis to head."""
         for log in list(self._logs.by_id.values()):
             for head in log.heads:
                 entries = tuple(data for _, data in self._logs.chain(log, head.position, 0))
                 yield results.UnverifiedEntries(log.log_id, head.branch, 0, entries, log.certificate.log_key)
 
     def refused_forks(self) -> list[bytes]:
-        """Proofs of forks whose branches were refused, and which are the lowest of their logs."""
+        """Return a proof for each log whose earliest fork is a branch that was refused."""
         return [proof for _, proof in self._rows.held(RefusedForkRow)]
 
     def head_states(self, log_ids: Sequence[bytes]) -> list[results.HeadState]:
-        """The heads of these logs; logs that are not held are left out."""
-        held = (self._logs.by_id.get(log_id) for log_id in dict.fromkeys(log_ids))
-        return [state for log in held if log is not None for state in self._head_states(log)]
+        """Return the data to acknowledge for these logs, omitting unknown ones."""
+        logs = (self._logs.by_id.get(log_id) for log_id in dict.fromkeys(log_ids))
+        return [state for log in logs if log is not None for state in self._head_states(log)]
 
     def changes(self, since: int, heads_max: int) -> results.HeadChanges:
-        """Heads of logs that changed after `since` (0: ever), oldest change first."""
+        """Return the heads of logs changed after the cursor `since` (0 for all), oldest change first."""
         states: list[results.HeadState] = []
         changed = (log for log in self._logs.by_id.values() if log.changed > since)
         for log in sorted(changed, key=lambda log: log.changed):
@@ -174,29 +180,29 @@ class VenueLedger:
         return results.HeadChanges(tuple(states), since, more=False)
 
     def _head_states(self, log: LedgerLog) -> list[results.HeadState]:
-        set_aside = list(dict.fromkeys((one.seq, one.id) for one in self._rows.set_aside(log.number)))
-        return [self._head_state(log, head, set_aside) for head in log.listed_heads]
+        quarantined = list(dict.fromkeys((row.seq, row.id) for row in self._rows.set_aside(log.number)))
+        return [self._head_state(log, head, quarantined) for head in log.listed_heads]
 
     def _head_state(
-        self, log: LedgerLog, head: BranchHead, set_aside: Sequence[tuple[int, bytes]]
+        self, log: LedgerLog, head: BranchHead, quarantined: Sequence[tuple[int, bytes]]
     ) -> results.HeadState:
-        ids = [identifier for _, identifier in set_aside]
+        ids = [identifier for _, identifier in quarantined]
         if ids and log.is_forked:
-            on_chain = {identifier for identifier, _ in self._logs.chain(log, head.position, set_aside[0][0])}
+            on_chain = {identifier for identifier, _ in self._logs.chain(log, head.position, quarantined[0][0])}
             ids = [identifier for identifier in ids if identifier in on_chain]
         return results.HeadState(
             log.log_id, head.position, log.entries, head.sum_minor, head.verified_up_to, tuple(ids)
         )
 
     def answered(self, since: int, limit: int) -> results.DecidedChecks:
-        """Answers to readers' questions that were given or changed after `since` (0: ever), oldest change first."""
-        return self._questions.decided_since(since, limit)
+        """Return the online check decisions changed after the cursor `since` (0 for all), oldest first."""
+        return self._checks.decided_since(since, limit)
 
     def next_unverified(self, entries_max: int) -> results.UnverifiedEntries | None:
-        """Work for the verifier, or None when every signature has been checked."""
+        """Return the next entries to verify and pass to :meth:`mark_verified`, or None if all are verified."""
         if not self._unverified:
             return None
-        # To the end of the queue, so that a long log does not keep the others waiting.
+        # Rotate the queue, so that a long log cannot starve the others.
         log_id, branch = next(iter(self._unverified))
         del self._unverified[log_id, branch]
         self._unverified[log_id, branch] = None
@@ -207,105 +213,112 @@ class VenueLedger:
         return results.UnverifiedEntries(log_id, branch, head.verified_up_to, entries, log.certificate.log_key)
 
     def totals(self) -> results.LedgerTotals:
-        entries, taps, cards = self._rows.count()
+        entries, taps, wristbands = self._rows.count()
         logs = self._logs.by_id.values()
         unverified = sum(max(0, h.position.seq + 1 - h.verified_up_to) for log in logs for h in log.heads)
         return results.LedgerTotals(
-            len(logs), entries, taps, cards, max(0, entries - unverified), self._books.accounts()
+            len(logs), entries, taps, wristbands, max(0, entries - unverified), self._accounts.accounts()
         )
 
     def set_aside(self, limit: int) -> list[results.QuarantinedEntry]:
-        found: list[results.QuarantinedEntry] = []
+        """Return up to `limit` quarantined entries, sorted by log id and seq."""
+        entries: list[results.QuarantinedEntry] = []
         for log in sorted(self._logs.by_id.values(), key=lambda log: log.log_id):
             rows = self._rows.set_aside(log.number)
-            found += [
+            entries += [
                 results.QuarantinedEntry(log.log_id, log.certificate.name, row.seq, row.id, row.reason) for row in rows
             ]
-            if len(found) >= limit:
+            if len(entries) >= limit:
                 break
-        return found[:limit]
+        return entries[:limit]
 
     def conflicts(self, limit: int) -> list[results.PostedConflict]:
-        """By wristband and record."""
+        """Return up to `limit` double spends, sorted by wristband and consumed record."""
         logs = {log.number: log for log in self._logs.by_id.values()}
 
-        def tap(fact: Transaction) -> results.ConflictTap:
-            log = logs[fact.log]
-            return results.ConflictTap(
-                log.log_id, log.certificate.name, fact.seq, fact.named_operation, fact.amount_minor
-            )
+        def tap(tx: Transaction) -> results.ConflictTap:
+            log = logs[tx.log]
+            return results.ConflictTap(log.log_id, log.certificate.name, tx.seq, tx.named_operation, tx.amount_minor)
 
-        found = [
-            results.PostedConflict(card, one.consumed, one.at_risk_minor, tuple(map(tap, one.facts)))
-            for card in self._rows.cards_in_conflict(limit)
-            for one in self._books.account(card).conflicts
+        posted = [
+            results.PostedConflict(
+                wristband, conflict.consumed, conflict.at_risk_minor, tuple(map(tap, conflict.facts))
+            )
+            for wristband in self._rows.cards_in_conflict(limit)
+            for conflict in self._accounts.account(wristband).conflicts
         ]
-        return sorted(found, key=lambda one: (one.card, one.consumed))[:limit]
+        return sorted(posted, key=lambda conflict: (conflict.card, conflict.consumed))[:limit]
 
     def named_devices(self, cards_max: int) -> list[results.ImplicatedDevice]:
-        """Who is in the double spends of these many wristbands, those first on whose word alone most of them rest."""
+        """Return the devices in the double spends of up to `cards_max` wristbands, most frequent sole witness first."""
         serials = {log.number: log.certificate.serial for log in self._logs.by_id.values()}
         names = {log.certificate.serial: log.certificate.name for log in self._logs.by_id.values()}
-        cards: Counter[int] = Counter()
-        alone: list[set[int]] = []
-        for card in self._rows.cards_in_conflict(cards_max):
-            account = self._books.account(card)
-            cards.update({serials[fact.log] for branches in account.conflicts for fact in branches.facts})
-            alone.append({serials[fact.log] for fact in uncorroborated_taps(account)})
-        found = defaultdict(SoleWitness, find_sole_witnesses(alone, ACCUSATIONS_PER_READER_MAX))
-        named = [
+        counts: Counter[int] = Counter()
+        uncorroborated: list[set[int]] = []
+        for wristband in self._rows.cards_in_conflict(cards_max):
+            account = self._accounts.account(wristband)
+            counts.update({serials[tx.log] for branches in account.conflicts for tx in branches.facts})
+            uncorroborated.append({serials[tx.log] for tx in uncorroborated_taps(account)})
+        witnesses = defaultdict(SoleWitness, find_sole_witnesses(uncorroborated, ACCUSATIONS_PER_READER_MAX))
+        devices = [
             results.ImplicatedDevice(
                 names[serial],
                 serial,
                 count,
-                found[serial].cards,
-                tuple(sorted(names[one] for one in found[serial].like)),
+                witnesses[serial].cards,
+                tuple(sorted(names[other] for other in witnesses[serial].like)),
             )
-            for serial, count in cards.items()
+            for serial, count in counts.items()
         ]
-        return sorted(named, key=lambda device: (-device.alone, -device.cards, device.name, device.serial))
+        return sorted(devices, key=lambda device: (-device.alone, -device.cards, device.name, device.serial))
 
     def contested_logs(self, limit: int) -> list[results.UntrustedLog]:
-        contested = [
+        """Return up to `limit` logs that have a fork or bad signature."""
+        untrusted = [
             results.UntrustedLog(log.log_id, log.certificate.name, from_seq, len(log.heads))
             for log in self._logs.by_id.values()
             if (from_seq := self._logs.trust.contested_from(log.log_id)) is not None
         ]
-        return sorted(contested, key=lambda log: log.log_id)[:limit]
+        return sorted(untrusted, key=lambda log: log.log_id)[:limit]
 
     def stock(self) -> list[ProductStock]:
-        """What is left at each bar, by bar and product."""
+        """Return the stock levels, sorted by bar and product."""
         return self._stock.levels()
 
     def bars_behind(self) -> list[str]:
-        """Bars that may have sold more than the stock knows
-        (:meth:`gateway.settlement.stock.LedgerStock.incomplete_bars`)."""
+        """Return the names of bars with missing entries, whose stock may be lower than reported."""
         return self._stock.incomplete_bars()
 
     def document(self) -> VenueConfig | None:
-        """What managers decided, as far as it is held: currency and caps among it."""
+        """Return the venue configuration, or None if it has not arrived."""
         return self._logs.document.document()
 
     def catalogue(self) -> Catalogue | None:
-        """The price list that bars sell by."""
+        """Return the current price list, or None if there is none."""
         return self._logs.catalogue.current()
 
     def card(self, card: bytes) -> WristbandHistory:
-        """Everything that is known about one wristband."""
-        facts, books = self._books.history(card)
-        intake, logs = self._intake, self._logs
+        """Return a wristband's transactions and postings."""
+        transactions, postings = self._accounts.history(card)
+        ingest, logs = self._ingest, self._logs
         return WristbandHistory(
-            card, facts, books, intake.claims.get(card, ()), logs.contexts, intake.aborts, logs.rules_version()
+            card,
+            transactions,
+            postings,
+            ingest.claims.get(card, ()),
+            logs.contexts,
+            ingest.aborts,
+            logs.rules_version(),
         )
 
     def cards(self) -> Iterator[WristbandHistory]:
-        """Every wristband that has taps, by its id."""
+        """Yield the history of every wristband that has taps, sorted by id."""
         logs = (log.number for log in self._logs.by_id.values() if log.lane is Lane.MONEY)
-        for card in sorted({card for log in logs for card in self._rows.cards_of_log(log, 0)}):
-            yield self.card(card)
+        for wristband in sorted({wristband for log in logs for wristband in self._rows.cards_of_log(log, 0)}):
+            yield self.card(wristband)
 
     def tap_times(self) -> dict[tuple[int, int], int]:
-        """By log and seq: when each entry of a money log was signed, by its device's clock; for people."""
+        """Return each money entry's device timestamp in Unix milliseconds, by (log number, seq). For display only."""
         return {
             (log.number, entry.seq): entry.time_ms
             for log in self._logs.by_id.values()
@@ -314,7 +327,7 @@ class VenueLedger:
         }
 
     def entries_of(self, lane: Lane, kind: Kind) -> Iterator[tuple[DeviceCertificate, Entry]]:
-        """Every stored entry of this kind, with its author."""
+        """Yield every stored entry of this lane and kind, with its author's certificate."""
         for log in self._logs.by_id.values():
             for _, data in self._rows.entries(log.number) if log.lane is lane else ():
                 entry = decode_entry(data)
@@ -322,41 +335,40 @@ class VenueLedger:
                     yield log.certificate, entry
 
     def author(self, log: int) -> DeviceCertificate:
-        """Who writes the log with this number."""
-        return next(held.certificate for held in self._logs.by_id.values() if held.number == log)
+        """Return the certificate of the device that writes the log with this number."""
+        return next(stored.certificate for stored in self._logs.by_id.values() if stored.number == log)
 
     def cash_by_till(self) -> list[results.TillCash]:
         return closing.cash_by_till(self._rows, self._logs)
 
     def sold_by_device(self) -> list[results.DeviceSales]:
-        """What each device sold, by name."""
         return closing.sold_by_device(self._rows, self._logs)
 
     def left_on_wristbands(self, limit: int) -> list[tuple[bytes, int]]:
-        """The wristbands with the most left, and how much."""
+        """Return (wristband id, balance) for the `limit` largest balances."""
         return self._rows.creditors(limit)
 
     def beyond_caps(self) -> list[CapViolation]:
-        """The devices that signed more top-ups or payouts than the venue document allows."""
+        """Return the top-up and payout caps that devices exceeded."""
         return closing.exceeded_caps(self._rows, self._logs)
 
     def open_bars(self) -> list[OpenBar]:
-        """The selling devices that did not close, the longest silent first."""
+        """Return the selling devices that have not closed, longest silent first."""
         return closing.open_bars(self._rows, self._logs)
 
     def borne_by_venue(self, limit: int) -> list[results.PostedReimbursement]:
-        return closing.list_reimbursements(self._books, self._logs, limit)
+        """Return up to `limit` reimbursements to owners of cloned wristbands."""
+        return closing.list_reimbursements(self._accounts, self._logs, limit)
 
     def vouchers_used_twice(self) -> list[results.ReusedVoucher]:
-        """Vouchers that several bars took before they knew of each other."""
         return closing.vouchers_used_twice(self._rows, self._logs)
 
     def missing_taps(self, cards_max: int) -> list[results.MissingTaps]:
-        """What these many wristbands show of taps whose entries have not come here."""
-        return find_missing_taps(self._rows, self._logs, self._intake.aborts, cards_max)
+        """Infer the taps whose entries have not arrived from the gaps of up to `cards_max` wristbands."""
+        return find_missing_taps(self._rows, self._logs, self._ingest.aborts, cards_max)
 
     def revoked_serials(self) -> frozenset[int]:
-        """Certificates that the authority revoked, whether or not a log of theirs is held."""
+        """Return the serial numbers of all revoked devices, including those with no stored log."""
         return frozenset(self._logs.trust.revocations.serials())
 
     def revoked_logs(self, limit: int) -> list[results.RevokedLog]:

@@ -1,10 +1,10 @@
-"""What may be given as an upstream, and what each is: a settlement service, a web address, or a PostgreSQL database."""
+"""Parses `--upstream` values: a settlement service, a webhook, or a PostgreSQL database."""
 
 from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final, TypeAlias
@@ -28,17 +28,17 @@ ADDRESS_FORMS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class WebAddress:
-    """Where batches of JSON are sent."""
+    """An HTTP or HTTPS endpoint, such as a webhook receiver."""
 
     host: str
     port: int
     target: str
-    """Path and query, as in the first line of a request."""
+    """The HTTP request target: path and query."""
     is_tls: bool
 
     @property
     def key(self) -> str:
-        """Under what this device remembers what it told there."""
+        """The key of this backend's delivery state in the outbox."""
         return _storage_key(str(self), self.target.partition("?")[2])
 
     @property
@@ -48,35 +48,35 @@ class WebAddress:
 
     @property
     def authority(self) -> str:
-        """The header `host`."""
-        usual = _DEFAULT_PORTS["https" if self.is_tls else "http"]
-        whole = str(Endpoint(self.host, self.port))
-        return whole.removesuffix(f":{usual}") if self.port == usual else whole
+        """The value of the `Host` header."""
+        default_port = _DEFAULT_PORTS["https" if self.is_tls else "http"]
+        endpoint = str(Endpoint(self.host, self.port))
+        return endpoint.removesuffix(f":{default_port}") if self.port == default_port else endpoint
 
     def __str__(self) -> str:
-        """Without what stands behind the question mark: it may be a password."""
+        """The address without its query, which may contain a secret."""
         return f"json+{'https' if self.is_tls else 'http'}://{self.authority}{self.target.partition('?')[0]}"
 
 
 @dataclass(frozen=True, slots=True)
 class PostgresAddress:
-    """A database; `given` is as libpq takes it."""
+    """A PostgreSQL database, given as a libpq connection URI."""
 
     conninfo: str
 
     @property
     def key(self) -> str:
-        """Under what this device remembers what it told there."""
+        """The key of this backend's delivery state in the outbox."""
         return _storage_key(str(self), urlsplit(_without_password(self.conninfo)).query)
 
     @property
     def secrets(self) -> list[str]:
         """The parts of the address that must never be printed."""
-        password = found[2] if (found := _PASSWORD.match(self.conninfo)) else ""
+        password = match[2] if (match := _PASSWORD.match(self.conninfo)) else ""
         return [password, unquote(password), *_query_secrets(_without_password(self.conninfo).partition("?")[2])]
 
     def __str__(self) -> str:
-        """Without a password."""
+        """The address without its password and query."""
         parts = urlsplit(_without_password(self.conninfo))
         user, at, host = parts.netloc.rpartition("@")
         return f"postgresql://{user.partition(':')[0]}{at}{host}{parts.path}"
@@ -86,13 +86,28 @@ BackendAddress: TypeAlias = WebAddress | PostgresAddress
 AnyAddress: TypeAlias = SettlementAddress | BackendAddress
 
 
+BACKEND_ONLY_PROBLEM: Final = (
+    "no upstream of this device is a settlement service. Unless another device forwards to one, offline limits cannot "
+    "renew, and guests who have money are declined at the offline ceiling"
+)
+BACKEND_ONLY_REMEDY: Final = (
+    "before opening, enrol a device with --role settlement, run 'tapmesh settlement run --dir DIR --listen "
+    "127.0.0.1:7443' beside the gateway, and add https://127.0.0.1:7443 as an upstream (docs/BACKENDS.md)"
+)
+
+
+def is_backend_only(addresses: Sequence[AnyAddress]) -> bool:
+    """Return whether there are upstreams, but none that signs acknowledgements or online authorisations."""
+    return bool(addresses) and not any(isinstance(address, SettlementAddress) for address in addresses)
+
+
 def display_name(key: str) -> str:
-    """The address as people see it."""
+    """Return the printable address in a storage key."""
     return key.partition("#")[0]
 
 
 def _storage_key(name: str, query: str) -> str:
-    """Two addresses that differ in their query are two backends; what it says may be a password."""
+    """Distinguish addresses that differ only in their query. The query is hashed because it may contain a secret."""
     return f"{name}#{sha256(query.encode()).hexdigest()[:16]}" if query else name
 
 
@@ -106,40 +121,40 @@ def _query_secrets(query: str) -> list[str]:
     return [form for value in values for form in (value, unquote(value), unquote_plus(value))]
 
 
-def parse_upstreams(given: Iterable[str]) -> list[AnyAddress]:
-    """Read every address, or raise :class:`BadUpstream`; one that is given twice counts once."""
-    return [_parse(text) for text in dict.fromkeys(given)]
+def parse_upstreams(urls: Iterable[str]) -> list[AnyAddress]:
+    """Parse addresses, dropping duplicates. Raises :class:`BadUpstream` for an invalid one."""
+    return [_parse(text) for text in dict.fromkeys(urls)]
 
 
 def _parse(text: str) -> AnyAddress:
-    shown = redact_address(text)
+    safe = redact_address(text)
     try:
         parts = urlsplit(_without_password(text).removeprefix(_JSON_PREFIX))
         port = parts.port
     except ValueError:
         # The parser's message quotes what it took for the port, which may be a password.
         raise BadUpstream(
-            f"{shown!r} is not an address: its host or port is invalid. {_ENCODING_HINT}. {ADDRESS_FORMS}"
+            f"{safe!r} is not an address: its host or port is invalid. {_ENCODING_HINT}. {ADDRESS_FORMS}"
         ) from None
     if text.startswith(_JSON_PREFIX):
         return _parse_web_address(text, parts, port)
     if parts.scheme in _POSTGRES_SCHEMES:
         if _has_misplaced_password(text, parts):
             raise BadUpstream(
-                f"{shown!r} is ambiguous: write postgresql://USER@HOST/DATABASE?NAME=VALUE. {_ENCODING_HINT}"
+                f"{safe!r} is ambiguous: write postgresql://USER@HOST/DATABASE?NAME=VALUE. {_ENCODING_HINT}"
             )
         return PostgresAddress(text)
     if parts.scheme == "https" and parts.path not in {"", "/"}:
-        raise BadUpstream(f"{shown!r} has a path, and a settlement service has none. For a backend write json+{shown}")
+        raise BadUpstream(f"{safe!r} has a path, and a settlement service has none. For a backend write json+{safe}")
     if parts.scheme != "https":
-        raise BadUpstream(f"{shown!r} is not known as an upstream: {ADDRESS_FORMS}")
+        raise BadUpstream(f"{safe!r} is not a supported upstream: {ADDRESS_FORMS}")
     if not parts.hostname or port is None:
-        raise BadUpstream(f"{shown!r} is not the address of a settlement service. Give it like https://127.0.0.1:7443")
+        raise BadUpstream(f"{safe!r} is not the address of a settlement service. Give it like https://127.0.0.1:7443")
     return parse_upstream(text)
 
 
 def _has_misplaced_password(text: str, parts: SplitResult) -> bool:
-    """Whether libpq could take part of a password for a user, host or database name, all of which are printed."""
+    """True if libpq could take part of a password for a user, host or database name, all of which are printed."""
     authority = text.partition("://")[2].partition("/")[0]
     names = "".join(parameter.partition("=")[0] for parameter in parts.query.split("&"))
     return (
@@ -150,19 +165,19 @@ def _has_misplaced_password(text: str, parts: SplitResult) -> bool:
 
 
 def _parse_web_address(text: str, parts: SplitResult, port: int | None) -> WebAddress:
-    host, target, shown = parts.hostname, parts.path or "/", redact_address(text)
+    host, target, safe = parts.hostname, parts.path or "/", redact_address(text)
     if parts.scheme not in _DEFAULT_PORTS or not host or not text.isascii() or not text.isprintable() or " " in text:
-        raise BadUpstream(f"{shown!r} is not an address that JSON can be sent to: write it like json+https://HOST/PATH")
+        raise BadUpstream(f"{safe!r} is not a valid webhook address: use json+https://HOST/PATH")
     if parts.username is not None or parts.fragment:
         raise BadUpstream(
-            f"{shown!r} has a name before its '@', or a '#': neither is sent. The backend knows this "
+            f"{safe!r} has a user name or a '#' fragment, and neither would be sent. The backend authenticates this "
             f"device by its signature ('tapmesh gateway secret' shows the secret)"
         )
     is_tls = parts.scheme == "https"
     if not is_tls and not _is_loopback(host):
         raise BadUpstream(
-            f"{shown!r} would be sent in the open, and a hotel's login page would be taken for the backend. Write "
-            f"https; http is only for this machine itself, 127.0.0.1"
+            f"{safe!r} is unencrypted, and a captive portal could be mistaken for the backend. Use https; http is "
+            f"allowed only for this machine, 127.0.0.1"
         )
     target = f"{target}?{parts.query}" if parts.query else target
     return WebAddress(host, port or _DEFAULT_PORTS[parts.scheme], target, is_tls)

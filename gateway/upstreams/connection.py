@@ -1,4 +1,4 @@
-"""A kept connection to a web address. Requests go one after the other; whoever opens it says what an answer means."""
+"""A persistent HTTP/1.1 client connection, and readable descriptions of its errors."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from mesh.web.http import BadHttp, Request, Response, exchange
 _CLOSE_S: Final = 1.0
 _UNKNOWN_AUTHORITY: Final = frozenset({2, 18, 19, 20, 21})
 _NOT_YET_VALID: Final = 9
-"""Codes of OpenSSL for certificates."""
+"""OpenSSL certificate verification codes (X509_V_ERR_*)."""
 CONNECTION_ERRORS: Final = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, BadHttp, TooLarge)
-"""What :class:`KeepAliveConnection` raises where the network or the other end fails, besides `trio.TooSlowError`."""
+"""The network and protocol errors of :class:`KeepAliveConnection`. Timeouts raise `trio.TooSlowError`."""
 
 
 class KeepAliveConnection:
-    """One address. TLS trusts the authorities that this machine trusts, whichever they are."""
+    """A connection to one address, for one request at a time. TLS uses the system's trust store."""
 
     def __init__(self, address: WebAddress) -> None:
         self._address = address
@@ -33,12 +33,12 @@ class KeepAliveConnection:
 
     @property
     def is_open(self) -> bool:
-        """Whether a connection is kept. The other end may have ended it long ago."""
+        """True if the connection is open on this side. The server may have closed it already."""
         return self._stream is not None
 
     async def exchange(self, request: Request, *, body_bytes_max: int) -> Response:
-        """Send one request and read its answer; opens the connection where none is kept."""
-        done = False
+        """Send a request and return its response, connecting first if necessary."""
+        is_reusable = False
         try:
             stream = self._stream or await self.open()
             response = await exchange(
@@ -48,20 +48,20 @@ class KeepAliveConnection:
                 host=self._address.authority,
                 body_bytes_max=body_bytes_max,
             )
-            done = self._connection.our_state is h11.DONE and self._connection.their_state is h11.DONE
+            is_reusable = self._connection.our_state is h11.DONE and self._connection.their_state is h11.DONE
         finally:
-            if not done:
+            if not is_reusable:
                 await self.close()
-        if done:
+        if is_reusable:
             self._connection.start_next_cycle()
         return response
 
     async def open(self) -> trio.abc.Stream:
-        """Connect anew. What this raises says that nothing was sent."""
+        """Open a new connection. If this raises, no request was sent."""
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 stream: trio.abc.Stream = await trio.open_tcp_stream(self._address.host, self._address.port)
-                self._stream = stream  # closed with the rest if its handshake fails
+                self._stream = stream  # Lets `close` clean up after a failed handshake.
                 if self._tls is not None:
                     host = self._address.host
                     stream = trio.SSLStream(stream, self._tls, server_hostname=host, https_compatible=True)
@@ -74,7 +74,7 @@ class KeepAliveConnection:
         return stream
 
     async def close(self) -> None:
-        """Let go of the connection, politely if that is quick."""
+        """Close the connection, waiting at most `_CLOSE_S` for a graceful shutdown."""
         stream, self._stream = self._stream, None
         if stream is not None:
             with trio.move_on_after(_CLOSE_S, shield=True), suppress(trio.BrokenResourceError):
@@ -82,15 +82,14 @@ class KeepAliveConnection:
 
 
 def describe_connection_error(error: BaseException) -> str:
-    """Why a line broke, in words."""
     cause = error.__cause__
-    while isinstance(cause, BaseExceptionGroup):  # one for each address of the host
+    while isinstance(cause, BaseExceptionGroup):  # The group has one error per IP address of the host.
         cause = cause.exceptions[0]
     match error:
         case trio.BrokenResourceError() if isinstance(cause, ssl.SSLCertVerificationError):
             return _describe_certificate_error(cause)
         case trio.BrokenResourceError() if isinstance(cause, ssl.SSLError):
-            return f"it does not speak TLS as it should ({cause.reason or cause})"
+            return f"TLS error ({cause.reason or cause})"
         case OSError(strerror=str(text)):
             return text
         case OSError() if isinstance(cause, OSError) and cause.strerror:
@@ -98,16 +97,16 @@ def describe_connection_error(error: BaseException) -> str:
         case BadHttp() | TooLarge() | OSError():
             return str(error)
         case _:
-            return "it broke off"
+            return "the connection was lost"
 
 
 def _describe_certificate_error(error: ssl.SSLCertVerificationError) -> str:
-    what = f"its certificate is not accepted here ({error.verify_message})"
+    problem = f"its certificate is not accepted here ({error.verify_message})"
     if error.verify_code == _NOT_YET_VALID:
-        return f"{what}; look at this device's clock"
+        return f"{problem}; check this device's clock"
     if error.verify_code in _UNKNOWN_AUTHORITY:
         return (
-            f"{what}. Is the package ca-certificates installed? If the certificate is your own, put its authority's "
-            f"into /usr/local/share/ca-certificates, run update-ca-certificates, and start this program again"
+            f"{problem}. Is the package ca-certificates installed? For a private CA, copy its certificate to "
+            f"/usr/local/share/ca-certificates, run update-ca-certificates, and restart this program"
         )
-    return what
+    return problem

@@ -1,6 +1,6 @@
-"""The settlement service as an upstream: one kept connection, and who is at its other end.
+"""The HTTP client for the settlement service, over mutual TLS.
 
-The service must show a certificate of this venue with the role settlement: whoever else answers is told nothing.
+No request is sent unless the server presents an unrevoked certificate of this venue with the role `settlement`.
 """
 
 from __future__ import annotations
@@ -30,24 +30,24 @@ _CLOSE_S: Final = 1.0
 
 
 class BadUpstream(LocalError):
-    """What was given as --upstream is not the address of a settlement service."""
+    """An upstream address is invalid."""
 
 
 class UpstreamUnavailable(PeerError):
-    """The service cannot be reached at the moment; everything stays here and is sent later."""
+    """The service is unreachable. The request can be retried later."""
 
 
 class UpstreamRefused(PeerError):
-    """The service answered a request with an error, in a sentence."""
+    """The service responded with an error."""
 
 
 class NotSettlementService(PeerError):
-    """Somebody else answers where the settlement service should; it was told nothing."""
+    """The server is not a trusted settlement service. No request was sent."""
 
 
 @dataclass(frozen=True, slots=True)
 class SettlementAddress:
-    """Where a settlement service listens."""
+    """The host and port of a settlement service."""
 
     host: str
     port: int
@@ -57,7 +57,7 @@ class SettlementAddress:
 
 
 def parse_upstream(url: str) -> SettlementAddress:
-    """Read ``https://HOST:PORT``, or raise :class:`BadUpstream`."""
+    """Parse ``https://HOST:PORT``, or raise :class:`BadUpstream`."""
     try:
         parts = urlsplit(url)
         port = parts.port
@@ -69,7 +69,11 @@ def parse_upstream(url: str) -> SettlementAddress:
 
 
 class SettlementClient:
-    """Requests to one service, one at a time. Any error closes the connection; the next request opens another."""
+    """A client for one request at a time. After a connection error, the next request reconnects.
+
+    Requests raise `UpstreamUnavailable`, `UpstreamRefused`, `NotSettlementService` or another `PeerError`. A `since`
+    argument is 0, or the `next_since` of the previous page.
+    """
 
     def __init__(
         self,
@@ -78,7 +82,7 @@ class SettlementClient:
         *,
         is_revoked: Callable[[int], bool] = lambda serial: False,
     ) -> None:
-        """`is_revoked` is asked about the serial number of whoever answers, before it is told anything."""
+        """`is_revoked` is called with the server's certificate serial number before every request."""
         self.address = address
         self._identity = identity
         self._is_revoked = is_revoked
@@ -86,27 +90,27 @@ class SettlementClient:
         self._stream: trio.SSLStream[trio.SocketStream] | None = None
         self._connection: h11.Connection | None = None
         self.peer: DeviceCertificate | None = None
-        """Who answers, once a connection was made."""
+        """The server's certificate, after the first connection."""
 
     async def heads(self) -> settlement_api.HeadsResponse:
-        """What the service holds, log by log."""
+        """Fetch the service's epoch and the heads of its logs."""
         return settlement_api.decode_heads((await self._request("GET", "/v1/heads")).body)
 
     async def post_runs(self, runs: Sequence[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
-        """Offer a batch; returns when the service has committed it."""
+        """Upload batches of entries, and return their results once the service has committed them."""
         response = await self._request("POST", "/v1/runs", settlement_api.encode_upload(runs))
         return replace(settlement_api.decode_upload_response(response.body, len(runs)), busy_s=response.busy_s)
 
     async def receipts(self, since: int) -> settlement_api.StatementPage:
-        """Receipts of the logs that changed after `since`."""
+        """Fetch acknowledgements of the logs that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/receipts?since={since}")).body)
 
     async def checks(self, since: int) -> settlement_api.StatementPage:
-        """Answers to readers' checks that were given or changed after `since`."""
+        """Fetch the online check responses that changed after `since`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/checks?since={since}")).body)
 
     async def marks(self, since: int) -> settlement_api.StatementPage:
-        """Fiscal marks that changed after `since`; `UpstreamRefused` by a service of an earlier version."""
+        """Fetch the fiscal acknowledgements that changed after `since`. Older services cause `UpstreamRefused`."""
         return settlement_api.decode_statement_page((await self._request("GET", f"/v1/marks?since={since}")).body)
 
     async def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
@@ -115,37 +119,37 @@ class SettlementClient:
         if response.status == HTTPStatus.NOT_FOUND:
             raise settlement_api.SuccessionRefused(
                 f"the ledger at {self.address} was restored, and its service is too old to announce that. Sales are "
-                f"booked, but offline limits may not renew: upgrade the settlement service"
+                f"posted, but offline limits may not renew: upgrade the settlement service"
             )
         try:
-            return self._successful(response).body
+            return self._raise_for_status(response).body
         except UpstreamRefused as error:
             raise settlement_api.SuccessionRefused(str(error)) from error
 
     async def report(self, path: str) -> dict[str, object]:
-        """One of the JSON reports: ``/v1/ledger`` or ``/v1/status``."""
+        """Fetch the JSON report at ``/v1/ledger`` or ``/v1/status``."""
         body = (await self._request("GET", path)).body
         try:
             report = json.loads(body)
         except (ValueError, RecursionError):
             report = None
         if not isinstance(report, dict):
-            raise UpstreamRefused(f"{self.address} answered {path} with something that is no report")
+            raise UpstreamRefused(f"{self.address} did not return a JSON object for {path}")
         return report
 
     async def close(self) -> None:
-        """Let go of the connection, politely if that is quick."""
+        """Close the connection, waiting at most a second for a graceful shutdown."""
         stream, self._stream, self._connection = self._stream, None, None
         if stream is not None:
             with trio.move_on_after(_CLOSE_S, shield=True), suppress(trio.BrokenResourceError):
                 await stream.aclose()
 
     async def _request(self, method: str, target: str, body: bytes = b"") -> Response:
-        return self._successful(await self._exchange(method, target, body))
+        return self._raise_for_status(await self._exchange(method, target, body))
 
     async def _exchange(self, method: str, target: str, body: bytes) -> Response:
         try:
-            stream, connection = await self._connected()
+            stream, connection = await self._ensure_connected()
             response = await exchange(
                 stream,
                 connection,
@@ -156,11 +160,11 @@ class SettlementClient:
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, BadHttp) as error:
             await self.close()
             raise UpstreamUnavailable(
-                f"the settlement service at {self.address} cannot be reached: {_describe_error(error)}. Every sale stays here "
-                f"and on the readers; sending starts again by itself"
+                f"the settlement service at {self.address} cannot be reached: {_describe_error(error)}. Every sale "
+                f"stays here and on the readers; forwarding resumes automatically"
             ) from error
         except BaseException:
-            # Cancelled or refused half way: what is on this connection can not be understood any more.
+            # An interrupted exchange leaves the connection in an unknown state.
             await self.close()
             raise
         if connection.our_state is h11.DONE and connection.their_state is h11.DONE:
@@ -169,17 +173,17 @@ class SettlementClient:
             await self.close()
         return response
 
-    def _successful(self, response: Response) -> Response:
+    def _raise_for_status(self, response: Response) -> Response:
         if response.status == HTTPStatus.OK:
             return response
         try:
-            answer = json.loads(response.body)
-            sentence = str(answer["error"]) if isinstance(answer, dict) and "error" in answer else ""
+            body_json = json.loads(response.body)
+            message = str(body_json["error"]) if isinstance(body_json, dict) and "error" in body_json else ""
         except ValueError:
-            sentence = ""
-        raise UpstreamRefused(f"{self.address} refused with status {response.status}: {sentence or 'no reason given'}")
+            message = ""
+        raise UpstreamRefused(f"{self.address} refused with status {response.status}: {message or 'no reason given'}")
 
-    async def _connected(self) -> tuple[trio.SSLStream[trio.SocketStream], h11.Connection]:
+    async def _ensure_connected(self) -> tuple[trio.SSLStream[trio.SocketStream], h11.Connection]:
         if self._stream is None or self._connection is None:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 socket = await trio.open_tcp_stream(self.address.host, self.address.port)
@@ -188,8 +192,8 @@ class SettlementClient:
                 peer = await handshake(stream, self._identity.root)
             if Role.SETTLEMENT not in peer.roles:
                 raise NotSettlementService(
-                    f"{peer.name!r} answers at {self.address}, but its certificate does not say settlement: it was "
-                    f"sent nothing. Give the address of this venue's settlement service with --upstream"
+                    f"the server at {self.address} is {peer.name!r}, which lacks the settlement role, so it was sent "
+                    f"nothing. Give the address of this venue's settlement service with --upstream"
                 )
             self.peer = peer
         if self.peer is not None and self._is_revoked(self.peer.serial):
@@ -209,4 +213,4 @@ def _describe_error(error: BaseException) -> str:
         case BadHttp() | OSError():
             return str(error)
         case _:
-            return "it broke off"
+            return "the connection was lost"

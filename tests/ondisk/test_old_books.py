@@ -59,7 +59,7 @@ def test_an_old_ledger_is_booked_anew_from_its_entries_and_then_says_what_a_new_
     assert after["epoch"] == before["epoch"], "gateways need not compare everything again"
     differ = {place[0] for place, state in after["receipts"].items() if before["receipts"][place] != state}
     assert differ and differ == again, "they hear of every receipt that says something else now, and of no other"
-    assert "booked anew" in told[0] and f"{after['entries']} entries" in told[0]
+    assert "rebuilding it" in told[0] and f"{after['entries']} entries" in told[0]
 
 
 def max_change(path: Path) -> int:
@@ -104,7 +104,7 @@ def test_until_then_it_is_shown_as_it_is_and_verify_calls_nothing_wrong(path: Pa
         lines = list(format_ledger(ledger, now_ms=0))
     assert "earlier version" in lines[0] and "start the settlement service" in lines[0]
     assert "the books balance" in lines
-    with pytest.raises(LedgerOutdated, match="Its entries are all there"):
+    with pytest.raises(LedgerOutdated, match="No entries are lost"):
         audit(path.parent, ROOT)
     assert path.read_bytes() == before
     SqliteLedger(path, ROOT).close()
@@ -133,7 +133,7 @@ def damage(statement: str) -> Callable[[Path], None]:
 def test_an_entry_that_is_damaged_is_named_and_the_old_books_stay(path: Path, harm: Callable[[Path], None]) -> None:
     harm(path)
     before = lines_of(apsw.Connection(str(path)))
-    with pytest.raises(LedgerDamaged, match=r"'\w+.*, log [0-9a-f]{32}.*left as it is, with its old books.*backup"):
+    with pytest.raises(LedgerDamaged, match=r"'\w+.*, log [0-9a-f]{32}.*Nothing was changed.*backup"):
         SqliteLedger(path, ROOT)
     assert lines_of(apsw.Connection(str(path))) == before
 

@@ -165,7 +165,11 @@ async def test_bad_rows_become_dead_letters_while_the_rest_arrive(server, tmp_pa
     server.does(*fault)
     async with gateway(tmp_path / "a", server.address("taps")) as gate:
         await gate.deliver(13, 13, 13, 13, 1, 2)
-        assert (server.count_taps(), len(await gate.teller.refused()), await gate.teller.undelivered()) == (2, 4, 4)
+        assert (server.count_taps(), len(await gate.teller.dead_letter_ids()), await gate.teller.undelivered()) == (
+            2,
+            4,
+            4,
+        )
 
 
 async def test_dead_letter_delivered_late_survives_a_failover(server, tmp_path):
@@ -195,7 +199,7 @@ async def test_lock_is_an_outage_and_leaves_no_waiting_session(server, tmp_path,
             for _ in range(6):
                 await gate.teller.round()
             assert server.does(f"{SESSIONS} AND wait_event_type = 'Lock'") == [(0,)]
-            assert "lock timeout" in gate.teller.trouble and await gate.teller.refused() == []
+            assert "lock timeout" in gate.teller.last_error and await gate.teller.dead_letter_ids() == []
         await gate.deliver()
         assert server.count_taps() == 3
 

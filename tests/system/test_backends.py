@@ -187,5 +187,5 @@ def test_reader_with_a_network_of_its_own_settles_what_it_sold_without_one(
 def test_upstream_that_cannot_be_meant_starts_no_reader(seller: Bar) -> None:
     done = run("mesh.commands.node:node", "run", "--dir", seller.directory, *LOOPBACK, "--upstream", "shop.example")
     assert done.returncode == 2
-    assert "is not known as an upstream" in " ".join(done.stderr.split())
+    assert "is not a supported upstream" in " ".join(done.stderr.split())
     assert "READY" not in done.stdout

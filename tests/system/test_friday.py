@@ -267,4 +267,4 @@ def test_nobody_loses_money_on_friday(tmp_path: Path) -> None:
     assert accounts["top_up_cash"] == 5000 + 2000 + 100 + 1000
     assert accounts["loss"] + accounts["suspense"] == stolen_minor - 100
     assert -accounts["card_liability"] == 4050 + 3000
-    assert "is what its entries say" in done("gateway.settlement.cli:settlement", "verify", "--dir", friday.books)
+    assert "matches its entries" in done("gateway.settlement.cli:settlement", "verify", "--dir", friday.books)

@@ -57,7 +57,7 @@ class Site:
         for _ in range(5):
             await self.sender.run_round()
             self.now += ACK_DELAY_S_MAX
-        assert self.sender.reached, self.sender.trouble
+        assert self.sender.reached, self.sender.last_error
 
     async def new_entry_settles(self):
         await self.bar.append(Lane.MONEY, 999, b"")

@@ -141,7 +141,7 @@ async def test_report_that_is_none_is_the_services_fault(
         return Response(HTTPStatus.OK, "text/html", body)
 
     monkeypatch.setattr(client, "_request", answers)
-    with pytest.raises(UpstreamRefused, match="no report"):
+    with pytest.raises(UpstreamRefused, match="did not return a JSON object"):
         await client.report("/v1/status")
 
 

@@ -292,7 +292,7 @@ async def test_backend_that_refuses_everything_loses_no_tap_to_that(tmp_path: Pa
         assert here.told() == SALES
 
 
-@pytest.mark.parametrize(("status", "said"), [(302, "https://elsewhere.example"), (410, "it is no more")])
+@pytest.mark.parametrize(("status", "said"), [(302, "https://elsewhere.example"), (410, "the endpoint is gone")])
 async def test_backend_that_points_elsewhere_is_not_followed_and_not_given_up(
     tmp_path: Path, status: int, said: str
 ) -> None:
@@ -330,7 +330,7 @@ async def test_while_a_secret_is_changed_there_are_two_signatures(tmp_path: Path
         (tmp_path / SECRET_FILE).write_text("hunter2\n", encoding="utf-8")
         await here.teller.resend()
         await here.teller.run_round()
-        assert isinstance(here.said[-1], BackendUnavailable) and "is no secret" in here.said[-1].message
+        assert isinstance(here.said[-1], BackendUnavailable) and "has an invalid secret" in here.said[-1].message
 
 
 async def test_batch_that_was_under_way_moves_no_cursor_that_was_set_back_meanwhile(tmp_path: Path) -> None:

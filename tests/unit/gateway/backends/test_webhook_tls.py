@@ -87,7 +87,7 @@ async def test_certificate_that_the_system_trusts_is_accepted(tmp_path: Path, mo
     ("host", "begins", "is_trusted", "said"),
     [
         ("127.0.0.1", -YEAR, False, "update-ca-certificates"),
-        ("127.0.0.1", YEAR, True, "look at this device's clock"),
+        ("127.0.0.1", YEAR, True, "check this device's clock"),
         ("127.0.0.1", -3 * YEAR, True, "expired"),
         ("192.0.2.7", -YEAR, True, "127.0.0.1"),
     ],
