@@ -140,7 +140,7 @@ class Disk:
         """The number of operations so far, including one that a power cut prevented."""
         return len(self.history)
 
-    # -- Between two lives -----------------------------------------------------------------------------------------
+    # -- Power cuts and restarts -----------------------------------------------------------------------------------
 
     def cut_power(self) -> None:
         """Cut the power now. Every later operation raises :class:`DiskFailed`."""
@@ -215,7 +215,7 @@ class Disk:
         self.history.append(operation)
         if self.operations == self.cut_at:
             self.cut_power()
-            raise DiskFailed(f"the power went before operation {self.operations}", operation.value)
+            raise DiskFailed(f"power was cut before operation {self.operations}", operation.value)
         if self.failure is not None and self.failure.hits(self.operations):
             self.failed.append(operation)
             raise _make_error(operation, self.failure.error, self.operations)
@@ -243,7 +243,7 @@ class DiskVfs(apsw.VFS):
 
     def insert(self, disk: Disk) -> Disk:
         """Use `disk` for all files opened from now on, and return it. No file may be open."""
-        assert self.open_files == 0, "a process that is dead still has its files open: close its connections first"
+        assert self.open_files == 0, "files are still open: close all connections before inserting another disk"
         self.disk = disk
         return disk
 

@@ -87,22 +87,22 @@ class Inode:
 
     def forget_doubtful(self, rng: random.Random) -> None:
         """Evict some of the sectors whose sync failed, so that reads return their persisted contents."""
-        truth = bytearray(self.durable)
+        on_disk = bytearray(self.durable)
         for change in self.pending:
-            _apply(truth, change)
-        truth.extend(bytes(max(0, len(self.visible) - len(truth))))
+            _apply(on_disk, change)
+        on_disk.extend(bytes(max(0, len(self.visible) - len(on_disk))))
         for sector in sorted(self.doubtful):
             first = sector * FLASH_SECTOR_BYTES
             last = min(first + FLASH_SECTOR_BYTES, len(self.visible))
             if first < last and rng.random() < 0.5:
-                self.visible[first:last] = truth[first:last]
+                self.visible[first:last] = on_disk[first:last]
         self.doubtful.clear()
 
     def after_power_cut(self, fate: Fate, rng: random.Random) -> bytes:
-        found = bytearray(self.durable)
+        content = bytearray(self.durable)
         for change in _surviving_changes(self.pending, fate, rng):
-            _apply(found, change)
-        return bytes(found)
+            _apply(content, change)
+        return bytes(content)
 
 
 class Medium:
@@ -136,9 +136,9 @@ class Medium:
         names = dict(self._durable_names)
         count = rng.randint(0, len(self._pending_names))
         for index, (path, inode) in enumerate(self._pending_names):
-            by_chance = rng.random() < 0.5
-            kept = by_chance if fate not in {Fate.DROPPED, Fate.PREFIX} else fate is Fate.PREFIX and index < count
-            if kept:
+            coin_flip = rng.random() < 0.5
+            survives = coin_flip if fate not in {Fate.DROPPED, Fate.PREFIX} else fate is Fate.PREFIX and index < count
+            if survives:
                 _set_directory_entry(names, path, inode)
         return {path: inode.after_power_cut(fate, rng) for path, inode in sorted(names.items())}
 
@@ -161,11 +161,11 @@ def _apply(content: bytearray, change: FileChange) -> None:
 
 
 def _split_by_sector(written: FileWrite, sector_bytes: int) -> Iterator[FileWrite]:
-    at = 0
-    while at < len(written.data):
-        room = sector_bytes - (written.offset + at) % sector_bytes
-        yield FileWrite(written.offset + at, written.data[at : at + room])
-        at += room
+    position = 0
+    while position < len(written.data):
+        room = sector_bytes - (written.offset + position) % sector_bytes
+        yield FileWrite(written.offset + position, written.data[position : position + room])
+        position += room
 
 
 def _surviving_changes(pending: list[FileChange], fate: Fate, rng: random.Random) -> Iterator[FileChange]:
@@ -189,9 +189,9 @@ def _surviving_changes(pending: list[FileChange], fate: Fate, rng: random.Random
 
 def _surviving_flash_sectors(written: FileWrite, rng: random.Random) -> Iterator[FileWrite]:
     for sector in _split_by_sector(written, FLASH_SECTOR_BYTES):
-        chance = rng.random()
-        if chance < PERSISTED_SHARE:
+        draw = rng.random()
+        if draw < PERSISTED_SHARE:
             yield sector
-        elif chance < PERSISTED_SHARE + GARBAGE_SHARE:
+        elif draw < PERSISTED_SHARE + GARBAGE_SHARE:
             first = sector.offset // FLASH_SECTOR_BYTES * FLASH_SECTOR_BYTES
             yield FileWrite(first, rng.randbytes(FLASH_SECTOR_BYTES))

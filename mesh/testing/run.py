@@ -97,19 +97,19 @@ def play(
 
 
 def _advance(world: World, until_s: float, progress: Callable[[float, World], None] | None) -> None:
-    whole = world.scenario.duration_s + world.scenario.settle_s
+    total_s = world.scenario.duration_s + world.scenario.settle_s
     while world.clock.now < until_s:
-        world.clock.run_until(min(until_s, world.clock.now + max(1.0, whole / 200)))
+        world.clock.run_until(min(until_s, world.clock.now + max(1.0, total_s / 200)))
         if progress is not None:
-            progress(min(1.0, world.clock.now / whole), world)
+            progress(min(1.0, world.clock.now / total_s), world)
 
 
 def _advance_until(
     world: World, is_done: Callable[[], bool], bound_s: float, progress: Callable[[float, World], None] | None
 ) -> None:
-    latest = world.clock.now + bound_s
-    while world.clock.now < latest and not is_done():
-        _advance(world, min(latest, world.clock.now + CONVERGENCE_POLL_S), progress)
+    deadline = world.clock.now + bound_s
+    while world.clock.now < deadline and not is_done():
+        _advance(world, min(deadline, world.clock.now + CONVERGENCE_POLL_S), progress)
 
 
 def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World], None] | None) -> None:
@@ -125,16 +125,16 @@ def _probe_liveness(world: World, crowd: Crowd, progress: Callable[[float, World
 
 def _wait_for_convergence(world: World, progress: Callable[[float, World], None] | None) -> float | None:
     """Run until the venue has converged in two consecutive polls; return that time, or None after `settle_s`."""
-    latest = world.clock.now + world.scenario.settle_s
-    together = False
-    while world.clock.now < latest:
+    deadline = world.clock.now + world.scenario.settle_s
+    was_converged = False
+    while world.clock.now < deadline:
         _advance(world, world.clock.now + CONVERGENCE_POLL_S, progress)
         if world.has_converged():
-            if together:
+            if was_converged:
                 return world.clock.now
-            together = True
+            was_converged = True
         else:
-            together = False
+            was_converged = False
     return None
 
 
@@ -142,8 +142,8 @@ def collect_result(world: World) -> SimulationResult:
     """Check the invariants of a finished simulation and gather its statistics."""
     violations = tuple(check_invariants(world))
     accepted = sum(device.accepted for device in world.devices.values())
-    unheard = sum(len(device.card_terminal.unreported) for device in world.devices.values())
-    conflicts = {card for cards in world.truth.proven_conflicts.values() for card in cards}
+    unreported = sum(len(device.card_terminal.unreported) for device in world.devices.values())
+    conflicts = {band_id for cards in world.truth.proven_conflicts.values() for band_id in cards}
     return SimulationResult(
         scenario=world.scenario.name,
         seed=world.seed,
@@ -158,7 +158,7 @@ def collect_result(world: World) -> SimulationResult:
         checked=world.truth.notices[TapNotice.CHECK_NEEDED.value],
         conflicts=len(conflicts),
         cards_copied=len(world.truth.cloned_wristbands),
-        fired=dict(sorted((world.fired | {UNREPORTED_CHARGES_KEY: unheard} if unheard else world.fired).items())),
+        fired=dict(sorted((world.fired | {UNREPORTED_CHARGES_KEY: unreported} if unreported else world.fired).items())),
         open_taps=sum(count_open_taps(world).values()),
         copies=round(sum(world.truth.sent.values()) / accepted, 3) if accepted else 0.0,
     )

@@ -330,7 +330,7 @@ def validate_scenario(scenario: Scenario) -> None:
     """Raise :class:`BadScenario` if a value is out of range or refers to an unknown name."""
     names = [zone.name for zone in scenario.zones]
     if not names or len(set(names)) != len(names):
-        raise BadScenario("a scenario has at least one zone, and no two of the same name")
+        raise BadScenario("a scenario needs at least one zone, and zone names must be unique")
     _check_name("name", scenario.name, SCENARIO_NAME_CHARS_MAX)
     for zone in scenario.zones:
         _check_name("a zone's name", zone.name, ZONE_NAME_CHARS_MAX)
@@ -339,15 +339,15 @@ def validate_scenario(scenario: Scenario) -> None:
     _check_kinds("fault", scenario.faults, [fault.value for fault in Fault])
     _check_kinds("adversary", scenario.adversaries, [adversary.value for adversary in Adversary])
     if not 1 <= scenario.devices <= DEVICES_MAX:
-        raise BadScenario(f"a world has at most {DEVICES_MAX} devices, not {scenario.devices}")
+        raise BadScenario(f"a scenario may have at most {DEVICES_MAX} devices, not {scenario.devices}")
     if not 0 <= scenario.people.count <= PEOPLE_MAX:
-        raise BadScenario(f"at most {PEOPLE_MAX} people come, not {scenario.people.count}")
+        raise BadScenario(f"at most {PEOPLE_MAX} people are allowed, not {scenario.people.count}")
     if not scenario.duration_s > 0 or not scenario.settle_s > 0:
-        raise BadScenario("duration_s and settle_s are more than nothing")
+        raise BadScenario("duration_s and settle_s must be positive")
     if not any(zone.tills for zone in scenario.zones):
-        raise BadScenario("somewhere there must be a till: without one no wristband ever has a balance")
+        raise BadScenario("at least one zone needs a till: without one no wristband ever has a balance")
     if not any(zone.readers for zone in scenario.zones):
-        raise BadScenario("somewhere there must be a reader: without one there is no bar to go to")
+        raise BadScenario("at least one zone needs a reader: without one nothing is sold")
     _check_phones(scenario.phones, names)
     _check_values(scenario)
     _check_actions(scenario)
@@ -365,9 +365,9 @@ def _check_actions(scenario: Scenario) -> None:
             )
 
 
-def _check_name(what: str, name: str, chars_max: int) -> None:
+def _check_name(label: str, name: str, chars_max: int) -> None:
     if not 1 <= len(name) <= chars_max or not name.isascii() or not name.isprintable() or name != name.strip():
-        raise BadScenario(f"{what} is plain text of 1 to {chars_max} characters, not {name!r}")
+        raise BadScenario(f"{label} must be 1 to {chars_max} printable ASCII characters, not {name!r}")
 
 
 def _check_courier(courier: CourierConfig, zones: list[str]) -> None:
@@ -375,16 +375,16 @@ def _check_courier(courier: CourierConfig, zones: list[str]) -> None:
         if stop not in zones:
             raise BadScenario(f"a courier walks to {stop!r}, but the zones are {', '.join(zones)}")
     if len(set(courier.route)) < 2:
-        raise BadScenario('a courier walks between zones: give the route at least two, as route = ["north", "forest"]')
+        raise BadScenario('a courier route needs at least two zones, such as route = ["north", "forest"]')
     if not courier.dwell_s > 0 or not courier.walk_s > 0:
-        raise BadScenario("a courier's dwell_s and walk_s are more than nothing")
+        raise BadScenario("a courier's dwell_s and walk_s must be positive")
 
 
 def _check_phones(phones: PhonesConfig, zones: list[str]) -> None:
     if phones.count > PHONES_MAX:
-        raise BadScenario(f"at most {PHONES_MAX} phones walk, not {phones.count}")
+        raise BadScenario(f"at most {PHONES_MAX} phones are allowed, not {phones.count}")
     if phones.count and len(zones) < 2:
-        raise BadScenario("phones walk between zones: give the scenario at least two")
+        raise BadScenario("phones need at least two zones")
 
 
 def _check_values(scenario: Scenario) -> None:
@@ -394,10 +394,10 @@ def _check_values(scenario: Scenario) -> None:
     shares["real_signatures"] = scenario.real_signatures
     shares |= {"phones.killed": scenario.phones.killed, "phones.emptied": scenario.phones.emptied}
     if len(people.by_hour) not in {0, 24}:
-        raise BadScenario(f"people.by_hour has a factor for each of 24 hours, not {len(people.by_hour)}")
+        raise BadScenario(f"people.by_hour needs a factor for each of 24 hours, not {len(people.by_hour)}")
     for zone in scenario.zones:
         if (zone.up_s[0] > 0) != (zone.down_s[0] > 0):
-            raise BadScenario(f"zone {zone.name!r} has both up_s and down_s, each more than nothing, or neither")
+            raise BadScenario(f"zone {zone.name!r} needs positive values for both up_s and down_s, or for neither")
     positive = {"gateway_poll_s": scenario.gateway_poll_s}
     positive |= {f"phones.{name}": getattr(scenario.phones, name) for name in ("dwell_s", "walk_s", "rate_kbit_s")}
     positive |= {"people.price_cents": people.price_cents[0], "people.clone_pace_s": people.clone_pace_s[0]}
@@ -406,80 +406,80 @@ def _check_values(scenario: Scenario) -> None:
         positive[f"{name}.rate_kbit_s"] = quality.rate_kbit_s
     for name, share in shares.items():
         if share > 1:
-            raise BadScenario(f"{name} is a share, from 0 to 1 (0.05 is one in twenty), not {share:g}")
+            raise BadScenario(f"{name} must be between 0 and 1 (0.05 is one in twenty), not {share:g}")
     for name, value in positive.items():
         if not value > 0:
-            raise BadScenario(f"{name} is more than nothing, not {value:g}")
+            raise BadScenario(f"{name} must be positive, not {value:g}")
     if people.top_up_cents[0] < 100:
         raise BadScenario(
-            f"people.top_up_cents begins with 100 or more: a till takes whole notes and coins, not "
+            f"people.top_up_cents must start at 100 or more (top-ups are whole currency units), not "
             f"{people.top_up_cents[0]}"
         )
 
 
-def _check_kinds(what: str, asked: Mapping[str, int], known: list[str]) -> None:
-    for name, count in asked.items():
+def _check_kinds(label: str, counts: Mapping[str, int], known: list[str]) -> None:
+    for name, count in counts.items():
         if name not in known:
             close = difflib.get_close_matches(name, known, n=1)
-            meant = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(sorted(known))}"
-            raise BadScenario(f"there is no {what} {name!r}; {meant}")
+            suggestion = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(sorted(known))}"
+            raise BadScenario(f"there is no {label} {name!r}; {suggestion}")
         if type(count) is not int or not 0 <= count <= 10_000:
-            raise BadScenario(f"{what} {name!r} happens a whole number of times, not {count!r}")
+            raise BadScenario(f"{label} {name!r} must be a whole number from 0 to 10000, not {count!r}")
 
 
-def _parse_table(kind: type[_T], table: Mapping[str, object], where: str) -> _T:
+def _parse_table(kind: type[_T], table: Mapping[str, object], path: str) -> _T:
     """Build a dataclass from a TOML table, rejecting unknown keys and wrong types."""
     assert is_dataclass(kind)
     hints = get_type_hints(kind)
-    known = {one.name: one for one in fields(kind)}
+    known = {spec.name: spec for spec in fields(kind)}
     values: dict[str, Any] = {}
     for key, value in table.items():
         if key not in known:
             close = difflib.get_close_matches(key, known, n=1)
-            meant = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(known)}"
-            raise BadScenario(f"{where}{key} is not known; {meant}")
-        values[key] = _parse_value(hints[key], value, f"{where}{key}")
-    for name, one in known.items():
-        if name not in values and one.default is MISSING and one.default_factory is MISSING:
-            raise BadScenario(f"{where}{name} is missing")
+            suggestion = f"did you mean {close[0]!r}?" if close else f"there are: {', '.join(known)}"
+            raise BadScenario(f"{path}{key} is not known; {suggestion}")
+        values[key] = _parse_value(hints[key], value, f"{path}{key}")
+    for name, spec in known.items():
+        if name not in values and spec.default is MISSING and spec.default_factory is MISSING:
+            raise BadScenario(f"{path}{name} is missing")
     return kind(**values)
 
 
-def _parse_value(hint: object, value: object, where: str) -> object:
+def _parse_value(hint: object, value: object, path: str) -> object:
     origin, arguments = get_origin(hint), get_args(hint)
     if is_dataclass(hint) and isinstance(hint, type):
         if not isinstance(value, dict):
-            raise BadScenario(f"{where} is a table: [{where}]")
-        return _parse_table(hint, value, f"{where}.")
+            raise BadScenario(f"{path} must be a table: [{path}]")
+        return _parse_table(hint, value, f"{path}.")
     if origin is tuple:
         if not isinstance(value, list):
-            raise BadScenario(f"{where} is a list, not {value!r}")
+            raise BadScenario(f"{path} must be a list, not {value!r}")
         if arguments[-1] is not Ellipsis:
             if len(value) != len(arguments):
-                raise BadScenario(f"{where} has {len(arguments)} values (least and most), not {len(value)}")
-            if not all(isinstance(one, int | float) for one in value) or value[0] > value[1]:
-                raise BadScenario(f"{where} goes from least to most, not {value!r}")
+                raise BadScenario(f"{path} needs {len(arguments)} values (minimum and maximum), not {len(value)}")
+            if not all(isinstance(item, int | float) for item in value) or value[0] > value[1]:
+                raise BadScenario(f"{path} must be [minimum, maximum], not {value!r}")
         kinds = arguments[:-1] * len(value) if arguments[-1] is Ellipsis else arguments
         items = enumerate(zip(kinds, value, strict=True))
-        return tuple(_parse_value(kind, one, f"{where}[{at}]") for at, (kind, one) in items)
+        return tuple(_parse_value(kind, item, f"{path}[{index}]") for index, (kind, item) in items)
     if origin in {Union, UnionType}:
-        return _parse_value(arguments[0], value, where)
+        return _parse_value(arguments[0], value, path)
     if origin is not None:  # A mapping of counts, validated by `_check_kinds`.
         if not isinstance(value, dict):
-            raise BadScenario(f"{where} is a table: [{where}]")
+            raise BadScenario(f"{path} must be a table: [{path}]")
         return dict(value)
-    return _parse_scalar(hint, value, where)
+    return _parse_scalar(hint, value, path)
 
 
-def _parse_scalar(hint: object, value: object, where: str) -> object:
+def _parse_scalar(hint: object, value: object, path: str) -> object:
     if hint is float and type(value) in {int, float}:
         number = float(value)  # type: ignore[arg-type]
         if not 0 <= number < 1e9:
-            raise BadScenario(f"{where} is a number from 0 on, not {value!r}")
+            raise BadScenario(f"{path} must be at least 0 and below 1e9, not {value!r}")
         return number
     if type(value) is not hint:
-        words = {str: "text in quotes", int: "a whole number", bool: "true or false", float: "a number"}
-        raise BadScenario(f"{where} is {words.get(hint, 'something else')}, not {value!r}")  # type: ignore[call-overload]
+        descriptions = {str: "text in quotes", int: "a whole number", bool: "true or false", float: "a number"}
+        raise BadScenario(f"{path} must be {descriptions.get(hint, 'something else')}, not {value!r}")  # type: ignore[call-overload]
     if type(value) is int and not 0 <= value < 2**31:
-        raise BadScenario(f"{where} is a whole number from 0 on, not {value}")
+        raise BadScenario(f"{path} must be at least 0 and below 2^31, not {value}")
     return value

@@ -77,9 +77,9 @@ def worker_pool(count: int) -> Iterator[ProcessPoolExecutor]:
 def sweep(scenario: Scenario, seeds: Iterable[int], *, at_once: int) -> Iterator[SeedResult]:
     """Run `at_once` seeds in parallel and yield the results in the order of `seeds`."""
     with worker_pool(at_once) as pool:
-        runs = {seed: pool.submit(play, scenario, seed) for seed in seeds}
-        for seed in list(runs):
-            yield wait_for_result(seed, runs.pop(seed))
+        futures = {seed: pool.submit(play, scenario, seed) for seed in seeds}
+        for seed in list(futures):
+            yield wait_for_result(seed, futures.pop(seed))
 
 
 def wait_for_result(seed: int, run: Future[SimulationResult]) -> SeedResult:

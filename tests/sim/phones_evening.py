@@ -123,7 +123,7 @@ def together(found: Iterable[Delays]) -> Delays:
     return Delays([s for one in every for s in one.to_gateway], [s for one in every for s in one.refused])
 
 
-# -- What happened -----------------------------------------------------------------------------------------------------
+# -- Measurement -------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,9 +33,9 @@ from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.ground_truth import ObservedPayment
-from mesh.testing.venue_sim.people import wristband_id_of
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
+from mesh.testing.venue_sim.wristband import wristband_id_of
 from mesh.testing.virtual.store import MemoryStore
 from mesh.views.device_views import DeviceViews
 from tests.programs import run
@@ -87,7 +87,7 @@ def own_log(device: SimDevice) -> bytes:
     return max(ids, key=lambda log_id: len(ids[log_id]))
 
 
-# -- What is broken ----------------------------------------------------------------------------------------------------
+# -- Corruptions -------------------------------------------------------------------------------------------------------
 
 
 def sends_before_its_disk_has_it(world: World) -> None:
@@ -212,7 +212,7 @@ def venue_never_came_together(world: World) -> None:
 
 
 def link_to_a_liar_was_kept(world: World) -> None:
-    world.truth.tolerated_violations.append(("office", "bar south 1", "left an entry out"))
+    world.truth.tolerated_violations.append(("office", "bar south 1", "sent a batch with a gap"))
 
 
 def revoked_device_still_has_its_links(world: World) -> None:
@@ -315,7 +315,7 @@ def copied(world: World) -> set[bytes]:
 
 
 def wristband_went_on_past_its_ceiling(world: World) -> None:
-    world.truth.limit_violations.append((seller(world).name, "sold on where 99999 was spent offline"))
+    world.truth.limit_violations.append((seller(world).name, "approved a tap that brought offline spending to 99999"))
 
 
 def drawer_has_a_cent_too_much(world: World) -> None:
@@ -378,7 +378,7 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
 ]
 
 
-# -- The run, and what the checks say of it ----------------------------------------------------------------------------
+# -- Running the checkers ----------------------------------------------------------------------------------------------
 
 Said: TypeAlias = list[list[str]]
 """For each violation its check and its sentence."""

@@ -82,7 +82,7 @@ def test_idle_logs_are_acknowledged_after_the_ledger_file_moves_to_a_new_service
         await sleep(world.clock, 6)
         old = settlement.enrolled
         settlement.replace_ledger(settlement.copy_file())
-        settlement.enrolled = world.venue.device("new service", Role.SETTLEMENT)
+        settlement.enrolled = world.authority.device("new service", Role.SETTLEMENT)
         settlement.start()
         await office.revoke(old)
 
@@ -131,7 +131,7 @@ def test_zone_that_phones_no_longer_serve_is_reported(monkeypatch):
     assert "has not posted the new sale of bar forest 1" in problems
     assert "bar forest 1 lacks 1 of 1 revocations" in problems
     assert "bar forest 1 and the office use different bundle keys" in problems
-    assert "bar forest 1 and the office have different venue documents" in problems
+    assert "bar forest 1 and the office have different venue configurations" in problems
 
 
 @pytest.mark.full

@@ -22,7 +22,7 @@ SHELL: Final = {"disk_fails"}
 FOUND_SOON: Final = {
     "022-role_unchecked": "nothing-acknowledged-is-lost",
     "030-seal_unchecked": "rules-enforced",
-    "034-intents_forgotten_at_restart": "every green is a counted debit",
+    "034-intents_forgotten_at_restart": "approved taps match the logs",
     "036-commit_without_fsync": "durable before visible",
 }
 """By mutant, the check that speaks."""

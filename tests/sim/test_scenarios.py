@@ -137,7 +137,7 @@ def test_failed_seeds_have_names_and_say_what_was_wrong() -> None:
     assert all(len(seed["was_wrong"].split()) > 8 for seed in found)
 
 
-# -- What full chaos is made of ----------------------------------------------------------------------------------------
+# -- Coverage of full-chaos --------------------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="module")

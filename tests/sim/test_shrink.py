@@ -89,7 +89,9 @@ def test_everything_that_is_tried_can_be_played_and_written() -> None:
 
 def test_what_is_tried_is_told_before_it_is_played() -> None:
     told: list[tuple[int, str]] = []
-    found = shrink(full_chaos(), lambda scenario: True, tries=30, tell=lambda tried, what: told.append((tried, what)))
+    found = shrink(
+        full_chaos(), lambda scenario: True, tries=30, on_attempt=lambda tried, what: told.append((tried, what))
+    )
     assert [number for number, _ in told] == list(range(1, found.tried + 1))
     assert [what for _, what in told] == list(found.applied)
 

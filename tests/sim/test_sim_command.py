@@ -99,7 +99,7 @@ def test_json_has_the_same_keys_for_one_seed_and_for_many(quick: str) -> None:
 def test_failure_has_a_sentence_and_one_command_that_replays_it(never: str) -> None:
     done = run(never, "--seed", "9")
     assert done.exit_code == 1
-    assert "faults-fired: uplink_down was to happen 1 times and never did" in done.stdout
+    assert "faults-fired: uplink_down was scheduled 1 times but never fired" in done.stdout
     (replay,) = re.findall(r"Replay it: (.*)", done.stdout)
     assert replay == f"tapmesh sim {never} --seed 9"
     assert "--shrink" in done.stdout
@@ -154,13 +154,13 @@ def test_list_names_every_packaged_scenario_with_what_it_is() -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        ((), "say which scenario"),
+        ((), "missing SCENARIO"),
         (("ful-chaos",), "did you mean 'full-chaos'?"),
         (("elsewhere/mine.toml",), "elsewhere/mine.toml cannot be read: No such file"),
         (("two-zones", "--seed", "1", "--seeds", "1-2"), "--seed is for one seed and --seeds for many"),
-        (("two-zones", "--seeds", "1-2", "--trace", "t"), "--trace writes what happens in one run"),
-        (("two-zones", "--seeds", "7"), "'7' is no range of seeds: write --seeds 1-200"),
-        (("two-zones", "--seeds", "9-7"), "goes from the lower to the higher"),
+        (("two-zones", "--seeds", "1-2", "--trace", "t"), "--trace records a single run"),
+        (("two-zones", "--seeds", "7"), "'7' is not a range of seeds: write --seeds 1-200"),
+        (("two-zones", "--seeds", "9-7"), "must be ascending"),
         (("two-zones", "--seeds", "0-4000000000"), "too many for one command"),
         (("two-zones", "--trace", "nowhere/trace"), "the trace cannot be written to nowhere/trace"),
     ],
@@ -192,7 +192,7 @@ def test_command_is_installed_and_plays_a_packaged_scenario() -> None:
     assert read_packaged("two-zones").startswith("# ")
 
 
-# -- Errors of the program ---------------------------------------------------------------------------------------------
+# -- Exceptions and failure signatures ---------------------------------------------------------------------------------
 
 
 def fails_in_the_middle(scenario: Scenario, seed: int) -> SimulationResult:
@@ -228,5 +228,5 @@ def test_what_was_violated_is_compared_without_who_and_how_much(outcome: Simulat
 def test_smaller_scenario_says_whether_the_search_was_over(outcome: SimulationResult) -> None:
     failed = SeedResult(4, replace(outcome, violations=(Violation(Invariant.IN_TIME, "never"),)))
     over = ShrinkResult(parse_scenario(QUICK), 30, ("no crash",), out_of_tries=False)
-    assert "nothing more could go" in format_shrunk(over, failed)
+    assert "no further reduction still fails" in format_shrunk(over, failed)
     assert "--tries allows more" in format_shrunk(replace(over, out_of_tries=True), failed)

@@ -57,20 +57,20 @@ def add_adversaries(world: World, crowd: Crowd) -> None:
     """Add the scenario's adversaries. Call this before `World.switch_on`."""
     if not world.adversaries:
         return
-    chance = world.make_rng("adversaries")
+    rng = world.make_rng("adversaries")
     # Prefer zones with funded wristbands and honest peers to attack.
     zones = [zone.name for zone in world.scenario.zones if zone.readers and zone.tills]
     zones = zones or [zone.name for zone in world.scenario.zones]
     for kind, enrolled in world.adversaries:
         is_gateway = kind is Adversary.WITHHOLDING_GATEWAY
-        device = world.add_device(enrolled, chance.choice(_gateway_zones(world) if is_gateway else zones))
+        device = world.add_device(enrolled, rng.choice(_gateway_zones(world) if is_gateway else zones))
         world.bootstrap.install_on(device)
         device.is_honest = kind in HONEST
         if kind in PROGRAMS:
             device.program = PROGRAMS[kind]
         if not is_gateway:
             crowd.add_bar(device)
-        _schedule_events(world, crowd, kind, device, chance.choice(zones))
+        _schedule_events(world, crowd, kind, device, rng.choice(zones))
         if kind in NEEDS_GUESTS:
             _send_guests(world, crowd, kind, device)
     _prevent_eclipse(world)
@@ -83,24 +83,24 @@ def _prevent_eclipse(world: World) -> None:
     venue, peer rotation prevents this.
     """
     for device in world.devices.values():
-        liars = sum(other.zone == device.zone and not other.is_honest for other in world.devices.values())
-        device.links_wanted = max(device.links_wanted, liars + HONEST_PEERS_MIN)
+        dishonest = sum(other.zone == device.zone and not other.is_honest for other in world.devices.values())
+        device.links_wanted = max(device.links_wanted, dishonest + HONEST_PEERS_MIN)
 
 
 def _send_guests(world: World, crowd: Crowd, kind: Adversary, bar: SimDevice) -> None:
     """Send guests to an adversary whose attack needs a sale, until the attack has fired."""
-    chance = world.make_rng(f"guests of {bar.name}")
+    rng = world.make_rng(f"guests of {bar.name}")
 
     def send() -> None:
         if world.is_healed or world.fired[kind.value] >= world.scenario.adversaries[kind.value]:
             return
         crowd.send_guest_to(bar)
-        world.clock.after(chance.uniform(*GUESTS_EVERY_S), send)
+        world.clock.after(rng.uniform(*GUESTS_EVERY_S), send)
 
-    world.clock.after(chance.uniform(*GUESTS_EVERY_S), send)
+    world.clock.after(rng.uniform(*GUESTS_EVERY_S), send)
 
 
-def _schedule_events(world: World, crowd: Crowd, kind: Adversary, device: SimDevice, elsewhere: str) -> None:
+def _schedule_events(world: World, crowd: Crowd, kind: Adversary, device: SimDevice, clone_zone: str) -> None:
     match kind:
         case Adversary.EQUIVOCATOR:
             schedule_moves(world, device)
@@ -109,7 +109,7 @@ def _schedule_events(world: World, crowd: Crowd, kind: Adversary, device: SimDev
         case Adversary.RESTORED_BACKUP:
             schedule_restore(world, device)
         case Adversary.CLONED_CARD_STORAGE:
-            schedule_disk_clone(world, crowd, device, elsewhere)
+            schedule_disk_clone(world, crowd, device, clone_zone)
         case Adversary.WITHHOLDING_GATEWAY:
             _withhold(world, device)
         case _:
@@ -120,19 +120,19 @@ def _gateway_zones(world: World) -> list[str]:
     """Return the zones with an honest gateway. Without one, nothing could be expected to settle."""
     zones = [d.zone for d in world.devices.values() if Role.GATEWAY in d.certificate.roles and d.is_honest]
     if not zones:
-        raise BadScenario("a gateway that withholds is to be made good for by an honest one: there is none")
+        raise BadScenario("withholding_gateway needs an honest gateway in some zone: without one no sale settles")
     return zones
 
 
 def _withhold(world: World, gateway: SimDevice) -> None:
-    chance = world.make_rng(f"adversary {gateway.name}")
-    kept: dict[bytes, bool] = {}
+    rng = world.make_rng(f"adversary {gateway.name}")
+    withheld: dict[bytes, bool] = {}
 
     def withholds(log_id: bytes) -> bool:
-        if log_id not in kept:
-            kept[log_id] = chance.random() < WITHHELD_SHARE
-            world.fired[Adversary.WITHHOLDING_GATEWAY.value] += kept[log_id]
-        return kept[log_id]
+        if log_id not in withheld:
+            withheld[log_id] = rng.random() < WITHHELD_SHARE
+            world.fired[Adversary.WITHHOLDING_GATEWAY.value] += withheld[log_id]
+        return withheld[log_id]
 
     def begin(device: SimDevice, process: SimProcess) -> None:
         world.gateways[device.name].withholds = withholds

@@ -28,14 +28,14 @@ from mesh.testing.virtual.store import MemoryStore
 from reader.card import seal
 
 
-def inflate_sale(tap: TapBody, device: EnrolledDevice, chance: random.Random) -> TapBody | None:
+def inflate_sale(tap: TapBody, device: EnrolledDevice, rng: random.Random) -> TapBody | None:
     """Return the sale with a higher amount and a re-signed record; None if it is no sale or no balance is left."""
     record = decode_record(tap.written[:RECORD_BYTES])
     if tap.operation is not Operation.SALE or not record.balance:
         return None
-    more = chance.randint(1, record.balance)
-    record = replace(record, balance=record.balance - more, offline_spent=record.offline_spent + more)
-    return replace(tap, amount_minor=tap.amount_minor + more, written=seal(record, device))
+    extra = rng.randint(1, record.balance)
+    record = replace(record, balance=record.balance - extra, offline_spent=record.offline_spent + extra)
+    return replace(tap, amount_minor=tap.amount_minor + extra, written=seal(record, device))
 
 
 class AdversaryProcess(SimProcess):
@@ -46,9 +46,9 @@ class AdversaryProcess(SimProcess):
     """True if the adversary reports forks, as honest devices do."""
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self.simulation = world
         self.attack_rng = world.make_rng(f"adversary {self.name} {world.clock.now_us}")
 
@@ -57,7 +57,7 @@ class AdversaryProcess(SimProcess):
         drafts: Sequence[EntryDraft],
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[EntryBatch], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
         """Route the entry through `append`, which subclasses intercept, and drop the accompanying SALE entry."""
         (draft,) = (draft for draft in drafts if draft.kind != Kind.SALE)

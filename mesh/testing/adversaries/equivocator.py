@@ -39,16 +39,16 @@ def disconnected_zones(world: World) -> list[str]:
 
 def schedule_moves(world: World, bar: SimDevice) -> None:
     """Move the bar between disconnected zones. Each gets one branch; at equal height, only digests reveal the fork."""
-    chance, apart = world.make_rng(f"walks of {bar.name}"), disconnected_zones(world)
-    if len(apart) < 2:
+    rng, zones = world.make_rng(f"walks of {bar.name}"), disconnected_zones(world)
+    if len(zones) < 2:
         return
 
     def walk() -> None:
         if not world.is_healed:
-            bar.move_to(chance.choice([zone for zone in apart if zone != bar.zone]))
-            world.clock.after(chance.uniform(*DWELL_S), walk)
+            bar.move_to(rng.choice([zone for zone in zones if zone != bar.zone]))
+            world.clock.after(rng.uniform(*DWELL_S), walk)
 
-    world.clock.after(chance.uniform(*DWELL_S), walk)
+    world.clock.after(rng.uniform(*DWELL_S), walk)
 
 
 class BranchGrowth(Enum):
@@ -62,11 +62,11 @@ class BranchGrowth(Enum):
 class TwinProcess(SimProcess):
     """The process that serves the rival branch. It signs nothing itself."""
 
-    def adopt(self, run: EntryBatch) -> None:
+    def adopt(self, batch: EntryBatch) -> None:
         """Store and publish a batch signed by the primary as this process's own."""
-        self.storage.own.transact(lambda store: write_batches(store, [run]))
-        self.own_logs.add(run.log_id)
-        self.post(OwnAppended(run))
+        self.storage.own.transact(lambda store: write_batches(store, [batch]))
+        self.own_logs.add(batch.log_id)
+        self.post(OwnAppended(batch))
 
     def _execute(self, effect: Effect) -> None:
         if not isinstance(effect, AppendProof):
@@ -79,12 +79,12 @@ class Equivocator(AdversaryProcess):
     kind = Adversary.EQUIVOCATOR
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
-        behind = SimStorage(world.clock, self.attack_rng, storage.fsync_ms, world.batch_pool)
-        behind.own, behind.replica = storage.own.copy(), storage.replica.copy()
-        self.twin = TwinProcess(world, enrolled, behind, zone, self.attack_rng)
+        super().__init__(world, enrolled, storage, zone, rng)
+        twin_storage = SimStorage(world.clock, self.attack_rng, storage.fsync_ms, world.batch_pool)
+        twin_storage.own, twin_storage.replica = storage.own.copy(), storage.replica.copy()
+        self.twin = TwinProcess(world, enrolled, twin_storage, zone, self.attack_rng)
         self.twin.links = self.links
         self._twin_links: set[int] = set()
         self._growth = BranchGrowth.EQUAL
@@ -111,27 +111,27 @@ class Equivocator(AdversaryProcess):
                 self._update_twin(event.run)
         super().post(event)
 
-    def _update_twin(self, run: EntryBatch) -> None:
+    def _update_twin(self, batch: EntryBatch) -> None:
         """Give the twin the batch just appended or, from the fork on, its rivals."""
-        kind, body = run.fields[-1][5], run.fields[-1][6]
+        kind, body = batch.fields[-1][5], batch.fields[-1][6]
         if self._rival_head is None and kind == Kind.TAP and not self._honest_sales:
             self._growth = self.attack_rng.choice(list(BranchGrowth))
-            if len(run.entries) > 1:
-                self.twin.adopt(validate_batch(run.log_id, run.entries[:-1]))
-            self._rival_head = Position(run.last_seq - 1, run.fields[-1][3])
-            self._sign_rivals(run.log_id, [self._make_rival(body)])
+            if len(batch.entries) > 1:
+                self.twin.adopt(validate_batch(batch.log_id, batch.entries[:-1]))
+            self._rival_head = Position(batch.last_seq - 1, batch.fields[-1][3])
+            self._sign_rivals(batch.log_id, [self._make_rival(body)])
         elif self._rival_head is None:
             self._honest_sales -= kind == Kind.TAP
-            self.twin.adopt(run)
+            self.twin.adopt(batch)
         elif self._growth is not BranchGrowth.STOPS:
             rival = self._make_rival(body) if kind == Kind.TAP else (Kind.ABORT, body)
-            self._sign_rivals(run.log_id, [rival] * (2 if self._growth is BranchGrowth.FASTER else 1))
+            self._sign_rivals(batch.log_id, [rival] * (2 if self._growth is BranchGrowth.FASTER else 1))
 
     def _sign_rivals(self, log_id: bytes, bodies: list[tuple[Kind, bytes]]) -> None:
         entries = self.sign_chain(self._rival_head, log_id, bodies)
-        run = validate_batch(log_id, entries)
-        self._rival_head = Position(run.last_seq, run.tip_id)
-        self.twin.adopt(run)
+        batch = validate_batch(log_id, entries)
+        self._rival_head = Position(batch.last_seq, batch.tip_id)
+        self.twin.adopt(batch)
         self.count_attack(len(entries))
 
     def _make_rival(self, body: bytes) -> tuple[Kind, bytes]:
@@ -144,11 +144,11 @@ class Equivocator(AdversaryProcess):
 
     def _assign_to_primary(self, end: ConnectionEnd) -> bool:
         """Choose who serves a link: by zone if zones are disconnected, else whichever has no link, else randomly."""
-        apart = disconnected_zones(self.simulation)
-        if end.peer_zone in apart:
-            return apart.index(end.peer_zone) % 2 == 0
-        shown = {number not in self._twin_links for number in self.links}
-        return self.attack_rng.random() < 0.5 if len(shown) != 1 else False in shown
+        zones = disconnected_zones(self.simulation)
+        if end.peer_zone in zones:
+            return zones.index(end.peer_zone) % 2 == 0
+        assignments = {number not in self._twin_links for number in self.links}
+        return self.attack_rng.random() < 0.5 if len(assignments) != 1 else False in assignments
 
     # -- Two sets of links -----------------------------------------------------------------------------------------
 

@@ -51,11 +51,11 @@ class FrontierLiar(AdversaryProcess):
     kind = Adversary.FRONTIER_LIAR
 
     def _send(self, number: int, data: bytes) -> None:
-        said = decode_message(data[4:])
-        told = self._falsify(said)
-        if told is not None:
-            super()._send(number, data if told is said else encode_message(told))
-        if told is not said:
+        original = decode_message(data[4:])
+        falsified = self._falsify(original)
+        if falsified is not None:
+            super()._send(number, data if falsified is original else encode_message(falsified))
+        if falsified is not original:
             self.count_attack()
 
     def _falsify(self, message: Message) -> Message | None:
@@ -64,7 +64,9 @@ class FrontierLiar(AdversaryProcess):
             return message
         match message:
             case FrontierPart(logs):
-                return replace(message, logs=tuple(made_up for log in logs for made_up in self._falsify_summary(log)))
+                return replace(
+                    message, logs=tuple(falsified for log in logs for falsified in self._falsify_summary(log))
+                )
             case Announce(heads):
                 return Announce(tuple((log_id, self._invent_head(head)) for log_id, head in heads), hops=0)
             case Digest():
@@ -119,9 +121,9 @@ class Flooder(AdversaryProcess):
     kind = Adversary.FLOODER
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self._volleys = 0
         self._large_entries = 0
 

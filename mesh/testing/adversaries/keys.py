@@ -48,9 +48,9 @@ class RevokedSeller(AdversaryProcess):
     kind = Adversary.REVOKED
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self._has_forked = False
 
     @property
@@ -65,30 +65,30 @@ class RevokedSeller(AdversaryProcess):
         body: bytes,
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[EntryBatch], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
         if self.is_revoked:
             self.count_attack()
         forks = kind == Kind.TAP and not self._has_forked and self.attack_rng.random() < FORK_PROBABILITY
 
-        def signed(run: EntryBatch) -> None:
-            done(run)
+        def signed(batch: EntryBatch) -> None:
+            done(batch)
             if forks:
-                self._fork(run)
+                self._fork(batch)
 
         super().append(lane, kind, body, also=also, done=signed)
 
-    def _fork(self, run: EntryBatch) -> None:
+    def _fork(self, batch: EntryBatch) -> None:
         """Sign a more expensive sale at the same seq. The revocation cutoff will select one of the two."""
         self._has_forked = True
-        rival = inflate_sale(decode_tap(run.fields[-1][6]), self.enrolled, self.attack_rng)
+        rival = inflate_sale(decode_tap(batch.fields[-1][6]), self.enrolled, self.attack_rng)
         links = self.live_links()
         if rival is None or not links or not self.alive:
             return
-        chain = self.storage.own.read_entries(run.log_id, Segment(0, 0, run.last_seq - 1))
-        before = Position(run.last_seq - 1, run.fields[-1][3])
-        entries = chain + self.sign_chain(before, run.log_id, [(Kind.TAP, rival.encode())])
-        self.push(self.attack_rng.choice(links), run.log_id, entries[:BATCH_ENTRIES_MAX])
+        chain = self.storage.own.read_entries(batch.log_id, Segment(0, 0, batch.last_seq - 1))
+        before = Position(batch.last_seq - 1, batch.fields[-1][3])
+        entries = chain + self.sign_chain(before, batch.log_id, [(Kind.TAP, rival.encode())])
+        self.push(self.attack_rng.choice(links), batch.log_id, entries[:BATCH_ENTRIES_MAX])
 
     def link_up(self, end: ConnectionEnd) -> None:
         if self.is_revoked:
@@ -111,16 +111,18 @@ def schedule_revocation(world: World, bar: SimDevice) -> None:
         world.clock.after(OFFICE_POLL_S, revoke)
         if office is None or office.is_busy:
             return
-        cut = _heads_at_office(world, bar)
-        if any(head.seq > 0 for head in cut.values()):
-            said = world.authority.revoke(bar.enrolled, cut)
-            office.append(Lane.CONTROL, Kind.REVOCATION, said, done=lambda run: _record_revocation(world, bar, cut))
+        cutoff = _heads_at_office(world, bar)
+        if any(head.seq > 0 for head in cutoff.values()):
+            statement = world.authority.revoke(bar.enrolled, cutoff)
+            office.append(
+                Lane.CONTROL, Kind.REVOCATION, statement, done=lambda batch: _record_revocation(world, bar, cutoff)
+            )
 
     world.clock.at(world.scenario.duration_s * _draw_fraction(world, bar, REVOKED_AT), revoke)
 
 
-def _record_revocation(world: World, bar: SimDevice, cut: dict[bytes, Position]) -> None:
-    world.truth.revoked[bar.certificate.serial] = cut
+def _record_revocation(world: World, bar: SimDevice, cutoff: dict[bytes, Position]) -> None:
+    world.truth.revoked[bar.certificate.serial] = cutoff
 
 
 def _heads_at_office(world: World, bar: SimDevice) -> dict[bytes, Position]:
@@ -130,15 +132,12 @@ def _heads_at_office(world: World, bar: SimDevice) -> dict[bytes, Position]:
     return {log.log_id: max(log.heads()) for log in logs if log.heads()}
 
 
-# -- A backup ----------------------------------------------------------------------------------------------------------
-
-
 def schedule_restore(world: World, bar: SimDevice) -> None:
     """Back up the bar's own.db, then later cut the power and restore the backup."""
 
-    def take() -> None:
+    def back_up() -> None:
         if bar.process is None or not bar.storage.own.log_ids():
-            world.clock.after(RETRY_S, take)
+            world.clock.after(RETRY_S, back_up)
             return
         backup = bar.storage.own.copy()
         wait_s = world.scenario.duration_s * _draw_fraction(world, bar, RESTORED_AFTER)
@@ -154,27 +153,28 @@ def schedule_restore(world: World, bar: SimDevice) -> None:
         world.truth.lost_to_restore |= _taps_lost_by_restore(world, bar, backup)
         bar.storage.own = backup
         world.fired[Adversary.RESTORED_BACKUP.value] += 1
-        world.trace.note(world.clock.now_us, bar.name, "own.db is put back to a backup")
+        world.trace.note(world.clock.now_us, bar.name, "own.db restored from a backup")
 
-    world.clock.at(world.scenario.duration_s * _draw_fraction(world, bar, BACKUP_AT), take)
+    world.clock.at(world.scenario.duration_s * _draw_fraction(world, bar, BACKUP_AT), back_up)
 
 
 def _taps_lost_by_restore(world: World, bar: SimDevice, backup: MemoryStore) -> set[bytes]:
     """Return the tap ids that the backup lacks and too few peers store. All other taps must be recovered."""
-    found: set[bytes] = set()
+    lost: set[bytes] = set()
     own = bar.storage.own
     others = [other.storage for other in world.honest if other is not bar]
     for log in own.logs():
-        kept = backup.ids_of(log.log_id)
-        held = [store.own.ids_of(log.log_id) | store.replica.ids_of(log.log_id) for store in others]
+        backed_up = backup.ids_of(log.log_id)
+        replicas = [store.own.ids_of(log.log_id) | store.replica.ids_of(log.log_id) for store in others]
         for data in own.read_entries(log.log_id, Segment(0, 0, log.branches[0].head.seq)):
             entry = decode_entry(data)
-            if entry.kind == Kind.TAP and entry.id not in kept and sum(entry.id in ids for ids in held) < SAFE_REPLICAS:
-                found.add(decode_tap(entry.body).tap_id)
-    return found
-
-
-# -- A copied card -----------------------------------------------------------------------------------------------------
+            if (
+                entry.kind == Kind.TAP
+                and entry.id not in backed_up
+                and sum(entry.id in ids for ids in replicas) < SAFE_REPLICAS
+            ):
+                lost.add(decode_tap(entry.body).tap_id)
+    return lost
 
 
 def schedule_disk_clone(world: World, crowd: Crowd, bar: SimDevice, zone: str) -> None:

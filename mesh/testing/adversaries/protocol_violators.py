@@ -48,9 +48,9 @@ class RuleBreaker(AdversaryProcess):
     kind = Adversary.RULE_BREAKER
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self._bad_hellos: dict[int, bytes] = {}
         """Bytes to send instead of `Hello`, by link. The link is muted afterwards."""
         self._mute: set[int] = set()
@@ -80,52 +80,52 @@ class RuleBreaker(AdversaryProcess):
         if links:
             end = self.links[self.attack_rng.choice(links)].end
             self._awaiting_reaction.add(end.number)
-            rule = self.attack_rng.choice(self._attacks)(end)
-            if rule:
-                self._expect_disconnect(end, rule)
+            violation = self.attack_rng.choice(self._attacks)(end)
+            if violation:
+                self._expect_disconnect(end, violation)
             else:
                 self._awaiting_reaction.discard(end.number)
 
-    def _expect_disconnect(self, end: ConnectionEnd, rule: str) -> None:
+    def _expect_disconnect(self, end: ConnectionEnd, violation: str) -> None:
         """Record a tolerated violation if the link is still open after the grace period."""
         self.count_attack()
 
-        def look() -> None:
+        def check_link() -> None:
             link = self.links.get(end.number)
             if end.in_flight or (link is not None and link.outbox.frames):
                 # The violation may still be queued behind a request storm on a slow link.
-                self.world.clock.after(GRACE_S, look)
+                self.world.clock.after(GRACE_S, check_link)
                 return
             self._awaiting_reaction.discard(end.number)
             victim = self.simulation.devices[end.other.owner]
-            unheard = end.silent or end.connection.broken or not end.up or not end.other.up
+            link_failed = end.silent or end.connection.broken or not end.up or not end.other.up
             asked_meanwhile = (end.number, self._unsolicited.get(end.number)) in self._requested
-            if victim.is_honest and not unheard and not asked_meanwhile:
-                self.simulation.truth.tolerated_violations.append((victim.name, self.name, rule))
+            if victim.is_honest and not link_failed and not asked_meanwhile:
+                self.simulation.truth.tolerated_violations.append((victim.name, self.name, violation))
 
-        self.world.clock.after(GRACE_S, look)
+        self.world.clock.after(GRACE_S, check_link)
 
-    # -- The beginning of a link -----------------------------------------------------------------------------------
+    # -- Invalid hellos --------------------------------------------------------------------------------------------
 
     def link_up(self, end: ConnectionEnd) -> None:
         if self.attack_rng.random() < BAD_HELLO_PROBABILITY and not self.simulation.is_healed:
-            rule, said = self._make_bad_hello(end)
-            if rule:
-                self._bad_hellos[end.number] = said
-                self._expect_disconnect(end, rule)
+            violation, hello = self._make_bad_hello(end)
+            if violation:
+                self._bad_hellos[end.number] = hello
+                self._expect_disconnect(end, violation)
         super().link_up(end)
 
     def _make_bad_hello(self, end: ConnectionEnd) -> tuple[str, bytes]:
-        nothing = bytes(entry.ID_BYTES)
+        empty_digest = bytes(entry.ID_BYTES)
         match self.attack_rng.randrange(3):
             case 0:
-                other = Hello(self.attack_rng.randbytes(len(self.root.venue_id)), self.node.zone, nothing)
-                return "says hello for another venue", encode_message(other)
+                other = Hello(self.attack_rng.randbytes(len(self.root.venue_id)), self.node.zone, empty_digest)
+                return "sent a hello for another venue", encode_message(other)
             case 1:
-                return "begins with a frame larger than any hello", LARGE_FRAME_BYTES.to_bytes(4, "big") + bytes(64)
+                return "sent an oversized first frame", LARGE_FRAME_BYTES.to_bytes(4, "big") + bytes(64)
             case _ if not end.peer.roles & BRIDGES:
-                elsewhere = encode_message(Hello(self.root.venue_id, "elsewhere", nothing))
-                return "says hello from another zone", elsewhere
+                elsewhere = encode_message(Hello(self.root.venue_id, "elsewhere", empty_digest))
+                return "sent a hello from another zone", elsewhere
             case _:
                 return "", b""
 
@@ -137,7 +137,7 @@ class RuleBreaker(AdversaryProcess):
         elif number not in self._mute:
             super()._send(number, data)
 
-    # -- Runs ------------------------------------------------------------------------------------------------------
+    # -- Invalid batches -------------------------------------------------------------------------------------------
 
     def _fresh_log(self, entries: int = 4) -> list[bytes]:
         genesis = encode_genesis(
@@ -157,18 +157,18 @@ class RuleBreaker(AdversaryProcess):
         before = entry.Position(1, entry.entry_id(entries[1]))
         (entries[2],) = self.sign_chain(before, entry.entry_id(entries[0])[: entry.LOG_ID_BYTES], [self._filler()])
         self._push(end, entries)
-        return "exchanged an entry under the one that follows it"
+        return "sent a batch with a broken hash chain"
 
     def _send_gap(self, end: ConnectionEnd) -> str:
         entries = self._fresh_log()
         self._push(end, [*entries[:2], entries[3]])
-        return "left an entry out"
+        return "sent a batch with a gap"
 
     def _send_unsigned_tip(self, end: ConnectionEnd) -> str:
         entries = self._fresh_log()
         entries[-1] = entries[-1][: -entry.SIGNATURE_BYTES] + self.attack_rng.randbytes(entry.SIGNATURE_BYTES)
         self._push(end, entries)
-        return "sent a run whose last entry nobody signed"
+        return "sent a batch whose last signature is invalid"
 
     def _send_non_canonical(self, end: ConnectionEnd) -> str:
         """Send an entry whose version is encoded in two bytes instead of one: the same value with a different id."""
@@ -178,7 +178,7 @@ class RuleBreaker(AdversaryProcess):
             log_id=log_id, seq=4, prev=prev, time_ms=self.wall_ms(), kind=UNKNOWN_KIND, body=b"long"
         )
         self._push(end, [*entries, self._signed(payload[:1] + b"\x18" + payload[1:])])
-        return "encoded an entry in another way than the one"
+        return "sent a non-canonical entry"
 
     def _send_trailing_byte(self, end: ConnectionEnd) -> str:
         entries = self._fresh_log(2)
@@ -187,7 +187,7 @@ class RuleBreaker(AdversaryProcess):
             log_id=log_id, seq=2, prev=prev, time_ms=self.wall_ms(), kind=UNKNOWN_KIND, body=b"more"
         )
         self._push(end, [*entries, self._signed(payload + b"\x00")])
-        return "put a byte behind an entry"
+        return "sent an entry with a trailing byte"
 
     def _signed(self, payload: bytes) -> bytes:
         return payload + self.enrolled.sign_raw(entry.SIGNATURE_DOMAIN + payload)
@@ -207,14 +207,14 @@ class RuleBreaker(AdversaryProcess):
         )
         genesis = encode_genesis(certificate.der, self.attack_rng.randbytes(NONCE_BYTES), Lane.MONEY, [])
         self._push(end, self.sign_chain(None, b"", [(Kind.GENESIS, genesis), self._filler()]))
-        return "opened a log of somebody whom another authority enrolled"
+        return "sent a log whose author was enrolled by another authority"
 
-    # -- Wants, and runs against none ------------------------------------------------------------------------------
+    # -- Request storms and unsolicited batches --------------------------------------------------------------------
 
     def _send_request_storm(self, end: ConnectionEnd) -> str:
         log = max(self.node.frontier.logs.values(), key=lambda log: (max(log.heads()).seq, log.log_id))
-        wants = [encode_message(Want(log.log_id, max(log.heads()), ()))] * (3 * WANTS_IN_FLIGHT_PER_LINK_MAX)
-        self._send(end.number, b"".join(wants))
+        requests = [encode_message(Want(log.log_id, max(log.heads()), ()))] * (3 * WANTS_IN_FLIGHT_PER_LINK_MAX)
+        self._send(end.number, b"".join(requests))
         self.count_attack()
         return ""  # Only the victim knows how many requests were in flight at once.
 
@@ -236,7 +236,7 @@ class RuleBreaker(AdversaryProcess):
         entries = self.storage.replica.read_entries(log_id, Segment(0, 0, 0))
         self.push(end.number, log_id, entries)
         self._unsolicited[end.number] = log_id
-        return "sent a run that nobody asked for"
+        return "sent an unsolicited batch"
 
 
 class CompromisedHost(AdversaryProcess):

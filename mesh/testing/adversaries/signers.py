@@ -41,9 +41,9 @@ class Forger(AdversaryProcess):
     kind = Adversary.FORGER
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self._seen: list[TapBody] = []
 
     def start(self) -> None:
@@ -57,7 +57,7 @@ class Forger(AdversaryProcess):
         body: bytes,
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[EntryBatch], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
         if kind == Kind.TAP:
             self._seen.append(decode_tap(body))
@@ -66,26 +66,26 @@ class Forger(AdversaryProcess):
     def _forge(self) -> None:
         if not self._seen:
             return
-        true = self.attack_rng.choice(self._seen)
-        shown = decode_record(true.written[:RECORD_BYTES])
-        if shown.balance == 0:
+        genuine = self.attack_rng.choice(self._seen)
+        previous = decode_record(genuine.written[:RECORD_BYTES])
+        if previous.balance == 0:
             return
-        amount = self.attack_rng.randint(1, shown.balance)
+        amount = self.attack_rng.randint(1, previous.balance)
         record = WristbandRecord(
-            card=shown.card,
-            event=shown.event,
-            seq=shown.seq + 1,
-            balance=shown.balance - amount,
-            offline_spent=shown.offline_spent + amount,
-            allowance_seq=shown.allowance_seq,
-            period=shown.period,
+            card=previous.card,
+            event=previous.event,
+            seq=previous.seq + 1,
+            balance=previous.balance - amount,
+            offline_spent=previous.offline_spent + amount,
+            allowance_seq=previous.allowance_seq,
+            period=previous.period,
             reader=key_id(self.enrolled.public_key),
-            parent=record_hash(true.written)[:8],
+            parent=record_hash(genuine.written)[:8],
         )
         tap_id = self.attack_rng.randbytes(TAP_ID_BYTES)
         written = seal(record, self.enrolled)
-        body = TapBody(tap_id, Operation.SALE, amount, true.written, written, true.document).encode()
-        super().append(Lane.MONEY, Kind.TAP, body, done=lambda run: self.count_attack())
+        body = TapBody(tap_id, Operation.SALE, amount, genuine.written, written, genuine.document).encode()
+        super().append(Lane.MONEY, Kind.TAP, body, done=lambda batch: self.count_attack())
 
 
 class Brancher(AdversaryProcess):
@@ -94,9 +94,9 @@ class Brancher(AdversaryProcess):
     kind = Adversary.BRANCHER
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self._logs = 0
 
     def start(self) -> None:

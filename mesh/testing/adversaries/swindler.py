@@ -40,9 +40,9 @@ class Swindler(AdversaryProcess):
     kind = Adversary.SWINDLER
 
     def __init__(
-        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: World, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
-        super().__init__(world, enrolled, storage, zone, chance)
+        super().__init__(world, enrolled, storage, zone, rng)
         self._swindles: tuple[Callable[[TapBody], None], ...] = (
             self._top_up,
             self._refund,
@@ -85,14 +85,14 @@ class Swindler(AdversaryProcess):
 
     def _pick_honest_log(self) -> list[bytes]:
         """Return a complete honest log with at least two entries, or an empty list if there is none."""
-        liars = {device.certificate.serial for device in self.simulation.devices.values() if not device.is_honest}
+        dishonest = {device.certificate.serial for device in self.simulation.devices.values() if not device.is_honest}
         logs = [
             log
             for log in self.storage.replica.logs()
             if len(log.branches) == 1
             and log.branches[0].from_seq == 0
             and log.branches[0].head.seq
-            and parse_genesis(log.genesis, self.root).certificate.serial not in liars
+            and parse_genesis(log.genesis, self.root).certificate.serial not in dishonest
         ]
         if not logs:
             return []
@@ -105,15 +105,15 @@ class Swindler(AdversaryProcess):
         self, before: TapBody, operation: Operation, amount: int, balance: int, about: bytes = b""
     ) -> TapBody:
         """Build a tap that spends the record written by `before` and leaves `balance`."""
-        shown = decode_record(before.written[:RECORD_BYTES])
+        previous = decode_record(before.written[:RECORD_BYTES])
         record = WristbandRecord(
-            card=shown.card,
-            event=shown.event,
-            seq=shown.seq + 1,
+            card=previous.card,
+            event=previous.event,
+            seq=previous.seq + 1,
             balance=balance,
-            offline_spent=shown.offline_spent,
-            allowance_seq=shown.allowance_seq,
-            period=shown.period,
+            offline_spent=previous.offline_spent,
+            allowance_seq=previous.allowance_seq,
+            period=previous.period,
             reader=key_id(self.enrolled.public_key),
             parent=record_hash(before.written)[:8],
         )
@@ -121,9 +121,9 @@ class Swindler(AdversaryProcess):
         return TapBody(tap_id, operation, amount, before.written, seal(record, self.enrolled), before.document, about)
 
     def _make_sale(self, before: TapBody) -> TapBody:
-        left = decode_record(before.written[:RECORD_BYTES]).balance
-        amount = self.attack_rng.randint(0, min(left, AMOUNT_MAX))
-        return self._make_tap(before, Operation.SALE, amount, left - amount)
+        balance = decode_record(before.written[:RECORD_BYTES]).balance
+        amount = self.attack_rng.randint(0, min(balance, AMOUNT_MAX))
+        return self._make_tap(before, Operation.SALE, amount, balance - amount)
 
     def _sign_taps(self, *taps: TapBody) -> None:
         for tap in taps:
@@ -132,8 +132,8 @@ class Swindler(AdversaryProcess):
     def _top_up(self, before: TapBody) -> None:
         """Sign a top-up without the till role."""
         amount = self.attack_rng.randint(1, AMOUNT_MAX)
-        left = decode_record(before.written[:RECORD_BYTES]).balance
-        self._sign_taps(self._make_tap(before, Operation.TOP_UP, amount, left + amount))
+        balance = decode_record(before.written[:RECORD_BYTES]).balance
+        self._sign_taps(self._make_tap(before, Operation.TOP_UP, amount, balance + amount))
 
     def _make_credit(self, before: TapBody, operation: Operation, about: bytes = b"") -> TapBody:
         amount = self.attack_rng.randint(1, AMOUNT_MAX)
@@ -164,22 +164,22 @@ class Swindler(AdversaryProcess):
 
     def _wrong_balance(self, before: TapBody) -> None:
         """Sign a sale that debits the account but leaves the wristband's balance unchanged."""
-        left = decode_record(before.written[:RECORD_BYTES]).balance
-        self._sign_taps(self._make_tap(before, Operation.SALE, self.attack_rng.randint(1, AMOUNT_MAX), left))
+        balance = decode_record(before.written[:RECORD_BYTES]).balance
+        self._sign_taps(self._make_tap(before, Operation.SALE, self.attack_rng.randint(1, AMOUNT_MAX), balance))
 
     def _one_id_for_two_writes(self, before: TapBody) -> None:
-        one, other = self._make_sale(before), self._make_sale(before)
-        self._sign_taps(one, replace(other, tap_id=one.tap_id))
+        first, second = self._make_sale(before), self._make_sale(before)
+        self._sign_taps(first, replace(second, tap_id=first.tap_id))
 
     def _one_write_under_two_ids(self, before: TapBody) -> None:
-        one = self._make_sale(before)
-        self._sign_taps(one, replace(one, tap_id=self.attack_rng.randbytes(TAP_ID_BYTES)))
+        first = self._make_sale(before)
+        self._sign_taps(first, replace(first, tap_id=self.attack_rng.randbytes(TAP_ID_BYTES)))
 
     def _non_canonical_tap(self, before: TapBody) -> None:
         """Encode the operation in two bytes instead of one: the same tap with a different entry id."""
         body = self._make_sale(before).encode()
-        at = 1 + 1 + TAP_ID_BYTES
-        self.append(Lane.MONEY, Kind.TAP, body[:at] + b"\x18" + body[at:])
+        position = 1 + 1 + TAP_ID_BYTES
+        self.append(Lane.MONEY, Kind.TAP, body[:position] + b"\x18" + body[position:])
 
     def _abort_foreign_sale(self, before: TapBody) -> None:
         """Sign an ABORT for another bar's sale, in a log that claims to continue that bar's log."""
@@ -201,11 +201,16 @@ class Swindler(AdversaryProcess):
         chain = self._pick_honest_log()
         if not chain:
             return
-        true = decode_entry(self.attack_rng.choice(chain[1:]))
-        made_up = encode_payload(
-            log_id=true.log_id, seq=true.seq, prev=true.prev, time_ms=true.time_ms + 1, kind=true.kind, body=true.body
+        genuine = decode_entry(self.attack_rng.choice(chain[1:]))
+        forged = encode_payload(
+            log_id=genuine.log_id,
+            seq=genuine.seq,
+            prev=genuine.prev,
+            time_ms=genuine.time_ms + 1,
+            kind=genuine.kind,
+            body=genuine.body,
         )
-        pair = sorted((true.data, made_up + self.attack_rng.randbytes(SIGNATURE_BYTES)), key=entry_id)
+        pair = sorted((genuine.data, forged + self.attack_rng.randbytes(SIGNATURE_BYTES)), key=entry_id)
         body = encode([chain[0], *pair])
         if len(body) <= ENTRY_BODY_BYTES_MAX:
             self.append(Lane.CONTROL, Kind.FORK_PROOF, body)
@@ -220,14 +225,14 @@ class Swindler(AdversaryProcess):
 
     # -- Signatures ------------------------------------------------------------------------------------------------
 
-    def _chain_with_a_bad_signature(self, before: TapBody, at: Position | None, log_id: bytes) -> list[bytes]:
+    def _chain_with_a_bad_signature(self, before: TapBody, position: Position | None, log_id: bytes) -> list[bytes]:
         """Return a tap with an invalid signature, followed by a correctly signed entry."""
         nonce = self.attack_rng.randbytes(NONCE_BYTES)
         genesis = encode_genesis(self.enrolled.certificate.der, nonce, Lane.MONEY, [])
-        entries = self.sign_chain(at, log_id, [] if at is not None else [(Kind.GENESIS, genesis)])
+        entries = self.sign_chain(position, log_id, [] if position is not None else [(Kind.GENESIS, genesis)])
         if entries:
-            at, log_id = Position(0, entry_id(entries[0])), entry_id(entries[0])[:LOG_ID_BYTES]
-        (tap,) = self.sign_chain(at, log_id, [(Kind.TAP, self._make_sale(before).encode())])
+            position, log_id = Position(0, entry_id(entries[0])), entry_id(entries[0])[:LOG_ID_BYTES]
+        (tap,) = self.sign_chain(position, log_id, [(Kind.TAP, self._make_sale(before).encode())])
         tap = tap[:-SIGNATURE_BYTES] + self.attack_rng.randbytes(SIGNATURE_BYTES)
         seq = decode_entry(tap).seq
         return [*entries, tap, *self.sign_chain(Position(seq, entry_id(tap)), log_id, [self._filler()])]
@@ -239,11 +244,11 @@ class Swindler(AdversaryProcess):
         """Send two branches of equal height, the second after the first has been settled."""
         genesis = encode_genesis(self.enrolled.certificate.der, self.attack_rng.randbytes(NONCE_BYTES), Lane.MONEY, [])
         beginning = self.sign_chain(None, b"", [(Kind.GENESIS, genesis)])
-        at, log_id = Position(0, entry_id(beginning[0])), entry_id(beginning[0])[:LOG_ID_BYTES]
-        one, other = (self.sign_chain(at, log_id, [self._filler()]) for _ in range(2))
-        self._push_log(beginning + one)
+        position, log_id = Position(0, entry_id(beginning[0])), entry_id(beginning[0])[:LOG_ID_BYTES]
+        first, second = (self.sign_chain(position, log_id, [self._filler()]) for _ in range(2))
+        self._push_log(beginning + first)
         self.world.clock.after(
-            self.attack_rng.uniform(*SECOND_BRANCH_DELAY_S), lambda: self._push_log(beginning + other)
+            self.attack_rng.uniform(*SECOND_BRANCH_DELAY_S), lambda: self._push_log(beginning + second)
         )
 
     def _filler(self) -> tuple[Kind, bytes]:
@@ -260,9 +265,9 @@ class Swindler(AdversaryProcess):
         if money is None:
             return
         log_id, head = money
-        nowhere = Position(
+        detached = Position(
             head.seq + DETACHED_GAP + self.attack_rng.randint(0, DETACHED_GAP), self.attack_rng.randbytes(ID_BYTES)
         )
-        entries = self._chain_with_a_bad_signature(before, nowhere, log_id)
+        entries = self._chain_with_a_bad_signature(before, detached, log_id)
         for number in self.live_links():
             self.push(number, log_id, entries)

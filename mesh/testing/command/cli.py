@@ -34,33 +34,31 @@ class BadSimOptions(LocalError):
 
 @click.command()
 @click.argument("scenario", required=False)
-@click.option("--list", "lists", is_flag=True, help="Name the packaged scenarios, and end.")
-@click.option(
-    "--seed", type=click.IntRange(0, SEED_MAX), metavar="N", help="The same seed, the same run  [default: the file's]"
-)
-@click.option("--seeds", metavar="A-B", help="Play all of these seeds, on every core.")
-@click.option("--json", "in_json", is_flag=True, help="Print one JSON object and nothing else.")
-@click.option("--trace", type=click.Path(path_type=Path, dir_okay=False), metavar="FILE", help="Write what happens.")
-@click.option("--shrink", "shrinks", is_flag=True, help="Where a check is violated, look for a smaller scenario.")
+@click.option("--list", "lists", is_flag=True, help="List the packaged scenarios and exit.")
+@click.option("--seed", type=click.IntRange(0, SEED_MAX), metavar="N", help="Random seed  [default: the scenario's]")
+@click.option("--seeds", metavar="A-B", help="Run a range of seeds in parallel.")
+@click.option("--json", "in_json", is_flag=True, help="Print the results as one JSON object.")
+@click.option("--trace", type=click.Path(path_type=Path, dir_okay=False), metavar="FILE", help="Log all events.")
+@click.option("--shrink", "shrinks", is_flag=True, help="Search for a smaller scenario that still fails.")
 @click.option(
     "--tries",
     default=DEFAULT_TRIES,
     show_default=True,
     metavar="N",
     type=click.IntRange(1),
-    help="Runs that --shrink may take.",
+    help="Maximum number of runs for --shrink.",
 )
 @click.option(
     "--jobs",
     metavar="N",
     type=click.IntRange(1, 256),
-    help="Seeds that are played at once  [default: one for each core]",
+    help="Number of parallel runs  [default: one per core]",
 )
 def sim(scenario: str | None, *, lists: bool, in_json: bool, shrinks: bool, **options: object) -> None:
-    """Play a whole venue in virtual time: readers, couriers, gateways, people, faults and thieves, from one seed.
+    """Simulate a venue with faults and adversaries, and check its invariants.
 
-    SCENARIO is a packaged one or a TOML file of your own; docs/SIMULATOR.md says what can be in it. Exit code 1 where a
-    check is violated.
+    SCENARIO is a packaged scenario or a TOML file (see docs/SIMULATOR.md). The same scenario and seed always give the
+    same run. The exit code is 1 if an invariant is violated.
 
     \b
     Examples:
@@ -75,30 +73,28 @@ def sim(scenario: str | None, *, lists: bool, in_json: bool, shrinks: bool, **op
         return
     with exit_on_error():
         if scenario is None:
-            raise BadSimOptions(
-                "say which scenario: 'tapmesh sim full-chaos', or a file; 'tapmesh sim --list' names all"
-            )
-        shown = _run(scenario, find_scenario(scenario), shrinks=shrinks, **options)  # type: ignore[arg-type]
+            raise BadSimOptions("missing SCENARIO: give a TOML file or a name from 'tapmesh sim --list'")
+        report = _run(scenario, find_scenario(scenario), shrinks=shrinks, **options)  # type: ignore[arg-type]
     if in_json:
-        echo(json.dumps(as_json(shown), indent=2))
-    elif shown.shrunk is not None:
-        echo(format_shrunk(shown.shrunk, shown.failed[0]))
+        echo(json.dumps(as_json(report), indent=2))
+    elif report.shrunk is not None:
+        echo(format_shrunk(report.shrunk, report.failed[0]))
     else:
-        for line in format_report(shown):
+        for line in format_report(report):
             echo(line)
-    if shown.failed:
+    if report.failed:
         raise click.exceptions.Exit(1)
 
 
 def _list_scenarios() -> None:
     names = list_packaged()
     width = max(map(len, names))
-    for name, about in names.items():
-        echo(f"{name:<{width}}  {about}")
+    for name, description in names.items():
+        echo(f"{name:<{width}}  {description}")
 
 
 def _run(
-    named: str,
+    source: str,
     scenario: Scenario,
     *,
     seed: int | None,
@@ -111,88 +107,91 @@ def _run(
     if seeds is not None and seed is not None:
         raise BadSimOptions("--seed is for one seed and --seeds for many: leave one of them out")
     if trace is not None and (seeds is not None or shrinks):
-        raise BadSimOptions("--trace writes what happens in one run: leave it out, or leave --seeds and --shrink out")
-    began = time.monotonic()
-    only = scenario.seed if seed is None else seed
+        raise BadSimOptions("--trace records a single run and cannot be combined with --seeds or --shrink")
+    started = time.monotonic()
+    single_seed = scenario.seed if seed is None else seed
     if seeds is not None:
-        played = _run_seeds(scenario, _parse_seed_range(seeds), jobs or available_cores())
+        results = _run_seeds(scenario, _parse_seed_range(seeds), jobs or available_cores())
     elif shrinks:
-        played = _run_seeds(scenario, range(only, only + 1), 1)
+        results = _run_seeds(scenario, range(single_seed, single_seed + 1), 1)
     else:
-        played = [_run_seed(scenario, only, named, trace)]
+        results = [_run_seed(scenario, single_seed, source, trace)]
     shrunk = None
     if shrinks:
-        first = next((one for one in played if not one.holds), None)
+        first = next((result for result in results if not result.holds), None)
         if first is None:
             raise BadSimOptions(
-                f"every check holds in {named} with {_describe_seeds(played)}: there is nothing to make smaller"
+                f"every check holds in {source} with {_describe_seeds(results)}: there is nothing to shrink"
             )
         shrunk = _shrink_failure(scenario, first, tries)
-    return SimReport(named, scenario, played, time.monotonic() - began, shrunk)
+    return SimReport(source, scenario, results, time.monotonic() - started, shrunk)
 
 
-def _describe_seeds(played: list[SeedResult]) -> str:
-    return f"seed {played[0].seed}" if len(played) == 1 else f"seeds {played[0].seed} to {played[-1].seed}"
+def _describe_seeds(results: list[SeedResult]) -> str:
+    return f"seed {results[0].seed}" if len(results) == 1 else f"seeds {results[0].seed} to {results[-1].seed}"
 
 
 def _parse_seed_range(seeds: str) -> range:
     first, dash, last = seeds.partition("-")
     if not (dash and first.isascii() and first.isdigit() and last.isascii() and last.isdigit()):
-        raise BadSimOptions(f"--seeds: {seeds!r} is no range of seeds: write --seeds 1-200")
+        raise BadSimOptions(f"--seeds: {seeds!r} is not a range of seeds: write --seeds 1-200")
     if not int(first) <= int(last) <= SEED_MAX:
-        raise BadSimOptions(f"--seeds: {seeds!r} goes from the lower to the higher, which is at most {SEED_MAX}")
-    found = range(int(first), int(last) + 1)
-    if len(found) > SEEDS_MAX:
-        raise BadSimOptions(f"--seeds: {len(found)} seeds are too many for one command, {SEEDS_MAX} may be played")
-    return found
+        raise BadSimOptions(f"--seeds: {seeds!r} must be ascending and not exceed {SEED_MAX}")
+    seed_range = range(int(first), int(last) + 1)
+    if len(seed_range) > SEEDS_MAX:
+        raise BadSimOptions(f"--seeds: {len(seed_range)} seeds are too many for one command; the limit is {SEEDS_MAX}")
+    return seed_range
 
 
-def _run_seed(scenario: Scenario, seed: int, named: str, trace: Path | None) -> SeedResult:
+def _run_seed(scenario: Scenario, seed: int, source: str, trace: Path | None) -> SeedResult:
     """Run one seed in this process, optionally writing its trace."""
     with (
-        _progress_bar(f"{scenario.name}, seed {seed}") as told,
-        _open_trace(trace) as tell,
-        _add_replay_note(named, seed),
+        _progress_bar(f"{scenario.name}, seed {seed}") as report_progress,
+        _open_trace(trace) as on_line,
+        _add_replay_note(source, seed),
     ):
         outcome = play(
-            scenario, seed, tell=tell, progress=lambda part, world: told(part, f"{len(world.truth.paid)} paid")
+            scenario,
+            seed,
+            tell=on_line,
+            progress=lambda fraction, world: report_progress(fraction, f"{len(world.truth.paid)} paid"),
         )
     return SeedResult(seed, outcome)
 
 
 def _run_seeds(scenario: Scenario, seeds: range, at_once: int) -> list[SeedResult]:
-    played: list[SeedResult] = []
-    with _progress_bar(f"{scenario.name}, seeds {seeds[0]} to {seeds[-1]}") as told:
-        for one in sweep(scenario, seeds, at_once=min(at_once, len(seeds))):
-            played.append(one)
-            broken = sum(not each.holds for each in played)
-            told(len(played) / len(seeds), f"{len(played)} played, {broken} with violations")
-    return played
+    results: list[SeedResult] = []
+    with _progress_bar(f"{scenario.name}, seeds {seeds[0]} to {seeds[-1]}") as report_progress:
+        for result in sweep(scenario, seeds, at_once=min(at_once, len(seeds))):
+            results.append(result)
+            broken = sum(not earlier.holds for earlier in results)
+            report_progress(len(results) / len(seeds), f"{len(results)} done, {broken} with violations")
+    return results
 
 
 def _shrink_failure(scenario: Scenario, failed: SeedResult, tries: int) -> ShrinkResult:
     """Search for a smaller scenario that reproduces at least one of the same failures."""
 
-    def told(tried: int, what: str) -> None:
-        progressed(tried / tries, f"run {tried} of at most {tries}: {what}")
+    def report_progress(tried: int, description: str) -> None:
+        update_bar(tried / tries, f"run {tried} of at most {tries}: {description}")
 
-    with _progress_bar("Making it smaller") as progressed, worker_pool(1) as pool:
+    with _progress_bar("Shrinking") as update_bar, worker_pool(1) as pool:
 
         def still_breaks(smaller: Scenario) -> bool:
-            run = wait_for_result(failed.seed, pool.submit(play, smaller, failed.seed))
-            return bool(run.broken & failed.broken)
+            result = wait_for_result(failed.seed, pool.submit(play, smaller, failed.seed))
+            return bool(result.broken & failed.broken)
 
-        return shrink(scenario, still_breaks, tries=tries, tell=told)
+        return shrink(scenario, still_breaks, tries=tries, on_attempt=report_progress)
 
 
 @contextmanager
-def _add_replay_note(named: str, seed: int) -> Iterator[None]:
+def _add_replay_note(source: str, seed: int) -> Iterator[None]:
     """Add the replay command to the traceback of any exception."""
     try:
         yield
     except BaseException as error:
         if isinstance(error, Exception):
-            error.add_note(f"The simulated run ended here. It can be played again: {replay_command(named, seed)}")
+            error.add_note(f"The simulation failed here. To reproduce it: {replay_command(source, seed)}")
         raise
 
 
@@ -210,11 +209,11 @@ def _open_trace(path: Path | None) -> Iterator[Callable[[str], None] | None]:
 
 
 @contextmanager
-def _progress_bar(what: str) -> Iterator[ProgressCallback]:
+def _progress_bar(description: str) -> Iterator[ProgressCallback]:
     """Show a transient progress bar if standard error is a terminal."""
     if not sys.stderr.isatty():
-        yield lambda part, text: None
+        yield lambda fraction, text: None
         return
     with Progress(console=Console(stderr=True), transient=True) as bar:
-        task = bar.add_task(what, total=1.0)
-        yield lambda part, text: bar.update(task, completed=part, description=f"{what}: {text}")
+        task = bar.add_task(description, total=1.0)
+        yield lambda fraction, text: bar.update(task, completed=fraction, description=f"{description}: {text}")

@@ -28,40 +28,40 @@ class SimReport:
 
     @property
     def failed(self) -> list[SeedResult]:
-        return [one for one in self.results if not one.holds]
+        return [result for result in self.results if not result.holds]
 
 
-# -- For programs ------------------------------------------------------------------------------------------------------
+# -- JSON --------------------------------------------------------------------------------------------------------------
 
 
-def as_json(shown: SimReport) -> dict[str, Any]:
+def as_json(report: SimReport) -> dict[str, Any]:
     """Build the `--json` output. Keys may be added but never removed."""
-    played = shown.results
+    results = report.results
     return {
         "format": FORMAT,
-        "scenario": shown.scenario.name,
-        "holds": not shown.failed,
-        "seeds": {"first": played[0].seed, "last": played[-1].seed, "count": len(played)},
-        "failed_seeds": [one.seed for one in shown.failed],
-        "simulated_s": round(_simulated_s(played), 3),
-        "real_s": round(shown.real_s, 3),
-        "runs": [_run_as_json(shown.source, one) for one in played],
-        "shrunk": None if shown.shrunk is None else _shrunk_as_json(shown.shrunk, shown.failed[0].seed),
+        "scenario": report.scenario.name,
+        "holds": not report.failed,
+        "seeds": {"first": results[0].seed, "last": results[-1].seed, "count": len(results)},
+        "failed_seeds": [result.seed for result in report.failed],
+        "simulated_s": round(_simulated_s(results), 3),
+        "real_s": round(report.real_s, 3),
+        "runs": [_run_as_json(report.source, result) for result in results],
+        "shrunk": None if report.shrunk is None else _shrunk_as_json(report.shrunk, report.failed[0].seed),
     }
 
 
-def _run_as_json(named: str, played: SeedResult) -> dict[str, Any]:
-    figures: dict[str, Any] = {one.name: None for one in fields(SimulationResult)}
-    if played.outcome is not None:
-        figures = asdict(played.outcome)
-    violations = () if played.outcome is None else played.outcome.violations
+def _run_as_json(source: str, result: SeedResult) -> dict[str, Any]:
+    figures: dict[str, Any] = {item.name: None for item in fields(SimulationResult)}
+    if result.outcome is not None:
+        figures = asdict(result.outcome)
+    violations = () if result.outcome is None else result.outcome.violations
     return {
         **figures,
-        "seed": played.seed,
-        "holds": played.holds,
-        "violations": [{"check": one.check.value, "sentence": one.sentence} for one in violations],
-        "program_error": played.program_error or None,
-        "replay": replay_command(named, played.seed),
+        "seed": result.seed,
+        "holds": result.holds,
+        "violations": [{"check": item.check.value, "sentence": item.sentence} for item in violations],
+        "program_error": result.program_error or None,
+        "replay": replay_command(source, result.seed),
     }
 
 
@@ -74,52 +74,53 @@ def _shrunk_as_json(shrunk: ShrinkResult, seed: int) -> dict[str, Any]:
     }
 
 
-def _simulated_s(played: list[SeedResult]) -> float:
-    return sum(one.outcome.simulated_s for one in played if one.outcome is not None)
+def _simulated_s(results: list[SeedResult]) -> float:
+    return sum(result.outcome.simulated_s for result in results if result.outcome is not None)
 
 
-# -- For people --------------------------------------------------------------------------------------------------------
+# -- Text --------------------------------------------------------------------------------------------------------------
 
 
-def format_report(shown: SimReport) -> Iterator[str]:
-    for one in shown.failed:
-        yield f"{shown.source}, seed {one.seed}: not everything held"
-        yield from (f"  {sentence}" for sentence in one.sentences())
-        yield f"  Replay it: {replay_command(shown.source, one.seed)}"
-        yield "  with --trace FILE to read all that happens, with --shrink to look for a smaller scenario that fails"
-    [first, *others] = shown.results
+def format_report(report: SimReport) -> Iterator[str]:
+    for result in report.failed:
+        yield f"{report.source}, seed {result.seed}: not everything held"
+        yield from (f"  {message}" for message in result.sentences())
+        yield f"  Replay it: {replay_command(report.source, result.seed)}"
+        yield "  add --trace FILE to log all events, or --shrink to search for a smaller scenario that fails"
+    [first, *others] = report.results
     if others:
-        yield from _format_sweep(shown)
+        yield from _format_sweep(report)
     elif first.outcome is not None:
         if first.holds:
-            yield f"{shown.source}, seed {first.seed}: every check holds"
-        yield from _format_run(first.outcome, shown.real_s)
+            yield f"{report.source}, seed {first.seed}: every check holds"
+        yield from _format_run(first.outcome, report.real_s)
 
 
 def _format_run(outcome: SimulationResult, real_s: float) -> Iterator[str]:
-    together = outcome.together_after_s
-    came = "never together after healing" if together is None else f"together {together:g} s after healing"
-    yield f"  time        {outcome.simulated_s:g} s simulated in {real_s:.1f} s, {came}"
+    after_s = outcome.together_after_s
+    status = "never together after healing" if after_s is None else f"together {after_s:g} s after healing"
+    yield f"  time        {outcome.simulated_s:g} s simulated in {real_s:.1f} s, {status}"
     yield f"  entries     {outcome.entries}, each sent {outcome.copies:g} times for each device where it was new"
-    yield f"  orders      {outcome.paid} paid; declined: {_format_counts(outcome.declined)}; left open: {outcome.open_taps}"
+    declined = _format_counts(outcome.declined)
+    yield f"  orders      {outcome.paid} paid; declined: {declined}; left open: {outcome.open_taps}"
     yield f"  wristbands  {outcome.cards_copied} copied or put back, {outcome.conflicts} in conflict"
     yield f"  went wrong  {_format_counts(outcome.fired)}"
     yield f"  trace       {outcome.trace_hash}, {outcome.events} events"
 
 
-def _format_sweep(shown: SimReport) -> Iterator[str]:
-    played, failed = shown.results, shown.failed
-    simulated_s = _simulated_s(played)
-    outcomes = [one.outcome for one in played if one.outcome is not None]
-    held = "every check holds in all of them" if not failed else f"{len(failed)} did not hold"
-    yield f"{shown.source}, seeds {played[0].seed} to {played[-1].seed}: {held}"
-    a_second = simulated_s / max(shown.real_s, 0.001)
-    yield f"  {simulated_s:,.0f} s simulated in {shown.real_s:.1f} s, {a_second:,.0f} a second"
-    paid, entries = sum(one.paid for one in outcomes), sum(one.entries for one in outcomes)
-    conflicts = sum(one.conflicts for one in outcomes)
+def _format_sweep(report: SimReport) -> Iterator[str]:
+    results, failed = report.results, report.failed
+    simulated_s = _simulated_s(results)
+    outcomes = [result.outcome for result in results if result.outcome is not None]
+    verdict = "every check holds in all of them" if not failed else f"{len(failed)} did not hold"
+    yield f"{report.source}, seeds {results[0].seed} to {results[-1].seed}: {verdict}"
+    speed = simulated_s / max(report.real_s, 0.001)
+    yield f"  {simulated_s:,.0f} s simulated in {report.real_s:.1f} s, {speed:,.0f} a second"
+    paid, entries = sum(result.paid for result in outcomes), sum(result.entries for result in outcomes)
+    conflicts = sum(result.conflicts for result in outcomes)
     yield f"  {paid:,} orders paid, {entries:,} entries, {conflicts:,} wristbands in conflict"
     if failed:
-        yield f"  failed: {', '.join(str(one.seed) for one in failed)}"
+        yield f"  failed: {', '.join(str(result.seed) for result in failed)}"
 
 
 def _format_counts(counts: Mapping[str, int]) -> str:
@@ -128,9 +129,11 @@ def _format_counts(counts: Mapping[str, int]) -> str:
 
 def format_shrunk(shrunk: ShrinkResult, failed: SeedResult) -> str:
     """Format a shrunk scenario as TOML, with comments that name the failure and the replay command."""
-    end = "the bound of runs ended the search; --tries allows more" if shrunk.out_of_tries else "nothing more could go"
+    end = (
+        "the run limit was reached; --tries allows more" if shrunk.out_of_tries else "no further reduction still fails"
+    )
     lines = [
-        f"Breaks {', '.join(sorted(failed.broken))} with seed {failed.seed}. Saved as smaller.toml, it is played by",
+        f"Breaks {', '.join(sorted(failed.broken))} with seed {failed.seed}. Save this as smaller.toml and run",
         f"    {replay_command('smaller.toml', failed.seed)}",
         f"Found in {shrunk.tried} runs ({end}). Made smaller: {'; '.join(shrunk.applied) or 'nothing'}.",
     ]

@@ -10,7 +10,7 @@ from mesh.testing.scenario import Scenario
 
 
 def as_toml(scenario: Scenario) -> str:
-    """Text from which :func:`mesh.testing.scenario.parse_scenario` makes an equal scenario.
+    """Return TOML that :func:`mesh.testing.scenario.parse_scenario` parses into an equal scenario.
 
     >>> from mesh.testing.scenario import Zone
     >>> print(as_toml(Scenario("small", (Zone("north", readers=1),), seed=17)))
@@ -42,11 +42,11 @@ def _format_table(table: object) -> list[str]:
 
 def _non_default_fields(table: Any) -> Iterator[tuple[str, object]]:
     """Yield (name, value) for each field that differs from its default or has none."""
-    for one in fields(table):
-        value = getattr(table, one.name)
-        usual = one.default if one.default_factory is MISSING else one.default_factory()
-        if usual is MISSING or value != usual:
-            yield one.name, value
+    for field in fields(table):
+        value = getattr(table, field.name)
+        default = field.default if field.default_factory is MISSING else field.default_factory()
+        if default is MISSING or value != default:
+            yield field.name, value
 
 
 def _format_value(value: object) -> str:
@@ -54,7 +54,7 @@ def _format_value(value: object) -> str:
         case bool():
             return "true" if value else "false"
         case str():
-            return '"' + "".join(_escape(letter) for letter in value) + '"'
+            return '"' + "".join(_escape(char) for char in value) + '"'
         case tuple():
             return f"[{', '.join(map(_format_value, value))}]"
         case float() if value == int(value):
@@ -63,7 +63,7 @@ def _format_value(value: object) -> str:
             return repr(value)
 
 
-def _escape(letter: str) -> str:
-    if letter in {'"', "\\"}:
-        return f"\\{letter}"
-    return letter if letter.isprintable() else f"\\U{ord(letter):08x}"
+def _escape(char: str) -> str:
+    if char in {'"', "\\"}:
+        return f"\\{char}"
+    return char if char.isprintable() else f"\\U{ord(char):08x}"

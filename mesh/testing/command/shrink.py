@@ -46,26 +46,26 @@ def shrink(
     still_breaks: Callable[[Scenario], bool],
     *,
     tries: int = DEFAULT_TRIES,
-    tell: Callable[[int, str], None] = lambda tried, what: None,
+    on_attempt: Callable[[int, str], None] = lambda tried, description: None,
 ) -> ShrinkResult:
     """Minimise a scenario subject to `still_breaks`. `on_attempt` receives each run's number and reduction."""
-    kept: list[str] = []
+    applied: list[str] = []
     failed: list[Scenario] = []
-    tried, goes_on = 0, True
-    while goes_on:
-        goes_on = False
+    tried, progressed = 0, True
+    while progressed:
+        progressed = False
         for reduction in reductions(scenario):
             while (smaller := _apply(reduction, scenario)) is not None and smaller not in failed:
                 if tried >= tries:
-                    return ShrinkResult(scenario, tried, tuple(kept), out_of_tries=True)
+                    return ShrinkResult(scenario, tried, tuple(applied), out_of_tries=True)
                 tried += 1
-                tell(tried, reduction.description)
+                on_attempt(tried, reduction.description)
                 if not still_breaks(smaller):
                     failed.append(smaller)
                     break
-                scenario, goes_on = smaller, True
-                kept.append(reduction.description)
-    return ShrinkResult(scenario, tried, tuple(kept), out_of_tries=False)
+                scenario, progressed = smaller, True
+                applied.append(reduction.description)
+    return ShrinkResult(scenario, tried, tuple(applied), out_of_tries=False)
 
 
 def _apply(reduction: Reduction, scenario: Scenario) -> Scenario | None:
@@ -87,7 +87,7 @@ def reductions(scenario: Scenario) -> Iterator[Reduction]:
     """Yield the candidate reductions, the most aggressive first."""
     faults, adversaries = list(scenario.faults), list(scenario.adversaries)
     if adversaries:
-        yield Reduction("no adversaries", lambda now: replace(now, adversaries={}))
+        yield Reduction("no adversaries", lambda current: replace(current, adversaries={}))
     for kinds in _bisections(faults):
         yield Reduction(f"no {', '.join(kinds)}", partial(_without_faults, kinds=kinds))
     for kinds in _bisections(list(scenario.actions)):
@@ -111,26 +111,30 @@ def reductions(scenario: Scenario) -> Iterator[Reduction]:
             )
     for name in faults:
         yield Reduction(f"{name} half as often", partial(_halve_fault, name=name))
-    yield Reduction("a tenth less time", partial(_shorten, part=0.9))
+    yield Reduction("a tenth less time", partial(_shorten, factor=0.9))
 
 
 def _noise_reductions() -> Iterator[Reduction]:
     """Yield the reductions that make people, disks and the network well behaved."""
-    yield Reduction("no slow links", lambda now: replace(now, slow_links=0))
-    usual = Scenario("usual", ())
-    yield Reduction("a good network", lambda now: replace(now, network=usual.network, backbone=usual.backbone))
-    yield Reduction("usual disks", lambda now: replace(now, disk=usual.disk))
-    yield Reduction("cheap signatures", lambda now: replace(now, real_signatures=0.0))
+    yield Reduction("no slow links", lambda current: replace(current, slow_links=0))
+    default = Scenario("usual", ())
+    yield Reduction(
+        "a good network", lambda current: replace(current, network=default.network, backbone=default.backbone)
+    )
+    yield Reduction("usual disks", lambda current: replace(current, disk=default.disk))
+    yield Reduction("cheap signatures", lambda current: replace(current, real_signatures=0.0))
     for name in ("moves", "walks_away", "cancels"):
         yield Reduction(f"nobody {name.replace('_', ' ')}", partial(_disable_behaviour, name=name))
-    yield Reduction("people hold again", lambda now: replace(now, people=replace(now.people, holds_again=1.0)))
+    yield Reduction(
+        "people hold again", lambda current: replace(current, people=replace(current.people, holds_again=1.0))
+    )
 
 
 def _bisections(names: list[str]) -> Iterator[tuple[str, ...]]:
     """Yield all names, then halves, quarters and so on, down to single names."""
     size = len(names)
     while size:
-        yield from (tuple(names[at : at + size]) for at in range(0, len(names), size))
+        yield from (tuple(names[start : start + size]) for start in range(0, len(names), size))
         size //= 2
 
 
@@ -158,7 +162,7 @@ def _halve_fault(scenario: Scenario, name: str) -> Scenario:
 
 
 def _without_courier(scenario: Scenario, courier: CourierConfig) -> Scenario:
-    return replace(scenario, couriers=tuple(one for one in scenario.couriers if one != courier))
+    return replace(scenario, couriers=tuple(other for other in scenario.couriers if other != courier))
 
 
 def _limit_phones(scenario: Scenario, count: int) -> Scenario:
@@ -167,7 +171,9 @@ def _limit_phones(scenario: Scenario, count: int) -> Scenario:
 
 def _without_zone(scenario: Scenario, name: str) -> Scenario:
     """Remove a zone from the venue and all routes, dropping couriers left with a single stop."""
-    walks = [replace(one, route=tuple(stop for stop in one.route if stop != name)) for one in scenario.couriers]
+    walks = [
+        replace(courier, route=tuple(stop for stop in courier.route if stop != name)) for courier in scenario.couriers
+    ]
     return replace(
         scenario,
         zones=tuple(zone for zone in scenario.zones if zone.name != name),
@@ -175,10 +181,10 @@ def _without_zone(scenario: Scenario, name: str) -> Scenario:
     )
 
 
-def _shorten(scenario: Scenario, part: float = 0.5) -> Scenario:
+def _shorten(scenario: Scenario, factor: float = 0.5) -> Scenario:
     """Shorten the safety phase only. A shorter `settle_s` would cause convergence failures of its own."""
-    lasts = round(scenario.duration_s * part, 1)
-    return scenario if lasts < DURATION_S_MIN else replace(scenario, duration_s=lasts)
+    duration_s = round(scenario.duration_s * factor, 1)
+    return scenario if duration_s < DURATION_S_MIN else replace(scenario, duration_s=duration_s)
 
 
 def _halve_people(scenario: Scenario) -> Scenario:
@@ -187,8 +193,8 @@ def _halve_people(scenario: Scenario) -> Scenario:
 
 
 def _disable_behaviour(scenario: Scenario, name: str) -> Scenario:
-    nobody: dict[str, Any] = {name: 0.0}
-    return replace(scenario, people=replace(scenario.people, **nobody))
+    changes: dict[str, Any] = {name: 0.0}
+    return replace(scenario, people=replace(scenario.people, **changes))
 
 
 def _remove_device(scenario: Scenario, name: str, kind: str) -> Scenario:

@@ -56,29 +56,31 @@ class _AuditedLog:
     """Ids of the revocation cutoff entry and its ancestors; None if the author is not revoked."""
 
 
-def audit(device: SimDevice, view: WristbandsView, enrolled: Mapping[bytes, SimDevice], cuts: Cutoffs) -> Iterator[str]:
+def audit(
+    device: SimDevice, view: WristbandsView, enrolled: Mapping[bytes, SimDevice], cutoffs: Cutoffs
+) -> Iterator[str]:
     """Yield a message for each invalid tap that `view` accepts. `enrolled` is keyed by DER certificate.
 
     Taps of honest devices are skipped, because they are compared with the ground truth instead.
     """
     logs: dict[int, _AuditedLog] = {}
     ids = view.log_ids()
-    for card in view.cards():
-        account = view.account(card)
-        of_liars = []
-        for fact in account.counted:
-            if fact.log not in logs:
-                logs[fact.log] = _load_log(device, ids[fact.log], enrolled, cuts)
-            log = logs[fact.log]
+    for band_id in view.cards():
+        account = view.account(band_id)
+        suspect = []
+        for transaction in account.counted:
+            if transaction.log not in logs:
+                logs[transaction.log] = _load_log(device, ids[transaction.log], enrolled, cutoffs)
+            log = logs[transaction.log]
             if log.author is not None and log.author.is_honest:
                 continue
-            of_liars.append((log, fact))
-            why = _find_entry_defect(log, fact)
-            if why:
-                whose = "a stranger" if log.author is None else log.author.name
-                yield f"{device.name} counts an entry of {whose} {why}"
-        yield from _check_duplicates(device, of_liars)
-        yield from _check_voids(device, of_liars)
+            suspect.append((log, transaction))
+            defect = _find_entry_defect(log, transaction)
+            if defect:
+                author = "an unknown device" if log.author is None else log.author.name
+                yield f"{device.name} accepts an entry of {author} {defect}"
+        yield from _check_duplicates(device, suspect)
+        yield from _check_voids(device, suspect)
 
 
 def is_signed_by_author(genesis: bytes, entry: bytes, enrolled: Mapping[bytes, SimDevice]) -> bool:
@@ -87,45 +89,45 @@ def is_signed_by_author(genesis: bytes, entry: bytes, enrolled: Mapping[bytes, S
     return author is not None and all(_is_signed(data, author.certificate.log_key) for data in (genesis, entry))
 
 
-def _check_duplicates(device: SimDevice, facts: Iterable[tuple[_AuditedLog, Transaction]]) -> Iterator[str]:
+def _check_duplicates(device: SimDevice, transactions: Iterable[tuple[_AuditedLog, Transaction]]) -> Iterator[str]:
     tap_ids: set[object] = set()
     writes: set[object] = set()
-    for log, fact in facts:
-        whose = None if log.author is None else log.author.certificate.log_key
-        tap_id, write = (whose, fact.tap_id), (fact.consumed, fact.written)
+    for log, transaction in transactions:
+        author = None if log.author is None else log.author.certificate.log_key
+        tap_id, write = (author, transaction.tap_id), (transaction.consumed, transaction.written)
         if tap_id in tap_ids:
-            yield f"{device.name} counts one tap id twice"
+            yield f"{device.name} debits one tap id twice"
         if write in writes:
-            yield f"{device.name} counts one write twice"
+            yield f"{device.name} debits one wristband write twice"
         tap_ids.add(tap_id)
         writes.add(write)
 
 
-def _check_voids(device: SimDevice, facts: Iterable[tuple[_AuditedLog, Transaction]]) -> Iterator[str]:
+def _check_voids(device: SimDevice, transactions: Iterable[tuple[_AuditedLog, Transaction]]) -> Iterator[str]:
     left: dict[object, int] = {}
     voids = []
-    for log, fact in facts:
-        entry = log.by_prefix.get(fact.entry_id)
+    for log, transaction in transactions:
+        entry = log.by_prefix.get(transaction.entry_id)
         if log.author is None or entry is None:
             continue
-        tap, whose = decode_tap(entry.body), log.author.certificate.log_key
+        tap, author = decode_tap(entry.body), log.author.certificate.log_key
         if tap.operation is Operation.SALE:
-            left[whose, tap.tap_id] = tap.amount_minor
+            left[author, tap.tap_id] = tap.amount_minor
         elif tap.operation is Operation.VOID:
-            voids.append((whose, tap))
-    for whose, tap in voids:
-        left[whose, tap.about] = left.get((whose, tap.about), -1) - tap.amount_minor
+            voids.append((author, tap))
+    for author, tap in voids:
+        left[author, tap.about] = left.get((author, tap.about), -1) - tap.amount_minor
     if any(amount < 0 for amount in left.values()):
-        yield f"{device.name} counts a void of more than was sold"
+        yield f"{device.name} accepts voids that exceed their sale"
 
 
-def _load_log(device: SimDevice, log_id: bytes, enrolled: Mapping[bytes, SimDevice], cuts: Cutoffs) -> _AuditedLog:
+def _load_log(device: SimDevice, log_id: bytes, enrolled: Mapping[bytes, SimDevice], cutoffs: Cutoffs) -> _AuditedLog:
     entries = {
         entry_id(data): data
         for store in (device.storage.own, device.storage.replica)
         if log_id in store.log_ids()
-        for run in store.stored_batches(log_id)
-        for data in split_batch(run.last_seq - run.first_seq + 1, run.blob)
+        for batch in store.stored_batches(log_id)
+        for data in split_batch(batch.last_seq - batch.first_seq + 1, batch.blob)
     }
     decoded = {identifier: decode_entry(data) for identifier, data in entries.items()}
     genesis = next(entry for entry in decoded.values() if entry.seq == 0)
@@ -133,14 +135,14 @@ def _load_log(device: SimDevice, log_id: bytes, enrolled: Mapping[bytes, SimDevi
     key = b"" if author is None else author.certificate.log_key
     if author is not None and author.is_honest:
         return _AuditedLog(author, {}, None, None)
-    cut = None
-    if author is not None and author.certificate.serial in cuts:
-        cut = _ancestors(decoded, cuts[author.certificate.serial].get(log_id))
+    cutoff = None
+    if author is not None and author.certificate.serial in cutoffs:
+        cutoff = _ancestors(decoded, cutoffs[author.certificate.serial].get(log_id))
     return _AuditedLog(
         author,
         {identifier[:16]: entry for identifier, entry in decoded.items()},
         _first_untrusted_seq(decoded, key),
-        cut,
+        cutoff,
     )
 
 
@@ -154,27 +156,27 @@ def _first_untrusted_seq(entries: Mapping[bytes, Entry], key: bytes) -> int | No
     return min(bad, default=None)
 
 
-def _ancestors(entries: Mapping[bytes, Entry], cut: Position | None) -> frozenset[bytes]:
+def _ancestors(entries: Mapping[bytes, Entry], cutoff: Position | None) -> frozenset[bytes]:
     found: set[bytes] = set()
-    entry = None if cut is None else entries.get(cut.id)
+    entry = None if cutoff is None else entries.get(cutoff.id)
     while entry is not None:
         found.add(entry.id)
         entry = entries.get(entry.prev)
     return frozenset(found)
 
 
-def _find_entry_defect(log: _AuditedLog, fact: Transaction) -> str:
+def _find_entry_defect(log: _AuditedLog, transaction: Transaction) -> str:
     """Return a clause that describes why the entry is invalid, or "" if it is valid."""
-    entry = log.by_prefix.get(fact.entry_id)
+    entry = log.by_prefix.get(transaction.entry_id)
     if log.author is None:
-        return "whom the authority never enrolled"
+        return "that was never enrolled"
     if entry is None:
-        return "that it does not hold"
+        return "that it does not store"
     if not _is_signed(entry.data, log.author.certificate.log_key):
         return "that its author did not sign"
     if log.within_cutoff is not None:
         if entry.id not in log.within_cutoff:
-            return "outside the cut of its author's revocation"
+            return "beyond its author's revocation cutoff"
     elif log.untrusted_from is not None and entry.seq >= log.untrusted_from:
         return "at or after a fork or a bad signature"
     return _find_tap_defect(log.author, entry)
@@ -183,7 +185,7 @@ def _find_entry_defect(log: _AuditedLog, fact: Transaction) -> str:
 def _find_tap_defect(author: SimDevice, entry: Entry) -> str:
     tap = decode_tap(entry.body)
     if tap.encode() != entry.body:
-        return "that is not encoded in the one way there is"
+        return "with a non-canonical encoding"
     operation = Operation(tap.operation)
     if operation not in REQUIRED_ROLE or REQUIRED_ROLE[operation] not in author.certificate.roles:
         return f"without the role for {operation.name}"
@@ -199,7 +201,7 @@ def _find_tap_defect(author: SimDevice, entry: Entry) -> str:
         return "whose record does not follow the one that was read"
     before = 0 if read is None else read.balance
     if written.balance != before + (-tap.amount_minor if operation in DEBITS else tap.amount_minor):
-        return "whose balance is not the one read, changed by the amount"
+        return "whose balance change differs from its amount"
     return ""
 
 

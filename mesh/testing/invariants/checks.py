@@ -6,7 +6,7 @@ Each checker compares the logs, views and ledger with the independently recorded
 
 from __future__ import annotations
 
-from collections import Counter as Tally
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
@@ -19,11 +19,11 @@ from mesh.limits import BRANCHES_PER_LOG_MAX, LOGS_MAX, OPEN_INTENTS_MAX, OUTBOX
 from mesh.testing.invariants.audit import audit, is_signed_by_author
 from mesh.testing.invariants.registers import check_registers
 from mesh.testing.invariants.settlement import check_settlement
-from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World, digest_without
+from mesh.testing.venue_sim.wristband import wristband_id_of
 from mesh.views.wristbands.view import WristbandsView
-from reader.card import BlankWristband, ValidWristband, card_id, read_card
+from reader.card import BlankWristband, ValidWristband, read_card
 from reader.orders.saved_order import split_intent_rows
 
 BALANCE_SAMPLE_SIZE: Final = 5_000
@@ -66,7 +66,7 @@ class Violation:
 
 def check_invariants(world: World) -> list[Violation]:
     """Run every checker on a finished simulation."""
-    return [Violation(check, sentence) for check, look in CHECKERS.items() for sentence in look(world)]
+    return [Violation(check, message) for check, checker in CHECKERS.items() for message in checker(world)]
 
 
 def running_devices(world: World) -> list[SimDevice]:
@@ -74,18 +74,15 @@ def running_devices(world: World) -> list[SimDevice]:
     return [device for device in world.honest if device.is_up]
 
 
-# -- Durable before visible --------------------------------------------------------------------------------------------
+# -- Durability --------------------------------------------------------------------------------------------------------
 
 
 def _check_durable_before_visible(world: World) -> Iterator[str]:
     for device, to in world.truth.sent_before_durable:
-        yield f"{device} sent {to} entries of its own that were not on its disk yet"
+        yield f"{device} sent {to} its own entries before they were durable"
     for holder in world.honest:
         if holder.stats.broken_durability_claims:
-            yield f"{holder.name} lost what it had told {holder.stats.broken_durability_claims} times to be on its disk for good"
-
-
-# -- Nothing acknowledged is lost --------------------------------------------------------------------------------------
+            yield f"{holder.name} lost entries reported as durable in {holder.stats.broken_durability_claims} logs"
 
 
 def _check_nothing_lost(world: World) -> Iterator[str]:
@@ -97,15 +94,15 @@ def _check_nothing_lost(world: World) -> Iterator[str]:
             for holder in running_devices(world):
                 if holder is author:
                     continue
-                held = holder.storage.replica.ids_of(log_id) | holder.storage.own.ids_of(log_id)
-                if missing := len(ids - held):
+                stored = holder.storage.replica.ids_of(log_id) | holder.storage.own.ids_of(log_id)
+                if missing := len(ids - stored):
                     yield f"{holder.name} lacks {missing} of {len(ids)} entries of a log of {author.name}"
     shown = set(world.truth.paid)
-    signed = {fact.tap_id for view in _views(world)[:1] for fact in _all_transactions(view)}
-    gone = {device.name for device in world.devices.values() if device.is_lost or not device.is_honest}
+    signed = {txn.tap_id for view in _views(world)[:1] for txn in _all_transactions(view)}
+    lost = {device.name for device in world.devices.values() if device.is_lost or not device.is_honest}
     for tap_id in shown - signed - world.truth.lost_to_restore:
-        if world.truth.paid[tap_id].device not in gone:
-            yield f"an order that {world.truth.paid[tap_id].device} called paid is in no log"
+        if world.truth.paid[tap_id].device not in lost:
+            yield f"an order that {world.truth.paid[tap_id].device} showed as paid is in no log"
 
 
 # -- Money -------------------------------------------------------------------------------------------------------------
@@ -119,27 +116,27 @@ def _check_money_conserved(world: World) -> Iterator[str]:
         return
     view = views[0]
     honest_logs = _logs_of(world, view, lambda device: device.is_honest)
-    counted = {fact for card in view.cards() for fact in view.account(card).counted}
-    of_honest = [fact for fact in counted if fact.log in honest_logs and fact.operation != MOVED_AWAY]
-    by_tap = {fact.tap_id: fact for fact in of_honest}
-    if len(by_tap) != len(of_honest):
+    valid = {txn for band_id in view.cards() for txn in view.account(band_id).counted}
+    honest = [txn for txn in valid if txn.log in honest_logs and txn.operation != MOVED_AWAY]
+    by_tap = {txn.tap_id: txn for txn in honest}
+    if len(by_tap) != len(honest):
         yield "an order was debited twice"
-    aborted = {fact.tap_id for card in view.cards() for fact in view.account(card).uncounted}
+    aborted = {txn.tap_id for band_id in view.cards() for txn in view.account(band_id).uncounted}
     for tap_id, paid in world.truth.paid.items():
-        fact = by_tap.get(tap_id)
-        if fact is None and (world.devices[paid.device].is_lost or tap_id in world.truth.lost_to_restore):
+        txn = by_tap.get(tap_id)
+        if txn is None and (world.devices[paid.device].is_lost or tap_id in world.truth.lost_to_restore):
             continue  # The only copy was lost with the device's disk.
         if tap_id in world.truth.refunded_in_ledger:
-            if fact is not None:
-                yield f"{paid.device} gave {paid.amount_minor} of a cancelled order back, and it is still debited"
+            if txn is not None:
+                yield f"{paid.device} refunded {paid.amount_minor} of a cancelled order, but it is still debited"
             continue
         if not world.devices[paid.device].is_honest:
             continue
-        if fact is None:
-            why = "is not counted" if tap_id in aborted else "is in no log"
-            yield f"{paid.device} showed {paid.amount_minor} as paid, and that {why}"
-        elif (fact.amount_minor, fact.named_operation) != (paid.amount_minor, paid.operation):
-            yield f"{paid.device} showed {paid.amount_minor} as paid, and {fact.amount_minor} is counted"
+        if txn is None:
+            reason = "is invalid" if tap_id in aborted else "is in no log"
+            yield f"{paid.device} showed {paid.amount_minor} as paid, but the tap {reason}"
+        elif (txn.amount_minor, txn.named_operation) != (paid.amount_minor, paid.operation):
+            yield f"{paid.device} showed {paid.amount_minor} as paid, but {txn.amount_minor} is logged"
     for tap_id in by_tap.keys() - world.truth.paid.keys():
         if not _was_lost_before_display(world, tap_id):
             yield f"{by_tap[tap_id].amount_minor} was debited and never shown as paid"
@@ -150,8 +147,8 @@ def _was_lost_before_display(world: World, tap_id: bytes) -> bool:
     """Return True if the tap was committed on a device that failed permanently before showing the approval."""
     for device in world.devices.values():
         rows = device.storage.own.intents()
-        _, half = split_intent_rows(rows) if device.is_lost else ([], None)
-        parts = () if half is None else half.order.payments
+        _, partial_order = split_intent_rows(rows) if device.is_lost else ([], None)
+        parts = () if partial_order is None else partial_order.order.payments
         if device.is_lost and (tap_id in dict(rows) or any(part.reference == tap_id for part in parts)):
             return True
     return False
@@ -165,32 +162,32 @@ def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
         return
     totals = ledger.totals()
     if sum(totals.accounts.values()) != 0:
-        yield f"the ledger's lines sum to {sum(totals.accounts.values())}, not to nothing"
-    facts = [fact for card in view.cards() for fact in view.account(card).counted]
-    sold = _total(facts, SALE=1, VOID=-1, REFUND=-1)
-    paid_in = _total(facts, ISSUE=1, TOP_UP=1, PAYOUT=-1)
-    balances = sum(view.account(card).balance_minor for card in view.cards())
+        yield f"the ledger's lines sum to {sum(totals.accounts.values())} instead of 0"
+    transactions = [txn for band_id in view.cards() for txn in view.account(band_id).counted]
+    sold = _total(transactions, SALE=1, VOID=-1, REFUND=-1)
+    paid_in = _total(transactions, ISSUE=1, TOP_UP=1, PAYOUT=-1)
+    balances = sum(view.account(band_id).balance_minor for band_id in view.cards())
     if paid_in - sold != balances:
-        yield f"{paid_in} paid in less {sold} sold are not the balances {balances}"
-    uncounted = [fact for card in view.cards() for fact in view.account(card).uncounted]
-    contested_minor = _total(uncounted, SALE=1)
+        yield f"{paid_in} paid in minus {sold} sold differs from the total balance of {balances}"
+    invalid = [txn for band_id in view.cards() for txn in view.account(band_id).uncounted]
+    untrusted_minor = _total(invalid, SALE=1)
     if world.overflowing_logs():
         # The service may store different branches of an overflowing log than this device, and pays for those from
         # suspense. A sale that is untrusted here may also precede the service's first fork, and be valid there.
-        contested_minor += max(0, totals.accounts[Account.SUSPENSE])
+        untrusted_minor += max(0, totals.accounts[Account.SUSPENSE])
     sales = -totals.accounts[Account.VENUE_SALES]
-    if not sold - _total(uncounted, VOID=1, REFUND=1) <= sales <= sold + contested_minor:
-        yield f"the ledger pays the bars {sales}, where {sold} is counted and {contested_minor} contested"
+    if not sold - _total(invalid, VOID=1, REFUND=1) <= sales <= sold + untrusted_minor:
+        yield f"the ledger pays the bars {sales}, but sales are {sold} valid and {untrusted_minor} untrusted"
     cash = totals.accounts[Account.TOP_UP_CASH]
-    if cash < paid_in - _total(uncounted, PAYOUT=1):
-        yield f"the ledger has {cash} of top-up cash, where {paid_in} was paid in"
+    if cash < paid_in - _total(invalid, PAYOUT=1):
+        yield f"the ledger has {cash} of top-up cash, but {paid_in} was paid in"
     if moved := totals.accounts[Account.MOVED]:
-        yield f"{moved} left a lost wristband and did not come to another"
+        yield f"{moved} left a lost wristband without reaching its replacement"
 
 
-def _total(facts: Iterable[Transaction], **signs: int) -> int:
+def _total(transactions: Iterable[Transaction], **signs: int) -> int:
     """Sum the amounts of the named operations, each multiplied by its sign."""
-    return sum(fact.amount_minor * signs.get(fact.named_operation.name, 0) for fact in facts)
+    return sum(txn.amount_minor * signs.get(txn.named_operation.name, 0) for txn in transactions)
 
 
 # -- Conflicts and accusations -----------------------------------------------------------------------------------------
@@ -202,24 +199,24 @@ def _check_conflicts_proven(world: World) -> Iterator[str]:
     if not views:
         return
     in_conflict = {conflict.card for conflict in views[0].all_conflicts()}
-    for card in sorted(in_conflict):
+    for band_id in sorted(in_conflict):
         for device in running_devices(world):
             assert device.process is not None
-            if card not in device.process.prover.proven:
-                yield f"{device.name} did not prove the conflict of card {card.hex()}"
+            if band_id not in device.process.prover.proven:
+                yield f"{device.name} did not prove the conflict of wristband {band_id.hex()}"
     yield from _check_double_spends_detected(world, views[0], in_conflict)
 
 
 def _check_double_spends_detected(world: World, view: WristbandsView, in_conflict: set[bytes]) -> Iterator[str]:
     """Check that the views report every double spend in the ground truth."""
-    counted = {fact.tap_id for card in set(world.truth.double_spent.values()) for fact in view.account(card).counted}
-    for (one, other), card in world.truth.double_spent.items():
-        if card not in in_conflict and {one, other} <= counted:
-            yield f"card {card.hex()} paid twice with one state, and nobody noticed"
-        elif not {one, other} - world.truth.refunded_in_ledger <= counted and not _lost_with_a_device(
-            world, one, other
+    valid = {txn.tap_id for band_id in set(world.truth.double_spent.values()) for txn in view.account(band_id).counted}
+    for (first, second), band_id in world.truth.double_spent.items():
+        if band_id not in in_conflict and {first, second} <= valid:
+            yield f"wristband {band_id.hex()} was double-spent without detection"
+        elif not {first, second} - world.truth.refunded_in_ledger <= valid and not _lost_with_a_device(
+            world, first, second
         ):
-            yield f"card {card.hex()} paid twice with one state, and one of the two does not count"
+            yield f"wristband {band_id.hex()} was double-spent, but one of the two taps is not debited"
 
 
 def _lost_with_a_device(world: World, *tap_ids: bytes) -> bool:
@@ -234,22 +231,22 @@ def _check_no_false_accusations(world: World) -> Iterator[str]:
     """Check that no honest wristband is blocked, and no honest device is distrusted, revoked or blamed."""
     views = _views(world)
     for conflict in views[0].all_conflicts() if views else ():
-        named = {_author(world, tap.log_id) for tap in conflict.taps}
-        liars = {device.name for device in world.devices.values() if not device.is_honest}
-        if conflict.card not in world.truth.cloned_wristbands and not named & liars:
-            yield f"card {conflict.card.hex()} is held, and was never copied"
+        authors = {_author(world, tap.log_id) for tap in conflict.taps}
+        dishonest = {device.name for device in world.devices.values() if not device.is_honest}
+        if conflict.card not in world.truth.cloned_wristbands and not authors & dishonest:
+            yield f"wristband {conflict.card.hex()} is blocked but was never cloned"
     for device in running_devices(world):
         assert device.process is not None
         for log_id, seq in device.process.node.untrusted_from.items():
             author = _author(world, log_id)
             if author in world.devices and world.devices[author].is_honest:
-                yield f"{device.name} contests a log of {author} from seq {seq}, and {author} never signed two ways"
+                yield f"{device.name} distrusts a log of {author} from seq {seq}, but {author} is honest"
         for other in world.honest:
             if other.certificate.serial in device.process.node.revocations:
                 yield f"{device.name} believes that {other.name} was revoked"
     for blamer, blamed, reason in world.truth.blamed:
         if world.devices[blamer].is_honest and world.devices[blamed].is_honest:
-            yield f"{blamer} hung up on {blamed}: {reason}"
+            yield f"{blamer} blamed the honest device {blamed}: {reason}"
 
 
 # -- Convergence -------------------------------------------------------------------------------------------------------
@@ -266,7 +263,7 @@ def _check_convergence(world: World) -> Iterator[str]:
     first, *others = devices
     overflowing = world.overflowing_logs()
     # A wristband that appears only in excess branches is unknown to some devices. All must agree on its balance.
-    compared = {card for device in devices if device.process for card in _sample_wristbands(device.process.cards)}
+    compared = {band_id for device in devices if device.process for band_id in _sample_wristbands(device.process.cards)}
     expected = _summarise_state(first, overflowing, compared)
     for device in others:
         found = _summarise_state(device, overflowing, compared)
@@ -278,27 +275,27 @@ def _check_convergence(world: World) -> Iterator[str]:
 def _summarise_state(device: SimDevice, overflowing: frozenset[bytes], compared: set[bytes]) -> dict[str, object]:
     process = device.process
     assert process is not None
-    cards = process.cards
+    view = process.cards
     logs = device.storage.replica.entry_ids() | device.storage.own.entry_ids()
     return {
         "logs": {log_id: ids for log_id, ids in logs.items() if log_id not in overflowing},
-        "names of logs": logs.keys(),
+        "log ids": logs.keys(),
         "frontier": digest_without(process.node.frontier, overflowing),
-        "facts": cards.digest() if not overflowing else None,
-        "balances": {card: cards.account(card).balance_minor for card in compared},
-        "conflicts": {(conflict.card, conflict.consumed) for conflict in cards.all_conflicts()},
-        "refusals": {at: why for at, why in cards.refused().items() if at[0] not in overflowing},
-        "venue document": process.views.venue.document(),
+        "transactions": view.digest() if not overflowing else None,
+        "balances": {band_id: view.account(band_id).balance_minor for band_id in compared},
+        "conflicts": {(conflict.card, conflict.consumed) for conflict in view.all_conflicts()},
+        "refusals": {position: reason for position, reason in view.refused().items() if position[0] not in overflowing},
+        "venue configuration": process.views.venue.document(),
         "devices": process.views.devices.all(),
         "revocations": sorted(process.views.trust.revocations.serials()),
-        "contested logs": process.node.untrusted_from,
+        "untrusted logs": process.node.untrusted_from,
     }
 
 
-def _sample_wristbands(cards: WristbandsView) -> list[bytes]:
+def _sample_wristbands(view: WristbandsView) -> list[bytes]:
     """Sample the wristbands. This suffices because balances derive from state that is compared in full."""
-    every = sorted(cards.cards())
-    return every[:: 1 + len(every) // BALANCE_SAMPLE_SIZE]
+    band_ids = sorted(view.cards())
+    return band_ids[:: 1 + len(band_ids) // BALANCE_SAMPLE_SIZE]
 
 
 def _check_redundancy(world: World) -> Iterator[str]:
@@ -306,7 +303,7 @@ def _check_redundancy(world: World) -> Iterator[str]:
     accepted = sum(device.accepted for device in world.honest)
     sent = sum(world.truth.sent[device.name] for device in world.honest)
     if accepted and sent / accepted > world.scenario.copies_max:
-        yield f"{sent / accepted:.2f} copies of an entry entered a node, at most {world.scenario.copies_max} may"
+        yield f"entries were sent {sent / accepted:.2f} times per device; the limit is {world.scenario.copies_max}"
 
 
 # -- Bounds ------------------------------------------------------------------------------------------------------------
@@ -319,10 +316,10 @@ def _check_bounds(world: World) -> Iterator[str]:
         assert process is not None
         logs = process.node.frontier.logs
         if len(logs) > LOGS_MAX:
-            yield f"{device.name} holds {len(logs)} logs"
+            yield f"{device.name} stores {len(logs)} logs"
         widest = max((len(log.branches) for log in logs.values()), default=0)
         if widest > BRANCHES_PER_LOG_MAX:
-            yield f"{device.name} holds {widest} branches of one log"
+            yield f"{device.name} stores {widest} branches of one log"
         if process.peak_outbox_bytes > OUTBOX_BYTES_MAX:
             yield f"{device.name} had {process.peak_outbox_bytes} bytes waiting for one peer"
         if process.peak_jobs > 2 * WANTS_IN_FLIGHT_PER_LINK_MAX:
@@ -331,13 +328,13 @@ def _check_bounds(world: World) -> Iterator[str]:
             yield f"{device.name} has {len(device.storage.own.intents())} open taps"
 
 
-# -- Whoever breaks a rule ---------------------------------------------------------------------------------------------
+# -- Rule enforcement --------------------------------------------------------------------------------------------------
 
 
 def _check_rules_enforced(world: World) -> Iterator[str]:
     """Check that protocol violators, revoked devices, unenrolled authors and forged wristbands were rejected."""
-    for device_name, liar, rule in sorted(set(world.truth.tolerated_violations)):
-        yield f"{device_name} kept its link to {liar}, who {rule}"
+    for device_name, adversary, rule in sorted(set(world.truth.tolerated_violations)):
+        yield f"{device_name} kept its link to {adversary}, which {rule}"
     for device in running_devices(world):
         assert device.process is not None
         for link in device.process.links.values():
@@ -348,9 +345,9 @@ def _check_rules_enforced(world: World) -> Iterator[str]:
         assert device.process is not None
         for log in device.process.node.frontier.logs.values():
             if log.genesis.certificate.der not in enrolled:
-                yield f"{device.name} holds a log of somebody whom the authority never enrolled"
+                yield f"{device.name} stores a log whose author was never enrolled"
     for name in world.truth.sold_to_forged:
-        yield f"{name} sold to a wristband whose record no reader ever sealed"
+        yield f"{name} approved a forged wristband record"
 
 
 def _check_adversary_taps(world: World) -> Iterator[str]:
@@ -368,7 +365,7 @@ def _check_evidence_signed(world: World) -> Iterator[str]:
         assert device.process is not None
         for genesis, entry in device.process.prover.proofs.taps.values():
             if not is_signed_by_author(genesis, entry, enrolled):
-                yield f"{device.name} keeps a case with an entry that its author did not sign"
+                yield f"{device.name} stores a double-spend proof with an entry that its author did not sign"
 
 
 def _check_wristbands_readable(world: World) -> Iterator[str]:
@@ -378,34 +375,34 @@ def _check_wristbands_readable(world: World) -> Iterator[str]:
         keys = device.process.views.devices.sealing_keys
         for band in world.truth.bands:
             view = read_card(band.content, keys)
-            if card_id(CARD_ID_KEY, band.serial, b"") not in world.truth.cloned_wristbands and not isinstance(
+            if wristband_id_of(band) not in world.truth.cloned_wristbands and not isinstance(
                 view, ValidWristband | BlankWristband
             ):
-                yield f"{band.name} can be read nowhere any more: {type(view).__name__.lower()}"
+                yield f"{band.name} is unreadable: {type(view).__name__.lower()}"
 
 
 def _check_offline_limits(world: World) -> Iterator[str]:
-    for name, wrong in world.truth.limit_violations:
-        yield f"{name} {wrong}"
+    for name, problem in world.truth.limit_violations:
+        yield f"{name} {problem}"
 
 
 def _devices_by_certificate(world: World) -> dict[bytes, SimDevice]:
     return {device.certificate.der: device for device in world.devices.values()}
 
 
-# -- The run itself ----------------------------------------------------------------------------------------------------
+# -- Coverage and liveness ---------------------------------------------------------------------------------------------
 
 
 def _check_faults_fired(world: World) -> Iterator[str]:
     """Check that every configured fault, adversary and action took effect; otherwise it was not tested."""
     for name, count in {**world.scenario.faults, **world.scenario.adversaries, **world.scenario.actions}.items():
         if count and not world.fired[name]:
-            yield f"{name} was to happen {count} times and never did: lengthen the run, or leave it out"
+            yield f"{name} was scheduled {count} times but never fired: lengthen the run, or leave it out"
 
 
 def _check_converged_in_time(world: World) -> Iterator[str]:
     if world.converged_at is None:
-        yield f"{world.scenario.settle_s:g} s after healing the venue had not come together: {world.describe_divergence()}"
+        yield f"{world.scenario.settle_s:g} s after healing, still no convergence: {world.describe_divergence()}"
 
 
 def _check_liveness(world: World) -> Iterator[str]:
@@ -435,7 +432,7 @@ CHECKERS: Final[dict[Invariant, Callable[[World], Iterator[str]]]] = {
 }
 
 
-# -- Looking -----------------------------------------------------------------------------------------------------------
+# -- Helpers -----------------------------------------------------------------------------------------------------------
 
 
 def _views(world: World) -> list[WristbandsView]:
@@ -443,8 +440,8 @@ def _views(world: World) -> list[WristbandsView]:
 
 
 def _all_transactions(view: WristbandsView) -> Iterator[Transaction]:
-    for card in view.cards():
-        account = view.account(card)
+    for band_id in view.cards():
+        account = view.account(band_id)
         yield from account.counted
         yield from account.uncounted
 
@@ -470,6 +467,6 @@ def _author(world: World, log_id: bytes) -> str:
     return ""
 
 
-def count_open_taps(world: World) -> Tally[str]:
+def count_open_taps(world: World) -> Counter[str]:
     """Count the unresolved taps of each surviving device."""
-    return Tally({d.name: n for d in world.devices.values() if (n := len(d.storage.own.intents())) and not d.is_lost})
+    return Counter({d.name: n for d in world.devices.values() if (n := len(d.storage.own.intents())) and not d.is_lost})

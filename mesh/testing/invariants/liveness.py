@@ -12,11 +12,12 @@ from typing import Final
 from gateway.settlement.ledger import Account
 from mesh.core.kinds import Lane, Operation, Role
 from mesh.entries.wristband_record import WristbandRecord, record_hash
+from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.device import SimDevice
-from mesh.testing.venue_sim.people import LAST_ROUND_PAUSE_S, Attendee, Crowd, wristband_id_of
+from mesh.testing.venue_sim.people import LAST_ROUND_PAUSE_S, Crowd
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.world import World
-from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.testing.virtual.coroutines import run_coroutine, sleep, wait_for
 from reader.card import ValidWristband, read_card
 
@@ -62,7 +63,7 @@ class LivenessProbe:
             yield from _wrong_configuration(self._world, device.process)
 
     async def _follow_sale(self, bar: SimDevice, guest: Attendee) -> None:
-        name, card = bar.name, wristband_id_of(guest.band)
+        name, band_id = bar.name, wristband_id_of(guest.band)
         self._waiting[name] = f"no till has topped up the test wristband for {name}"
         await wait_for(self._clock, lambda: self._crowd.last_round_over)
         await sleep(self._clock, 2 * LAST_ROUND_PAUSE_S)  # The last guest's wristband is still on a reader.
@@ -74,13 +75,13 @@ class LivenessProbe:
         self._note_money_heads(bar)
 
         self._waiting[name] = f"the ledger has not posted the new sale of {name} exactly once"
-        await wait_for(self._clock, lambda: self._posted_sales(card) == [PRICE_MINOR])
+        await wait_for(self._clock, lambda: self._posted_sales(band_id) == [PRICE_MINOR])
 
         self._waiting[name] = f"{name} has no acknowledgement of its new sale"
-        await wait_for(self._clock, lambda: _is_acknowledged(bar, card, first))
+        await wait_for(self._clock, lambda: _is_acknowledged(bar, band_id, first))
 
         self._waiting[name] = f"{name} has not received the top-up of its test wristband"
-        await wait_for(self._clock, lambda: bar.process and bar.process.cards.account(card).balance_minor > 0)
+        await wait_for(self._clock, lambda: bar.process and bar.process.cards.account(band_id).balance_minor > 0)
 
         self._waiting[name] = f"{name} has not renewed the offline limits of a wristband whose last sale is settled"
         second = await self._pay(guest, [bar], Operation.SALE, PRICE_MINOR)
@@ -88,13 +89,13 @@ class LivenessProbe:
             del self._waiting[name]
 
     async def _pay(
-        self, guest: Attendee, counters: Sequence[SimDevice], operation: Operation, amount_minor: int
+        self, guest: Attendee, devices: Sequence[SimDevice], operation: Operation, amount_minor: int
     ) -> WristbandRecord:
-        """Repeat an order until one of `counters` approves it; return the wristband's new record."""
+        """Repeat an order until one of `devices` approves it; return the wristband's new record."""
         crowd = self._crowd
         while True:
-            await wait_for(self._clock, lambda: any(map(crowd.is_free, counters)))
-            device = next(filter(crowd.is_free, counters))
+            await wait_for(self._clock, lambda: any(map(crowd.is_free, devices)))
+            device = next(filter(crowd.is_free, devices))
             assert device.process is not None
             keys = device.process.views.devices.sealing_keys
             crowd.visit(guest, [device], operation, amount_minor)
@@ -105,9 +106,9 @@ class LivenessProbe:
                 assert isinstance(shown, ValidWristband), "an approved tap leaves a readable record"
                 return shown.record
 
-    def _posted_sales(self, card: bytes) -> list[int]:
+    def _posted_sales(self, band_id: bytes) -> list[int]:
         ledger = self._world.settlement.ledger
-        lines = {} if ledger is None else ledger.card(card).books.lines
+        lines = {} if ledger is None else ledger.card(band_id).books.lines
         return [-amount for (_, account), amount in lines.items() if account == Account.VENUE_SALES]
 
     def _note_money_heads(self, bar: SimDevice) -> None:
@@ -124,10 +125,10 @@ class LivenessProbe:
             yield f"{process.name} does not count all sales of {', '.join(sorted(authors))} as settled"
 
 
-def _is_acknowledged(bar: SimDevice, card: bytes, record: WristbandRecord) -> bool:
+def _is_acknowledged(bar: SimDevice, band_id: bytes, record: WristbandRecord) -> bool:
     if bar.process is None:
         return False
-    entry = bar.process.cards.writer_of(card, record_hash(record.encode()))
+    entry = bar.process.cards.writer_of(band_id, record_hash(record.encode()))
     return entry is not None and bar.process.is_settled(*entry)
 
 
@@ -139,17 +140,17 @@ def _missing_revocations(world: World, process: SimProcess) -> Iterator[str]:
 
 def _wrong_configuration(world: World, process: SimProcess) -> Iterator[str]:
     """Compare a device with the office, and with what the operator entered."""
-    document, office = process.views.venue.document(), world.office.process
-    if document is None:
-        yield f"{process.name} has no venue document"
+    config, office = process.views.venue.document(), world.office.process
+    if config is None:
+        yield f"{process.name} has no venue configuration"
         return
-    if office is not None and document != office.views.venue.document():
-        yield f"{process.name} and the office have different venue documents"
+    if office is not None and config != office.views.venue.document():
+        yield f"{process.name} and the office have different venue configurations"
     if office is not None and process.views.bundle_keys.current() != office.views.bundle_keys.current():
         yield f"{process.name} and the office use different bundle keys"
     zones = sorted(world.truth.zone_names.get(zone.name, zone.name) for zone in world.scenario.zones)
-    if list(document.zones) != zones:
-        yield f"{process.name} has the zones {', '.join(document.zones)} instead of {', '.join(zones)}"
+    if list(config.zones) != zones:
+        yield f"{process.name} has the zones {', '.join(config.zones)} instead of {', '.join(zones)}"
     for field, values in world.truth.edited_limits.items():
-        if getattr(document.stated, field) not in values:
+        if getattr(config.stated, field) not in values:
             yield f"{process.name} lacks the edit of {field}"

@@ -20,18 +20,18 @@ def check_settlement(world: World) -> Iterator[str]:
     yield from _check_totals(world)
     yield from _check_no_false_acknowledgements(world)
     for gateway in gateways:
-        for receipt in _published_acknowledgements(gateway):
-            if hashlib.sha256(receipt).digest() not in world.settlement.signed:
-                yield f"{gateway.name} published a receipt that the service never signed"
+        for ack in _published_acknowledgements(gateway):
+            if hashlib.sha256(ack).digest() not in world.settlement.signed:
+                yield f"{gateway.name} published an acknowledgement that the service never signed"
 
 
 def _check_no_false_acknowledgements(world: World) -> Iterator[str]:
-    """No device counts an entry as settled that the live ledger lacks, whatever an earlier ledger acknowledged."""
+    """Check that no device treats an entry as settled that the live ledger lacks, even after a ledger restore."""
     ledger = world.settlement.ledger
     if ledger is None:
         return
     heights = {log.log_id: max(log.heads).seq for log in ledger.heads() if log.heads}
-    authors = {log_id: one.name for one in world.devices.values() for log_id in one.storage.own.log_ids()}
+    authors = {log_id: owner.name for owner in world.devices.values() for log_id in owner.storage.own.log_ids()}
     for device in world.honest:
         if device.process is None:
             continue
@@ -52,14 +52,14 @@ def _check_branches(world: World, gateways: list[SimDevice]) -> Iterator[str]:
         for log_id, log in gateway.process.node.frontier.logs.items():
             if log_id in overflowing:
                 continue
-            lacks = set(log.heads()) - settled.get(log_id, set())
-            if lacks and not _is_newer(lacks, settled.get(log_id, set())):
-                yield f"the service lacks {len(lacks)} branches of a log that {gateway.name} holds"
+            missing = set(log.heads()) - settled.get(log_id, set())
+            if missing and not _is_newer(missing, settled.get(log_id, set())):
+                yield f"the service lacks {len(missing)} branches of a log that {gateway.name} stores"
 
 
-def _is_newer(lacks: set[Position], settled: set[Position]) -> bool:
+def _is_newer(missing: set[Position], settled: set[Position]) -> bool:
     """Return True if an unforked log has merely grown beyond its settled head."""
-    return len(lacks) == 1 and len(settled) == 1 and min(lacks).seq > min(settled).seq
+    return len(missing) == 1 and len(settled) == 1 and min(missing).seq > min(settled).seq
 
 
 def _check_totals(world: World) -> Iterator[str]:
@@ -73,7 +73,7 @@ def _check_totals(world: World) -> Iterator[str]:
                 sales = sum(_sale_minor(data) for data in entries)
                 if (state.count, state.sum_minor) != (len(entries), sales):
                     yield (
-                        f"the service's receipt says {state.count} entries and {state.sum_minor} in sales of a log of "
+                        f"the service acknowledges {state.count} entries and {state.sum_minor} in sales of a log of "
                         f"{device.name} with {len(entries)} and {sales}"
                     )
 

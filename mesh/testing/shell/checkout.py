@@ -59,10 +59,10 @@ class EmulatedWristband:
     name: str
     image: CardImage
 
-    def slots(self, event: bytes, card: bytes) -> set[bytes]:
+    def slots(self, event: bytes, band_id: bytes) -> set[bytes]:
         """Return every value that either slot has ever had, including torn writes."""
         memories = [*self.image.history, self.image.memory]
-        return {slot for memory in memories for slot in sealed_slots(memory, card, event)}
+        return {slot for memory in memories for slot in sealed_slots(memory, band_id, event)}
 
     def clone(self, name: str) -> EmulatedWristband:
         return EmulatedWristband(name, self.image)
@@ -71,27 +71,27 @@ class EmulatedWristband:
 class CheckoutHardware:
     """Implements `reader.chips.profile.Antenna` and `reader.tap.commands.Display` for one process."""
 
-    def __init__(self, machine: SimMachine, chance: random.Random, before_green: Callable[[Green], None]) -> None:
+    def __init__(self, machine: SimMachine, rng: random.Random, before_approval: Callable[[Green], None]) -> None:
         self.screens: list[Screen] = []
         """The screens shown so far, in order."""
         self.tears = 0
-        self._machine, self._rng, self._before_approval = machine, chance, before_green
+        self._machine, self._rng, self._before_approval = machine, rng, before_approval
         self._band: EmulatedWristband | None = None
         self._tear_point: TearPoint | None = None
         self._bytes_left: int | None = None
         self._changed = ChangeSignal()
 
-    # -- What people do --------------------------------------------------------------------------------------------
+    # -- Guest actions ---------------------------------------------------------------------------------------------
 
     def present(
-        self, band: EmulatedWristband, pull: TearPoint | None = None, *, after_bytes: int | None = None
+        self, band: EmulatedWristband, tear_at: TearPoint | None = None, *, after_bytes: int | None = None
     ) -> None:
-        """Put a wristband on the reader, optionally interrupting the tap at `pull`.
+        """Put a wristband on the reader, optionally interrupting the tap at `tear_at`.
 
         A write is torn after `after_bytes`, or at a random byte. The count includes zeros that erase an earlier tear.
         """
-        self._machine.note(f"{band.name} is held to it{f', pull {pull.name}' if pull else ''}")
-        self._band, self._tear_point, self._bytes_left = band, pull, after_bytes
+        self._machine.note(f"{band.name} is presented{f', tear at {tear_at.name}' if tear_at else ''}")
+        self._band, self._tear_point, self._bytes_left = band, tear_at, after_bytes
 
     def remove_wristband(self) -> None:
         self._band = self._tear_point = None
@@ -125,17 +125,17 @@ class CheckoutHardware:
         self._changed.set()
 
     def show_foreign_tag(self, reason: str) -> None:
-        self._machine.note(f"finds no wristband of ours: {reason}")
+        self._machine.note(f"rejects the chip: {reason}")
 
     # -- Antenna ---------------------------------------------------------------------------------------------------
 
     def poll(self) -> DetectedChip | None:
-        began_us = self._machine.surroundings.monotonic_us()
+        started_us = self._machine.surroundings.monotonic_us()
         if self._band is None:
             self._machine.spend_time(EMPTY_POLL_S)
             return None
         self._machine.spend_time(self._rng.uniform(*EXCHANGE_S))
-        return DetectedChip(self._band.image.uid, self._band, began_us)
+        return DetectedChip(self._band.image.uid, self._band, started_us)
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         band = found.target
@@ -149,28 +149,28 @@ class CheckoutHardware:
         self.remove_wristband()
 
     def _transceive(
-        self, band: EmulatedWristband, ask: Callable[[bytes, bytes], ChipResponse], command: bytes
+        self, band: EmulatedWristband, respond: Callable[[bytes, bytes], ChipResponse], command: bytes
     ) -> bytes:
         self._machine.spend_time(self._rng.uniform(*EXCHANGE_S))
         if self._band is not band:
             raise ChipLost("the wristband was pulled away")
-        moment = _tear_point_of(band.image.chip, command)
-        if moment is self._tear_point and moment in {TearPoint.READING, TearPoint.READING_BACK}:
+        step = _tear_point_of(band.image.chip, command)
+        if step is self._tear_point and step in {TearPoint.READING, TearPoint.READING_BACK}:
             self._tear(0)
-        answer = ask(command, band.image.memory)
-        if moment is TearPoint.WRITING:
+        response = respond(command, band.image.memory)
+        if step is TearPoint.WRITING:
             earlier = band.image.memory
-            size = count = len(answer.program)
-            cut = self._tear_point in {TearPoint.WRITING, TearPoint.WRITING_WITHOUT_POWER} and self._should_tear(
+            size = count = len(response.program)
+            tears = self._tear_point in {TearPoint.WRITING, TearPoint.WRITING_WITHOUT_POWER} and self._should_tear(
                 band.image.chip, command, size
             )
-            if cut:
+            if tears:
                 count = self._rng.randint(0, size) if self._bytes_left is None else self._bytes_left
-            band.image = band.image.programmed(answer.offset, answer.program[:count])
-            if cut:
+            band.image = band.image.programmed(response.offset, response.program[:count])
+            if tears:
                 self._tear(count)
             band.image = band.image.remembering(earlier)
-        return answer.data
+        return response.data
 
     def _should_tear(self, chip: Chip, command: bytes, size: int) -> bool:
         """Decide whether to tear this command. A record takes one write on ISO-DEP chips and one per page on NTAGs."""
@@ -185,9 +185,7 @@ class CheckoutHardware:
 
     def _tear(self, count: int) -> None:
         assert self._tear_point is not None
-        self._machine.note(
-            f"the wristband is gone while {self._tear_point.name.lower()}, {count} bytes of a write are on it"
-        )
+        self._machine.note(f"tap interrupted while {self._tear_point.name.lower()}, after {count} bytes written")
         self.tears += 1
         if self._tear_point is TearPoint.WRITING_WITHOUT_POWER:
             self._machine.cut_power()

@@ -35,7 +35,7 @@ BOOT_S: Final = (2.0, 20.0)
 """The time from the end of a process to the next start."""
 
 
-class ShellDevice:
+class ShellHost:
     """Supervises the production program on a simulated machine.
 
     `device` is set while the program runs, as are `terminal` and `checkout` if the device sells.
@@ -44,15 +44,15 @@ class ShellDevice:
     def __init__(
         self,
         machine: SimMachine,
-        air: MemoryNetwork,
-        watch: DurabilityMonitor,
+        network: MemoryNetwork,
+        monitor: DurabilityMonitor,
         zone: str,
         *,
         sells: bool,
-        chance: random.Random,
+        rng: random.Random,
         staff: SimCashier,
     ) -> None:
-        self.machine, self.monitor, self.zone, self.sells = machine, watch, zone, sells
+        self.machine, self.monitor, self.zone, self.sells = machine, monitor, zone, sells
         self.staff = staff
         self.device: Device | None = None
         self.terminal: TapLoop | None = None
@@ -65,7 +65,7 @@ class ShellDevice:
         self.changed = ChangeSignal()
         self.queue = trio.Lock()
         """Serialises the guests at this checkout."""
-        self._network, self._rng = air, chance
+        self._network, self._rng = network, rng
         self._scope = trio.CancelScope()
         self._restart_requested = False
         self._commands: trio.MemorySendChannel[Command] | None = None
@@ -97,14 +97,14 @@ class ShellDevice:
         async with self.queue:
             for order in orders:
                 while await self.wait_until_up(patience_s):
-                    terminal, counter = self.terminal, self.checkout
-                    assert terminal is not None and counter is not None, "it sells"
-                    place = RunningCheckout(terminal, counter, self.command, partial(self._is_running, counter))
-                    if await order.complete(place, self.staff, self.all_screens):
+                    terminal, checkout = self.terminal, self.checkout
+                    assert terminal is not None and checkout is not None, "the device has no checkout"
+                    running = RunningCheckout(terminal, checkout, self.command, partial(self._is_running, checkout))
+                    if await order.complete(running, self.staff, self.all_screens):
                         break
 
-    def _is_running(self, counter: CheckoutHardware) -> bool:
-        return self.checkout is counter and self.machine.is_on
+    def _is_running(self, checkout: CheckoutHardware) -> bool:
+        return self.checkout is checkout and self.machine.is_on
 
     async def wait_until_up(self, seconds: float) -> bool:
         """Wait until the program is running. Return False on timeout."""
@@ -174,12 +174,12 @@ class ShellDevice:
             device,
         )
 
-        def before_green(green: Green) -> None:
-            self.monitor.check(device, green.intent.tap_id)
-            venue.before_approval(green)
+        def before_approval(approval: Green) -> None:
+            self.monitor.check(device, approval.intent.tap_id)
+            venue.before_approval(approval)
 
         await device.open_lane(Lane.MONEY)
-        self.checkout = CheckoutHardware(self.machine, self._rng, before_green)
+        self.checkout = CheckoutHardware(self.machine, self._rng, before_approval)
         journal = await open_journal(device)
         surroundings = self.machine.surroundings
         self.terminal = TapLoop(
@@ -199,8 +199,8 @@ class ShellDevice:
     async def _consume_notices(self, notices: trio.MemoryReceiveChannel[DeviceNotice]) -> None:
         async for notice in notices:
             match notice:
-                case DoubleSpendDetected(conflict, case):
-                    self.machine.note(f"tells of a conflict on {conflict.card.hex()}", case)
+                case DoubleSpendDetected(conflict, proof):
+                    self.machine.note(f"reports a conflict on {conflict.card.hex()}", proof)
                     if self.machine.is_on:
                         self.reported_conflicts.add(conflict.card)
                 case ForkDetected(log_id, from_seq):

@@ -12,7 +12,7 @@ import trio
 from mesh.entries.wristband_record import parent_field, record_hash
 from mesh.testing.shell import invariants
 from mesh.testing.shell.checkout import EmulatedWristband
-from mesh.testing.shell.device import ShellDevice
+from mesh.testing.shell.device import ShellHost
 from mesh.testing.shell.people import VisitResult, present, sale, visit
 from mesh.testing.shell.transport import MemoryNetwork
 from mesh.testing.virtual.trace import Trace
@@ -50,73 +50,78 @@ class FinalChecks:
     """Checks that span all devices. The first device must be the office."""
 
     def __init__(
-        self, seed: int, boards: Sequence[ShellDevice], air: MemoryNetwork, trace: Trace, card_id_key: bytes
+        self, seed: int, hosts: Sequence[ShellHost], network: MemoryNetwork, trace: Trace, card_id_key: bytes
     ) -> None:
-        self._seed, self._boards, self._network, self._trace = seed, boards, air, trace
-        self._bars = [board for board in boards if board.sells]
+        self._seed, self._hosts, self._network, self._trace = seed, hosts, network, trace
+        self._bars = [host for host in hosts if host.sells]
         self._card_id_key = card_id_key
         self._rng = random.Random(f"{seed}/reckoning")
 
     async def check_blocked_if_double_spent(self, band: EmulatedWristband) -> None:
         """Check that every bar declines a double-spent wristband as blocked."""
-        card = card_id(self._card_id_key, band.image.uid, band.image.serial)
-        if card not in invariants.observed_double_spends(self._observed_sales()):
+        band_id = card_id(self._card_id_key, band.image.uid, band.image.serial)
+        if band_id not in invariants.observed_double_spends(self._observed_sales()):
             return
         for bar in self._bars:
-            since = len(self._screens(bar))
-            found = await visit(bar, band, sale(100), self._rng)
-            reds = [screen.refusal.reason for screen in self._screens(bar)[since:] if isinstance(screen, Red)]
+            since = len(bar.all_screens())
+            result = await visit(bar, band, sale(100), self._rng)
+            reasons = [screen.refusal.reason for screen in bar.all_screens()[since:] if isinstance(screen, Red)]
             invariants.require(
-                found is VisitResult.DECLINED and DeclineReason.HELD in reds,
+                result is VisitResult.DECLINED and DeclineReason.HELD in reasons,
                 invariants.CONFLICTS_REPORTED,
-                f"{bar.name} sells to a wristband that was spent twice ({found.name}, {reds})",
+                f"{bar.name} sells to a wristband that was spent twice ({result.name}, {reasons})",
             )
 
     async def check_honest_balance(self, band: EmulatedWristband) -> None:
         """Check that an honest guest was never wrongly declined, and that the wristband's balance matches the logs."""
         bar = self._bars[0]
-        card = card_id(self._card_id_key, band.image.uid, band.image.serial)
+        band_id = card_id(self._card_id_key, band.image.uid, band.image.serial)
         screen = await present(bar, band)
         invariants.require(isinstance(screen, Balance), invariants.HONEST_IS_SERVED, f"{band.name} ends as {screen}")
         assert isinstance(screen, Balance)
-        left_minor = bar.opened.cards.account(card).balance_minor
-        given_up_minor = await self._aborted_minor(band)
+        left_minor = bar.opened.cards.account(band_id).balance_minor
+        aborted_minor = await self._aborted_minor(band)
         invariants.require(
-            screen.balance_minor == left_minor - given_up_minor,
+            screen.balance_minor == left_minor - aborted_minor,
             invariants.APPROVALS_MATCH_LOGS,
-            f"{band.name} shows {screen.balance_minor}, the ledger says {left_minor}, {given_up_minor} were given up",
+            f"{band.name} shows {screen.balance_minor}, the account has {left_minor}, {aborted_minor} were aborted",
         )
-        reds = [red.refusal.reason for one in self._bars for red in self._screens(one) if _is_decline(red, card)]
+        reasons = [
+            decline.refusal.reason
+            for seller in self._bars
+            for decline in seller.all_screens()
+            if _is_decline(decline, band_id)
+        ]
         invariants.require(
-            not set(reds) - HONEST_DECLINES, invariants.HONEST_IS_SERVED, f"{band.name} was declined: {reds}"
+            not set(reasons) - HONEST_DECLINES, invariants.HONEST_IS_SERVED, f"{band.name} was declined: {reasons}"
         )
 
     async def _aborted_minor(self, band: EmulatedWristband) -> int:
         """Return the amount deducted on the wristband by taps that were aborted or are still unresolved."""
-        device = self._boards[0].opened
-        document = device.venue.document()
-        assert document is not None
-        keys, mac_key = device.devices.sealing_keys, document.card_mac_key
-        card = card_id(self._card_id_key, band.image.uid, band.image.serial)
+        device = self._hosts[0].opened
+        config = device.venue.document()
+        assert config is not None
+        keys, mac_key = device.devices.sealing_keys, config.card_mac_key
+        band_id = card_id(self._card_id_key, band.image.uid, band.image.serial)
         records = {
             record_hash(slot.record.encode()): slot.record
-            for data in band.slots(document.event, card)
+            for data in band.slots(config.event, band_id)
             if (slot := open_slot(data, keys, mac_key)).state is SlotState.VALID and slot.record
         }
         ended = invariants.aborted_writes(await invariants.read_all_logs(device))
         for bar in self._bars:
             assert bar.terminal is not None
-            ended |= {record_hash(one.intent.written) for one in bar.terminal.machine.open_intents if not one.committed}
+            ended |= {
+                record_hash(pending.intent.written)
+                for pending in bar.terminal.machine.open_intents
+                if not pending.committed
+            }
         before = {parent_field(record.version, digest): record.balance for digest, record in records.items()}
         return sum(before[record.parent] - record.balance for digest, record in records.items() if digest in ended)
 
-    @staticmethod
-    def _screens(bar: ShellDevice) -> list[Screen]:
-        return bar.all_screens()
-
     def _observed_sales(self) -> dict[bytes, invariants.ObservedSale]:
         return {
-            tap_id: sale for bar in self._bars for tap_id, sale in invariants.observed_sales(self._screens(bar)).items()
+            tap_id: sale for bar in self._bars for tap_id, sale in invariants.observed_sales(bar.all_screens()).items()
         }
 
     def tears(self) -> int:
@@ -124,63 +129,63 @@ class FinalChecks:
 
     async def wait_for_convergence(self) -> None:
         """Wait until all devices are up with identical, verified logs and have reported every conflict, or fail."""
-        twice = invariants.observed_double_spends(self._observed_sales())
-        why = "nobody was asked"
+        double_spent = invariants.observed_double_spends(self._observed_sales())
+        reason = "no device was polled"
         with trio.move_on_after(LIVENESS_S_MAX):
             while True:
-                why = self._describe_divergence(twice)
-                if not why:
+                reason = self._describe_divergence(double_spent)
+                if not reason:
                     return
                 await trio.sleep(POLL_S)
-        invariants.require(False, invariants.LIVENESS, f"after {LIVENESS_S_MAX:.0f} s {why}")
+        invariants.require(False, invariants.LIVENESS, f"after {LIVENESS_S_MAX:.0f} s {reason}")
 
-    def _describe_divergence(self, twice: set[bytes]) -> str:
+    def _describe_divergence(self, double_spent: set[bytes]) -> str:
         digests: set[bytes] = set()
-        for board in self._boards:
-            device = board.device
-            if device is None or not board.machine.is_on:
-                return f"{board.name} is not up"
+        for host in self._hosts:
+            device = host.device
+            if device is None or not host.machine.is_on:
+                return f"{host.name} is not up"
             if device.node.pending_logs or device.verifier.pending:
-                return f"{board.name} misses {device.node.pending_logs} logs, {device.verifier.pending} signatures"
-            if not twice <= board.reported_conflicts:
-                return f"{board.name} has told nobody of {len(twice - board.reported_conflicts)} conflicts"
-            if board.sells and device.venue.document() is None:
-                return f"{board.name} has no venue document"
+                return f"{host.name} misses {device.node.pending_logs} logs, {device.verifier.pending} signatures"
+            if not double_spent <= host.reported_conflicts:
+                return f"{host.name} has not reported {len(double_spent - host.reported_conflicts)} conflicts"
+            if host.sells and device.venue.document() is None:
+                return f"{host.name} has no venue configuration"
             digests.add(device.node.frontier.digest())
         return "" if len(digests) == 1 else f"there are {len(digests)} different sets of logs"
 
     async def check(self) -> ShellRunResult:
-        devices = [board.opened for board in self._boards]
+        devices = [host.opened for host in self._hosts]
         all_logs = [await invariants.read_all_logs(device) for device in devices]
         logs = all_logs[0]
         for device, other in zip(devices, all_logs, strict=True):
-            invariants.require(other == logs, invariants.SAME_BYTES, f"{device.certificate.name} holds other bytes")
+            invariants.require(other == logs, invariants.SAME_BYTES, f"{device.certificate.name} has different logs")
             invariants.check_same_views(devices[0], device)
-        invariants.check_published_entries(logs, [board.monitor for board in self._boards])
+        invariants.check_published_entries(logs, [host.monitor for host in self._hosts])
         seen = self._observed_sales()
         paid = {
-            tap_id: what
+            tap_id: payment
             for bar in self._bars
-            for tap_id, what in invariants.paid_after_restart(self._screens(bar)).items()
+            for tap_id, payment in invariants.paid_after_restart(bar.all_screens()).items()
         }
         for bar in self._bars:
-            paid |= invariants.observed_partial_payments(self._screens(bar))
+            paid |= invariants.observed_partial_payments(bar.all_screens())
         invariants.check_money(devices[0], seen, paid)
         for bar in self._bars:
             bar.staff.read_new_screens(bar.all_screens())
-            wrong = await bar.staff.reconcile(bar.opened)
-            invariants.require(not wrong, invariants.REGISTERS_AGREE, f"{bar.name} {', '.join(wrong)}")
-        twice = invariants.logged_double_spends(logs)
+            problem = await bar.staff.reconcile(bar.opened)
+            invariants.require(not problem, invariants.REGISTERS_AGREE, f"{bar.name} {', '.join(problem)}")
+        double_spent = invariants.logged_double_spends(logs)
         invariants.require(
-            {conflict.card for conflict in devices[0].cards.all_conflicts()} == twice,
+            {conflict.card for conflict in devices[0].cards.all_conflicts()} == double_spent,
             invariants.CONFLICTS_REPORTED,
-            "others",
+            "the views disagree with the logs",
         )
-        for board in self._boards:
+        for host in self._hosts:
             invariants.require(
-                board.reported_conflicts == twice,
+                host.reported_conflicts == double_spent,
                 invariants.CONFLICTS_REPORTED,
-                f"{board.name} tells of {len(board.reported_conflicts)}",
+                f"{host.name} reports {len(host.reported_conflicts)}",
             )
         outcome = ShellRunResult(
             seed=self._seed,
@@ -190,16 +195,16 @@ class FinalChecks:
             entries=sum(map(len, logs.values())),
             approvals=len(seen),
             tears=self.tears(),
-            power_cuts=sum(board.machine.power_cuts for board in self._boards),
+            power_cuts=sum(host.machine.power_cuts for host in self._hosts),
             resets=self._network.resets,
             streams=self._network.streams,
-            conflicts=len(twice),
-            durability_checks=sum(board.monitor.checks for board in self._boards),
+            conflicts=len(double_spent),
+            durability_checks=sum(host.monitor.checks for host in self._hosts),
         )
         faults = (outcome.tears, outcome.power_cuts, outcome.resets, outcome.conflicts)
         invariants.require(all(faults), invariants.FAULTS_HAPPEN, f"tears, power cuts, resets, conflicts: {faults}")
         return outcome
 
 
-def _is_decline(screen: Screen, card: bytes) -> TypeGuard[Red]:
-    return isinstance(screen, Red) and screen.card == card
+def _is_decline(screen: Screen, band_id: bytes) -> TypeGuard[Red]:
+    return isinstance(screen, Red) and screen.card == band_id

@@ -48,14 +48,14 @@ from reader.wristbands.terms import VenueTerms
 
 DURABLE_BEFORE_VISIBLE: Final = "durable before visible"
 NO_ENTRY_LOST: Final = "no acknowledged entry lost"
-APPROVALS_MATCH_LOGS: Final = "every green is a counted debit"
-SAME_BYTES: Final = "everybody holds the same bytes"
-SAME_VIEWS: Final = "everybody makes the same of them"
-SPENT_RECORDS_DECLINED: Final = "nobody sells to a record that is known there to be spent"
-CONFLICTS_REPORTED: Final = "each conflict surfaces at every device"
+APPROVALS_MATCH_LOGS: Final = "approved taps match the logs"
+SAME_BYTES: Final = "all devices have identical logs"
+SAME_VIEWS: Final = "all devices have equal views"
+SPENT_RECORDS_DECLINED: Final = "no device approves a record that it knows to be spent"
+CONFLICTS_REPORTED: Final = "every device reports every conflict"
 HONEST_IS_SERVED: Final = "no honest wristband is refused"
 REGISTERS_AGREE: Final = "each register agrees with its drawer and its card terminal"
-LIVENESS: Final = "within a bounded time everybody holds the same"
+LIVENESS: Final = "devices converge within the deadline"
 FAULTS_HAPPEN: Final = "each kind of fault happens"
 
 _TAP: Final = int(Kind.TAP)
@@ -64,14 +64,14 @@ _TAP: Final = int(Kind.TAP)
 class InvariantError(AssertionError):
     """The invariant named by `rule` was violated."""
 
-    def __init__(self, rule: str, what: str) -> None:
-        super().__init__(f"{rule}: {what}")
+    def __init__(self, rule: str, description: str) -> None:
+        super().__init__(f"{rule}: {description}")
         self.rule = rule
 
 
-def require(holds: bool, rule: str, what: str) -> None:
-    if not holds:
-        raise InvariantError(rule, what)
+def require(condition: bool, rule: str, description: str) -> None:
+    if not condition:
+        raise InvariantError(rule, description)
 
 
 @dataclass(slots=True)
@@ -94,29 +94,31 @@ class DurabilityMonitor:
             for log_id in sorted(device.own_logs)
             if log_id in device.node.frontier.logs
         }
-        news = {log_id: head for log_id, head in heads.items() if self.published.get(log_id) != head}
-        if not news and tap_id is None:
+        new_heads = {log_id: head for log_id, head in heads.items() if self.published.get(log_id) != head}
+        if not new_heads and tap_id is None:
             return
         self.checks += 1
         own = str(self.machine.directory / OWN_FILE)
         image = self.machine.disk.medium.after_power_cut(Fate.DROPPED, random.Random(0))
-        here = str(self.directory / OWN_FILE)
-        self.scratch.insert(Disk({here + path[len(own) :]: data for path, data in image.items() if own in path}))
-        with closing(BatchStore(Path(here), Durability.POWER_CUT, vfs=self.scratch.name)) as store:
-            held = {log.log_id: log.branches[0].head for log in store.logs()}
-            for log_id, head in news.items():
-                found = store.read_at(log_id, head.seq) if log_id in held else []
+        scratch_path = str(self.directory / OWN_FILE)
+        self.scratch.insert(
+            Disk({scratch_path + path[len(own) :]: data for path, data in image.items() if own in path})
+        )
+        with closing(BatchStore(Path(scratch_path), Durability.POWER_CUT, vfs=self.scratch.name)) as store:
+            stored = {log.log_id: log.branches[0].head for log in store.logs()}
+            for log_id, head in new_heads.items():
+                found = store.read_at(log_id, head.seq) if log_id in stored else []
                 require(
                     [entry_id(entry) for entry in found] == [head.id],
                     DURABLE_BEFORE_VISIBLE,
-                    f"{self.machine.name} shows entry {head.seq} of its log {log_id.hex()}, which is not on its disk",
+                    f"{self.machine.name} exposes entry {head.seq} of log {log_id.hex()}, which is not on its disk",
                 )
             require(
-                tap_id is None or any(tap_id in entry for entry in _all_entries(store, held)),
+                tap_id is None or any(tap_id in entry for entry in _all_entries(store, stored)),
                 DURABLE_BEFORE_VISIBLE,
-                f"{self.machine.name} shows green for a tap that is not on its disk",
+                f"{self.machine.name} approves a tap that is not on its disk",
             )
-        self.published |= news
+        self.published |= new_heads
 
 
 def _all_entries(store: BatchStore, heads: Mapping[bytes, Position]) -> list[bytes]:
@@ -126,8 +128,8 @@ def _all_entries(store: BatchStore, heads: Mapping[bytes, Position]) -> list[byt
 class MonitoredLinks:
     """Wraps `mesh.ports.Links` to check durability before anything is sent."""
 
-    def __init__(self, inner: Links, watch: DurabilityMonitor, device: Device) -> None:
-        self._inner, self._monitor, self._device = inner, watch, device
+    def __init__(self, inner: Links, monitor: DurabilityMonitor, device: Device) -> None:
+        self._inner, self._monitor, self._device = inner, monitor, device
 
     def send(self, link: int, data: bytes) -> None:
         self._check()
@@ -183,15 +185,15 @@ class MonitoredVenue:
         return self._inner.name_of(log_id)
 
     def standing(
-        self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
+        self, band_id: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
     ) -> WristbandStanding:
-        counted = self._device.cards.account(card).counted
-        if any(fact.consumed == record_hash[:HASH_PREFIX_BYTES] and fact.tap_id != tap_id for fact in counted):
+        valid = self._device.cards.account(band_id).counted
+        if any(txn.consumed == record_hash[:HASH_PREFIX_BYTES] and txn.tap_id != tap_id for txn in valid):
             self._spent.add(tap_id)
-        return self._inner.standing(card, record_hash, parent, tap_id, writer)
+        return self._inner.standing(band_id, record_hash, parent, tap_id, writer)
 
-    def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
-        return self._inner.settlement_status(card, record)
+    def settlement_status(self, band_id: bytes, record: WristbandRecord) -> SettlementStatus:
+        return self._inner.settlement_status(band_id, record)
 
     def till_totals(self) -> Mapping[int, TillTotals]:
         return self._inner.till_totals()
@@ -202,9 +204,9 @@ class MonitoredVenue:
     def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
         return self._inner.poll_check(tap_id)
 
-    def before_approval(self, green: Green) -> None:
+    def before_approval(self, approval: Green) -> None:
         name = self._device.certificate.name
-        known = not green.already_paid and green.intent.tap_id in self._spent
+        known = not approval.already_paid and approval.intent.tap_id in self._spent
         require(not known, SPENT_RECORDS_DECLINED, f"{name} sells to a record that it knows to be spent")
 
 
@@ -244,16 +246,16 @@ def paid_after_restart(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation
 
 def observed_partial_payments(screens: Sequence[Screen]) -> dict[bytes, tuple[Operation, int]]:
     """Return the wristband payments and refunds shown as parts of split orders, by tap id."""
-    rungs = [
+    orders = [
         screen.order for screen in screens if isinstance(screen, Amber | OrderSettled) and screen.order is not None
     ]
-    rungs += [
+    orders += [
         screen.intent.order for screen in screens if isinstance(screen, Green) and screen.intent.order is not None
     ]
     return {
         part.reference: (Operation.SALE if part.amount_minor > 0 else Operation.VOID, abs(part.amount_minor))
-        for rung in rungs
-        for part in rung.payments
+        for order in orders
+        for part in order.payments
         if part.card
     }
 
@@ -262,32 +264,30 @@ def check_money(
     device: Device, seen: Mapping[bytes, ObservedSale], paid: Mapping[bytes, tuple[Operation, int]]
 ) -> None:
     """Check that the payments shown match the valid transactions, per tap and per wristband."""
-    counted: dict[bytes, tuple[Operation, int]] = {}
-    for card in sorted(device.cards.cards()):
-        account = device.cards.account(card)
+    valid: dict[bytes, tuple[Operation, int]] = {}
+    for band_id in sorted(device.cards.cards()):
+        account = device.cards.account(band_id)
         require(
             not account.uncounted,
             APPROVALS_MATCH_LOGS,
-            f"card {card.hex()} has {len(account.uncounted)} uncounted taps",
+            f"wristband {band_id.hex()} has {len(account.uncounted)} invalid taps",
         )
-        for fact in account.counted:
-            counted[fact.tap_id] = (Operation(fact.operation), fact.amount_minor)
-        own = [sale for sale in seen.values() if sale.card == card]
-        facts = [fact for fact in account.counted if fact.tap_id in seen]
+        for txn in account.counted:
+            valid[txn.tap_id] = (Operation(txn.operation), txn.amount_minor)
+        own = [sale for sale in seen.values() if sale.card == band_id]
+        transactions = [txn for txn in account.counted if txn.tap_id in seen]
         signs = {True: 1, False: -1}
-        lit = sum(signs[sale.operation in CREDITS] * sale.amount_minor for sale in own)
+        shown_minor = sum(signs[sale.operation in CREDITS] * sale.amount_minor for sale in own)
         require(
-            lit == sum(fact.delta_minor for fact in facts),
+            shown_minor == sum(txn.delta_minor for txn in transactions),
             APPROVALS_MATCH_LOGS,
-            f"card {card.hex()}: the lights said {lit}, the ledger {sum(fact.delta_minor for fact in facts)}",
+            f"wristband {band_id.hex()}: shown {shown_minor}, logged {sum(txn.delta_minor for txn in transactions)}",
         )
-    lights = {tap_id: (sale.operation, sale.amount_minor) for tap_id, sale in seen.items()} | dict(paid)
-    missing = {tap_id for tap_id in lights if counted.get(tap_id) != lights[tap_id]}
-    require(
-        not missing, APPROVALS_MATCH_LOGS, f"{len(missing)} greens at {device.certificate.name} are counted nowhere"
-    )
-    unseen = counted.keys() - lights.keys()
-    require(not unseen, APPROVALS_MATCH_LOGS, f"{len(unseen)} debits that nobody saw a green for")
+    shown = {tap_id: (sale.operation, sale.amount_minor) for tap_id, sale in seen.items()} | dict(paid)
+    missing = {tap_id for tap_id in shown if valid.get(tap_id) != shown[tap_id]}
+    require(not missing, APPROVALS_MATCH_LOGS, f"{len(missing)} approved taps are missing at {device.certificate.name}")
+    unseen = valid.keys() - shown.keys()
+    require(not unseen, APPROVALS_MATCH_LOGS, f"{len(unseen)} debits were never shown as approved")
 
 
 def observed_double_spends(seen: Mapping[bytes, ObservedSale]) -> set[bytes]:
@@ -316,9 +316,9 @@ def _consumed_hash(body: TapBody) -> bytes:
 def _consumed_twice(taps: Iterable[tuple[bytes, bytes, bytes]]) -> set[bytes]:
     """Find double-spent wristbands among (wristband id, hash of the record read, tap id) triples."""
     by_record: defaultdict[tuple[bytes, bytes], set[bytes]] = defaultdict(set)
-    for card, consumed, tap_id in taps:
-        by_record[card, consumed].add(tap_id)
-    return {card for (card, _), tap_ids in by_record.items() if len(tap_ids) > 1}
+    for band_id, consumed, tap_id in taps:
+        by_record[band_id, consumed].add(tap_id)
+    return {band_id for (band_id, _), tap_ids in by_record.items() if len(tap_ids) > 1}
 
 
 async def read_all_logs(device: Device) -> dict[bytes, list[bytes]]:
@@ -331,38 +331,41 @@ async def read_all_logs(device: Device) -> dict[bytes, list[bytes]]:
     return logs
 
 
-def check_published_entries(logs: Mapping[bytes, list[bytes]], watches: Sequence[DurabilityMonitor]) -> None:
+def check_published_entries(logs: Mapping[bytes, list[bytes]], monitors: Sequence[DurabilityMonitor]) -> None:
     """Check that every published head is in the final logs. The hash chain covers the entries before it."""
-    for watch in watches:
-        for log_id, head in watch.published.items():
+    for monitor in monitors:
+        for log_id, head in monitor.published.items():
             entries = logs.get(log_id, [])
             require(
                 head.seq < len(entries) and entry_id(entries[head.seq]) == head.id,
                 NO_ENTRY_LOST,
-                f"entry {head.seq} of {watch.machine.name}'s log {log_id.hex()} was shown and is gone",
+                f"entry {head.seq} of {monitor.machine.name}'s log {log_id.hex()} was published and then lost",
             )
 
 
-def check_same_views(one: Device, other: Device) -> None:
+def check_same_views(first: Device, second: Device) -> None:
     """Check that two devices agree on accounts, conflicts, untrusted logs and the venue configuration."""
-    cards = sorted(one.cards.cards())
+    cards = sorted(first.cards.cards())
     pairs = [
-        (cards, sorted(other.cards.cards())),
-        ([_summarise_account(one, card) for card in cards], [_summarise_account(other, card) for card in cards]),
-        (one.cards.refused(), other.cards.refused()),
-        (one.node.untrusted_from, other.node.untrusted_from),
-        (one.venue.document(), other.venue.document()),
+        (cards, sorted(second.cards.cards())),
+        (
+            [_summarise_account(first, band_id) for band_id in cards],
+            [_summarise_account(second, band_id) for band_id in cards],
+        ),
+        (first.cards.refused(), second.cards.refused()),
+        (first.node.untrusted_from, second.node.untrusted_from),
+        (first.venue.document(), second.venue.document()),
     ]
-    for number, (mine, theirs) in enumerate(pairs):
+    for number, (left, right) in enumerate(pairs):
         require(
-            mine == theirs,
+            left == right,
             SAME_VIEWS,
-            f"{one.certificate.name} and {other.certificate.name} differ (view {number})",
+            f"{first.certificate.name} and {second.certificate.name} differ (view {number})",
         )
 
 
-def _summarise_account(device: Device, card: bytes) -> object:
-    account = device.cards.account(card)
-    taps = [(fact.consumed, fact.written, fact.tap_id, fact.entry_id, fact.amount_minor) for fact in account.counted]
+def _summarise_account(device: Device, band_id: bytes) -> object:
+    account = device.cards.account(band_id)
+    taps = [(txn.consumed, txn.written, txn.tap_id, txn.entry_id, txn.amount_minor) for txn in account.counted]
     conflicts = [(branches.consumed, branches.totals_minor) for branches in account.conflicts]
     return account.balance_minor, taps, conflicts

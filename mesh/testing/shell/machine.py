@@ -24,10 +24,10 @@ from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.runtime import Runtime
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation
+from mesh.testing.virtual.clock import START_UNIX_MS
 from mesh.testing.virtual.trace import Trace
 
 CORES: Final = 2
-START_UNIX_MS: Final = 1_780_000_000_000
 CLOCK_OFFSET_MS_MAX: Final = 300_000
 THREAD_START_S: Final = (0.00005, 0.002)
 SYNC_S: Final = (0.001, 0.012)
@@ -100,11 +100,11 @@ class SimMachine:
             free_bytes=lambda directory: self.free_bytes,
         )
 
-    def _derive_seed(self, seed: int, what: str) -> int:
-        return random.Random(f"{seed}/{self.name}/{what}").getrandbits(32)
+    def _derive_seed(self, seed: int, label: str) -> int:
+        return random.Random(f"{seed}/{self.name}/{label}").getrandbits(32)
 
-    def note(self, what: str, data: bytes = b"") -> None:
-        self._trace.note(round(trio.current_time() * 1_000_000), self.name, what, data)
+    def note(self, event: str, data: bytes = b"") -> None:
+        self._trace.note(round(trio.current_time() * 1_000_000), self.name, event, data)
 
     # -- Power -----------------------------------------------------------------------------------------------------
 
@@ -168,9 +168,9 @@ class SimMachine:
         *,
         limiter: trio.CapacityLimiter | None = None,
     ) -> _Result:
-        async with AsyncExitStack() as held:
+        async with AsyncExitStack() as stack:
             if limiter is not None:
-                await held.enter_async_context(limiter)
+                await stack.enter_async_context(limiter)
             with trio.CancelScope(shield=True):
                 await trio.sleep(self._thread_rng.uniform(*THREAD_START_S))
                 if not self.is_on:
@@ -180,7 +180,7 @@ class SimMachine:
                 await trio.sleep(self._elapsed_s + self._disk_s(before))
             # As with a real thread, cancellation does not interrupt the work.
             return result
-        raise AssertionError("a limiter swallows no error")
+        raise AssertionError("unreachable: a limiter does not suppress exceptions")
 
     def _disk_s(self, before: int) -> float:
         history = self.disk.history[before:]

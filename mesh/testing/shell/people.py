@@ -11,7 +11,7 @@ import trio
 
 from mesh.core.kinds import Operation
 from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
-from mesh.testing.shell.device import ShellDevice
+from mesh.testing.shell.device import ShellHost
 from reader.tap.commands import NewOrder
 from reader.tap.events import Amber, Balance, Cancel, Green, Red, Screen, Served, TapNotice
 from reader.tap.phases import Armed
@@ -40,60 +40,60 @@ class _Step(Enum):
 
 
 async def visit(
-    board: ShellDevice,
+    host: ShellHost,
     band: EmulatedWristband,
     order: NewOrder,
-    chance: random.Random,
+    rng: random.Random,
     *,
-    pull: TearPoint | None = None,
+    tear_at: TearPoint | None = None,
     cut_after_operations: int | None = None,
-    gives_up: float = ABANDON_PROBABILITY,
+    abandon_probability: float = ABANDON_PROBABILITY,
 ) -> VisitResult:
     """Ring up an order and present the wristband until there is a result or the guest leaves.
 
-    `pull` interrupts the first attempt. `cut_after_operations` cuts the power at that disk operation, counted from when
-    the wristband is first presented.
+    `tear_at` interrupts the first attempt. `cut_after_operations` cuts the power at that disk operation, counted from
+    when the wristband is first presented.
     """
-    async with board.queue:
-        if not await board.wait_until_up(PATIENCE_S):
+    async with host.queue:
+        if not await host.wait_until_up(PATIENCE_S):
             return VisitResult.LEFT
-        await _ring_up(board, order)
+        await _ring_up(host, order)
         for attempt in range(TRIES_MAX):
-            if not await board.wait_until_up(PATIENCE_S):
+            if not await host.wait_until_up(PATIENCE_S):
                 return VisitResult.LEFT
             if attempt == 0 and cut_after_operations is not None:
-                board.machine.cut_power_soon(cut_after_operations)
-            screen = await present(board, band, pull if attempt == 0 else None)
-            found = _react(board, screen, chance.random(), gives_up)
-            if isinstance(found, VisitResult):
-                return found
-        board.command(Cancel())
+                host.machine.cut_power_soon(cut_after_operations)
+            screen = await present(host, band, tear_at if attempt == 0 else None)
+            result = _react(host, screen, rng.random(), abandon_probability)
+            if isinstance(result, VisitResult):
+                return result
+        host.command(Cancel())
         return VisitResult.LEFT
 
 
-async def _ring_up(board: ShellDevice, order: NewOrder) -> None:
+async def _ring_up(host: ShellHost, order: NewOrder) -> None:
     """Enter an order and wait for the screen. A wristband presented earlier would only show its balance."""
-    counter = board.checkout
-    if counter is not None:
-        since = len(counter.screens)
-        board.command(order)
-        await counter.wait_for_screen(since, VERDICT_TIMEOUT_S)
+    checkout = host.checkout
+    if checkout is not None:
+        since = len(checkout.screens)
+        host.command(order)
+        await checkout.wait_for_screen(since, VERDICT_TIMEOUT_S)
 
 
-async def present(board: ShellDevice, band: EmulatedWristband, pull: TearPoint | None = None) -> Screen | None:
+async def present(host: ShellHost, band: EmulatedWristband, tear_at: TearPoint | None = None) -> Screen | None:
     """Present a wristband and return the resulting screen, or None on timeout or if the device is down."""
-    counter = board.checkout
-    if counter is None:
+    checkout = host.checkout
+    if checkout is None:
         return None
-    since = len(counter.screens)
-    counter.present(band, pull)
-    screen = await counter.wait_for_verdict(since, VERDICT_TIMEOUT_S)
-    counter.remove_wristband()
+    since = len(checkout.screens)
+    checkout.present(band, tear_at)
+    screen = await checkout.wait_for_verdict(since, VERDICT_TIMEOUT_S)
+    checkout.remove_wristband()
     await trio.sleep(REMOVAL_S)
     return screen
 
 
-def _react(board: ShellDevice, screen: Screen | None, mood: float, gives_up: float) -> VisitResult | _Step:
+def _react(host: ShellHost, screen: Screen | None, draw: float, abandon_probability: float) -> VisitResult | _Step:
     match screen:
         case Green():
             return VisitResult.PAID
@@ -103,44 +103,44 @@ def _react(board: ShellDevice, screen: Screen | None, mood: float, gives_up: flo
             # The order was lost in a power cut before it became durable.
             return VisitResult.LEFT
         case Amber(notice=TapNotice.ASK_SERVED):
-            board.command(Served())
+            host.command(Served())
         case Amber(notice=TapNotice.CANNOT_FOLLOW | TapNotice.ANOTHER_WRISTBAND):
-            board.command(Cancel())
+            host.command(Cancel())
             return VisitResult.LEFT
         case Amber(notice=TapNotice.HOLD_AGAIN | TapNotice.UNFINISHED_AT_START):
-            if mood < gives_up:
+            if draw < abandon_probability:
                 return VisitResult.LEFT
-            if mood < 2 * gives_up:
-                board.command(Cancel())
+            if draw < 2 * abandon_probability:
+                host.command(Cancel())
                 return VisitResult.LEFT
         case _:
             pass
     return _Step.AGAIN
 
 
-async def resolve_open_taps(board: ShellDevice, bands: Sequence[EmulatedWristband]) -> None:
+async def resolve_open_taps(host: ShellHost, bands: Sequence[EmulatedWristband]) -> None:
     """Present every wristband again after closing, until the bar has no unresolved taps."""
-    async with board.queue:
+    async with host.queue:
         # Two passes are needed because one wristband's open order can hide the prompt for another.
         for band in [*bands, *bands]:
-            await _resolve_wristband(board, band)
+            await _resolve_wristband(host, band)
         # Cancel any remaining order, and confirm an approval that a power cut hid.
-        board.command(Cancel())
-        board.command(Served())
+        host.command(Cancel())
+        host.command(Served())
         await trio.sleep(REMOVAL_S)
 
 
-async def _resolve_wristband(board: ShellDevice, band: EmulatedWristband) -> None:
+async def _resolve_wristband(host: ShellHost, band: EmulatedWristband) -> None:
     """Present a wristband until the bar has no more prompts about it."""
     for _ in range(TRIES_MAX):
-        is_up = await board.wait_until_up(PATIENCE_S)
-        assert is_up and board.terminal is not None, "a board is up within a minute"
-        if isinstance(board.terminal.machine.phase, Armed):
-            board.command(Cancel())
+        is_up = await host.wait_until_up(PATIENCE_S)
+        assert is_up and host.terminal is not None, "a device must restart within a minute"
+        if isinstance(host.terminal.machine.phase, Armed):
+            host.command(Cancel())
             await trio.sleep(REMOVAL_S)
-        screen = await present(board, band)
+        screen = await present(host, band)
         if isinstance(screen, Amber) and screen.notice is TapNotice.ASK_SERVED:
-            board.command(Served())
+            host.command(Served())
             await trio.sleep(REMOVAL_S)
         elif not isinstance(screen, Green):
             break

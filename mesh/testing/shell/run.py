@@ -44,18 +44,18 @@ def run_shell(
         lies_about_sync: Make syncs do nothing, to test that the durability check fails.
         disk_fails: Also inject disk errors, after which the program restarts without a reboot.
     """
-    with ExitStack() as open_things:
-        directory = Path(open_things.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-")))
-        evening = ShellScenario(
-            seed, directory, open_things, Trace(tell), lies_about_sync=lies_about_sync, disk_fails=disk_fails
+    with ExitStack() as resources:
+        directory = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-")))
+        scenario = ShellScenario(
+            seed, directory, resources, Trace(tell), lies_about_sync=lies_about_sync, disk_fails=disk_fails
         )
         try:
-            return run_deterministically(evening.play, seed=seed)
+            return run_deterministically(scenario.play, seed=seed)
         except BaseExceptionGroup as group:
-            broken = _find_violation(group)
-            if broken is None:
+            violation = _find_violation(group)
+            if violation is None:
                 raise
-            raise broken from None
+            raise violation from None
 
 
 def _find_violation(error: BaseException) -> InvariantError | None:
@@ -64,6 +64,6 @@ def _find_violation(error: BaseException) -> InvariantError | None:
         case InvariantError():
             return error
         case BaseExceptionGroup(exceptions=inner):
-            return next((found for one in inner if (found := _find_violation(one)) is not None), None)
+            return next((found for member in inner if (found := _find_violation(member)) is not None), None)
         case _:
             return None

@@ -13,7 +13,7 @@ import trio
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.testing.disk import simulated_disk
 from mesh.testing.shell.checkout import EmulatedWristband, TearPoint
-from mesh.testing.shell.device import ShellDevice
+from mesh.testing.shell.device import ShellHost
 from mesh.testing.shell.final_checks import LIVENESS_S_MAX, FinalChecks, ShellRunResult
 from mesh.testing.shell.invariants import DurabilityMonitor
 from mesh.testing.shell.machine import SimMachine
@@ -59,7 +59,7 @@ class ShellScenario:
         self,
         seed: int,
         directory: Path,
-        open_things: ExitStack,
+        resources: ExitStack,
         trace: Trace,
         *,
         lies_about_sync: bool,
@@ -81,50 +81,51 @@ class ShellScenario:
             card_id_key=derive_seed(seed, "ids")[:16],
             card_mac_key=derive_seed(seed, "macs")[:16],
         )
-        self._scratch = open_things.enter_context(simulated_disk())
+        self._scratch = resources.enter_context(simulated_disk())
         venue = VenueAuthority(f"simulated {seed}")
         count = self._rng.randint(2, len(SELLERS))
         two_zones = count > 2 and self._rng.random() < 0.5
         enrolled = [venue.device(name, *roles) for name, roles in SELLERS[:count]]
         office = venue.device("office", Role.MANAGER, Role.COURIER)
         self._certificates = [device.certificate.der for device in [*enrolled, office]]
-        self._office = self._make_board(office, directory, open_things, NORTH, sells=False)
+        self._office = self._make_host(office, directory, resources, NORTH, sells=False)
         self._bars = [
-            self._make_board(device, directory, open_things, SOUTH if two_zones and number % 2 else NORTH, sells=True)
+            self._make_host(device, directory, resources, SOUTH if two_zones and number % 2 else NORTH, sells=True)
             for number, device in enumerate(enrolled)
         ]
-        self._boards = [self._office, *self._bars]
-        self._checks = FinalChecks(seed, self._boards, self._network, trace, self._config.card_id_key)
+        self._hosts = [self._office, *self._bars]
+        self._checks = FinalChecks(seed, self._hosts, self._network, trace, self._config.card_id_key)
         self._bands = [self._make_wristband(number) for number in range(HONEST_GUESTS + 2)]
 
-    def _make_board(
-        self, enrolled: EnrolledDevice, directory: Path, open_things: ExitStack, zone: str, *, sells: bool
-    ) -> ShellDevice:
+    def _make_host(
+        self, enrolled: EnrolledDevice, directory: Path, resources: ExitStack, zone: str, *, sells: bool
+    ) -> ShellHost:
         name = enrolled.certificate.name
-        place, scratch = enrolled.write_directory(directory / name), directory / f"{name} seen"
+        device_dir, scratch = enrolled.write_directory(directory / name), directory / f"{name} seen"
         scratch.mkdir()
-        vfs = open_things.enter_context(simulated_disk())
+        vfs = resources.enter_context(simulated_disk())
         machine = SimMachine(
-            self._seed, enrolled.certificate, place, vfs, self._trace, lies_about_sync=self._lies_about_sync
+            self._seed, enrolled.certificate, device_dir, vfs, self._trace, lies_about_sync=self._lies_about_sync
         )
-        chance, shy = random.Random(f"{self._seed}/{name}/counter"), random.Random(f"{self._seed}/{name}/card terminal")
+        rng, card_rng = (
+            random.Random(f"{self._seed}/{name}/counter"),
+            random.Random(f"{self._seed}/{name}/card terminal"),
+        )
         staff = SimCashier(
-            self._config.card_id_key, card_terminal=InstantCardTerminal(responds=lambda: shy.random() < 0.7)
+            self._config.card_id_key, card_terminal=InstantCardTerminal(responds=lambda: card_rng.random() < 0.7)
         )
-        watch = DurabilityMonitor(machine, self._scratch, scratch)
-        return ShellDevice(machine, self._network, watch, zone, sells=sells, chance=chance, staff=staff)
+        monitor = DurabilityMonitor(machine, self._scratch, scratch)
+        return ShellHost(machine, self._network, monitor, zone, sells=sells, rng=rng, staff=staff)
 
     def _make_wristband(self, number: int) -> EmulatedWristband:
         """Use NTAG213 for alternate wristbands on even seeds. In half of those, the cloned wristband is an NTAG."""
         chip = Chip.NTAG213 if self._seed % 2 == 0 and (number + self._seed // 2) % 2 else Chip.ISO_DEP
         return EmulatedWristband(f"band {number}", blank_image(derive_seed(self._seed, "band", number)[:8], chip))
 
-    # -- The evening -----------------------------------------------------------------------------------------------
-
     async def play(self) -> ShellRunResult:
         async with trio.open_nursery() as nursery:
-            for board in self._boards:
-                nursery.start_soon(board.run)
+            for host in self._hosts:
+                nursery.start_soon(host.run)
             await self._prepare_venue()
             clone = await self._run_fault_phase()
             self._network.heal()
@@ -150,8 +151,8 @@ class ShellScenario:
             await device.append(Lane.CONTROL, Kind.DEVICE, der)
         await self._checks.wait_for_convergence()
         # A clean shutdown syncs the replicas, so that a later power cut cannot erase the configuration.
-        for board in self._boards:
-            board.restart()
+        for host in self._hosts:
+            host.restart()
         await self._checks.wait_for_convergence()
         for band in self._bands:
             assert await visit(self._bars[0], band, top_up(START_MINOR), self._rng) is VisitResult.PAID
@@ -159,10 +160,10 @@ class ShellScenario:
 
     async def _run_fault_phase(self) -> EmulatedWristband:
         """Run guests concurrently with resets, a partition and power cuts. Return the cloned wristband."""
-        honest, (cheat, copied) = self._bands[:HONEST_GUESTS], self._bands[HONEST_GUESTS:]
-        in_parts = honest.pop()
+        honest, (cheat, original) = self._bands[:HONEST_GUESTS], self._bands[HONEST_GUESTS:]
+        split_payer = honest.pop()
         unlucky = honest.pop() if self._disk_fails else None
-        clone = copied.clone("clone")
+        clone = original.clone("clone")
         self._network.resets_enabled = True
         done = trio.Event()
         async with trio.open_nursery() as nursery:
@@ -172,8 +173,8 @@ class ShellScenario:
                     people.start_soon(self._run_guest, band)
                 people.start_soon(self._power_cut, honest[0])
                 people.start_soon(self._roll_back, cheat)
-                people.start_soon(self._double_spend, copied, clone)
-                people.start_soon(self._pay_split_orders, in_parts)
+                people.start_soon(self._double_spend, original, clone)
+                people.start_soon(self._pay_split_orders, split_payer)
                 if unlucky is not None:
                     people.start_soon(self._disk_failure, unlucky)
             await self._ensure_torn_write(honest[1])
@@ -182,33 +183,33 @@ class ShellScenario:
         return clone
 
     async def _run_guest(self, band: EmulatedWristband) -> None:
-        chance = random.Random(f"{self._seed}/{band.name}")
-        for _ in range(chance.randint(3, 5)):
-            await trio.sleep(chance.uniform(0.0, 15.0))
-            pull = chance.choice([TearPoint.READING, TearPoint.WRITING, TearPoint.WRITING, TearPoint.READING_BACK])
-            torn = chance.random() < TORN_SHARE
-            bar = chance.choice(self._bars)
-            await visit(bar, band, sale(chance.randint(50, 900)), chance, pull=pull if torn else None)
+        rng = random.Random(f"{self._seed}/{band.name}")
+        for _ in range(rng.randint(3, 5)):
+            await trio.sleep(rng.uniform(0.0, 15.0))
+            tear_at = rng.choice([TearPoint.READING, TearPoint.WRITING, TearPoint.WRITING, TearPoint.READING_BACK])
+            torn = rng.random() < TORN_SHARE
+            bar = rng.choice(self._bars)
+            await visit(bar, band, sale(rng.randint(50, 900)), rng, tear_at=tear_at if torn else None)
 
     async def _power_cut(self, band: EmulatedWristband) -> None:
         """Cut a bar's power during a tap: before a disk operation or during the wristband write."""
-        chance = random.Random(f"{self._seed}/power")
-        most, cuts = CUT_OPERATIONS_MAX, chance.randint(1, 2)
+        rng = random.Random(f"{self._seed}/power")
+        operations_max, cuts_wanted = CUT_OPERATIONS_MAX, rng.randint(1, 2)
         for _ in range(CUTS_TRIED_MAX):
-            await trio.sleep(chance.uniform(1.0, 15.0))
-            bar, order = chance.choice(self._bars), sale(chance.randint(50, 900))
-            if chance.random() < 0.3:
-                await visit(bar, band, order, chance, pull=TearPoint.WRITING_WITHOUT_POWER)
+            await trio.sleep(rng.uniform(1.0, 15.0))
+            bar, order = rng.choice(self._bars), sale(rng.randint(50, 900))
+            if rng.random() < 0.3:
+                await visit(bar, band, order, rng, tear_at=TearPoint.WRITING_WITHOUT_POWER)
             else:
-                await visit(bar, band, order, chance, cut_after_operations=chance.randint(1, most))
+                await visit(bar, band, order, rng, cut_after_operations=rng.randint(1, operations_max))
                 bar.machine.disk.cut_at = None
-                most = max(1, most // 2)
-            if sum(board.machine.power_cuts for board in self._boards) >= cuts:
+                operations_max = max(1, operations_max // 2)
+            if sum(host.machine.power_cuts for host in self._hosts) >= cuts_wanted:
                 break
 
     async def _pay_split_orders(self, band: EmulatedWristband) -> None:
         """Pay two orders with combinations of wristband, cash and bank card, cutting the power during the first."""
-        chance = random.Random(f"{self._seed}/parts")
+        rng = random.Random(f"{self._seed}/parts")
         kinds: list[tuple[ScriptedPayment, ...]] = [
             (band, PayCash(100), PayCard()),
             (PayCash(100), band, PayCard()),
@@ -216,58 +217,58 @@ class ShellScenario:
             (PayCash(),),
             (PayCard(),),
         ]
-        for number, ways in enumerate(chance.sample(kinds, 2)):
-            await trio.sleep(chance.uniform(1.0, 15.0))
-            bar, amount = chance.choice(self._bars), chance.randint(400, 900)
-            orders = [ScriptedOrder(amount, ways, chance.randint(50, 200))]
-            if chance.random() < VOID_PROBABILITY:
-                orders.append(ScriptedOrder(amount, ways, is_void=True))
+        for number, payments in enumerate(rng.sample(kinds, 2)):
+            await trio.sleep(rng.uniform(1.0, 15.0))
+            bar, amount = rng.choice(self._bars), rng.randint(400, 900)
+            orders = [ScriptedOrder(amount, payments, rng.randint(50, 200))]
+            if rng.random() < VOID_PROBABILITY:
+                orders.append(ScriptedOrder(amount, payments, is_void=True))
             if not number:
-                bar.machine.cut_power_soon(chance.randint(1, PARTS_OPERATIONS_MAX))
+                bar.machine.cut_power_soon(rng.randint(1, PARTS_OPERATIONS_MAX))
             await bar.complete_orders(orders, PATIENCE_S)
             bar.machine.disk.cut_at = None
 
     async def _disk_failure(self, band: EmulatedWristband) -> None:
         """Inject disk errors during taps. Each one ends the program, which restarts without a reboot."""
-        chance = random.Random(f"{self._seed}/failing disk")
+        rng = random.Random(f"{self._seed}/failing disk")
         for _ in range(FAILURES_MAX):
-            await trio.sleep(chance.uniform(1.0, 10.0))
-            bar = chance.choice(self._bars)
-            bar.machine.fail_soon(chance.randint(1, CUT_OPERATIONS_MAX))
-            await visit(bar, band, sale(chance.randint(50, 900)), chance)
+            await trio.sleep(rng.uniform(1.0, 10.0))
+            bar = rng.choice(self._bars)
+            bar.machine.fail_soon(rng.randint(1, CUT_OPERATIONS_MAX))
+            await visit(bar, band, sale(rng.randint(50, 900)), rng)
             bar.machine.disk.failure = None
 
     async def _roll_back(self, band: EmulatedWristband) -> None:
         """Buy, restore the wristband's earlier contents, and try to buy again."""
-        chance = random.Random(f"{self._seed}/{band.name}")
+        rng = random.Random(f"{self._seed}/{band.name}")
         for _ in range(2):
-            await trio.sleep(chance.uniform(0.0, 15.0))
+            await trio.sleep(rng.uniform(0.0, 15.0))
             earlier = band.image.memory
-            await visit(chance.choice(self._bars), band, sale(chance.randint(50, 900)), chance)
+            await visit(rng.choice(self._bars), band, sale(rng.randint(50, 900)), rng)
             band.image = replace(band.image, memory=earlier)
-            await trio.sleep(chance.uniform(0.0, 3.0))
-            await visit(chance.choice(self._bars), band, sale(chance.randint(50, 900)), chance)
+            await trio.sleep(rng.uniform(0.0, 3.0))
+            await visit(rng.choice(self._bars), band, sale(rng.randint(50, 900)), rng)
 
     async def _ensure_torn_write(self, band: EmulatedWristband) -> None:
         """Tear a write if no tap has been interrupted yet."""
         for _ in range(TEARS_TRIED_MAX):
             if self._checks.tears():
                 break
-            await visit(self._bars[0], band, sale(100), self._rng, pull=TearPoint.WRITING)
+            await visit(self._bars[0], band, sale(100), self._rng, tear_at=TearPoint.WRITING)
 
-    async def _double_spend(self, copied: EmulatedWristband, clone: EmulatedWristband) -> None:
+    async def _double_spend(self, original: EmulatedWristband, clone: EmulatedWristband) -> None:
         """Spend the same wristband record on both sides of a network partition."""
-        chance = random.Random(f"{self._seed}/clone")
-        await trio.sleep(chance.uniform(5.0, 20.0))
-        one, other = chance.sample(self._bars, 2)
-        others = [board.name for board in self._boards if board not in {one, other}]
-        near = [name for name in others if chance.random() < 0.5]
-        self._network.partition([[one.name, *near], [other.name, *(name for name in others if name not in near)]])
-        for bar, band in ((one, copied), (other, clone)):
+        rng = random.Random(f"{self._seed}/clone")
+        await trio.sleep(rng.uniform(5.0, 20.0))
+        first, second = rng.sample(self._bars, 2)
+        others = [host.name for host in self._hosts if host not in {first, second}]
+        near = [name for name in others if rng.random() < 0.5]
+        self._network.partition([[first.name, *near], [second.name, *(name for name in others if name not in near)]])
+        for bar, band in ((first, original), (second, clone)):
             for _ in range(CLONE_TRIES_MAX):
-                if await visit(bar, band, sale(chance.randint(50, 900)), chance, gives_up=0.0) is VisitResult.PAID:
+                if await visit(bar, band, sale(rng.randint(50, 900)), rng, abandon_probability=0.0) is VisitResult.PAID:
                     break
-        await trio.sleep(chance.uniform(5.0, 20.0))
+        await trio.sleep(rng.uniform(5.0, 20.0))
         self._network.partition([])
 
     async def _reset_streams(self, done: trio.Event) -> None:

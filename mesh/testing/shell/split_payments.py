@@ -18,7 +18,7 @@ from mesh.entries.sale import PaymentMethod
 from mesh.shell.devices.device import Device
 from mesh.shell.storage.store import BatchStore
 from mesh.testing.shell.checkout import CheckoutHardware, EmulatedWristband
-from mesh.testing.venue_sim.cash_drawer import SimCashDrawer, reconcile_register
+from mesh.testing.venue_sim.cash_drawer import SimCashDrawer, awaits_serving, reconcile_register
 from reader.card import card_id
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder
@@ -56,11 +56,11 @@ class InstantCardTerminal:
     has_charged: bool = False
     """The result of the latest request, as shown on the display."""
 
-    def charge(self, asked: events.RequestCardPayment, command: Callable[[Command], None]) -> None:
-        self.charged_minor += asked.amount_minor
+    def charge(self, request: events.RequestCardPayment, command: Callable[[Command], None]) -> None:
+        self.charged_minor += request.amount_minor
         self.has_charged = True
         if self.responds():
-            command(BankCardResult(events.CardCharged(b"***1234 77"), asked.request))
+            command(BankCardResult(events.CardCharged(b"***1234 77"), request.request))
 
 
 @dataclass(slots=True)
@@ -92,8 +92,8 @@ class SimCashier:
             return list(newest_first(logs, store.read_entries))[::-1]
 
         entries = await device.read_store(logs[0].log_id, read)
-        _, half = split_intent_rows(await device.read_own(lambda store: store.intents()))
-        return list(reconcile_register(self.drawer, self.card_terminal.charged_minor, entries, half))
+        _, partial_order = split_intent_rows(await device.read_own(lambda store: store.intents()))
+        return list(reconcile_register(self.drawer, self.card_terminal.charged_minor, entries, partial_order))
 
 
 @dataclass(slots=True)
@@ -110,108 +110,111 @@ class ScriptedOrder:
     """The nonce of each attempt. An order lost in a power cut is rung up again."""
 
     async def complete(
-        self, place: RunningCheckout, staff: SimCashier, screens: Callable[[], Sequence[events.Screen]]
+        self, checkout: RunningCheckout, staff: SimCashier, screens: Callable[[], Sequence[events.Screen]]
     ) -> bool:
         """Continue the order until it is shown as complete. Return False if the process ends first."""
-        place.terminal.ask_card_terminal = lambda asked: staff.card_terminal.charge(asked, place.command)
+        checkout.terminal.ask_card_terminal = lambda request: staff.card_terminal.charge(request, checkout.command)
         for _ in range(POLLS_MAX):
             await trio.sleep(POLL_S)
-            if not place.is_up():
+            if not checkout.is_up():
                 return False
-            over = {_completed_nonce(screen) for screen in staff.read_new_screens(screens())}
-            self.is_over = self.is_over or not over.isdisjoint(self._nonces)
-            if await self._step(place, staff):
+            completed = {_completed_nonce(screen) for screen in staff.read_new_screens(screens())}
+            self.is_over = self.is_over or not completed.isdisjoint(self._nonces)
+            if await self._step(checkout, staff):
                 return True
-        raise AssertionError(f"staff cannot bring an order to its end: {place.terminal.machine.phase}")
+        raise AssertionError(f"the order is stuck in phase {checkout.terminal.machine.phase}")
 
-    async def _step(self, place: RunningCheckout, staff: SimCashier) -> bool:
+    async def _step(self, checkout: RunningCheckout, staff: SimCashier) -> bool:
         """Take the next action that the screen asks for. Return True if the order is finished."""
-        machine = place.terminal.machine
-        if any(one.committed for one in machine.open_intents) or (
-            machine.partial is not None and machine.partial.order.is_settled
-        ):
-            place.command(events.Served())
+        machine = checkout.terminal.machine
+        if awaits_serving(machine):
+            checkout.command(events.Served())
             return False
         match machine.phase:
             case AwaitingTerminal():
-                place.command(events.Cancel())
+                checkout.command(events.Cancel())
             case ConfirmingCharge():
-                place.command(events.CardCharged() if staff.card_terminal.has_charged else events.CardNotCharged())
+                checkout.command(events.CardCharged() if staff.card_terminal.has_charged else events.CardNotCharged())
             case ConfirmingServed():
-                place.command(events.NotServed())
+                checkout.command(events.NotServed())
             case Unfinished(intent=intent):
-                await self._present(place, staff, intent.card)
+                await self._present(checkout, staff, intent.card)
             case (
-                Armed(basket=Basket(order=CheckoutOrder() as rung)) | Idle(unpaid=Basket(order=CheckoutOrder() as rung))
+                Armed(basket=Basket(order=CheckoutOrder() as order))
+                | Idle(unpaid=Basket(order=CheckoutOrder() as order))
             ):
-                await self._pay(place, staff, rung)
+                await self._pay(checkout, staff, order)
             case _ if self.is_over:
                 return True
             case _:
-                place.command(VoidLastSale() if self.is_void else NewOrder(Operation.SALE, self.amount_minor))
+                checkout.command(VoidLastSale() if self.is_void else NewOrder(Operation.SALE, self.amount_minor))
         return False
 
-    async def _pay(self, place: RunningCheckout, staff: SimCashier, rung: CheckoutOrder) -> None:
+    async def _pay(self, checkout: RunningCheckout, staff: SimCashier, order: CheckoutOrder) -> None:
         """Make the next payment or refund."""
-        self._nonces.add(rung.nonce)
-        if rung.refunds_due:
-            await self._refund(place, staff, rung)
+        self._nonces.add(order.nonce)
+        if order.refunds_due:
+            await self._refund(checkout, staff, order)
             return
-        way = self.payments[min(len(rung.payments), len(self.payments) - 1)]
-        is_last = len(rung.payments) >= len(self.payments) - 1
-        match way:
+        payment = self.payments[min(len(order.payments), len(self.payments) - 1)]
+        is_last = len(order.payments) >= len(self.payments) - 1
+        match payment:
             case events.PayCash(handed_minor=handed):
-                due = rung.remaining_minor if is_last or handed is None else handed
+                due = order.remaining_minor if is_last or handed is None else handed
                 staff.cash_requested_minor += due - staff.drawer.on_counter_minor
                 staff.drawer.on_counter_minor = due
-                place.command(events.PayCash(due))
+                checkout.command(events.PayCash(due))
             case events.PayCard():
                 staff.card_terminal.has_charged = False
-                place.command(way)
+                checkout.command(payment)
             case events.PayVoucher():
-                place.command(way)
+                checkout.command(payment)
             case EmulatedWristband() as band:
-                place.command(events.PayWristband(None if is_last else self.part_minor))
+                checkout.command(events.PayWristband(None if is_last else self.part_minor))
                 await trio.sleep(POLL_S)
-                await self._present(place, staff, staff.wristband_id_of(band))
+                await self._present(checkout, staff, staff.wristband_id_of(band))
 
-    async def _refund(self, place: RunningCheckout, staff: SimCashier, rung: CheckoutOrder) -> None:
-        if rung.refunds_due[0].card:
-            if isinstance(place.terminal.machine.phase, Idle):
-                place.command(events.PayWristband())
+    async def _refund(self, checkout: RunningCheckout, staff: SimCashier, order: CheckoutOrder) -> None:
+        if order.refunds_due[0].card:
+            if isinstance(checkout.terminal.machine.phase, Idle):
+                checkout.command(events.PayWristband())
                 await trio.sleep(POLL_S)
-            await self._present(place, staff, rung.refunds_due[0].card)
+            await self._present(checkout, staff, order.refunds_due[0].card)
         else:
             staff.card_terminal.has_charged = False
             others: dict[PaymentMethod, Command] = {
                 PaymentMethod.CARD: events.PayCard(),
                 PaymentMethod.VOUCHER: events.PayVoucher(),
             }
-            place.command(others.get(rung.refunds_due[0].kind, events.PayCash()))
+            checkout.command(others.get(order.refunds_due[0].kind, events.PayCash()))
 
-    async def _present(self, place: RunningCheckout, staff: SimCashier, card: bytes) -> None:
+    async def _present(self, checkout: RunningCheckout, staff: SimCashier, band_id: bytes) -> None:
         """Present the requested wristband, or cancel if it belongs to an earlier guest."""
         band = next(
-            (way for way in self.payments if isinstance(way, EmulatedWristband) and staff.wristband_id_of(way) == card),
+            (
+                payment
+                for payment in self.payments
+                if isinstance(payment, EmulatedWristband) and staff.wristband_id_of(payment) == band_id
+            ),
             None,
         )
         if band is None:
-            place.command(events.Cancel())
+            checkout.command(events.Cancel())
             return
-        since = len(place.hardware.screens)
-        place.hardware.present(band)
-        await place.hardware.wait_for_verdict(since, VERDICT_TIMEOUT_S)
-        place.hardware.remove_wristband()
+        since = len(checkout.hardware.screens)
+        checkout.hardware.present(band)
+        await checkout.hardware.wait_for_verdict(since, VERDICT_TIMEOUT_S)
+        checkout.hardware.remove_wristband()
 
 
 def _completed_nonce(screen: events.Screen) -> bytes:
     """Return the nonce of the order that a screen shows as paid or refunded, or b"" if there is none."""
     match screen:
-        case events.OrderSettled(order=rung) | events.Green(intent=Intent(order=CheckoutOrder() as rung)):
-            return rung.nonce
-        case events.Amber(notice=notice, order=CheckoutOrder() as rung) if (
-            rung.is_settled or notice is events.TapNotice.PAID_BEFORE_RESTART
+        case events.OrderSettled(order=order) | events.Green(intent=Intent(order=CheckoutOrder() as order)):
+            return order.nonce
+        case events.Amber(notice=notice, order=CheckoutOrder() as order) if (
+            order.is_settled or notice is events.TapNotice.PAID_BEFORE_RESTART
         ):
-            return rung.nonce
+            return order.nonce
         case _:
             return b""

@@ -57,25 +57,25 @@ class _Pipe:
     size: int = 0
     changed: ChangeSignal = field(default_factory=ChangeSignal)
 
-    def put(self, what: bytes | EndOfStream) -> None:
+    def put(self, item: bytes | EndOfStream) -> None:
         before = self.arriving[-1][0] if self.arriving else 0.0
-        at = max(before, trio.current_time() + self.latency_s * self.rng.uniform(1.0, 3.0))
-        self.arriving.append((at, what))
-        self.size += len(what) if isinstance(what, bytes) else 0
+        arrival = max(before, trio.current_time() + self.latency_s * self.rng.uniform(1.0, 3.0))
+        self.arriving.append((arrival, item))
+        self.size += len(item) if isinstance(item, bytes) else 0
         self.changed.set()
 
     def take(self, bytes_max: int) -> bytes:
-        at, what = self.arriving[0]
-        match what:
+        arrival, item = self.arriving[0]
+        match item:
             case EndOfStream.CLOSED:
                 return b""
             case EndOfStream.RESET:
                 raise trio.BrokenResourceError("the stream was reset") from ConnectionResetError()
             case bytes():
                 del self.arriving[0]
-                if len(what) > bytes_max:
-                    self.arriving.appendleft((at, what[bytes_max:]))
-                taken = what[:bytes_max]
+                if len(item) > bytes_max:
+                    self.arriving.appendleft((arrival, item[bytes_max:]))
+                taken = item[:bytes_max]
                 self.size -= len(taken)
                 self.changed.set()
                 return taken
@@ -94,20 +94,22 @@ class _Duplex:
         """Queue a reset in both directions, after the data already sent."""
         if not self.is_reset:
             self.is_reset = True
-            for way in self.pipes:
-                way.put(EndOfStream.RESET)
+            for pipe in self.pipes:
+                pipe.put(EndOfStream.RESET)
 
 
 class MemoryStream(trio.abc.Stream):
     """An endpoint of a connection. `dialled` is True on the client side."""
 
-    def __init__(self, air: MemoryNetwork, machine: SimMachine, peer: str, wire: _Duplex, *, dialled: bool) -> None:
-        self.duplex = wire
+    def __init__(
+        self, network: MemoryNetwork, machine: SimMachine, peer: str, duplex: _Duplex, *, dialled: bool
+    ) -> None:
+        self.duplex = duplex
         self.is_closed = False
-        self._network, self._machine, self._peer = air, machine, peer
+        self._network, self._machine, self._peer = network, machine, peer
         self._disk = machine.disk
         """Each boot has a new disk object, so this stream stays dead after the power returns."""
-        self._outgoing, self._incoming = wire.pipes if dialled else wire.pipes[::-1]
+        self._outgoing, self._incoming = duplex.pipes if dialled else duplex.pipes[::-1]
 
     @property
     def _is_alive(self) -> bool:
@@ -130,45 +132,45 @@ class MemoryStream(trio.abc.Stream):
             self._transmit(left[:size])
             left = left[size:]
 
-    def _transmit(self, piece: bytes) -> None:
-        wire = self.duplex
-        if wire.bytes_until_reset is not None:
-            piece = piece[: wire.bytes_until_reset]
-            wire.bytes_until_reset -= len(piece)
-        if piece:
-            self._machine.note(f"sends to {self._peer}", piece)
-            self._outgoing.put(piece)
-        if wire.bytes_until_reset == 0:
+    def _transmit(self, segment: bytes) -> None:
+        duplex = self.duplex
+        if duplex.bytes_until_reset is not None:
+            segment = segment[: duplex.bytes_until_reset]
+            duplex.bytes_until_reset -= len(segment)
+        if segment:
+            self._machine.note(f"sends to {self._peer}", segment)
+            self._outgoing.put(segment)
+        if duplex.bytes_until_reset == 0:
             self._network.resets += 1
-            wire.reset()
+            duplex.reset()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         await trio.lowlevel.checkpoint()
-        way = self._incoming
+        pipe = self._incoming
         while True:
             self._require_open()
             if not self._is_alive:
-                raise trio.BrokenResourceError("the power is gone")
-            if not way.arriving:
-                await way.changed.wait()
+                raise trio.BrokenResourceError("the power is off")
+            if not pipe.arriving:
+                await pipe.changed.wait()
             elif self._network.is_partitioned(self._machine.name, self._peer):
-                await self._wait_for_any(way.changed, self._network.changed)
-            elif way.arriving[0][0] > trio.current_time():
-                with trio.move_on_at(way.arriving[0][0]):
-                    await way.changed.wait()
+                await self._wait_for_any(pipe.changed, self._network.changed)
+            elif pipe.arriving[0][0] > trio.current_time():
+                with trio.move_on_at(pipe.arriving[0][0]):
+                    await pipe.changed.wait()
             else:
-                return way.take(SEGMENT_BYTES_MAX if max_bytes is None else max_bytes)
+                return pipe.take(SEGMENT_BYTES_MAX if max_bytes is None else max_bytes)
 
     @staticmethod
     async def _wait_for_any(*signals: ChangeSignal) -> None:
         async with trio.open_nursery() as nursery:
 
-            async def one(signal: ChangeSignal) -> None:
+            async def wait_for(signal: ChangeSignal) -> None:
                 await signal.wait()
                 nursery.cancel_scope.cancel()
 
             for signal in signals:
-                nursery.start_soon(one, signal)
+                nursery.start_soon(wait_for, signal)
 
     async def aclose(self) -> None:
         self.close()
@@ -193,9 +195,9 @@ class MemoryStream(trio.abc.Stream):
 
 
 class _MemoryListener(trio.abc.Listener[trio.abc.Stream]):
-    def __init__(self, air: MemoryNetwork, name: str) -> None:
+    def __init__(self, network: MemoryNetwork, name: str) -> None:
         self.backlog, self._incoming = trio.open_memory_channel[MemoryStream](HANDSHAKES_MAX)
-        self._network, self._name = air, name
+        self._network, self._name = network, name
 
     async def accept(self) -> trio.abc.Stream:
         return await self._incoming.receive()
@@ -233,8 +235,8 @@ class MemoryNetwork:
         for end in self._ends:
             end.duplex.bytes_until_reset = None
 
-    def is_partitioned(self, one: str, other: str) -> bool:
-        return self._sides.get(one) != self._sides.get(other)
+    def is_partitioned(self, first: str, second: str) -> bool:
+        return self._sides.get(first) != self._sides.get(second)
 
     def reset_some(self, share: float) -> None:
         """Reset a fraction of the open streams, and at least one."""
@@ -245,9 +247,9 @@ class MemoryNetwork:
 
     def listen(self, machine: SimMachine) -> BoundListeners:
         self._port += 1
-        door = _MemoryListener(self, machine.name)
-        self.listeners[machine.name] = (self._port, door, machine)
-        return BoundListeners([door], self._port)
+        listener = _MemoryListener(self, machine.name)
+        self.listeners[machine.name] = (self._port, listener, machine)
+        return BoundListeners([listener], self._port)
 
     async def connect(self, machine: SimMachine, name: str, port: int) -> MemoryStream:
         """Open a stream. Raises `OSError` if the peer is unreachable or not listening."""
@@ -259,18 +261,18 @@ class MemoryNetwork:
         if known is None or known[0] != port:
             raise ConnectionRefusedError(f"{name} does not listen at {port}")
         resets = self.resets_enabled and self._rng.random() < RESET_PROBABILITY
-        carries = self._rng.randint(0, RESET_BYTES_MAX) if resets else None
+        bytes_until_reset = self._rng.randint(0, RESET_BYTES_MAX) if resets else None
         latency_s = self._rng.uniform(*LATENCY_S)
-        wire = _Duplex((_Pipe(latency_s, self._rng), _Pipe(latency_s, self._rng)), carries)
-        here = MemoryStream(self, machine, name, wire, dialled=True)
-        there = MemoryStream(self, known[2], machine.name, wire, dialled=False)
+        duplex = _Duplex((_Pipe(latency_s, self._rng), _Pipe(latency_s, self._rng)), bytes_until_reset)
+        client = MemoryStream(self, machine, name, duplex, dialled=True)
+        server = MemoryStream(self, known[2], machine.name, duplex, dialled=False)
         try:
-            known[1].backlog.send_nowait(there)
+            known[1].backlog.send_nowait(server)
         except (trio.WouldBlock, trio.BrokenResourceError) as error:
             raise ConnectionRefusedError(f"{name} takes no more") from error
-        self._ends = [end for end in self._ends if not end.is_closed and not end.duplex.is_reset] + [here]
+        self._ends = [end for end in self._ends if not end.is_closed and not end.duplex.is_reset] + [client]
         self.streams += 1
-        return here
+        return client
 
     def announce(self, name: str, own: NodeAnnouncement) -> None:
         self.announced[name] = own
@@ -278,14 +280,18 @@ class MemoryNetwork:
 
     async def discover(self, machine: SimMachine, send: trio.MemorySendChannel[DiscoveryEvent]) -> None:
         """Report each reachable device's announcement, and again whenever it changes."""
-        told: dict[str, NodeAnnouncement] = {}
+        reported: dict[str, NodeAnnouncement] = {}
         while True:
-            for name, said in sorted(self.announced.items()):
-                if name == machine.name or told.get(name) == said or self.is_partitioned(machine.name, name):
+            for name, announcement in sorted(self.announced.items()):
+                if (
+                    name == machine.name
+                    or reported.get(name) == announcement
+                    or self.is_partitioned(machine.name, name)
+                ):
                     continue
                 await trio.sleep(self._rng.uniform(*DISCOVERY_DELAY_S))
-                told[name] = said
-                await send.send(PeerFound(name, (name,), said.port, said.zone, said.node))
+                reported[name] = announcement
+                await send.send(PeerFound(name, (name,), announcement.port, announcement.zone, announcement.node))
                 break
             else:
                 await self.changed.wait()
@@ -294,8 +300,8 @@ class MemoryNetwork:
 class MemoryTransport:
     """Implements `mesh.shell.net.transport.LinkTransport` for one device."""
 
-    def __init__(self, air: MemoryNetwork, machine: SimMachine, root: VenueRoot) -> None:
-        self._network, self._machine, self._root = air, machine, root
+    def __init__(self, network: MemoryNetwork, machine: SimMachine, root: VenueRoot) -> None:
+        self._network, self._machine, self._root = network, machine, root
 
     async def listen(self, host: str, port: int) -> BoundListeners:
         await trio.lowlevel.checkpoint()
@@ -310,7 +316,7 @@ class MemoryTransport:
             await stream.send_all(len(own).to_bytes(2, "big") + own)
             size = int.from_bytes(await _receive_exactly(stream, 2), "big")
             if size > CERTIFICATE_BYTES_MAX:
-                raise SimHandshakeError("no certificate has that size")
+                raise SimHandshakeError("the peer's certificate is too large")
             return parse_device_certificate(await _receive_exactly(stream, size), self._root)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise SimHandshakeError("the connection broke during the handshake") from error

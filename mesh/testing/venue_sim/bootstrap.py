@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from mesh.core.bundle_key import KeyName, encode_sealed_keys, key_id, may_hold_bundle_key, seal_for
 from mesh.core.chain import NONCE_BYTES, EntryBatch, encode_genesis, validate_batch
@@ -14,11 +13,10 @@ from mesh.device.writing import write_batches
 from mesh.limits import BATCH_ENTRIES_MAX, BUNDLE_BOXES_PER_ENTRY_MAX
 from mesh.testing.scenario import Scenario
 from mesh.testing.venue_sim.device import SimDevice
-from mesh.testing.venue_sim.process import START_UNIX_MS
+from mesh.testing.venue_sim.wristband import CARD_ID_KEY
 from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
+from mesh.testing.virtual.clock import START_UNIX_MS
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
-
-CARD_ID_KEY: Final = bytes(16)
 
 
 class BootstrapLog:
@@ -38,17 +36,17 @@ class BootstrapLog:
             self._append(Kind.DEVICE, device.certificate.der)
         if scenario.phones.count or scenario.actions:
             self._append_bundle_key((*devices, settlement))
-        at = range(0, len(self.entries), BATCH_ENTRIES_MAX)
+        starts = range(0, len(self.entries), BATCH_ENTRIES_MAX)
         self.batches: list[EntryBatch] = [
-            validate_batch(self.log_id, self.entries[i : i + BATCH_ENTRIES_MAX]) for i in at
+            validate_batch(self.log_id, self.entries[i : i + BATCH_ENTRIES_MAX]) for i in starts
         ]
 
     def _append_bundle_key(self, devices: Sequence[EnrolledDevice]) -> None:
         key = derive_seed(self._office.venue.name, "bundle key")
         holders = [device.certificate for device in devices if may_hold_bundle_key(device.certificate.roles)]
-        boxes = [(one.serial, seal_for(key, one.link_key, derive_seed(key, one.serial))) for one in holders]
-        for at in range(0, len(boxes), BUNDLE_BOXES_PER_ENTRY_MAX):
-            part = dict(boxes[at : at + BUNDLE_BOXES_PER_ENTRY_MAX])
+        boxes = [(holder.serial, seal_for(key, holder.link_key, derive_seed(key, holder.serial))) for holder in holders]
+        for start in range(0, len(boxes), BUNDLE_BOXES_PER_ENTRY_MAX):
+            part = dict(boxes[start : start + BUNDLE_BOXES_PER_ENTRY_MAX])
             self._append(Kind.BUNDLE_KEY, encode_sealed_keys(KeyName(1, key_id(key)), part))
 
     def _append(self, kind: Kind, body: bytes) -> bytes:

@@ -46,8 +46,8 @@ class ChargeAttempt:
 
 
 class SimCardTerminal:
-    def __init__(self, clock: VirtualClock, chance: random.Random) -> None:
-        self._clock, self._rng = clock, chance
+    def __init__(self, clock: VirtualClock, rng: random.Random) -> None:
+        self._clock, self._rng = clock, rng
         self.failure_rate = 0.0
         """Fraction of requests with a behaviour other than `CHARGES`."""
         self.charged_minor = 0
@@ -58,29 +58,31 @@ class SimCardTerminal:
         self.unreported: list[ChargeAttempt] = []
         """Charges that completed after staff reported "not charged", and that have not been refunded."""
 
-    def charge(self, amount_minor: int, answer: Callable[[ChargeResponse], None]) -> None:
+    def charge(self, amount_minor: int, respond: Callable[[ChargeResponse], None]) -> None:
         """Start a charge, or a refund if the amount is negative. As in production, a busy terminal declines."""
         if self.last_request is not None and not self.last_request.is_finished:
-            answer(CardNotCharged(STILL_BUSY))
+            respond(CardNotCharged(STILL_BUSY))
             return
         self.request_count += 1
-        request = self.last_request = ChargeAttempt(amount_minor, answer)
-        has_trouble = self._rng.random() < self.failure_rate
-        mood = (
-            self._rng.choice([mood for mood in TerminalBehaviour if mood is not TerminalBehaviour.CHARGES])
-            if has_trouble
+        request = self.last_request = ChargeAttempt(amount_minor, respond)
+        misbehaves = self._rng.random() < self.failure_rate
+        behaviour = (
+            self._rng.choice(
+                [behaviour for behaviour in TerminalBehaviour if behaviour is not TerminalBehaviour.CHARGES]
+            )
+            if misbehaves
             else TerminalBehaviour.CHARGES
         )
-        after_s = self._rng.uniform(*(LATE_RESPONSE_S if mood is TerminalBehaviour.CHARGES_LATE else RESPONSE_S))
-        self._clock.after(after_s, lambda: self._complete(request, mood))
+        after_s = self._rng.uniform(*(LATE_RESPONSE_S if behaviour is TerminalBehaviour.CHARGES_LATE else RESPONSE_S))
+        self._clock.after(after_s, lambda: self._complete(request, behaviour))
 
-    def _complete(self, request: ChargeAttempt, mood: TerminalBehaviour) -> None:
+    def _complete(self, request: ChargeAttempt, behaviour: TerminalBehaviour) -> None:
         request.is_finished = True
-        request.has_charged = mood not in {TerminalBehaviour.DECLINES, TerminalBehaviour.DECLINES_SILENTLY}
+        request.has_charged = behaviour not in {TerminalBehaviour.DECLINES, TerminalBehaviour.DECLINES_SILENTLY}
         if request.has_charged:
             self.charged_minor += request.amount_minor
             self.unreported += [request] * request.was_denied
-        match mood:
+        match behaviour:
             case TerminalBehaviour.CHARGES | TerminalBehaviour.CHARGES_LATE:
                 request.respond(CardCharged(b"***1234 77"))
             case TerminalBehaviour.DECLINES:

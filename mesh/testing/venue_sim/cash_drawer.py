@@ -17,6 +17,7 @@ from mesh.views.register.day import CASH_IN_OPERATIONS, BusinessDay, add_entry
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder
 from reader.tap.events import Amber, Green, OrderSettled, Screen, TapNotice
+from reader.tap.machine import TapState
 
 
 @dataclass(slots=True)
@@ -38,18 +39,18 @@ class SimCashDrawer:
     def on_screen(self, screen: Screen) -> int:
         """Move cash as the screen instructs. Return the amount that staff must refund on the bank card terminal."""
         match screen:
-            case OrderSettled(order=rung):
-                self._record_payments(rung)
+            case OrderSettled(order=order):
+                self._record_payments(order)
             case Green(intent=intent):
                 self._record_approval(intent.tap_id, intent.operation, intent.amount_minor)
                 if intent.order_after is not None:
                     self._record_payments(intent.order_after)
             case Amber(notice=TapNotice.PAID_BEFORE_RESTART, tap_id=tap_id, operation=Operation() as operation):
                 self._record_approval(tap_id, operation, screen.amount_minor)
-            case Amber(notice=TapNotice.CANCELLED | TapNotice.PART_CREDITED, order=CheckoutOrder() as rung):
-                return self._refund(rung)
-            case Amber(order=CheckoutOrder() as rung) if rung.nonce not in self.refunded_orders:
-                self._record_payments(rung)
+            case Amber(notice=TapNotice.CANCELLED | TapNotice.PART_CREDITED, order=CheckoutOrder() as order):
+                return self._refund(order)
+            case Amber(order=CheckoutOrder() as order) if order.nonce not in self.refunded_orders:
+                self._record_payments(order)
             case _:
                 pass
         return 0
@@ -59,29 +60,35 @@ class SimCashDrawer:
             self.approved_taps.add(tap_id)
             self.cash_minor += amount_minor * ((operation in CASH_IN_OPERATIONS) - (operation is Operation.PAYOUT))
 
-    def _record_payments(self, rung: CheckoutOrder) -> None:
+    def _record_payments(self, order: CheckoutOrder) -> None:
         """Move confirmed cash from the counter to the drawer, and refunded cash from the drawer to the guest."""
-        moves = _total_by_method(rung.payments, PaymentMethod.CASH) - self.cash_by_order.get(rung.nonce, 0)
-        if moves > 0:
-            moves = min(moves, self.on_counter_minor)
-            self.on_counter_minor -= moves
-        if moves:
-            self.cash_by_order[rung.nonce] = self.cash_by_order.get(rung.nonce, 0) + moves
-            self.cash_minor += moves
-        if rung.is_settled:
-            self.served[rung.nonce] = rung.total_minor
+        delta = _total_by_method(order.payments, PaymentMethod.CASH) - self.cash_by_order.get(order.nonce, 0)
+        if delta > 0:
+            delta = min(delta, self.on_counter_minor)
+            self.on_counter_minor -= delta
+        if delta:
+            self.cash_by_order[order.nonce] = self.cash_by_order.get(order.nonce, 0) + delta
+            self.cash_minor += delta
+        if order.is_settled:
+            self.served[order.nonce] = order.total_minor
 
-    def _refund(self, rung: CheckoutOrder) -> int:
+    def _refund(self, order: CheckoutOrder) -> int:
         """Refund a cancelled order's cash and return its bank card total. Idempotent: a restart repeats the screen."""
-        if rung.nonce in self.refunded_orders:
+        if order.nonce in self.refunded_orders:
             return 0
-        self.refunded_orders.add(rung.nonce)
-        self.cash_minor -= self.cash_by_order.pop(rung.nonce, 0)
-        return _total_by_method(rung.payments, PaymentMethod.CARD)
+        self.refunded_orders.add(order.nonce)
+        self.cash_minor -= self.cash_by_order.pop(order.nonce, 0)
+        return _total_by_method(order.payments, PaymentMethod.CARD)
+
+
+def awaits_serving(machine: TapState) -> bool:
+    """Return True if an order is fully paid and staff has yet to confirm that it was served."""
+    is_paid = machine.partial is not None and machine.partial.order.is_settled
+    return is_paid or any(intent.committed for intent in machine.open_intents)
 
 
 def reconcile_register(
-    till: SimCashDrawer, cards_minor: int, entries: Sequence[Entry], half: SavedOrder | None
+    drawer: SimCashDrawer, cards_minor: int, entries: Sequence[Entry], partial_order: SavedOrder | None
 ) -> Iterator[str]:
     """Yield each discrepancy in a register's log, as a phrase to follow the register's name.
 
@@ -89,59 +96,65 @@ def reconcile_register(
     charges that the register could not have learned about.
     """
     sales = [decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE]
-    parts = () if half is None or half.order.is_settled or half.is_aborted else half.order.payments
+    payments = (
+        ()
+        if partial_order is None or partial_order.order.is_settled or partial_order.is_aborted
+        else partial_order.order.payments
+    )
     if [sale.number for sale in sales] != list(range(1, len(sales) + 1)):
-        yield f"numbers its receipts {[sale.number for sale in sales]}"
+        yield f"has non-consecutive receipt numbers {[sale.number for sale in sales]}"
     for sale in sales:
-        lines, tenders = sum(one.gross_minor for one in sale.order.lines), _total_paid(sale)
+        lines, tenders = sum(item.gross_minor for item in sale.order.lines), _total_paid(sale)
         if lines != tenders:
-            yield f"has receipt {sale.number} with lines of {lines} and tenders of {tenders}"
+            yield f"has receipt {sale.number} with lines of {lines} and payments of {tenders}"
     day = BusinessDay()
     for entry in entries:
         add_entry(day, entry)
-    expected = day.expected_minor + _total_by_method(parts, PaymentMethod.CASH)
-    if till.cash_minor != expected:
-        yield f"reckons {expected} in its drawer, and {till.cash_minor} is there"
+    expected = day.expected_minor + _total_by_method(payments, PaymentMethod.CASH)
+    if drawer.cash_minor != expected:
+        yield f"expects {expected} in its drawer, which contains {drawer.cash_minor}"
     cards = day.tenders[PaymentMethod.CARD]
-    charged = cards.in_minor - cards.back_minor + _total_by_method(parts, PaymentMethod.CARD)
+    charged = cards.in_minor - cards.back_minor + _total_by_method(payments, PaymentMethod.CARD)
     if cards_minor != charged:
-        yield f"says that cards paid {charged}, and they paid {cards_minor}"
-    yield from _check_served_orders(till, sales)
-    yield from _check_wristband_debits(entries, sales, parts)
+        yield f"logged bank card payments of {charged}, but the terminal charged {cards_minor}"
+    yield from _check_served_orders(drawer, sales)
+    yield from _check_wristband_debits(entries, sales, payments)
 
 
-def _total_by_method(parts: Sequence[OrderPayment], kind: PaymentMethod) -> int:
-    return sum(part.amount_minor for part in parts if part.kind is kind)
+def _total_by_method(payments: Sequence[OrderPayment], kind: PaymentMethod) -> int:
+    return sum(payment.amount_minor for payment in payments if payment.kind is kind)
 
 
 def _total_paid(sale: SaleBody) -> int:
-    return sum(one.amount_minor for one in sale.tenders)
+    return sum(item.amount_minor for item in sale.tenders)
 
 
-def _check_served_orders(till: SimCashDrawer, sales: Sequence[SaleBody]) -> Iterator[str]:
+def _check_served_orders(drawer: SimCashDrawer, sales: Sequence[SaleBody]) -> Iterator[str]:
     """Check that orders shown as paid correspond one to one to SALE entries."""
     sold = {sale.nonce: _total_paid(sale) for sale in sales}
     if len(sold) != len(sales):
         yield "sold one order twice"
-    lit = {
+    approved = {
         sale.nonce: _total_paid(sale)
         for sale in sales
-        if any(one.reference in till.approved_taps for one in sale.tenders)
+        if any(item.reference in drawer.approved_taps for item in sale.tenders)
     }
-    served = lit | till.served
+    served = approved | drawer.served
     for nonce in sorted(sold.keys() | served.keys()):
         if sold.get(nonce) != served.get(nonce):
-            yield f"served an order for {served.get(nonce)}, and its log has {sold.get(nonce)}"
+            yield f"served an order for {served.get(nonce)}, but its log has {sold.get(nonce)}"
 
 
 def _check_wristband_debits(
-    entries: Sequence[Entry], sales: Sequence[SaleBody], parts: Sequence[OrderPayment]
+    entries: Sequence[Entry], sales: Sequence[SaleBody], payments: Sequence[OrderPayment]
 ) -> Iterator[str]:
     """Check that every wristband debit belongs to a sale or the open order, or was voided or aborted."""
     taps = [decode_tap(entry.body) for entry in entries if entry.kind == Kind.TAP]
-    ended = {tender.reference for sale in sales for tender in sale.tenders} | {part.reference for part in parts}
-    ended |= {decode_abort(entry.body).tap_id for entry in entries if entry.kind == Kind.ABORT}
-    ended |= {tap.about for tap in taps if tap.operation is Operation.VOID}
+    accounted_for = {tender.reference for sale in sales for tender in sale.tenders} | {
+        payment.reference for payment in payments
+    }
+    accounted_for |= {decode_abort(entry.body).tap_id for entry in entries if entry.kind == Kind.ABORT}
+    accounted_for |= {tap.about for tap in taps if tap.operation is Operation.VOID}
     for tap in taps:
-        if tap.operation is Operation.SALE and tap.tap_id not in ended:
-            yield f"took {tap.amount_minor} from a wristband, sold nothing for it, and did not give it back"
+        if tap.operation is Operation.SALE and tap.tap_id not in accounted_for:
+            yield f"debited {tap.amount_minor} from a wristband without a sale or a refund"

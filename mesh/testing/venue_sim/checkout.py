@@ -61,22 +61,26 @@ class SimCheckout:
     """The checkout of one process, with a simulated antenna."""
 
     def __init__(
-        self, process: SimProcess, chance: random.Random, shown: Callable[[events.Screen], None], cards: SimCardTerminal
+        self,
+        process: SimProcess,
+        rng: random.Random,
+        on_screen: Callable[[events.Screen], None],
+        card_terminal: SimCardTerminal,
     ) -> None:
         self._process = process
         self._clock = process.world.clock
-        self._rng = chance
-        self._on_screen = shown
-        self._card_terminal = cards
+        self._rng = rng
+        self._on_screen = on_screen
+        self._card_terminal = card_terminal
         self._card_responses: deque[tuple[ChargeResponse, int]] = deque()
         """Queued bank card terminal responses, each with its request number."""
         venue = self._venue = VenueViews(process.views, process.name_of, self._now_us, lambda: bool(process.links))
         process.on_remote_batch = venue.on_batch_received
         identity = ReaderIdentity(process.enrolled.certificate, process.enrolled, process.views.trust)
         own, logs = process.storage.own, [process.node.frontier.logs[log_id] for log_id in process.own_logs]
-        taps, half = split_intent_rows(own.intents())
-        sold = restore_sales_state(newest_first(logs, own.read_entries), half)
-        self._checkout = product.Checkout(venue, identity, self._now_us, decode_open_intents(taps), sold)
+        taps, partial_order = split_intent_rows(own.intents())
+        previous_sale = restore_sales_state(newest_first(logs, own.read_entries), partial_order)
+        self._checkout = product.Checkout(venue, identity, self._now_us, decode_open_intents(taps), previous_sale)
         for opened in self.machine.open_intents:
             self._record_partial_payment(opened.intent)
         self._checkout.on_step = self._on_step
@@ -121,21 +125,21 @@ class SimCheckout:
         self._post(events.VoidLast(tap_id))
         return tap_id
 
-    def enter(self, answer: StaffInput) -> None:
-        self._post(answer)
+    def enter(self, command: StaffInput) -> None:
+        self._post(command)
 
     def present(self, band: SimWristband) -> None:
         """Put a wristband on the antenna. It is read if it stays long enough."""
         self.on_antenna = band
         self._activation += 1
         activation = self._activation
-        began_us = self._clock.now_us
+        started_us = self._clock.now_us
 
         def read() -> None:
             if not self._process.alive or activation != self._activation:
                 return
             self._verify_acknowledgements(band)
-            self._post(self._checkout.read(band.content, band.serial, b"", began_us))
+            self._post(self._checkout.read(band.content, band.serial, b"", started_us))
 
         self._clock.after(self._rng.uniform(*READ_S), read)
 
@@ -161,7 +165,7 @@ class SimCheckout:
         if writing is not None:
             writing.band.tear(writing.slot, writing.data, self._rng.randint(0, len(writing.data)))
 
-    # -- The machine -----------------------------------------------------------------------------------------------
+    # -- Events and effects ----------------------------------------------------------------------------------------
 
     def _post(self, event: events.Event) -> None:
         """Queue an event, and process it now unless an effect is in progress."""
@@ -180,21 +184,21 @@ class SimCheckout:
                 else:
                     self._checkout.on_terminal_result(*self._card_responses.popleft())
                 continue
-            todo = self._checkout.next_action()
-            if isinstance(todo, events.RequestCardPayment):
-                self._card_terminal.charge(todo.amount_minor, partial(self._on_card_response, todo.request))
+            effect = self._checkout.next_action()
+            if isinstance(effect, events.RequestCardPayment):
+                self._card_terminal.charge(effect.amount_minor, partial(self._on_card_response, effect.request))
                 self._checkout.complete_action()
                 continue
-            if not isinstance(todo, events.Show):
-                self._start_effect(todo)
+            if not isinstance(effect, events.Show):
+                self._start_effect(effect)
                 return
-            self._on_screen(todo.screen)
+            self._on_screen(effect.screen)
             self._checkout.complete_action()
         self._busy = False
 
-    def _on_card_response(self, request: int, said: ChargeResponse) -> None:
+    def _on_card_response(self, request: int, response: ChargeResponse) -> None:
         if self._process.alive:
-            self._card_responses.append((said, request))
+            self._card_responses.append((response, request))
             if not self._busy:
                 self._drain()
 
@@ -211,19 +215,19 @@ class SimCheckout:
         if isinstance(event, events.Arm | events.VoidLast):
             self._clock.after(ORDER_TIMEOUT_S + TICK_S, partial(self._tick, self.machine.tap_id))
 
-    def _finish_effect(self, answer: product.ChipResponse | None = None) -> None:
+    def _finish_effect(self, response: product.ChipResponse | None = None) -> None:
         if self._process.alive:
-            self._checkout.complete_action(answer)
+            self._checkout.complete_action(response)
             self._drain()
 
-    def _start_effect(self, todo: JournalTransaction | events.WriteSlot | events.ReadBack) -> None:
-        match todo:
+    def _start_effect(self, effect: JournalTransaction | events.WriteSlot | events.ReadBack) -> None:
+        match effect:
             case JournalTransaction(entries=entries) if entries:
-                self._process.append_all(entries, also=todo.write_intents, done=lambda run: self._finish_effect())
+                self._process.append_all(entries, also=effect.write_intents, done=lambda batch: self._finish_effect())
                 if entries[0].kind == Kind.CHECK_REQUEST:
                     self._clock.after(TICK_S, partial(self._tick, self.machine.tap_id))
             case JournalTransaction():
-                self._process.write_own(todo.write_intents, self._finish_effect)
+                self._process.write_own(effect.write_intents, self._finish_effect)
             case events.WriteSlot(slot=slot, data=data, erases=erases):
                 self._write_slot(slot, [BLANK_SLOT, data] if erases else [data])
             case events.ReadBack(slot=slot):
@@ -237,7 +241,7 @@ class SimCheckout:
                 self._drain()
             self._clock.after(TICK_S, partial(self._tick, tap_id))
 
-    # -- On the air ------------------------------------------------------------------------------------------------
+    # -- NFC -------------------------------------------------------------------------------------------------------
 
     def _write_slot(self, slot: int, writes: Sequence[bytes]) -> None:
         """Write each value to the slot in turn. A slot damaged by a torn write is zeroed first."""
@@ -248,7 +252,7 @@ class SimCheckout:
         band.begin_write()
         writing = self._writing = _PendingWrite(band, slot, data)
 
-        def through() -> None:
+        def finish() -> None:
             if self._writing is writing:
                 self._writing = None
                 band.write(slot, data)
@@ -259,16 +263,18 @@ class SimCheckout:
             elif self._process.alive:
                 self._finish_effect(events.WristbandLost())
 
-        self._clock.after(self._rng.uniform(*WRITE_S), through)
+        self._clock.after(self._rng.uniform(*WRITE_S), finish)
 
     def _read_back(self, slot: int) -> None:
         activation, band = self._activation, self.on_antenna
 
-        def through() -> None:
-            gone = band is None or activation != self._activation
-            self._finish_effect(events.WristbandLost() if gone or band is None else events.SlotRead(band.slots[slot]))
+        def finish() -> None:
+            removed = band is None or activation != self._activation
+            self._finish_effect(
+                events.WristbandLost() if removed or band is None else events.SlotRead(band.slots[slot])
+            )
 
-        self._clock.after(self._rng.uniform(*READ_BACK_S), through)
+        self._clock.after(self._rng.uniform(*READ_BACK_S), finish)
 
 
 def stored_intents(own: MemoryStore) -> list[OpenIntent]:

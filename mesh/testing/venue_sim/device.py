@@ -7,7 +7,7 @@ write in progress, loses unsynced disk writes and resets all connections.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -61,7 +61,7 @@ class SimDevice:
         world: DeviceEnvironment,
         enrolled: EnrolledDevice,
         zone: str,
-        chance: random.Random,
+        rng: random.Random,
         *,
         fsync_ms: tuple[float, float],
         links_wanted: int = LINKS_WANTED,
@@ -75,14 +75,14 @@ class SimDevice:
         self.zone = zone
         self.zone_names: dict[str, str] = {}
         """New names of renamed zones in this device's settings. `zone` stays the physical location."""
-        self.rng = chance
+        self.rng = rng
         self.network_quality = quality
         self._accepted = 0
-        self.storage = SimStorage(world.clock, chance, fsync_ms, world.batch_pool)
+        self.storage = SimStorage(world.clock, rng, fsync_ms, world.batch_pool)
         self.storage.on_failure = self.crash
         self.process: SimProcess | None = None
         self.checkout: SimCheckout | None = None
-        self.card_terminal = SimCardTerminal(world.clock, random.Random(f"{self.name} {chance.random()}"))
+        self.card_terminal = SimCardTerminal(world.clock, random.Random(f"{self.name} {rng.random()}"))
         self.program: Callable[..., SimProcess] = SimProcess
         """The process class to start at boot. Adversaries replace it."""
         self.stats = RestartStats()
@@ -107,6 +107,10 @@ class SimDevice:
     def accepted(self) -> int:
         """The number of new entries received, across all restarts."""
         return self._accepted + (0 if self.process is None else self.process.accepted)
+
+    @property
+    def boots(self) -> int:
+        return self.stats.boots
 
     @property
     def sells(self) -> bool:
@@ -142,12 +146,12 @@ class SimDevice:
         self.stats.power_cuts += 1
         if self.checkout is not None:
             self.checkout.on_power_loss()
-        kept = self.process.claimed_durable
+        claimed = self.process.claimed_durable
         # This must precede `_end_process`, which discards the commit in progress that may yet survive.
         self.stats.unreported_commits += self.storage.power_cut()
         self._end_process("power cut")
-        heights = {log_id: self.storage.replica.height(log_id) for log_id in kept}
-        self.stats.broken_durability_claims += sum((heights[log_id] or 0) < seq for log_id, seq in kept.items())
+        heights = {log_id: self.storage.replica.height(log_id) for log_id in claimed}
+        self.stats.broken_durability_claims += sum((heights[log_id] or 0) < seq for log_id, seq in claimed.items())
         self._schedule_boot(off_s)
 
     def crash(self, off_s: float = 2.0) -> None:
@@ -169,11 +173,11 @@ class SimDevice:
         self._end_process("restart")
         self.boot()
 
-    def _end_process(self, why: str) -> None:
+    def _end_process(self, reason: str) -> None:
         process, self.process, self.checkout, self.peer_manager = self.process, None, None, None
         assert process is not None
         self._accepted += process.accepted
-        self.world.trace.note(self.world.clock.now_us, self.name, why)
+        self.world.trace.note(self.world.clock.now_us, self.name, reason)
         process.end()
         for link in list(process.links.values()):
             self.world.network.reset(link.end.connection)
@@ -185,7 +189,7 @@ class SimDevice:
         self.off_until = self.world.clock.now + off_s
         self.world.clock.after(off_s, self.boot)
 
-    # -- Company ---------------------------------------------------------------------------------------------------
+    # -- Peers -----------------------------------------------------------------------------------------------------
 
     def schedule_discovery(self) -> None:
         if self.peer_manager is not None:
@@ -202,9 +206,7 @@ class SimDevice:
             self._start_peer_manager(self.process)
 
     def _start_peer_manager(self, process: SimProcess) -> None:
-        self.peer_manager = SimPeerManager(self.world, self, process)
+        self.peer_manager = SimPeerManager(
+            self, process, self.world.devices, lambda across: self.world.peers(self, across=across)
+        )
         self.peer_manager.schedule_discovery()
-
-
-def by_name(devices: Iterable[SimDevice]) -> list[SimDevice]:
-    return sorted(devices, key=lambda device: device.name)

@@ -67,21 +67,21 @@ class FaultInjector:
     def schedule(self) -> None:
         duration = self._world.scenario.duration_s
         for name, count in self._world.scenario.faults.items():
-            happen = self._injectors[Fault(name)]
+            inject = self._injectors[Fault(name)]
             latest = LONG_LAST_AT if Fault(name) in LONG_FAULTS else LAST_AT
             for _ in range(count):
                 moment = duration * self._rng.uniform(FIRST_AT, latest)
-                self._world.clock.at(moment, partial(self._try_inject, Fault(name), happen))
+                self._world.clock.at(moment, partial(self._try_inject, Fault(name), inject))
 
-    def _try_inject(self, fault: Fault, happen: Callable[[], bool]) -> None:
+    def _try_inject(self, fault: Fault, inject: Callable[[], bool]) -> None:
         if self._world.is_healed:
             return
-        if happen():
+        if inject():
             # Deferred faults are only armed here, and are counted when they take effect.
             self._world.fired[fault.value] += fault not in DEFERRED_FAULTS
             self._world.trace.note(self._world.clock.now_us, "world", fault.value)
         else:
-            self._world.clock.after(RETRY_S, partial(self._try_inject, fault, happen))
+            self._world.clock.after(RETRY_S, partial(self._try_inject, fault, inject))
 
     def _draw_duration(self) -> float:
         return self._rng.uniform(*self._world.scenario.fault_lasts_s)
@@ -97,8 +97,8 @@ class FaultInjector:
     # -- Network ---------------------------------------------------------------------------------------------------
 
     def _pick_connection(self) -> SimConnection | None:
-        there = [connection for connection in self._world.network.connections if not connection.broken]
-        return self._rng.choice(there) if there else None
+        live = [connection for connection in self._world.network.connections if not connection.broken]
+        return self._rng.choice(live) if live else None
 
     def _link_reset(self) -> bool:
         connection = self._pick_connection()
@@ -118,14 +118,14 @@ class FaultInjector:
         connection = self._pick_connection()
         if connection is None:
             return False
-        one, other = (self._world.devices[end.owner] for end in connection.ends)
-        if one.process is None or other.process is None or not self._world.network.can_reach(one, other):
+        first, second = (self._world.devices[end.owner] for end in connection.ends)
+        if first.process is None or second.process is None or not self._world.network.can_reach(first, second):
             return False
         near, far = self._world.network.open(
-            (one, one.process, one.certificate), (other, other.process, other.certificate)
+            (first, first.process, first.certificate), (second, second.process, second.certificate)
         )
-        one.process.link_up(near)
-        other.process.link_up(far)
+        first.process.link_up(near)
+        second.process.link_up(far)
         return True
 
     def _pair_cut(self) -> bool:
@@ -140,8 +140,8 @@ class FaultInjector:
         self._schedule_recovery(lambda: self._unblock_pair(self._world.network.blocked_pairs, pair))
         return True
 
-    def _unblock_pair(self, cuts: set[frozenset[str]], pair: frozenset[str]) -> None:
-        cuts.discard(pair)
+    def _unblock_pair(self, blocked: set[frozenset[str]], pair: frozenset[str]) -> None:
+        blocked.discard(pair)
         self._world.network_changed()
 
     def _zone_down(self) -> bool:
@@ -149,9 +149,9 @@ class FaultInjector:
         return self._take_zone_down(self._world.network.zones_down, zones)
 
     def _backbone_down(self) -> bool:
-        cut = self._world.network.isolated_zones
+        isolated = self._world.network.isolated_zones
         return self._take_zone_down(
-            cut, [z.name for z in self._world.scenario.zones if z.connected and z.name not in cut]
+            isolated, [z.name for z in self._world.scenario.zones if z.connected and z.name not in isolated]
         )
 
     def _take_zone_down(self, down: set[str], zones: list[str]) -> bool:
@@ -161,11 +161,11 @@ class FaultInjector:
         down.add(zone)
         self._world.network_changed()
 
-        def up() -> None:
+        def recover() -> None:
             down.discard(zone)
             self._world.network_changed()
 
-        self._schedule_recovery(up)
+        self._schedule_recovery(recover)
         return True
 
     def _uplink_down(self) -> bool:
@@ -173,10 +173,10 @@ class FaultInjector:
             return False
         self._world.uplink_down = True
 
-        def up() -> None:
+        def recover() -> None:
             self._world.uplink_down = False
 
-        self._schedule_recovery(up)
+        self._schedule_recovery(recover)
         return True
 
     # -- Devices ---------------------------------------------------------------------------------------------------
@@ -201,10 +201,10 @@ class FaultInjector:
             return False
         device.storage.health.full = True
 
-        def space() -> None:
+        def recover() -> None:
             device.storage.health.full = False
 
-        self._schedule_recovery(space)
+        self._schedule_recovery(recover)
         return True
 
     def _disk_slow(self) -> bool:
@@ -213,10 +213,10 @@ class FaultInjector:
             return False
         device.storage.health.slowdown = self._rng.uniform(*SLOW_FACTOR)
 
-        def fast() -> None:
+        def recover() -> None:
             device.storage.health.slowdown = 1.0
 
-        self._schedule_recovery(fast)
+        self._schedule_recovery(recover)
         return True
 
     def _replica_lost(self) -> bool:
@@ -237,8 +237,10 @@ class FaultInjector:
 
     def _expendable_readers(self) -> list[SimDevice]:
         """Return the running bars and tills, except adversaries, which must survive to play their part."""
-        marked = {enrolled.certificate.name for _, enrolled in self._world.adversaries}
-        return [d for d in self._world.devices.values() if d.is_up and d.sells and d.certificate.name not in marked]
+        adversaries = {enrolled.certificate.name for _, enrolled in self._world.adversaries}
+        return [
+            d for d in self._world.devices.values() if d.is_up and d.sells and d.certificate.name not in adversaries
+        ]
 
     def _reader_lost(self) -> bool:
         """Destroy a reader, along with the entries that it has not replicated."""

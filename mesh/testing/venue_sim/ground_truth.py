@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter as Tally
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from mesh.core.entry import Position
@@ -35,8 +34,8 @@ class GroundTruth:
     double_spent: dict[tuple[bytes, bytes], bytes] = field(default_factory=dict)
     """The wristband id for each pair of tap ids that spent the same record at honest devices."""
     shown_twice: list[bytes] = field(default_factory=list)
-    declined: Tally[str] = field(default_factory=Tally)
-    notices: Tally[str] = field(default_factory=Tally)
+    declined: Counter[str] = field(default_factory=Counter)
+    notices: Counter[str] = field(default_factory=Counter)
     cloned_wristbands: set[bytes] = field(default_factory=set)
     """Ids of wristbands that were cloned, rolled back or lost, and so may legitimately be in conflict."""
     proven_conflicts: dict[str, dict[bytes, float]] = field(default_factory=dict)
@@ -44,7 +43,7 @@ class GroundTruth:
     blamed: list[tuple[str, str, str]] = field(default_factory=list)
     """Links closed for a protocol violation, as (device, peer, reason)."""
     sent_before_durable: list[tuple[str, str]] = field(default_factory=list)
-    sent: Tally[str] = field(default_factory=Tally)
+    sent: Counter[str] = field(default_factory=Counter)
     """The number of entries sent, by receiving device."""
     refused_for_network: int = 0
     lost_to_restore: set[bytes] = field(default_factory=set)

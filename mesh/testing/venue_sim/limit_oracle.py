@@ -35,21 +35,21 @@ def find_limit_violation(intent: Intent, limits: LimitsConfig, service: Settleme
     if not intent.witness:
         return ""
     read, written = decode_record(intent.witness[:RECORD_BYTES]), decode_record(intent.written[:RECORD_BYTES])
-    shown = record_hash(intent.witness)
+    read_hash = record_hash(intent.witness)
     spent = intent.amount_minor if intent.operation in DEBITS else 0
-    goes_on = read.allowance_seq, read.offline_spent + spent
-    if (written.allowance_seq, written.offline_spent) != goes_on:
+    continued = read.allowance_seq, read.offline_spent + spent
+    if (written.allowance_seq, written.offline_spent) != continued:
         if (written.allowance_seq, written.offline_spent) != (read.seq, spent):
-            return "lost count of what a wristband has used up"
-        if shown not in service.allowed and not service.has_settled(shown):
-            return "began an allowance anew with a record that the settlement service never heard of"
-    if intent.operation not in DEBITS or shown in service.allowed:
+            return "wrote incorrect offline counters to a wristband"
+        if read_hash not in service.allowed and not service.has_settled(read_hash):
+            return "reset the offline counters at a record that the settlement service has not seen"
+    if intent.operation not in DEBITS or read_hash in service.allowed:
         return ""
     ceiling = limits.offline_ceiling_cents
     if written.offline_spent > (DEFAULT_CEILING_IN_CAPS * limits.per_tap_cap_cents if ceiling is None else ceiling):
-        return f"sold on where {written.offline_spent} was spent offline"
+        return f"approved a tap that brought offline spending to {written.offline_spent}"
     if written.seq - written.allowance_seq > (
         DEFAULT_OFFLINE_TAPS if limits.offline_taps is None else limits.offline_taps
     ):
-        return f"sold on after {written.seq - written.allowance_seq} taps offline"
+        return f"approved {written.seq - written.allowance_seq} consecutive offline taps"
     return ""

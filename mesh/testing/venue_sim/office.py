@@ -93,9 +93,9 @@ class SimOffice:
 
         async def command(manager: ManagerAdapter) -> None:
             if serial not in manager.trust.revocations:
-                cut, _ = await stored_cutoff(cast("RealDevice", manager), serial)
-                self._world.truth.revoked[serial] = cut
-                await manager.append(Lane.CONTROL, Kind.REVOCATION, self._world.authority.revoke(device, cut))
+                cutoff, _ = await stored_cutoff(cast("RealDevice", manager), serial)
+                self._world.truth.revoked[serial] = cutoff
+                await manager.append(Lane.CONTROL, Kind.REVOCATION, self._world.authority.revoke(device, cutoff))
             elif manager.views.bundle_keys.current() is not None:
                 return
             await rotate(manager, self._device.rng.randbytes)

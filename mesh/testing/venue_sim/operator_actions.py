@@ -105,16 +105,20 @@ class SimOperator:
     async def _replace_device(self) -> bool:
         """Replace a broken bar, till or gateway with a newly enrolled device."""
         world = self._world
-        candidates = [one for one in self._removable() if one.sells or Role.GATEWAY in one.certificate.roles]
+        candidates = [
+            candidate
+            for candidate in self._removable()
+            if candidate.sells or Role.GATEWAY in candidate.certificate.roles
+        ]
         if not candidates:
             return False
         broken = self._rng.choice(candidates)
         broken.power_cut(None)
         broken.is_lost = True  # Also if it was already off.
         enrolled = self._issue("replacement", *broken.certificate.roles)
-        starter = await self._office.enrol(enrolled)
+        bootstrap = await self._office.enrol(enrolled)
         device = world.add_device(enrolled, broken.zone)
-        device.storage.bootstrap, device.storage.replica = starter, starter.copy()
+        device.storage.bootstrap, device.storage.replica = bootstrap, bootstrap.copy()
         device.boot()
         self._crowd.replace_checkout(broken, device)
         return True
@@ -199,7 +203,7 @@ class SimOperator:
         self._world.trace.note(self._clock.now_us, settlement.enrolled.certificate.name, f"starts on {source}")
         return previous
 
-    # -- The office and the venue document -------------------------------------------------------------------------
+    # -- The office and the venue configuration --------------------------------------------------------------------
 
     async def _restore_office(self) -> bool:
         """Restore the office; half of the time it rotates the key before it has learned what the backup lacks."""
@@ -233,7 +237,7 @@ class SimOperator:
         others = ({"offline_taps_max": limits.taps_max}, {"velocity_taps_max": limits.velocity_taps_max})
         for office, other in zip(self._offices, others, strict=True):
             bounds = {"offline_ceiling_minor": limits.ceiling_minor, **other}
-            values = {field: self._rng.randint(most - most // 4, most) for field, most in bounds.items()}
+            values = {field: self._rng.randint(bound - bound // 4, bound) for field, bound in bounds.items()}
             await office.edit(ConfigEdit(limits=ConfiguredLimits(**values)))
             for field, value in values.items():
                 self._world.truth.edited_limits[field].add(value)

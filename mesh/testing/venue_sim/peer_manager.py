@@ -7,8 +7,10 @@ report power cuts, so dialling a dead peer takes seconds to time out.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, Protocol
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.zone import ACROSS_ZONES, accepts_zone
 from mesh.limits import CROSSING_S, LINKS_MAX
@@ -16,25 +18,44 @@ from mesh.replication import overlay_events
 from mesh.replication.overlay import NEWER_LINK, Overlay
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.virtual.clock import US_PER_S
-
-if TYPE_CHECKING:
-    from mesh.testing.venue_sim.device import DeviceEnvironment, SimDevice
+from mesh.testing.virtual.network import NetworkHost
 
 DISCOVERY_DELAY_S: Final = (0.2, 1.0)
 DIAL_TIMEOUT_S: Final = (0.5, 3.0)
 
 
+class SimPeer(NetworkHost, Protocol):
+    """The part of `SimDevice` that peer managers use, of their own device and of others."""
+
+    process: SimProcess | None
+    peer_manager: SimPeerManager | None
+    links_wanted: int
+
+    @property
+    def certificate(self) -> DeviceCertificate: ...
+    @property
+    def boots(self) -> int: ...
+
+
 class SimPeerManager:
     """The peer manager of one process in one zone. A restart or move replaces it, which disables its timers."""
 
-    def __init__(self, world: DeviceEnvironment, device: SimDevice, process: SimProcess) -> None:
-        self._world, self._device, self._process = world, device, process
+    def __init__(
+        self,
+        device: SimPeer,
+        process: SimProcess,
+        devices: Mapping[str, SimPeer],
+        find_peers: Callable[[bool], Sequence[SimPeer]],
+    ) -> None:
+        """`find_peers(across_zones)` returns the running devices that this device can reach."""
+        self._world, self._device, self._process = process.world, device, process
+        self._devices, self._find_peers = devices, find_peers
         self._across_zones = is_bridge(device) and not process.node.zone_bound
         self.overlay = Overlay(
             device.certificate.node,
             device.zone_name,
-            device.rng.uniform,
-            world.clock.now,
+            process.rng.uniform,
+            process.world.clock.now,
             bridges=self._across_zones,
             wanted=device.links_wanted,
             is_transient=process.node.zone_bound,
@@ -51,7 +72,7 @@ class SimPeerManager:
         """Run discovery after a short delay, unless it is already scheduled."""
         if not self._discovery_pending:
             self._discovery_pending = True
-            self._world.clock.after(self._device.rng.uniform(*DISCOVERY_DELAY_S), self._on_discovery_due)
+            self._world.clock.after(self._process.rng.uniform(*DISCOVERY_DELAY_S), self._on_discovery_due)
 
     def handle(self, event: overlay_events.Event) -> None:
         """Pass an event to the overlay and execute its effects."""
@@ -90,30 +111,30 @@ class SimPeerManager:
         if self._device.peer_manager is not self:
             return
         for name, (zone, _) in list(self._discovered.items()):
-            peer = self._world.devices[name]
+            peer = self._devices[name]
             if peer.zone_name != zone:
                 del self._discovered[name]
                 self.handle(overlay_events.CandidateLost(peer.certificate.node))
-        for peer in self._world.peers(self._device, across=self._across_zones):
-            says = (peer.zone_name, peer.stats.boots)
-            if self._discovered.get(peer.name) != says:
-                self._discovered[peer.name] = says
+        for peer in self._find_peers(self._across_zones):
+            announcement = (peer.zone_name, peer.boots)
+            if self._discovered.get(peer.name) != announcement:
+                self._discovered[peer.name] = announcement
                 self.handle(overlay_events.CandidateFound(peer.certificate.node, peer.zone_name))
 
     # -- Dialling --------------------------------------------------------------------------------------------------
 
     def _dial(self, candidate: str) -> None:
-        around = self._world.peers(self._device, across=self._across_zones)
-        there = [peer for peer in around if peer.certificate.node == candidate]
-        if there:
-            peer = self._device.rng.choice(there)
+        reachable = self._find_peers(self._across_zones)
+        matching = [peer for peer in reachable if peer.certificate.node == candidate]
+        if matching:
+            peer = self._process.rng.choice(matching)
             pause = self._world.network.handshake_s(self._device, peer)
             self._world.clock.after(pause, lambda: self._finish_handshake(candidate, peer))
         else:
-            pause = self._device.rng.uniform(*DIAL_TIMEOUT_S)
+            pause = self._process.rng.uniform(*DIAL_TIMEOUT_S)
             self._world.clock.after(pause, lambda: self.handle(overlay_events.DialFailed(candidate)))
 
-    def _finish_handshake(self, candidate: str, peer: SimDevice) -> None:
+    def _finish_handshake(self, candidate: str, peer: SimPeer) -> None:
         """Establish the link if both sides admit it."""
         device, other = self._device, peer.process
         if device.peer_manager is not self:
@@ -139,7 +160,7 @@ class SimPeerManager:
         self._process.link_up(near)
         other.link_up(far)
 
-    def admits_inbound(self, peer: SimDevice) -> bool:
+    def admits_inbound(self, peer: SimPeer) -> bool:
         return self._admits(None, peer)
 
     def record_link(self, number: int, *, dialled: bool) -> None:
@@ -147,10 +168,10 @@ class SimPeerManager:
         if dialled:
             self._dialled.add(number)
 
-    def resolve_inbound_duplicate(self, peer: SimDevice) -> bool:
+    def resolve_inbound_duplicate(self, peer: SimPeer) -> bool:
         return self._resolve_duplicate(peer, dialled=False)
 
-    def _resolve_duplicate(self, peer: SimDevice, *, dialled: bool) -> bool:
+    def _resolve_duplicate(self, peer: SimPeer, *, dialled: bool) -> bool:
         """Close any existing link to the peer, or return False if that link wins.
 
         As in production, the newer link wins, except that after simultaneous dials both sides keep the link dialled by
@@ -166,23 +187,23 @@ class SimPeerManager:
                 self._process.disconnect(number, NEWER_LINK)
         return True
 
-    def _admits(self, candidate: str | None, peer: SimDevice) -> bool:
+    def _admits(self, candidate: str | None, peer: SimPeer) -> bool:
         links, serial, now = self._process.links, peer.certificate.serial, self._world.clock.now
         is_refused = self._process.refused_until.get(serial, 0.0) > now
         has_room = self.overlay.has_room(peer.certificate.node, now, bridges=is_bridge(peer), candidate=candidate)
         return has_room and not is_refused and len(links) < LINKS_MAX
 
 
-def may_link(one: SimDevice, other: SimDevice) -> bool:
+def may_link(device: SimPeer, other: SimPeer) -> bool:
     """Return True if the devices' zones and roles permit a link between them."""
-    return accepts_zone(one.zone_name, _roles(one), other.zone_name, _roles(other))
+    return accepts_zone(device.zone_name, _roles(device), other.zone_name, _roles(other))
 
 
-def is_bridge(device: SimDevice) -> bool:
+def is_bridge(device: SimPeer) -> bool:
     """Return True if the device has a role that may link across zones."""
     return bool(device.certificate.roles & ACROSS_ZONES)
 
 
-def _roles(device: SimDevice) -> frozenset[Role]:
+def _roles(device: SimPeer) -> frozenset[Role]:
     bound = device.process is not None and device.process.node.zone_bound
     return device.certificate.roles - {Role.COURIER} if bound else device.certificate.roles

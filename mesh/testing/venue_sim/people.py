@@ -8,19 +8,17 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.kinds import Operation, Role
 from mesh.limits import CHECK_TIMEOUT_S
 from mesh.testing.scenario import Fault, PeopleConfig
-from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
+from mesh.testing.venue_sim.attendee import Attendee, CheckoutVisit
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.split_payments import SplitPaymentDriver
 from mesh.testing.venue_sim.world import World
-from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.testing.venue_sim.wristband_services import WristbandServices
-from reader.card import card_id
 from reader.tap.events import Amber, Cancel, Green, NotServed, Red, Screen, Served, TapNotice
 from reader.tap.phases import Unfinished, Writing
 
@@ -35,55 +33,21 @@ TAP_S: Final = 0.18
 WRITE_POLL_S: Final = 0.003
 
 
-@dataclass(slots=True, eq=False)
-class Attendee:
-    """A guest, or a thief with a cloned or found wristband."""
-
-    name: str
-    band: SimWristband
-    zone: str
-    balance_minor: int = 0
-    """The balance last seen on a screen."""
-    is_busy: bool = False
-    is_thief: bool = False
-    is_probe: bool = False
-    """Buys for the liveness check; staff never voids these sales."""
-    unfinished_at: list[SimDevice] = field(default_factory=list)
-    """Devices at which this guest left a tap unfinished."""
-    planned_tears: list[tuple[int, int]] = field(default_factory=list)
-    """Byte ranges in which to tear the guest's next writes, each at a different bar."""
-
-
-@dataclass(slots=True, eq=False)
-class CheckoutVisit:
-    """A guest's order at a checkout, paid with a single tap."""
-
-    attendee: Attendee
-    device: SimDevice
-    operation: Operation
-    amount_minor: int
-    lost_record: bytes = b""
-    """For a reissue, the last record of the lost wristband."""
-    tap_id: bytes = b""
-    is_over: bool = False
-    attempts: int = 0
-    waits_for_check: bool = False
-    """True if an online check is pending, which extends the guest's timeout."""
-
-
 class Crowd:
     """All people at the venue. Implements `ScreenObserver`."""
 
-    def __init__(self, world: World, plan: PeopleConfig) -> None:
+    def __init__(self, world: World, config: PeopleConfig) -> None:
         self._world = world
-        self._config = plan
+        self._config = config
         self.rng = world.make_rng("people")
         zones = [zone.name for zone in world.scenario.zones for _ in range(zone.readers)]
         self.attendees = [
-            Attendee(f"guest {at}", SimWristband(f"band {at}", at.to_bytes(7, "big")), zones[at % len(zones)])
-            for at in range(1, plan.count + 1)
+            Attendee(
+                f"guest {index}", SimWristband(f"band {index}", index.to_bytes(7, "big")), zones[index % len(zones)]
+            )
+            for index in range(1, config.count + 1)
         ]
-        world.truth.bands = [one.band for one in self.attendees]
+        world.truth.bands = [guest.band for guest in self.attendees]
         self.visits: dict[str, CheckoutVisit] = {}
         """The current visit at each device, by device name."""
         self.orders = 0
@@ -93,10 +57,10 @@ class Crowd:
         """The numbers of injected `walk_away` and `torn_write` faults still waiting for a tap."""
         self.closing = False
         self.last_round_over = False
-        self._peak_factor = max(plan.by_hour, default=1.0)
+        self._peak_factor = max(config.by_hour, default=1.0)
         self._turns: list[Attendee] = []
-        self._services = WristbandServices(self, plan, self.rng, self._on_wristband_lost)
-        self.split_payments = SplitPaymentDriver(self, world, plan)
+        self._services = WristbandServices(self, config, self.rng, self._on_wristband_lost)
+        self.split_payments = SplitPaymentDriver(world, config, self.is_free, self.idle_with_balance)
         self._sellers: dict[str, list[SimDevice]] = {}
         self._tills: dict[str, list[SimDevice]] = {}
         for device in world.devices.values():
@@ -108,7 +72,7 @@ class Crowd:
         self._sellers.setdefault(bar.zone, []).append(bar)
 
     def idle_with_balance(self) -> list[Attendee]:
-        return [one for one in self.attendees if one.balance_minor and not one.is_busy and not one.is_thief]
+        return [guest for guest in self.attendees if guest.balance_minor and not guest.is_busy and not guest.is_thief]
 
     def bars(self) -> list[SimDevice]:
         """Return the bars of all zones in a deterministic order."""
@@ -116,17 +80,17 @@ class Crowd:
 
     def send_guest_to(self, bar: SimDevice) -> None:
         """Start a sale at this bar for a random idle guest with a balance."""
-        able = self.idle_with_balance()
-        if able and not self.closing:
-            guest = self.rng.choice(able)
+        eligible = self.idle_with_balance()
+        if eligible and not self.closing:
+            guest = self.rng.choice(eligible)
             price = min(guest.balance_minor, self.rng.randint(*self._config.price_cents))
             self.visit(guest, [bar], Operation.SALE, price)
 
     def replace_checkout(self, dead: SimDevice, spare: SimDevice) -> None:
-        for counters in (self._sellers, self._tills):
-            at = counters.get(dead.zone, [])
-            if dead in at:
-                at[at.index(dead)] = spare
+        for by_zone in (self._sellers, self._tills):
+            in_zone = by_zone.get(dead.zone, [])
+            if dead in in_zone:
+                in_zone[in_zone.index(dead)] = spare
 
     # -- Orders ----------------------------------------------------------------------------------------------------
 
@@ -143,17 +107,17 @@ class Crowd:
             self._world.clock.after(self.rng.expovariate(self._config.taps_per_s * self._peak_factor), self._on_arrival)
 
     def _on_arrival(self) -> None:
-        most = self._config.orders_max
-        if most and len(self._world.truth.paid) >= most:
+        limit = self._config.orders_max
+        if limit and len(self._world.truth.paid) >= limit:
             self.stop_orders()
         hour = int(self._world.clock.now // 3600) % 24
-        wanted = self._config.by_hour[hour] / self._peak_factor if self._config.by_hour else 1.0
-        if wanted == 0.0 and not self.closing:
+        rate_share = self._config.by_hour[hour] / self._peak_factor if self._config.by_hour else 1.0
+        if rate_share == 0.0 and not self.closing:
             # No orders this hour: skip to the next.
             self._world.clock.at((self._world.clock.now // 3600 + 1) * 3600, self._schedule_order)
             return
         self._schedule_order()
-        if wanted < 1.0 and self.rng.random() >= wanted:
+        if rate_share < 1.0 and self.rng.random() >= rate_share:
             return
         attendee = self._next_attendee()
         if attendee.is_busy or attendee.is_thief or self.closing:
@@ -170,22 +134,22 @@ class Crowd:
 
     def place_order(self, attendee: Attendee) -> None:
         """Buy at a bar in the attendee's zone, or top up at a till if the balance is too low."""
-        plan, chance = self._config, self.rng
-        if chance.random() < plan.moves:
-            attendee.zone = chance.choice(sorted(self._sellers))
+        config, rng = self._config, self.rng
+        if rng.random() < config.moves:
+            attendee.zone = rng.choice(sorted(self._sellers))
         if self._services.maybe_visit_till(attendee, self._tills_for(attendee)):
             return
-        price = chance.randint(*plan.price_cents)
+        price = rng.randint(*config.price_cents)
         if attendee.balance_minor >= price or attendee.is_thief:
             self.visit(attendee, self._sellers.get(attendee.zone, ()), Operation.SALE, price)
         else:
-            amount = chance.randint(*plan.top_up_cents) // 100 * 100
+            amount = rng.randint(*config.top_up_cents) // 100 * 100
             self.visit(attendee, self._tills_for(attendee), Operation.TOP_UP, amount)
 
     def _tills_for(self, attendee: Attendee) -> Sequence[SimDevice]:
         """Return the tills in the attendee's zone, or all tills if it has none."""
-        anywhere = [till for zone in sorted(self._tills) for till in self._tills[zone]]
-        return self._tills.get(attendee.zone) or anywhere
+        all_tills = [till for zone in sorted(self._tills) for till in self._tills[zone]]
+        return self._tills.get(attendee.zone) or all_tills
 
     def is_free(self, device: SimDevice) -> bool:
         """Return True if the device's checkout is running and has no customer."""
@@ -198,30 +162,30 @@ class Crowd:
     def visit(
         self,
         attendee: Attendee,
-        counters: Sequence[SimDevice],
+        devices: Sequence[SimDevice],
         operation: Operation,
         amount_minor: int,
-        about: bytes = b"",
+        lost_record: bytes = b"",
     ) -> None:
         """Start an order at a random free device. The attendee is turned away if none is free."""
-        free = [one for one in counters if self.is_free(one)]
+        free = [candidate for candidate in devices if self.is_free(candidate)]
         self.orders += 1
         if not free:
             self.turned_away += 1
             return
         device = self.rng.choice(free)
-        visit = CheckoutVisit(attendee, device, operation, amount_minor, about)
+        visit = CheckoutVisit(attendee, device, operation, amount_minor, lost_record)
         attendee.is_busy = True
         self.visits[device.name] = visit
         self._ring_up(visit)
 
     def _ring_up(self, visit: CheckoutVisit) -> None:
-        counter = visit.device.checkout
-        assert counter is not None
+        checkout = visit.device.checkout
+        assert checkout is not None
         if visit.operation is Operation.VOID:
-            visit.tap_id = counter.void_last()
+            visit.tap_id = checkout.void_last()
         else:
-            visit.tap_id = counter.ring_up(visit.operation, visit.amount_minor, visit.lost_record)
+            visit.tap_id = checkout.ring_up(visit.operation, visit.amount_minor, visit.lost_record)
         if self.rng.random() < self._config.cancels:
             self._world.clock.after(self.rng.uniform(*PRESENT_DELAY_S), lambda: self._cancel(visit))
             return
@@ -237,11 +201,11 @@ class Crowd:
         self._world.clock.after(self.rng.uniform(*pause_s), lambda: self._present(visit))
 
     def _present(self, visit: CheckoutVisit) -> None:
-        counter = visit.device.checkout
-        if visit.is_over or counter is None:
+        checkout = visit.device.checkout
+        if visit.is_over or checkout is None:
             return
         visit.attempts += 1
-        counter.present(visit.attendee.band)
+        checkout.present(visit.attendee.band)
         if self._world.is_healed:
             return
         if visit.attendee.planned_tears:
@@ -256,10 +220,10 @@ class Crowd:
 
     def _remove_during_write(self, visit: CheckoutVisit, left_s: float) -> None:
         """Poll for up to `left_s` seconds until the write starts, then remove the wristband."""
-        counter = visit.device.checkout
-        if visit.is_over or counter is None or left_s <= 0.0:
+        checkout = visit.device.checkout
+        if visit.is_over or checkout is None or left_s <= 0.0:
             self._tears_due += not self.closing and not visit.attendee.planned_tears
-        elif isinstance(counter.machine.phase, Writing):
+        elif isinstance(checkout.machine.phase, Writing):
             self._remove_early(visit)
         else:
             self._world.clock.after(WRITE_POLL_S, lambda: self._remove_during_write(visit, left_s - WRITE_POLL_S))
@@ -286,12 +250,12 @@ class Crowd:
 
     def _remove_early(self, visit: CheckoutVisit) -> bool:
         """Interrupt a tap by removing the wristband. Return False if the tap has already finished."""
-        counter = visit.device.checkout
-        if visit.is_over or counter is None or counter.on_antenna is not visit.attendee.band:
+        checkout = visit.device.checkout
+        if visit.is_over or checkout is None or checkout.on_antenna is not visit.attendee.band:
             return False
         self._world.fired[Fault.WALK_AWAY.value] += 1
         tears = visit.attendee.band.tears
-        counter.remove_wristband()
+        checkout.remove_wristband()
         torn = visit.attendee.band.tears - tears
         self._world.fired[Fault.TORN_WRITE.value] += torn
         if torn and visit.attendee.planned_tears:
@@ -305,9 +269,9 @@ class Crowd:
             visit.waits_for_check = False
             self._world.clock.after(CHECK_TIMEOUT_S, lambda: self._on_timeout(visit))
         elif not visit.is_over:
-            counter = visit.device.checkout
-            if counter is not None and counter.on_antenna is visit.attendee.band:
-                counter.remove_wristband()
+            checkout = visit.device.checkout
+            if checkout is not None and checkout.on_antenna is visit.attendee.band:
+                checkout.remove_wristband()
             self._abandon(visit)
 
     def _end_visit(self, visit: CheckoutVisit) -> None:
@@ -316,9 +280,9 @@ class Crowd:
         visit.is_over = True
         visit.attendee.is_busy = False
         self.visits.pop(visit.device.name, None)
-        counter = visit.device.checkout
-        if counter is not None and counter.on_antenna is visit.attendee.band:
-            counter.remove_wristband()
+        checkout = visit.device.checkout
+        if checkout is not None and checkout.on_antenna is visit.attendee.band:
+            checkout.remove_wristband()
 
     # -- Screens ---------------------------------------------------------------------------------------------------
 
@@ -326,9 +290,6 @@ class Crowd:
     def is_busy(self) -> bool:
         """True while a cash, bank card or split payment is in progress."""
         return bool(self.split_payments.open)
-
-    def booted(self, device: SimDevice) -> None:
-        """The reader is back; whoever still stands there holds the wristband again (the screen asks for it)."""
 
     def on_screen(self, device: SimDevice, screen: Screen) -> None:
         self.split_payments.on_screen(device, screen)
@@ -361,40 +322,42 @@ class Crowd:
         if not visit.attendee.is_busy:
             self.visit(visit.attendee, [visit.device], Operation.VOID, visit.amount_minor)
 
-    def _on_declined(self, visit: CheckoutVisit, red: Red) -> None:
+    def _on_declined(self, visit: CheckoutVisit, decline: Red) -> None:
         attendee = visit.attendee
         if not attendee.is_thief:
-            attendee.balance_minor = 0 if red.refusal.reason.value == "not_enough_balance" else attendee.balance_minor
+            attendee.balance_minor = (
+                0 if decline.refusal.reason.value == "not_enough_balance" else attendee.balance_minor
+            )
         self._world.clock.after(0.0, lambda: self._end_visit(visit))
 
     def _on_notice(self, device: SimDevice, notice: TapNotice, tap_id: bytes) -> None:
         visit = self.visits.get(device.name)
-        counter = device.checkout
-        if counter is None or device.name in self.split_payments.open:
+        checkout = device.checkout
+        if checkout is None or device.name in self.split_payments.open:
             return
         match notice:
             case TapNotice.STILL_TO_PAY | TapNotice.ASK_TERMINAL | TapNotice.SOLD_BEFORE_RESTART:
                 self.split_payments.resume_abandoned(device)
             case TapNotice.PAID_BEFORE_RESTART:
-                counter.enter(Served())
+                checkout.enter(Served())
                 if visit is not None and visit.tap_id == tap_id:
                     self._end_visit(visit)
             case TapNotice.ASK_SERVED:
                 # The order was never approved, but staff sometimes hands out the goods anyway.
-                counter.enter(Served() if self.rng.random() < 0.2 else NotServed())
+                checkout.enter(Served() if self.rng.random() < 0.2 else NotServed())
             case TapNotice.HOLD_AGAIN | TapNotice.UNFINISHED_AT_START:
                 self._on_retry_prompt(device, visit, tap_id)
             case TapNotice.CHECK_ANSWERED if visit is not None and visit.tap_id == tap_id:
                 self._present_later(visit, RETRY_DELAY_S)
             case TapNotice.CHECK_UNANSWERED if visit is not None and visit.tap_id == tap_id:
-                counter.enter(Cancel())
+                checkout.enter(Cancel())
                 self._end_visit(visit)
             case TapNotice.CHECK_NEEDED if visit is not None:
                 visit.waits_for_check = True
             case TapNotice.NOTHING_TO_VOID if visit is not None:
                 self._end_visit(visit)
             case TapNotice.ANOTHER_WRISTBAND | TapNotice.CANNOT_FOLLOW | TapNotice.NOT_THE_ONE_THAT_PAID:
-                counter.enter(Cancel())
+                checkout.enter(Cancel())
                 if visit is not None:
                     self._end_visit(visit)
             case _:
@@ -414,10 +377,10 @@ class Crowd:
         """Leave a tap unfinished. Staff may cancel it, and the guest may order again elsewhere."""
         attendee = visit.attendee
         attendee.unfinished_at.append(visit.device)
-        counter = visit.device.checkout
+        checkout = visit.device.checkout
         self._end_visit(visit)
-        if counter is not None and isinstance(counter.machine.phase, Unfinished) and self.rng.random() < 0.5:
-            counter.enter(Cancel())
+        if checkout is not None and isinstance(checkout.machine.phase, Unfinished) and self.rng.random() < 0.5:
+            checkout.enter(Cancel())
         if not self.closing and not attendee.planned_tears and self.rng.random() < 0.6:
             self._world.clock.after(self.rng.uniform(*RETRY_DELAY_S), lambda: self._order_again(attendee))
 
@@ -442,7 +405,7 @@ class Crowd:
             if self.turned_away > orders:
                 self._world.clock.after(self.rng.uniform(*self._config.clone_pace_s), lambda: self._steal(thief))
 
-    # -- The end of the night --------------------------------------------------------------------------------------
+    # -- Closing ---------------------------------------------------------------------------------------------------
 
     def start_last_round(self) -> None:
         """Bring each guest back, one at a time, to the checkouts where they left a tap unfinished."""
@@ -461,12 +424,8 @@ class Crowd:
             waiting.popleft()
             assert device.checkout is not None
             device.checkout.present(attendee.band)
-            counter = device.checkout
-            clock.after(LAST_ROUND_PAUSE_S * 2, counter.remove_wristband)
+            checkout = device.checkout
+            clock.after(LAST_ROUND_PAUSE_S * 2, checkout.remove_wristband)
         else:
             waiting.rotate(-1)
         clock.after(LAST_ROUND_PAUSE_S, lambda: self._continue_last_round(waiting))
-
-
-def wristband_id_of(band: SimWristband) -> bytes:
-    return card_id(CARD_ID_KEY, band.serial, b"")

@@ -10,13 +10,13 @@ HTTP and the devices' records of which phone carries which chunk are not simulat
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from mesh.core.entry import entry_id, verify_signature
 from mesh.courier.chunk_index import Chunk, ChunkIndex
@@ -24,10 +24,9 @@ from mesh.courier.exchange import VisitPlan, has_seq_range, plan_visit, store_ch
 from mesh.courier.keyring import Keyring
 from mesh.courier.parcels import TIP_BYTES, ChunkName, UnknownKey
 from mesh.errors import PeerError
+from mesh.testing.scenario import Scenario
+from mesh.testing.venue_sim.device import DeviceEnvironment, SimDevice
 from mesh.testing.venue_sim.process import SimProcess
-
-if TYPE_CHECKING:
-    from mesh.testing.venue_sim.world import World
 
 POLL_S: Final = 1.0
 RECONNECT_S: Final = 0.5
@@ -48,10 +47,10 @@ class CarriedChunk:
 class SimChunkServer:
     """Serves phones from a simulated process, like `mesh.courier.server` and `mesh.courier.chunk_source`."""
 
-    def __init__(self, process: SimProcess, chance: Random) -> None:
+    def __init__(self, process: SimProcess, rng: Random) -> None:
         self.process = process
         seed = process.enrolled.link_key.private_bytes_raw()
-        self._keyring = Keyring(process.views, process.root, process.enrolled.certificate, seed, chance.randbytes)
+        self._keyring = Keyring(process.views, process.root, process.enrolled.certificate, seed, rng.randbytes)
         self._index = ChunkIndex()
 
     @property
@@ -59,16 +58,16 @@ class SimChunkServer:
         """A digest that changes whenever the device's logs do."""
         return self.process.node.frontier.digest()
 
-    def plan(self, held: Collection[ChunkName]) -> VisitPlan:
+    def plan(self, stored: Collection[ChunkName]) -> VisitPlan:
         """Return the chunks that the phone should upload, download and delete."""
         for log in list(self.process.node.frontier.logs.values()):
             for chain, path in self._index.unindexed_segments(log):
                 store = self.process.store_of(log.log_id)
                 chain.extend([entry for segment in path for entry in store.read_entries(log.log_id, segment)])
             self.process.views.receipts.verify(log.log_id)
-        missing = [name for name in sorted(held) if not self._has_chunk(name)]
+        missing = [name for name in sorted(stored) if not self._has_chunk(name)]
         return plan_visit(
-            self.process.node, self._index, self._keyring, held=held, missing=missing, is_safe=self.is_settled
+            self.process.node, self._index, self._keyring, held=stored, missing=missing, is_safe=self.is_settled
         )
 
     def is_settled(self, name: ChunkName) -> bool:
@@ -76,8 +75,8 @@ class SimChunkServer:
 
     def _has_chunk(self, name: ChunkName) -> bool:
         if not self._index.is_known(name) and has_seq_range(self.process.node.frontier, name):
-            held = self.process.store_of(name.log_id).read_at(name.log_id, name.last_seq)
-            if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in held):
+            stored = self.process.store_of(name.log_id).read_at(name.log_id, name.last_seq)
+            if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in stored):
                 self._index.mark_received(name)
         return self._index.is_known(name)
 
@@ -91,17 +90,17 @@ class SimChunkServer:
             if entry_id(entries[-1])[:TIP_BYTES] == name.tip:
                 with suppress(PeerError):
                     verify_signature(entries[-1], log.genesis.certificate.log_key)
-                    seal = self._keyring.encryptor(
+                    encrypt = self._keyring.encryptor(
                         name, log.genesis, entries, is_key_piece=self._index.is_key_chunk(name)
                     )
-                    return None if seal is None else seal()
+                    return None if encrypt is None else encrypt()
         return None
 
-    def upload(self, name: ChunkName, parcel: bytes) -> None:
+    def upload(self, name: ChunkName, encrypted: bytes) -> None:
         """Store a chunk from a phone. Raises `PeerError` if it is invalid or cannot be decrypted."""
         if not self._has_chunk(name):
-            brought = self._keyring.decryptor(name, parcel)()
-            if store_chunk(name, brought, self.process.node, self.process.post, self._keyring):
+            decrypted = self._keyring.decryptor(name, encrypted)()
+            if store_chunk(name, decrypted, self.process.node, self.process.post, self._keyring):
                 self._index.mark_received(name)
 
 
@@ -114,15 +113,27 @@ class ZoneStay:
     end_s: float
 
 
+class PhoneEnvironment(DeviceEnvironment, Protocol):
+    """The part of `World` that a phone uses."""
+
+    scenario: Scenario
+    fired: Counter[str]
+    is_healed: bool
+
+    @property
+    def honest(self) -> list[SimDevice]: ...
+    def make_rng(self, label: str) -> Random: ...
+
+
 class SimPhone:
-    def __init__(self, world: World, name: str, places: dict[str, SimChunkServer]) -> None:
+    def __init__(self, world: PhoneEnvironment, name: str, servers: dict[str, SimChunkServer]) -> None:
         """`servers` is a cache by device name, shared by all phones."""
         self.name = name
         self._world, self._clock, self._config = world, world.clock, world.scenario.phones
         self._walk_rng = world.make_rng(f"steps of {name}")
         """A separate generator, so that the route and the faults do not depend on the data carried."""
         self._rng = world.make_rng(name)
-        self._servers = places
+        self._servers = servers
         self._zones = [zone.name for zone in world.scenario.zones]
         self._zone = self._walk_rng.choice(self._zones)
         self._arrived_at: float | None = None
@@ -166,32 +177,32 @@ class SimPhone:
         self._zone = self._walk_rng.choice([zone for zone in self._zones if zone != self._zone])
         self._clock.after(self._walk_rng.uniform(0.5, 1.5) * self._config.walk_s, self.arrive)
 
-    def _end_session(self, why: str) -> None:
+    def _end_session(self, reason: str) -> None:
         self._stays, self._arrived_at = self.stays, None
         self._session += 1
         self._uploads.clear()
         self._downloads.clear()
-        if why:
-            self._world.fired[why] += 1
-            self._note(why)
+        if reason:
+            self._world.fired[reason] += 1
+            self._note(reason)
 
-    # -- Asking ------------------------------------------------------------------------------------------------------
+    # -- Polling -----------------------------------------------------------------------------------------------------
 
-    def _poll(self, opened: int) -> None:
+    def _poll(self, session: int) -> None:
         """Poll the zone's server, and request a new plan when its logs have changed."""
-        if opened != self._session:
+        if session != self._session:
             return
         if self._server is None or not self._can_reach(self._server):
             self._server, self._state = self._pick_server(), b""
         if self._server is None:
-            self._clock.after(RECONNECT_S, partial(self._poll, opened))
+            self._clock.after(RECONNECT_S, partial(self._poll, session))
         elif self._server.state == self._state:
-            self._clock.after(POLL_S, partial(self._poll, opened))
+            self._clock.after(POLL_S, partial(self._poll, session))
         else:
-            self._clock.after(self._round_trip_s(), partial(self._start_transfers, opened, self._server))
+            self._clock.after(self._round_trip_s(), partial(self._start_transfers, session, self._server))
 
-    def _can_reach(self, place: SimChunkServer) -> bool:
-        is_here = place.process.alive and self._world.devices[place.process.name].zone == self._zone
+    def _can_reach(self, server: SimChunkServer) -> bool:
+        is_here = server.process.alive and self._world.devices[server.process.name].zone == self._zone
         return is_here and self._zone not in self._world.network.zones_down
 
     def _pick_server(self) -> SimChunkServer | None:
@@ -201,79 +212,79 @@ class SimPhone:
             return None
         process = self._rng.choice(running).process
         assert process is not None
-        place = self._servers.get(process.name)
-        if place is None or place.process is not process:
-            place = self._servers[process.name] = SimChunkServer(process, self._rng)
-        return place
+        server = self._servers.get(process.name)
+        if server is None or server.process is not process:
+            server = self._servers[process.name] = SimChunkServer(process, self._rng)
+        return server
 
-    def _start_transfers(self, opened: int, place: SimChunkServer) -> None:
-        if opened != self._session or not self._can_reach(place):
-            self._poll(opened)
+    def _start_transfers(self, session: int, server: SimChunkServer) -> None:
+        if session != self._session or not self._can_reach(server):
+            self._poll(session)
             return
-        self._state = place.state
-        answer = place.plan(self._chunks.keys())
+        self._state = server.state
+        plan = server.plan(self._chunks.keys())
         for name, carried in self._chunks.items():
-            if carried.chunk.money.has_money and (place.is_settled(name) or not answer.want):
-                carried.is_unsettled = not place.is_settled(name)
-        self._uploads.extend(sorted(answer.want, key=self._urgency))
-        self._downloads.extend(answer.take)
+            if carried.chunk.money.has_money and (server.is_settled(name) or not plan.want):
+                carried.is_unsettled = not server.is_settled(name)
+        self._uploads.extend(sorted(plan.want, key=self._urgency))
+        self._downloads.extend(plan.take)
         self._downloads.extend(
-            one.chunk for name, one in self._chunks.items() if one.is_locked and name not in answer.want
+            item.chunk for name, item in self._chunks.items() if item.is_locked and name not in plan.want
         )
-        self._next_transfer(opened, place, answer)
+        self._next_transfer(session, server, plan)
 
     def _urgency(self, name: ChunkName) -> tuple[bool, bool, int]:
         carried = self._chunks[name]
         return not carried.chunk.is_urgent, not carried.is_unsettled, -carried.chunk.money.amount_minor
 
-    # -- Pieces, one after the other ---------------------------------------------------------------------------------
+    # -- Transfers ---------------------------------------------------------------------------------------------------
 
-    def _next_transfer(self, opened: int, place: SimChunkServer, answer: VisitPlan) -> None:
+    def _next_transfer(self, session: int, server: SimChunkServer, plan: VisitPlan) -> None:
         """Start the next transfer: uploads before downloads, each in priority order."""
         if self._uploads:
             size_bytes = self._chunks[self._uploads[0]].chunk.size_bytes
         elif self._downloads:
             size_bytes = self._downloads[0].size_bytes
         else:
-            for name in answer.drop:
+            for name in plan.drop:
                 self._chunks.pop(name, None)
-            self._clock.after(POLL_S, partial(self._poll, opened))
+            self._clock.after(POLL_S, partial(self._poll, session))
             return
-        takes_s = self._round_trip_s() + size_bytes * 8 / (self._config.rate_kbit_s * 1000)
-        self._clock.after(takes_s, partial(self._finish_transfer, opened, place, answer))
+        duration_s = self._round_trip_s() + size_bytes * 8 / (self._config.rate_kbit_s * 1000)
+        self._clock.after(duration_s, partial(self._finish_transfer, session, server, plan))
 
-    def _finish_transfer(self, opened: int, place: SimChunkServer, answer: VisitPlan) -> None:
+    def _finish_transfer(self, session: int, server: SimChunkServer, plan: VisitPlan) -> None:
         """Complete a transfer, unless the page was closed or the server became unreachable."""
-        if opened != self._session:
+        if session != self._session:
             return
-        if not self._can_reach(place):
+        if not self._can_reach(server):
             self._uploads.clear()
             self._downloads.clear()
-            self._poll(opened)
+            self._poll(session)
             return
         if self._uploads:
             name = self._uploads.popleft()
             try:
-                place.upload(name, self._chunks[name].encrypted)
+                server.upload(name, self._chunks[name].encrypted)
                 self._chunks[name].is_locked = False
             except UnknownKey:
                 self._chunks[name].is_locked = True
             except PeerError:
                 del self._chunks[name]  # A valid copy can be downloaded later.
         else:
-            self._download(place, self._downloads.popleft())
-        self._next_transfer(opened, place, answer)
+            self._download(server, self._downloads.popleft())
+        self._next_transfer(session, server, plan)
 
-    def _download(self, place: SimChunkServer, piece: Chunk) -> None:
-        name, parcel = piece.name, place.download(piece.name)
-        if parcel is not None:
+    def _download(self, server: SimChunkServer, chunk: Chunk) -> None:
+        name, encrypted = chunk.name, server.download(chunk.name)
+        if encrypted is not None:
             # Check durable-before-visible as on a link. The count is 0 because phones do not add to redundancy.
-            self._world.on_batch_sent(place.process.name, self.name, name.log_id, name.last_seq, 0)
-            is_open = piece.money.has_money and not place.is_settled(name)
-            self._chunks[name] = CarriedChunk(parcel, piece, is_open)
+            self._world.on_batch_sent(server.process.name, self.name, name.log_id, name.last_seq, 0)
+            is_unsettled = chunk.money.has_money and not server.is_settled(name)
+            self._chunks[name] = CarriedChunk(encrypted, chunk, is_unsettled)
 
     def _round_trip_s(self) -> float:
         return 2 * self._rng.uniform(*self._world.scenario.network.latency_ms) / 1000
 
-    def _note(self, what: str) -> None:
-        self._world.trace.note(self._clock.now_us, self.name, what)
+    def _note(self, event: str) -> None:
+        self._world.trace.note(self._clock.now_us, self.name, event)

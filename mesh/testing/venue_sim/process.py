@@ -28,7 +28,7 @@ from mesh.shell.storage.loading import load_stores
 from mesh.testing.venue_sim.prover import SimProver
 from mesh.testing.venue_sim.verifier import SimVerifier
 from mesh.testing.virtual.authority import EnrolledDevice, InMemorySigner
-from mesh.testing.virtual.clock import US_PER_S, VirtualClock
+from mesh.testing.virtual.clock import START_UNIX_MS, US_PER_S, VirtualClock
 from mesh.testing.virtual.network import ConnectionEnd, SimNetwork
 from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
@@ -38,8 +38,6 @@ from mesh.views.wristbands.view import Conflict, InternPool, WristbandsView
 from reader.orders.intent import Intent
 
 READ_BACK_S: Final = (0.001, 0.02)
-START_UNIX_MS: Final = 1_780_000_000_000
-"""The wall-clock time at which every simulation starts."""
 
 
 class ProcessEnvironment(Protocol):
@@ -64,7 +62,7 @@ class ProcessEnvironment(Protocol):
         """Record that a wristband is about to pay, or be refunded, part of an order."""
         ...
 
-    def on_batch_stored(self, device: str, run: EntryBatch, *, is_own: bool) -> None:
+    def on_batch_stored(self, device: str, batch: EntryBatch, *, is_own: bool) -> None:
         """Record that a device committed its own entries or accepted new ones from a peer."""
         ...
 
@@ -88,14 +86,14 @@ class SimProcess:
     """A device's program, from boot until a power cut, a crash or the end of the simulation."""
 
     def __init__(
-        self, world: ProcessEnvironment, enrolled: EnrolledDevice, storage: SimStorage, zone: str, chance: random.Random
+        self, world: ProcessEnvironment, enrolled: EnrolledDevice, storage: SimStorage, zone: str, rng: random.Random
     ) -> None:
         self.world = world
         self.enrolled = enrolled
         self.name = enrolled.certificate.name
         self.root: VenueRoot = enrolled.venue.root
         self.storage = storage
-        self.rng = chance
+        self.rng = rng
         self.own_logs: set[bytes] = set()
         self.views = DeviceViews(self.root, world.sharing, own_logs=self.own_logs)
         self.node = Node(enrolled.certificate, self.root, zone)
@@ -103,8 +101,8 @@ class SimProcess:
         self.links: dict[int, _Link] = {}
         self.refused_until: dict[int, float] = {}
         self.synced_at: dict[int, float] = {}
-        self.prover = SimProver(self)
-        self.verifier = SimVerifier(self)
+        self.prover = SimProver(self, world.clock, lambda conflict: world.on_conflict_proven(self.name, conflict))
+        self.verifier = SimVerifier(storage, self.node, self.post, lambda: self.alive)
         self.notes: list[str] = []
         self.peak_pending = 0
         self.peak_outbox_bytes = 0
@@ -112,7 +110,7 @@ class SimProcess:
         self.accepted = 0
         """The number of new entries received."""
         self.clock_offset_ms = 0
-        self.on_remote_batch: Callable[[EntryBatch], None] = lambda run: None
+        self.on_remote_batch: Callable[[EntryBatch], None] = lambda batch: None
         """Called for each newly received batch."""
         self.signer = InMemorySigner(enrolled)
         self.logs = OpenLogs(enrolled.certificate.der, self.signer, [])
@@ -136,8 +134,8 @@ class SimProcess:
         """Load the stored state, as `open_device` does."""
         loaded = load_stores(self, self.storage.own, self.storage.replica)
         self.logs.earlier.extend(loaded.own_heads)
-        for case in loaded.proofs:
-            self.prover.add_proof(case)
+        for proof in loaded.proofs:
+            self.prover.add_proof(proof)
         self.verifier.enqueue(self.storage.replica.unverified())
         for effect in loaded.effects:
             self._execute(effect)
@@ -157,8 +155,8 @@ class SimProcess:
         """True while commits or signature verifications are pending."""
         return self.storage.is_committing or bool(self._appends) or bool(self.verifier.waiting)
 
-    def fold(self, run: EntryBatch, genesis: Genesis) -> list[bytes]:
-        return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
+    def fold(self, batch: EntryBatch, genesis: Genesis) -> list[bytes]:
+        return self.views.fold(batch, genesis, self.node.untrusted_from.get(batch.log_id))
 
     def is_settled(self, log_id: bytes, seq: int) -> bool:
         """Return True if a valid settlement acknowledgement covers the entry."""
@@ -223,16 +221,16 @@ class SimProcess:
             self.world.notify_peer_manager(self.name, overlay_events.LinkReady(link, self.zone_of(link)))
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
-        run, genesis = accepted.run, accepted.genesis
+        batch, genesis = accepted.run, accepted.genesis
         if not accepted.on_disk:
-            self.accepted += len(run.ids)
-            self.world.on_batch_stored(self.name, run, is_own=False)
-            self.world.trace.note(self.world.clock.now_us, self.name, "accepted", run.tip_id)
-            self._write(run.log_id, deferred_write(accepted, run))
-            if run.log_id not in self.own_logs and not accepted.signatures_verified:
-                self.verifier.enqueue([(run.log_id, accepted.branch, run.first_seq, tuple(run.entries))])
-            self.on_remote_batch(run)
-        self.prover.prove_conflicts(self.fold(run, genesis))
+            self.accepted += len(batch.ids)
+            self.world.on_batch_stored(self.name, batch, is_own=False)
+            self.world.trace.note(self.world.clock.now_us, self.name, "accepted", batch.tip_id)
+            self._write(batch.log_id, deferred_write(accepted, batch))
+            if batch.log_id not in self.own_logs and not accepted.signatures_verified:
+                self.verifier.enqueue([(batch.log_id, accepted.branch, batch.first_seq, tuple(batch.entries))])
+            self.on_remote_batch(batch)
+        self.prover.prove_conflicts(self.fold(batch, genesis))
 
     def _write(self, log_id: bytes, work: Callable[[MemoryStore], None]) -> None:
         if log_id in self.own_logs:
@@ -243,8 +241,8 @@ class SimProcess:
 
     def _on_replica_synced(self) -> None:
         """Tell the node that all entries accepted so far are durable."""
-        grown, self._unsynced_logs = self._unsynced_logs, set()
-        known = heights(self.node.frontier, grown)
+        synced_logs, self._unsynced_logs = self._unsynced_logs, set()
+        known = heights(self.node.frontier, synced_logs)
         self.claimed_durable |= known
         self.post(events.Stored(tuple(known.items())))
 
@@ -262,11 +260,11 @@ class SimProcess:
             self.world.clock.after(READ_BACK_S[1], lambda: self._read_back(effect))
             return
         store = self.store_of(effect.log_id)
-        pieces = [
-            [entry for segment in piece for entry in store.read_entries(effect.log_id, segment)]
-            for piece in effect.pieces
+        parts = [
+            [entry for segment in part for entry in store.read_entries(effect.log_id, segment)]
+            for part in effect.pieces
         ]
-        self.post(events.ReadBackDone(effect.token, pieces))
+        self.post(events.ReadBackDone(effect.token, parts))
 
     def store_of(self, log_id: bytes) -> MemoryStore:
         return self.storage.own if log_id in self.own_logs else self.storage.replica
@@ -280,9 +278,9 @@ class SimProcess:
             # Round up. Waking a fraction of a microsecond early would reschedule the same timer forever.
             self.world.clock.at_us(int(deadline * US_PER_S) + 2, lambda: self._wake(deadline))
 
-    def _wake(self, asked_for: float) -> None:
+    def _wake(self, deadline: float) -> None:
         """Tick the node, unless this timer was superseded or the deadline was postponed."""
-        if self._sleeps_until == asked_for:
+        if self._sleeps_until == deadline:
             self._sleeps_until = math.inf
             if self.world.clock.now >= self.node.deadline():
                 self.post(events.Tick())
@@ -298,7 +296,7 @@ class SimProcess:
         body: bytes,
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[EntryBatch], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
         """Sign and commit an entry, running `also` in the same transaction. Once durable, publish it and call
         `done`.
@@ -310,7 +308,7 @@ class SimProcess:
         drafts: Sequence[EntryDraft],
         *,
         also: Callable[[MemoryStore], None] | None = None,
-        done: Callable[[EntryBatch], None] = lambda run: None,
+        done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
         """Like :meth:`append`, for several entries of one lane in one atomic commit."""
         self._append_soon(_Append(drafts, also, done))
@@ -327,25 +325,25 @@ class SimProcess:
     def _append_next(self) -> None:
         self._appending = True
         append = self._appends[0]
-        runs = self.logs.sign(append.drafts, self.wall_ms(), self.rng.randbytes)
+        batches = self.logs.sign(append.drafts, self.wall_ms(), self.rng.randbytes)
 
         def write(store: MemoryStore) -> None:
-            write_batches(store, runs.values())
+            write_batches(store, batches.values())
             if append.also is not None:
                 append.also(store)
 
-        self.storage.commit(write, lambda: self._on_appended(append, runs))
+        self.storage.commit(write, lambda: self._on_appended(append, batches))
 
-    def _on_appended(self, append: _Append, runs: dict[Lane, EntryBatch]) -> None:
-        self.logs.committed(runs)
-        (run,) = runs.values()
+    def _on_appended(self, append: _Append, batches: dict[Lane, EntryBatch]) -> None:
+        self.logs.committed(batches)
+        (batch,) = batches.values()
         self._appends.popleft()
         self._appending = False
-        self.own_logs.add(run.log_id)
-        self.world.trace.note(self.world.clock.now_us, self.name, "appended", run.tip_id)
-        self.world.on_batch_stored(self.name, run, is_own=True)
-        self.post(events.OwnAppended(run))
-        append.done(run)
+        self.own_logs.add(batch.log_id)
+        self.world.trace.note(self.world.clock.now_us, self.name, "appended", batch.tip_id)
+        self.world.on_batch_stored(self.name, batch, is_own=True)
+        self.post(events.OwnAppended(batch))
+        append.done(batch)
         if self.alive and self._appends and not self._appending:
             self._append_next()
 
@@ -387,8 +385,8 @@ class SimProcess:
             return None
         while True:
             data, parts = link.outbox.take()
-            for log_id, piece in parts:
-                self.world.on_batch_sent(self.name, link.end.peer.name, log_id, piece.next_seq - 1, piece.count)
+            for log_id, part in parts:
+                self.world.on_batch_sent(self.name, link.end.peer.name, log_id, part.next_seq - 1, part.count)
             if data:
                 return data
             job = link.outbox.to_read()

@@ -2,50 +2,68 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
+from mesh.core.certificate import VenueRoot
 from mesh.device.proofs import DoubleSpendProofs, find_signed_tap
+from mesh.replication.events import SignatureFailed
+from mesh.replication.node import Node
+from mesh.testing.virtual.clock import VirtualClock
+from mesh.testing.virtual.storage import SimStorage
 from mesh.testing.virtual.store import MemoryStore
+from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof
 from mesh.views.wristbands.view import Conflict
-
-if TYPE_CHECKING:
-    from mesh.testing.venue_sim.process import SimProcess
 
 RETRY_S: Final = 0.02
 
 
+class ProvingProcess(Protocol):
+    """The part of `SimProcess` that the prover uses."""
+
+    alive: bool
+    root: VenueRoot
+    node: Node
+    views: DeviceViews
+    storage: SimStorage
+    own_logs: set[bytes]
+
+    def store_of(self, log_id: bytes) -> MemoryStore: ...
+    def post_soon(self, event: SignatureFailed) -> None: ...
+    def write_own(self, work: Callable[[MemoryStore], None]) -> None: ...
+
+
 class SimProver:
-    def __init__(self, process: SimProcess) -> None:
+    def __init__(self, process: ProvingProcess, clock: VirtualClock, on_proven: Callable[[Conflict], None]) -> None:
         self.proven: set[bytes] = set()
         """Ids of wristbands with a proof, built by this process or loaded from own.db."""
         self.proofs = DoubleSpendProofs(process.root)
-        self._process = process
+        self._process, self._clock, self._on_proven = process, clock, on_proven
 
-    def add_proof(self, case: DoubleSpendProof) -> None:
+    def add_proof(self, proof: DoubleSpendProof) -> None:
         """Register a proof that is stored in own.db or about to be."""
-        self.proofs.remember(case)
-        self.proven |= {tap.tap.card for tap in case.taps}
+        self.proofs.remember(proof)
+        self.proven |= {tap.tap.card for tap in proof.taps}
 
-    def prove_conflicts(self, cards: Iterable[bytes]) -> None:
+    def prove_conflicts(self, band_ids: Iterable[bytes]) -> None:
         """Build and store proofs for wristbands that have a new conflict."""
-        for card in cards:
-            for conflict in self._process.cards.conflicts(card):
+        for band_id in band_ids:
+            for conflict in self._process.views.cards.conflicts(band_id):
                 if self._process.storage.is_committing and any(
                     tap.log_id in self._process.own_logs for tap in conflict.taps
                 ):
                     # An entry of our own log that was recovered from a peer may not be readable yet.
-                    self._process.world.clock.after(RETRY_S, partial(self._retry, card))
+                    self._clock.after(RETRY_S, partial(self._retry, band_id))
                     break
-                self._prove(card, conflict)
+                self._prove(band_id, conflict)
 
-    def _retry(self, card: bytes) -> None:
+    def _retry(self, band_id: bytes) -> None:
         if self._process.alive:
-            self.prove_conflicts([card])
+            self.prove_conflicts([band_id])
 
-    def _prove(self, card: bytes, conflict: Conflict) -> None:
+    def _prove(self, band_id: bytes, conflict: Conflict) -> None:
         process = self._process
         logs = process.node.frontier.logs
         read = {
@@ -54,19 +72,19 @@ class SimProver:
             )
             for tap in self.proofs.to_read([conflict])
         }
-        case, forged = self.proofs.prove(conflict, read)
+        proof, forged = self.proofs.prove(conflict, read)
         for event in forged:
             process.post_soon(event)
-        if case is None:
-            process.world.clock.after(0, partial(self._prove_remaining, card, conflict))
+        if proof is None:
+            self._clock.after(0, partial(self._prove_remaining, band_id, conflict))
             return
-        self.proven.add(card)
-        process.world.on_conflict_proven(process.name, conflict)
-        for digest, new in self.proofs.unstored([case]).items():
+        self.proven.add(band_id)
+        self._on_proven(conflict)
+        for digest, new in self.proofs.unstored([proof]).items():
             self.add_proof(new)
             process.write_own(partial(MemoryStore.put_evidence, digest=digest, body=new.data))
 
-    def _prove_remaining(self, card: bytes, conflict: Conflict) -> None:
+    def _prove_remaining(self, band_id: bytes, conflict: Conflict) -> None:
         """Retry after the node has distrusted taps with invalid signatures, which may leave a different conflict."""
-        if self._process.alive and conflict not in self._process.cards.conflicts(card):
-            self.prove_conflicts([card])
+        if self._process.alive and conflict not in self._process.views.cards.conflicts(band_id):
+            self.prove_conflicts([band_id])

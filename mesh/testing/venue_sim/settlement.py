@@ -63,7 +63,7 @@ class SimSettlementService:
     """The settlement service. `ledger` is None while it is down."""
 
     def __init__(
-        self, clock: VirtualClock, chance: random.Random, enrolled: EnrolledDevice, directory: Path, *, power_cuts: bool
+        self, clock: VirtualClock, rng: random.Random, enrolled: EnrolledDevice, directory: Path, *, power_cuts: bool
     ) -> None:
         """`power_cuts` puts the ledger on a simulated disk, which is slower."""
         self.clock = clock
@@ -74,11 +74,11 @@ class SimSettlementService:
         """Called when a requested power cut takes effect."""
         self.starts = 0
         self._backups = 0
-        self._rng = chance
+        self._rng = rng
         self._path = directory / "settlement.db"
         self._resources = ExitStack()
         self._vfs: DiskVfs | None = self._resources.enter_context(simulated_disk()) if power_cuts else None
-        self._disk = Disk(seed=chance.getrandbits(32))
+        self._disk = Disk(seed=rng.getrandbits(32))
         self._verifying = False
         self._off_s = 0.0
         self._settled_records: set[bytes] = set()
@@ -154,25 +154,27 @@ class SimSettlementService:
         self._vfs.insert(self._disk)
         self.clock.after(self._off_s, self.start)
 
-    # -- Answers ---------------------------------------------------------------------------------------------------
+    # -- API -------------------------------------------------------------------------------------------------------
 
     def heads(self) -> settlement_api.HeadsResponse:
         ledger = self._ledger()
         return settlement_api.HeadsResponse(ledger.epoch, tuple(ledger.heads()))
 
-    def post_runs(self, runs: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
+    def post_runs(self, batches: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         ledger = self._ledger()
         try:
-            outcomes = ledger.accept(runs)
+            outcomes = ledger.accept(batches)
         except StorageError as error:
             self._lose_power()
-            raise UplinkError("the service's power went") from error
-        for run, outcome in zip(runs, outcomes, strict=True):
+            raise UplinkError("the service lost power") from error
+        for batch, outcome in zip(batches, outcomes, strict=True):
             if outcome.code is settlement_api.BatchStatus.ACCEPTED and outcome.stored:
-                self._record_settled(split_batch(run.count, run.blob))
+                self._record_settled(split_batch(batch.count, batch.blob))
         self._verify_soon()
         accepted = [
-            run.log_id for run, o in zip(runs, outcomes, strict=True) if o.code is settlement_api.BatchStatus.ACCEPTED
+            batch.log_id
+            for batch, o in zip(batches, outcomes, strict=True)
+            if o.code is settlement_api.BatchStatus.ACCEPTED
         ]
         states = ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX])[:ACKS_PER_RESPONSE_MAX]
         return settlement_api.UploadResponse(ledger.epoch, tuple(outcomes), self._sign(states))
@@ -205,11 +207,11 @@ class SimSettlementService:
         ledger = self._ledger()
         page = ledger.answered(since, ACKS_PER_RESPONSE_MAX)
         der = self.enrolled.certificate.der
-        for one in page.questions:
-            if one.judgement is not None and one.judgement.verdict is CheckVerdict.ALLOWED:
-                self.allowed.add(one.record_hash)
-        answers = tuple(sign_decision(self.enrolled.sign, one, der) for one in page.questions)
-        return settlement_api.StatementPage(ledger.epoch, page.next_since, page.more, answers)
+        for check in page.questions:
+            if check.judgement is not None and check.judgement.verdict is CheckVerdict.ALLOWED:
+                self.allowed.add(check.record_hash)
+        responses = tuple(sign_decision(self.enrolled.sign, check, der) for check in page.questions)
+        return settlement_api.StatementPage(ledger.epoch, page.next_since, page.more, responses)
 
     def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
         self._ledger()
@@ -230,11 +232,11 @@ class SimSettlementService:
     def _sign(self, states: tuple[HeadState, ...] | list[HeadState]) -> tuple[bytes, ...]:
         assert self.ledger is not None
         epoch, der = self.ledger.epoch, self.enrolled.certificate.der
-        receipts = tuple(
+        acks = tuple(
             sign_acknowledgement(self.enrolled.sign, build_acknowledgement(state, epoch, der)) for state in states
         )
-        self.signed.update(hashlib.sha256(receipt).digest() for receipt in receipts)
-        return receipts
+        self.signed.update(hashlib.sha256(ack).digest() for ack in acks)
+        return acks
 
     def _verify_soon(self) -> None:
         if not self._verifying:
@@ -252,19 +254,19 @@ class SimSettlementService:
             self._lose_power()
 
 
-def forge_acknowledgement(true: bytes, impostor: EnrolledDevice | None) -> bytes:
+def forge_acknowledgement(genuine: bytes, impostor: EnrolledDevice | None) -> bytes:
     """Inflate an acknowledgement to cover unsettled entries. Reuse its signature unless `impostor` signs it."""
-    receipt = decode_acknowledgement(true)
-    more = replace(
-        receipt,
-        head_seq=receipt.head_seq + FORGED_EXCESS,
-        count=receipt.count + FORGED_EXCESS,
-        sum_minor=receipt.sum_minor + FORGED_EXCESS,
-        verified_up_to=receipt.verified_up_to + FORGED_EXCESS,
+    ack = decode_acknowledgement(genuine)
+    inflated = replace(
+        ack,
+        head_seq=ack.head_seq + FORGED_EXCESS,
+        count=ack.count + FORGED_EXCESS,
+        sum_minor=ack.sum_minor + FORGED_EXCESS,
+        verified_up_to=ack.verified_up_to + FORGED_EXCESS,
     )
     if impostor is not None:
-        return sign_acknowledgement(impostor.sign, replace(more, certificate=impostor.certificate.der))
-    return sign_acknowledgement(lambda domain, message: true[-SIGNATURE_BYTES:], more)
+        return sign_acknowledgement(impostor.sign, replace(inflated, certificate=impostor.certificate.der))
+    return sign_acknowledgement(lambda domain, message: genuine[-SIGNATURE_BYTES:], inflated)
 
 
 @dataclass(slots=True)
@@ -283,24 +285,24 @@ class SimGateway:
         self,
         process: SimProcess,
         settlement: SimSettlementService,
-        chance: random.Random,
-        reaches: Callable[[], bool],
+        rng: random.Random,
+        has_uplink: Callable[[], bool],
         poll_s: float,
     ) -> None:
         self.stats = SimGatewayStats()
         self._process = process
         self._clock = process.world.clock
         self._settlement = settlement
-        self._rng = chance
-        self._has_uplink = reaches
+        self._rng = rng
+        self._has_uplink = has_uplink
         self._poll_s = poll_s
         self._connected_to: int | None = None
         """The service's start count when the connection was opened; None while disconnected."""
         self.withholds: Callable[[bytes], bool] | None = None
         """A predicate for the log ids that a dishonest gateway does not forward; None if it is honest."""
-        line, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
-        epochs = EpochTracker(process.views, process.root, line.succession, publish, lambda: self._clock.now)
-        self.sender = Sender(self, line, process.root, chance, self._on_notice, lambda: self._clock.now, epochs=epochs)
+        uplink, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
+        epochs = EpochTracker(process.views, process.root, uplink.succession, publish, lambda: self._clock.now)
+        self.sender = Sender(self, uplink, process.root, rng, self._on_notice, lambda: self._clock.now, epochs=epochs)
         self._round()
 
     def _round(self) -> None:
@@ -339,8 +341,8 @@ class SimGateway:
             raise UplinkError("the settlement service cannot be reached")
         if self._settlement.enrolled.certificate.serial in self._process.views.trust.revocations:
             raise UplinkError("the settlement service is revoked")
-        takes_s = self._rng.uniform(*UPLINK_LATENCY_S)
-        await Suspend(lambda resume: self._clock.after(takes_s, resume))
+        duration_s = self._rng.uniform(*UPLINK_LATENCY_S)
+        await Suspend(lambda resume: self._clock.after(duration_s, resume))
         if self._settlement.ledger is None or connected_to not in {None, self._settlement.starts}:
             raise UplinkError("the settlement service is down or has restarted")
         self._connected_to = self._settlement.starts
@@ -364,21 +366,21 @@ class SimGateway:
         path = log.path(log.branches[target.branch], first_seq, target.head.seq if last_seq is None else last_seq)
         store = self._process.store_of(target.log_id)
         log_key = log.genesis.certificate.log_key
-        piece = read_chunk(store, target.log_id, path, log_key) or store.read_batch(target.log_id, path[0])
-        assert piece is not None, "what the frontier names is in the store"
-        return settlement_api.OfferedBatch(target.log_id, piece.count, piece.blob)
+        batch = read_chunk(store, target.log_id, path, log_key) or store.read_batch(target.log_id, path[0])
+        assert batch is not None, "the store must contain every entry in the frontier"
+        return settlement_api.OfferedBatch(target.log_id, batch.count, batch.blob)
 
-    async def publish(self, receipt: bytes) -> None:
-        await self._append(Kind.RECEIPT, receipt)
+    async def publish(self, ack: bytes) -> None:
+        await self._append(Kind.RECEIPT, ack)
 
-    def has_check_response(self, answer: bytes) -> bool:
-        return self._process.views.checks.holds(answer)
+    def has_check_response(self, response: bytes) -> bool:
+        return self._process.views.checks.holds(response)
 
-    async def publish_check_response(self, answer: bytes) -> None:
-        await self._append(Kind.CHECK_ANSWER, answer)
+    async def publish_check_response(self, response: bytes) -> None:
+        await self._append(Kind.CHECK_ANSWER, response)
 
     async def _append(self, kind: Kind, body: bytes) -> None:
-        await Suspend(lambda resume: self._process.append(Lane.CONTROL, kind, body, done=lambda run: resume()))
+        await Suspend(lambda resume: self._process.append(Lane.CONTROL, kind, body, done=lambda batch: resume()))
 
 
 class SimUplink:
@@ -390,35 +392,35 @@ class SimUplink:
 
     async def heads(self) -> settlement_api.HeadsResponse:
         await self._gateway.cross_uplink()
-        answer = self._settlement.heads()
+        response = self._settlement.heads()
         await self._gateway.cross_uplink()
-        return answer
+        return response
 
-    async def post_runs(self, runs: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
+    async def post_runs(self, batches: list[settlement_api.OfferedBatch]) -> settlement_api.UploadResponse:
         await self._gateway.cross_uplink()
-        answer = self._settlement.post_runs(runs)
+        response = self._settlement.post_runs(batches)
         # If the response is lost, the gateway resends entries that the ledger already has.
         await self._gateway.cross_uplink()
-        return answer
+        return response
 
     async def succession(self, request: settlement_api.SuccessionRequest) -> bytes:
         await self._gateway.cross_uplink()
-        answer = self._settlement.succession(request)
+        response = self._settlement.succession(request)
         await self._gateway.cross_uplink()
-        return answer
+        return response
 
     async def checks(self, since: int) -> settlement_api.StatementPage:
         await self._gateway.cross_uplink()
-        answer = self._settlement.checks(since)
+        response = self._settlement.checks(since)
         await self._gateway.cross_uplink()
-        return answer
+        return response
 
     async def receipts(self, since: int) -> settlement_api.StatementPage:
         await self._gateway.cross_uplink()
-        answer = self._settlement.receipts(since)
+        response = self._settlement.receipts(since)
         await self._gateway.cross_uplink()
-        forges, receipts = self._settlement.forgeries, answer.receipts
-        of_money = [data for data in receipts if self._gateway.lane(decode_acknowledgement(data).log_id) is Lane.MONEY]
-        if not forges or not of_money:
-            return answer
-        return replace(answer, receipts=(*receipts, forges.popleft()(of_money[-1])))
+        forgeries, acks = self._settlement.forgeries, response.receipts
+        money_acks = [data for data in acks if self._gateway.lane(decode_acknowledgement(data).log_id) is Lane.MONEY]
+        if not forgeries or not money_acks:
+            return response
+        return replace(response, receipts=(*acks, forgeries.popleft()(money_acks[-1])))

@@ -8,27 +8,25 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.entries.sale import LineKind, OrderLine, PaymentMethod, open_amount_line
 from mesh.testing.scenario import PeopleConfig
-from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
+from mesh.testing.venue_sim.attendee import Attendee
+from mesh.testing.venue_sim.cash_drawer import awaits_serving
+from mesh.testing.venue_sim.checkout import SimCheckout
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
-from reader.card import card_id
+from mesh.testing.venue_sim.wristband import wristband_id_of
 from reader.orders.intent import Basket
 from reader.orders.order import CheckoutOrder
 from reader.tap import events
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, ConfirmingServed, Idle, Unfinished
-
-if TYPE_CHECKING:
-    from mesh.testing.venue_sim.checkout import SimCheckout
-    from mesh.testing.venue_sim.people import Attendee, Crowd
 
 POLL_S: Final = (0.3, 1.2)
 CARD_TIMEOUT_S: Final = 6.0
@@ -44,12 +42,12 @@ BANKNOTES_MINOR: Final = (500, 1000, 2000)
 
 
 class PaymentStep(Enum):
-    CASH = "cash"
-    PARTIAL_CASH = "some cash"
-    CARD = "a bank card"
-    BAND = "a wristband"
-    PARTIAL_BAND = "a part of what is on a wristband"
-    ANOTHER_BAND = "somebody else's wristband"
+    CASH = auto()
+    PARTIAL_CASH = auto()
+    CARD = auto()
+    BAND = auto()
+    PARTIAL_BAND = auto()
+    ANOTHER_BAND = auto()
 
 
 PAYMENT_SEQUENCES: Final = (
@@ -67,7 +65,7 @@ WRISTBAND_STEPS: Final = frozenset({PaymentStep.BAND, PaymentStep.PARTIAL_BAND, 
 
 
 @dataclass(slots=True, eq=False)
-class SimOrder:
+class SplitOrderJob:
     """An order in progress, with its remaining payment steps."""
 
     device: SimDevice
@@ -87,262 +85,249 @@ class SimOrder:
 class SplitPaymentDriver:
     """Replaces a fraction of single-tap orders with other payment sequences, and drives them to completion."""
 
-    def __init__(self, crowd: Crowd, world: World, plan: PeopleConfig) -> None:
-        self._crowd, self._world, self._config = crowd, world, plan
+    def __init__(
+        self,
+        world: World,
+        config: PeopleConfig,
+        is_free: Callable[[SimDevice], bool],
+        idle_with_balance: Callable[[], list[Attendee]],
+    ) -> None:
+        self._world, self._config = world, config
+        self._is_free, self._idle_with_balance = is_free, idle_with_balance
         self._rng: random.Random = world.make_rng("deals")
         self._credit = INITIAL_CREDIT
         self._turns: list[Sequence[PaymentStep]] = []
         self._adversary_names = {enrolled.certificate.name for _, enrolled in world.adversaries}
-        self.open: dict[str, SimOrder] = {}
+        self.open: dict[str, SplitOrderJob] = {}
         """The order in progress at each device, by device name."""
 
-    # -- How it begins ---------------------------------------------------------------------------------------------
+    # -- Starting an order -----------------------------------------------------------------------------------------
 
     def maybe_start(self, guest: Attendee, bars: Sequence[SimDevice]) -> bool:
         """Start an order and return True if one is due. Credit accumulates per guest, so even short runs get some."""
         self._credit += self._config.other_ways
-        free = [bar for bar in bars if self._crowd.is_free(bar) and bar.certificate.name not in self._adversary_names]
+        free = [bar for bar in bars if self._is_free(bar) and bar.certificate.name not in self._adversary_names]
         if self._credit < 1.0 or not free or guest.planned_tears:
             return False
         self._credit -= 1.0
-        ways, guests = self._next_sequence(guest), [guest]
-        if PaymentStep.ANOTHER_BAND in ways:
-            others = [one for one in self._crowd.idle_with_balance() if one is not guest and not one.planned_tears]
+        steps, guests = self._next_sequence(guest), [guest]
+        if PaymentStep.ANOTHER_BAND in steps:
+            others = [other for other in self._idle_with_balance() if other is not guest and not other.planned_tears]
             guests += self._rng.sample(others, min(1, len(others)))
-        deal = SimOrder(self._rng.choice(free), guests, self._draw_lines(), deque(ways))
-        deal.void_afterwards = self._rng.random() < self._config.returns
-        self._begin(deal)
+        job = SplitOrderJob(self._rng.choice(free), guests, self._draw_lines(), deque(steps))
+        job.void_afterwards = self._rng.random() < self._config.returns
+        self._begin(job)
         if self._rng.random() < self._config.loses_power:
-            self._schedule_power_cut(deal.device, self._rng.randint(1, 1 + 2 * len(ways)))
-        self._ring_up(deal)
+            self._schedule_power_cut(job.device, self._rng.randint(1, 1 + 2 * len(steps)))
+        self._ring_up(job)
         return True
 
     def _next_sequence(self, guest: Attendee) -> Sequence[PaymentStep]:
         """Pick payment sequences round-robin, skipping those with a wristband if the guest has no balance."""
         if not self._turns:
             self._turns = self._rng.sample(PAYMENT_SEQUENCES, len(PAYMENT_SEQUENCES))
-        able = [ways for ways in self._turns if guest.balance_minor or not WRISTBAND_STEPS & set(ways)]
-        ways = able[-1] if able else (PaymentStep.CASH,)
-        if able:
-            self._turns.remove(ways)
-        return ways
+        eligible = [steps for steps in self._turns if guest.balance_minor or not WRISTBAND_STEPS & set(steps)]
+        steps = eligible[-1] if eligible else (PaymentStep.CASH,)
+        if eligible:
+            self._turns.remove(steps)
+        return steps
 
     def _draw_lines(self) -> tuple[OrderLine, ...]:
         """Draw a purchase, a purchase with a cup deposit refund, or a deposit refund alone."""
-        price, chance = self._rng.randint(*self._config.price_cents), self._rng.random()
+        price, draw = self._rng.randint(*self._config.price_cents), self._rng.random()
         cups = OrderLine(LineKind.CUP_BACK, 0, -2, 100, 0, 0, None, -200, None)
-        if chance < 0.1:
+        if draw < 0.1:
             return (cups,)
-        return (open_amount_line(price), cups) if chance < 0.3 and price > 200 else (open_amount_line(price),)
+        return (open_amount_line(price), cups) if draw < 0.3 and price > 200 else (open_amount_line(price),)
 
-    def _begin(self, deal: SimOrder) -> None:
-        self.open[deal.device.name] = deal
-        for guest in deal.guests:
+    def _begin(self, job: SplitOrderJob) -> None:
+        self.open[job.device.name] = job
+        for guest in job.guests:
             guest.is_busy = True
-        self._schedule_poll(deal)
+        self._schedule_poll(job)
 
-    def _schedule_poll(self, deal: SimOrder) -> None:
-        self._world.clock.after(self._rng.uniform(*POLL_S), partial(self._poll, deal))
+    def _schedule_poll(self, job: SplitOrderJob) -> None:
+        self._world.clock.after(self._rng.uniform(*POLL_S), partial(self._poll, job))
 
-    def _ring_up(self, deal: SimOrder) -> None:
-        deal.order_attempts += 1
-        if deal.device.checkout is not None:
-            deal.device.checkout.ring_up_lines(deal.lines)
+    def _ring_up(self, job: SplitOrderJob) -> None:
+        job.order_attempts += 1
+        if job.device.checkout is not None:
+            job.device.checkout.ring_up_lines(job.lines)
 
-    def _schedule_power_cut(self, device: SimDevice, steps: int) -> None:
+    def _schedule_power_cut(self, device: SimDevice, commits: int) -> None:
         """Cut the power during the n-th commit from now. The commit may survive, but its screen is never shown."""
-        left = steps
+        left = commits
 
-        def begins(takes_s: float) -> None:
+        def on_commit_start(duration_s: float) -> None:
             nonlocal left
             left -= 1
             if left == 0 and not self._world.is_healed:
-                device.storage.on_commit_start = lambda takes_s: None
+                device.storage.on_commit_start = lambda duration_s: None
                 off_s = self._rng.uniform(*POWER_OFF_S)
-                self._world.clock.after(self._rng.uniform(0.0, takes_s), lambda: device.power_cut(off_s))
+                self._world.clock.after(self._rng.uniform(0.0, duration_s), lambda: device.power_cut(off_s))
 
-        device.storage.on_commit_start = begins
+        device.storage.on_commit_start = on_commit_start
 
-    # -- What staff does -------------------------------------------------------------------------------------------
+    # -- Staff actions ---------------------------------------------------------------------------------------------
 
-    def _poll(self, deal: SimOrder) -> None:
-        counter = deal.device.checkout
-        if deal.device.is_lost or (counter is not None and counter.is_idle and self._step(deal, counter)):
-            del self.open[deal.device.name]
-            for guest in deal.guests:
+    def _poll(self, job: SplitOrderJob) -> None:
+        checkout = job.device.checkout
+        if job.device.is_lost or (checkout is not None and checkout.is_idle and self._step(job, checkout)):
+            del self.open[job.device.name]
+            for guest in job.guests:
                 guest.is_busy = False
             return
-        self._schedule_poll(deal)
+        self._schedule_poll(job)
 
-    def _step(self, deal: SimOrder, counter: SimCheckout) -> bool:
+    def _step(self, job: SplitOrderJob, checkout: SimCheckout) -> bool:
         """Take the next action that the screen asks for. Return True if the order is finished."""
-        machine = counter.machine
-        if any(one.committed for one in machine.open_intents) or (
-            machine.partial is not None and machine.partial.order.is_settled
-        ):
-            counter.enter(events.Served())
+        machine = checkout.machine
+        if awaits_serving(machine):
+            checkout.enter(events.Served())
             return False
         match machine.phase:
             case AwaitingTerminal():
-                if self._world.clock.now - deal.card_requested_at > CARD_TIMEOUT_S:
-                    counter.enter(events.Cancel())
+                if self._world.clock.now - job.card_requested_at > CARD_TIMEOUT_S:
+                    checkout.enter(events.Cancel())
             case ConfirmingCharge():
-                self._report_card_result(deal, counter)
+                self._report_card_result(job, checkout)
             case ConfirmingServed():
-                counter.enter(events.Served() if self._rng.random() < 0.2 else events.NotServed())
+                checkout.enter(events.Served() if self._rng.random() < 0.2 else events.NotServed())
             case Unfinished(intent=intent):
-                self._retry_tap(deal, counter, intent.card)
+                self._retry_tap(job, checkout, intent.card)
             case Armed(basket=basket) | Idle(unpaid=Basket() as basket):
-                self._continue_payment(deal, counter, basket)
+                self._continue_payment(job, checkout, basket)
             case _:
-                return self._on_idle(deal, counter)
+                return self._on_idle(job, checkout)
         return False
 
-    def _on_idle(self, deal: SimOrder, counter: SimCheckout) -> bool:
+    def _on_idle(self, job: SplitOrderJob, checkout: SimCheckout) -> bool:
         """Void a completed order, or ring up again an order lost in a power cut. Return True if it is finished."""
-        if deal.is_over:
-            if deal.void_afterwards and not self._world.is_healed:
-                deal.void_afterwards = deal.is_over = False
-                deal.order_attempts = ORDER_ATTEMPTS_MAX
-                counter.void_last()
+        if job.is_over:
+            if job.void_afterwards and not self._world.is_healed:
+                job.void_afterwards = job.is_over = False
+                job.order_attempts = ORDER_ATTEMPTS_MAX
+                checkout.void_last()
                 return False
             return True
-        if deal.order_attempts >= ORDER_ATTEMPTS_MAX or not deal.lines or self._world.is_healed:
-            self._world.truth.drawers[deal.device.name].on_counter_minor = 0  # The guest takes the cash back.
+        if job.order_attempts >= ORDER_ATTEMPTS_MAX or not job.lines or self._world.is_healed:
+            self._world.truth.drawers[job.device.name].on_counter_minor = 0  # The guest takes the cash back.
             return True
-        self._ring_up(deal)
+        self._ring_up(job)
         return False
 
-    def _continue_payment(self, deal: SimOrder, counter: SimCheckout, basket: Basket) -> None:
-        rung = basket.order
-        if rung is None or basket.card:
-            self._refund_to_wristband(deal, counter, basket)
-        elif rung.refunds_due:
-            self._pay(
-                deal,
-                counter,
-                PaymentStep.CARD if rung.refunds_due[0].kind is PaymentMethod.CARD else PaymentStep.CASH,
-                rung,
-            )
-        elif rung.payments and self._rng.random() < self._config.gives_up and not self._world.is_healed:
-            counter.enter(events.Cancel())
-        elif rung.payments and self._rng.random() < self._config.gives_up:
-            counter.ring_up(Operation.SALE, 100)  # The checkout must refuse a new order while this one is open.
+    def _continue_payment(self, job: SplitOrderJob, checkout: SimCheckout, basket: Basket) -> None:
+        order = basket.order
+        if order is None or basket.card:
+            self._refund_to_wristband(job, checkout, basket)
+        elif order.refunds_due:
+            by_card = order.refunds_due[0].kind is PaymentMethod.CARD
+            self._pay(job, checkout, PaymentStep.CARD if by_card else PaymentStep.CASH, order)
+        elif order.payments and self._rng.random() < self._config.gives_up and not self._world.is_healed:
+            checkout.enter(events.Cancel())
+        elif order.payments and self._rng.random() < self._config.gives_up:
+            checkout.ring_up(Operation.SALE, 100)  # The checkout must refuse a new order while this one is open.
         else:
-            way = deal.steps.popleft() if deal.steps else PaymentStep.CASH
-            self._pay(deal, counter, way if rung.remaining_minor > 0 else PaymentStep.CASH, rung)
+            step = job.steps.popleft() if job.steps else PaymentStep.CASH
+            self._pay(job, checkout, step if order.remaining_minor > 0 else PaymentStep.CASH, order)
 
-    def _refund_to_wristband(self, deal: SimOrder, counter: SimCheckout, basket: Basket) -> None:
+    def _refund_to_wristband(self, job: SplitOrderJob, checkout: SimCheckout, basket: Basket) -> None:
         """Present the wristband that paid, or cancel if its guest has left."""
-        deal.tap_attempts += 1
-        band = next((one for one in deal.guests if card_of(one) == basket.card), None)
-        if band is None or deal.tap_attempts > TAP_ATTEMPTS_MAX + len(deal.guests):
-            if isinstance(counter.machine.phase, Idle):
-                counter.enter(events.PayWristband())
-            counter.enter(events.Cancel())
-            return
-        if isinstance(counter.machine.phase, Idle):
-            counter.enter(events.PayWristband())
-        self._present(counter, band)
-
-    def _pay(self, deal: SimOrder, counter: SimCheckout, way: PaymentStep, rung: CheckoutOrder) -> None:
-        due = rung.refunds_due[0].amount_minor if rung.refunds_due else rung.remaining_minor
-        till = self._world.truth.drawers[deal.device.name]
-        part = max(1, due * self._rng.randint(2, 7) // 10)
-        match way:
-            case PaymentStep.CARD:
-                deal.card_requested_at, deal.earlier_card_requests = (
-                    self._world.clock.now,
-                    deal.device.card_terminal.request_count,
-                )
-                counter.enter(events.PayCard())
-            case PaymentStep.CASH if due < 0:
-                counter.enter(events.PayCash())
-            case PaymentStep.CASH:
-                till.on_counter_minor = due
-                note = next((note for note in BANKNOTES_MINOR if note >= due), None)
-                counter.enter(events.PayCash(note if self._rng.random() < 0.5 else None))
-            case PaymentStep.PARTIAL_CASH:
-                till.on_counter_minor = part
-                counter.enter(events.PayCash(part))
-            case _:
-                another = way is PaymentStep.ANOTHER_BAND and len(deal.guests) > 1
-                guest = deal.guests[another] if deal.guests else None
-                if guest is not None:
-                    counter.enter(events.PayWristband(part if way is PaymentStep.PARTIAL_BAND else None))
-                    self._present(counter, guest)
-
-    def _present(self, counter: SimCheckout, guest: Attendee) -> None:
-        """Present the guest's wristband, sometimes too briefly."""
-        counter.present(guest.band)
-        too_early = self._rng.random() < self._config.walks_away and not self._world.is_healed
-        held_s = self._rng.uniform(0.01, 0.15) if too_early else PRESENT_S
-
-        def away() -> None:
-            if counter.on_antenna is guest.band:
-                counter.remove_wristband()
-
-        self._world.clock.after(held_s, away)
-
-    def _retry_tap(self, deal: SimOrder, counter: SimCheckout, card: bytes) -> None:
-        """Present the wristband again, or cancel. A guest who leaves instead returns in the last round."""
-        deal.tap_attempts += 1
-        guest = next((one for one in deal.guests if card_of(one) == card), None)
-        if guest is not None and self._rng.random() < LEAVE_PROBABILITY and not self._world.is_healed:
-            deal.guests.remove(guest)
-            guest.is_busy = False
-            guest.unfinished_at.append(deal.device)
-            guest = None
-        if guest is None or deal.tap_attempts > TAP_ATTEMPTS_MAX + len(deal.guests):
-            counter.enter(events.Cancel())
+        job.tap_attempts += 1
+        payer = next((guest for guest in job.guests if wristband_id_of(guest.band) == basket.card), None)
+        if isinstance(checkout.machine.phase, Idle):
+            checkout.enter(events.PayWristband())
+        if payer is None or job.tap_attempts > TAP_ATTEMPTS_MAX + len(job.guests):
+            checkout.enter(events.Cancel())
         else:
-            self._present(counter, guest)
+            self._present(checkout, payer)
 
-    def _report_card_result(self, deal: SimOrder, counter: SimCheckout) -> None:
+    def _pay(self, job: SplitOrderJob, checkout: SimCheckout, step: PaymentStep, order: CheckoutOrder) -> None:
+        due = order.refunds_due[0].amount_minor if order.refunds_due else order.remaining_minor
+        drawer = self._world.truth.drawers[job.device.name]
+        part = max(1, due * self._rng.randint(2, 7) // 10)
+        match step:
+            case PaymentStep.CARD:
+                job.card_requested_at = self._world.clock.now
+                job.earlier_card_requests = job.device.card_terminal.request_count
+                checkout.enter(events.PayCard())
+            case PaymentStep.CASH if due < 0:
+                checkout.enter(events.PayCash())
+            case PaymentStep.CASH:
+                drawer.on_counter_minor = due
+                note = next((note for note in BANKNOTES_MINOR if note >= due), None)
+                checkout.enter(events.PayCash(note if self._rng.random() < 0.5 else None))
+            case PaymentStep.PARTIAL_CASH:
+                drawer.on_counter_minor = part
+                checkout.enter(events.PayCash(part))
+            case _:
+                another = step is PaymentStep.ANOTHER_BAND and len(job.guests) > 1
+                guest = job.guests[another] if job.guests else None
+                if guest is not None:
+                    checkout.enter(events.PayWristband(part if step is PaymentStep.PARTIAL_BAND else None))
+                    self._present(checkout, guest)
+
+    def _present(self, checkout: SimCheckout, guest: Attendee) -> None:
+        """Present the guest's wristband, sometimes too briefly."""
+        checkout.present(guest.band)
+        too_early = self._rng.random() < self._config.walks_away and not self._world.is_healed
+        duration_s = self._rng.uniform(0.01, 0.15) if too_early else PRESENT_S
+
+        def remove() -> None:
+            if checkout.on_antenna is guest.band:
+                checkout.remove_wristband()
+
+        self._world.clock.after(duration_s, remove)
+
+    def _retry_tap(self, job: SplitOrderJob, checkout: SimCheckout, band_id: bytes) -> None:
+        """Present the wristband again, or cancel. A guest who leaves instead returns in the last round."""
+        job.tap_attempts += 1
+        guest = next((other for other in job.guests if wristband_id_of(other.band) == band_id), None)
+        if guest is not None and self._rng.random() < LEAVE_PROBABILITY and not self._world.is_healed:
+            job.guests.remove(guest)
+            guest.is_busy = False
+            guest.unfinished_at.append(job.device)
+            guest = None
+        if guest is None or job.tap_attempts > TAP_ATTEMPTS_MAX + len(job.guests):
+            checkout.enter(events.Cancel())
+        else:
+            self._present(checkout, guest)
+
+    def _report_card_result(self, job: SplitOrderJob, checkout: SimCheckout) -> None:
         """Enter the result shown on the bank card terminal, sometimes without waiting for it to finish."""
-        cards = deal.device.card_terminal
-        request = cards.last_request if cards.request_count > deal.earlier_card_requests else None
+        terminal = job.device.card_terminal
+        request = terminal.last_request if terminal.request_count > job.earlier_card_requests else None
         if request is None:
-            counter.enter(events.CardNotCharged())
+            checkout.enter(events.CardNotCharged())
         elif request.is_finished:
-            cards.mark_reported(request)
-            counter.enter(events.CardCharged() if request.has_charged else events.CardNotCharged())
+            terminal.mark_reported(request)
+            checkout.enter(events.CardCharged() if request.has_charged else events.CardNotCharged())
         elif self._rng.random() < 0.2:
             request.was_denied = True
-            counter.enter(events.CardNotCharged())
+            checkout.enter(events.CardNotCharged())
 
-    # -- What people see -------------------------------------------------------------------------------------------
+    # -- Screens ---------------------------------------------------------------------------------------------------
 
     def on_screen(self, device: SimDevice, screen: events.Screen) -> None:
         """Track order completion, and refund late bank card charges."""
-        deal = self.open.get(device.name)
+        job = self.open.get(device.name)
         match screen:
             case events.Amber(notice=events.TapNotice.CHARGED_AFTER_ALL):
                 device.card_terminal.refund_late_charge()
-            case events.Amber(notice=events.TapNotice.CANCELLED | events.TapNotice.PART_CREDITED) if deal is not None:
-                deal.is_over, deal.void_afterwards = True, False
+            case events.Amber(notice=events.TapNotice.CANCELLED | events.TapNotice.PART_CREDITED) if job is not None:
+                job.is_over, job.void_afterwards = True, False
             case events.OrderSettled() | events.Green() | events.Amber(notice=events.TapNotice.PAID_BEFORE_RESTART) if (
-                deal is not None
+                job is not None
             ):
-                deal.is_over = True
-            case events.Amber(order=CheckoutOrder() as rung) if deal is not None:
-                deal.is_over = deal.is_over or rung.is_settled
+                job.is_over = True
+            case events.Amber(order=CheckoutOrder() as order) if job is not None:
+                job.is_over = job.is_over or order.is_settled
             case _:
                 pass
 
     def resume_abandoned(self, device: SimDevice) -> None:
         """Take over an order that a screen asks about although no simulated guest is attending to it."""
         if device.name not in self.open and device.certificate.name not in self._adversary_names:
-            self._begin(
-                SimOrder(
-                    device,
-                    [],
-                    is_over=True,
-                    order_attempts=ORDER_ATTEMPTS_MAX,
-                    earlier_card_requests=device.card_terminal.request_count,
-                )
-            )
-
-
-def card_of(guest: Attendee) -> bytes:
-    return card_id(CARD_ID_KEY, guest.band.serial, b"")
+            job = SplitOrderJob(device, [], is_over=True, order_attempts=ORDER_ATTEMPTS_MAX)
+            job.earlier_card_requests = device.card_terminal.request_count
+            self._begin(job)

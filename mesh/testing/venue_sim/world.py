@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import random
 import tempfile
-from collections import Counter as Tally
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import partial
@@ -69,14 +69,14 @@ class World:
         self.batch_pool = BatchPool()
         self.sharing = InternPool()
         self.truth = GroundTruth()
-        self.fired: Tally[str] = Tally()
+        self.fired: Counter[str] = Counter()
         """The number of times that each kind of fault, action and adversary took effect."""
         self.network = SimNetwork(self.clock, self.make_rng("network"), scenario.network, scenario.backbone)
         self.uplink_down = False
         self.is_healed = False
+        """True once the safety phase is over and no more faults are injected."""
         self.observers: list[Callable[[str, EntryBatch, bool], None]] = []
         """Callbacks for each newly stored batch, given the device name, the batch and whether it is the author."""
-        """The safety phase is over: nothing goes wrong any more."""
         self.people: ScreenObserver | None = None
         self.phones: list[SimPhone] = []
         self.converged_at: float | None = None
@@ -95,14 +95,16 @@ class World:
         self._boot_hooks: dict[str, Callable[[SimDevice, SimProcess], None]] = {}
         self.office = self._add(OFFICE, scenario.zones[0].name, Role.MANAGER)
         self._add_scenario_devices()
-        settled = self.authority.device("settlement", Role.SETTLEMENT)
+        service = self.authority.device("settlement", Role.SETTLEMENT)
         swaps = scenario.faults.get(Fault.READER_SWAPPED.value, 0)
-        self._spares = [self.authority.device(f"spare bar {at + 1}", Role.READER) for at in range(swaps)]
-        self._spares += [self.authority.device(f"spare till {at + 1}", Role.READER, Role.TILL) for at in range(swaps)]
+        self._spares = [self.authority.device(f"spare bar {index + 1}", Role.READER) for index in range(swaps)]
+        self._spares += [
+            self.authority.device(f"spare till {index + 1}", Role.READER, Role.TILL) for index in range(swaps)
+        ]
         self.settlement = SimSettlementService(
             self.clock,
             self.make_rng("settlement"),
-            settled,
+            service,
             directory,
             power_cuts=Fault.SETTLEMENT_POWER_CUT.value in scenario.faults,
         )
@@ -110,13 +112,14 @@ class World:
         self._resources.callback(self.settlement.close)
         self.clock.after(INTERN_CLEAR_S, self._clear_interned)
         self.adversaries = [
-            (Adversary(kind), self._enrol_adversary(kind, at)) for kind, at in _expand_counts(scenario.adversaries)
+            (Adversary(kind), self._enrol_adversary(kind, index))
+            for kind, index in _expand_counts(scenario.adversaries)
         ]
         """The enrolled identities for which :mod:`mesh.testing.adversaries` creates devices."""
         enrolled = (
             [d.enrolled for d in self.devices.values()] + self._spares + [device for _, device in self.adversaries]
         )
-        self.bootstrap = BootstrapLog(self.office.enrolled, scenario, enrolled, settled)
+        self.bootstrap = BootstrapLog(self.office.enrolled, scenario, enrolled, service)
         for device in self.devices.values():
             self.bootstrap.install_on(device)
 
@@ -133,24 +136,24 @@ class World:
     ) -> None:
         self._resources.close()
 
-    def make_rng(self, what: str) -> random.Random:
+    def make_rng(self, label: str) -> random.Random:
         """Create a generator for one component, so that an extra draw in it does not affect the others."""
-        return random.Random(f"{self.scenario.name}/{self.seed}/{what}")
+        return random.Random(f"{self.scenario.name}/{self.seed}/{label}")
 
     # -- Devices ---------------------------------------------------------------------------------------------------
 
     def _add_scenario_devices(self) -> None:
         for zone in self.scenario.zones:
-            for at in range(zone.tills):
-                self._add(f"till {zone.name} {at + 1}", zone.name, Role.TILL, Role.READER)
-            for at in range(zone.readers):
-                self._add(f"bar {zone.name} {at + 1}", zone.name, Role.READER)
-            for at in range(zone.gateways):
-                self._add(f"gateway {zone.name} {at + 1}", zone.name, Role.GATEWAY)
+            for index in range(zone.tills):
+                self._add(f"till {zone.name} {index + 1}", zone.name, Role.TILL, Role.READER)
+            for index in range(zone.readers):
+                self._add(f"bar {zone.name} {index + 1}", zone.name, Role.READER)
+            for index in range(zone.gateways):
+                self._add(f"gateway {zone.name} {index + 1}", zone.name, Role.GATEWAY)
             if not zone.connected:
                 self.network.isolated_zones.add(zone.name)
-        for at, courier in enumerate(self.scenario.couriers):
-            self._add(f"courier {at + 1}", courier.route[0], Role.COURIER)
+        for index, courier in enumerate(self.scenario.couriers):
+            self._add(f"courier {index + 1}", courier.route[0], Role.COURIER)
         slow = self.make_rng("slow links").sample(
             sorted(self.devices), min(self.scenario.slow_links, len(self.devices))
         )
@@ -178,23 +181,23 @@ class World:
         self.invalidate_zone_index()
         return device
 
-    def _enrol_adversary(self, kind: str, at: int) -> EnrolledDevice:
+    def _enrol_adversary(self, kind: str, index: int) -> EnrolledDevice:
         role = Role.GATEWAY if kind == Adversary.WITHHOLDING_GATEWAY.value else Role.READER
-        return self.authority.device(f"{kind.replace('_', ' ')} {at + 1}", role)
+        return self.authority.device(f"{kind.replace('_', ' ')} {index + 1}", role)
 
     def take_spare(self, zone: str, *roles: Role) -> SimDevice | None:
         """Add a pre-enrolled spare with these roles; return None if none is left."""
-        found = next((one for one in self._spares if one.certificate.roles == frozenset(roles)), None)
-        if found is None:
+        spare = next((candidate for candidate in self._spares if candidate.certificate.roles == frozenset(roles)), None)
+        if spare is None:
             return None
-        self._spares.remove(found)
-        device = self.add_device(found, zone)
+        self._spares.remove(spare)
+        device = self.add_device(spare, zone)
         self.bootstrap.install_on(device)
         return device
 
-    def set_boot_hook(self, name: str, then: Callable[[SimDevice, SimProcess], None]) -> None:
+    def set_boot_hook(self, name: str, hook: Callable[[SimDevice, SimProcess], None]) -> None:
         """Call `hook` each time that the named device boots."""
-        self._boot_hooks[name] = then
+        self._boot_hooks[name] = hook
 
     def make_process(self, device: SimDevice) -> SimProcess:
         process = device.program(self, device.enrolled, device.storage, device.zone_name, device.rng)
@@ -217,11 +220,9 @@ class World:
             )
             self.gateways[device.name] = gateway
             self.all_gateways.append(gateway)
-        then = self._boot_hooks.get(device.name)
-        if then is not None:
-            then(device, process)
-        if self.people is not None:
-            self.people.booted(device)
+        hook = self._boot_hooks.get(device.name)
+        if hook is not None:
+            hook(device, process)
         self.network_changed(device.zone)
 
     def peers(self, device: SimDevice, *, across: bool) -> list[SimDevice]:
@@ -259,7 +260,7 @@ class World:
     def honest(self) -> list[SimDevice]:
         return [device for device in self.devices.values() if device.is_honest]
 
-    # -- What is told ----------------------------------------------------------------------------------------------
+    # -- Recording the ground truth --------------------------------------------------------------------------------
 
     def on_screen(self, device: SimDevice, screen: Screen) -> None:
         device.card_terminal.charge_manually(-self.truth.drawers[device.name].on_screen(screen))
@@ -286,15 +287,15 @@ class World:
 
     def _record_partial_payments(self, device: SimDevice, screen: Screen) -> None:
         """Record the wristband payments and refunds that a screen lists for a split order."""
-        rung = screen.order if isinstance(screen, Amber | OrderSettled) else None
-        for part in () if rung is None else rung.payments:
+        order = screen.order if isinstance(screen, Amber | OrderSettled) else None
+        for part in () if order is None else order.payments:
             if part.reference in self.truth.partial_payments and part.reference not in self.truth.paid:
                 self._record_payment(device, self.truth.partial_payments[part.reference])
             elif part.amount_minor < 0 and part.reference in self.truth.paid:
                 paid = self.truth.paid[part.reference]
                 self.truth.refunded_in_ledger |= {part.reference} if paid.operation is Operation.SALE else set()
-        if rung is not None and isinstance(screen, Amber) and screen.notice is TapNotice.PART_CREDITED:
-            self.truth.refunded_in_ledger |= {part.reference for part in rung.payments if part.card}
+        if order is not None and isinstance(screen, Amber) and screen.notice is TapNotice.PART_CREDITED:
+            self.truth.refunded_in_ledger |= {part.reference for part in order.payments if part.card}
 
     def _record_payment(self, device: SimDevice, intent: Intent) -> None:
         tap_id = intent.tap_id
@@ -305,21 +306,23 @@ class World:
         paid = ObservedPayment(device.name, intent.card, intent.operation, intent.amount_minor, self.clock.now)
         self.truth.paid[tap_id] = paid
         if device.is_honest:
-            wrong = find_limit_violation(intent, self.scenario.limits, self.settlement)
-            if wrong:
-                self.truth.limit_violations.append((device.name, wrong))
+            problem = find_limit_violation(intent, self.scenario.limits, self.settlement)
+            if problem:
+                self.truth.limit_violations.append((device.name, problem))
             consumed = [(intent.card, intent.witness[:RECORD_BYTES])]
             if intent.operation is Operation.REISSUE:
                 # A reissue also spends the lost wristband's last record.
                 consumed.append((decode_record(intent.about).card, intent.about))
-            for card, record in consumed:
-                first = self.truth.consumed.setdefault(hashlib.sha256(card + record).digest()[:12], tap_id)
+            for band_id, record in consumed:
+                first = self.truth.consumed.setdefault(hashlib.sha256(band_id + record).digest()[:12], tap_id)
                 if first != tap_id:
-                    self.truth.double_spent[tap_id, first] = card
+                    self.truth.double_spent[tap_id, first] = band_id
 
     def _record_recovered_payment(self, device: SimDevice, notice: Amber) -> None:
-        (paid,) = (one for one in stored_intents(device.storage.own) if one.intent.tap_id == notice.tap_id)
-        assert paid.committed, "what is paid is on the disk"
+        (paid,) = (
+            candidate for candidate in stored_intents(device.storage.own) if candidate.intent.tap_id == notice.tap_id
+        )
+        assert paid.committed, "a tap shown as paid must be committed"
         self._record_payment(device, paid.intent)
 
     def on_conflict_proven(self, device: str, conflict: Conflict) -> None:
@@ -343,55 +346,56 @@ class World:
             if durable is None or last_seq > durable:
                 self.truth.sent_before_durable.append((device, to))
 
-    def on_batch_stored(self, device: str, run: EntryBatch, *, is_own: bool) -> None:
-        for watch in self.observers:
-            watch(device, run, is_own)
+    def on_batch_stored(self, device: str, batch: EntryBatch, *, is_own: bool) -> None:
+        for observer in self.observers:
+            observer(device, batch, is_own)
 
     # -- Phases ----------------------------------------------------------------------------------------------------
 
     def switch_on(self) -> None:
         """Schedule the boots, the periodic access point outages, and the walks of couriers and phones."""
-        chance = self.make_rng("switching on")
+        rng = self.make_rng("switching on")
         for device in list(self.devices.values()):
-            self.clock.after(chance.uniform(0.0, POWER_ON_S), device.boot)
+            self.clock.after(rng.uniform(0.0, POWER_ON_S), device.boot)
         for zone in self.scenario.zones:
             if zone.down_s[0] > 0:
-                rhythm = self.make_rng(f"rhythm of {zone.name}")
+                cycle_rng = self.make_rng(f"rhythm of {zone.name}")
                 # Start each zone at a random point in its cycle.
                 self.clock.after(
-                    rhythm.uniform(0.0, zone.up_s[1] + zone.down_s[1]), partial(self._take_zone_down, zone, rhythm)
+                    cycle_rng.uniform(0.0, zone.up_s[1] + zone.down_s[1]),
+                    partial(self._take_zone_down, zone, cycle_rng),
                 )
-        for at, courier in enumerate(self.scenario.couriers):
-            self._walk(self.devices[f"courier {at + 1}"], courier.route, 0, courier.dwell_s, courier.walk_s)
-        places: dict[str, SimChunkServer] = {}
-        self.phones = [SimPhone(self, f"phone {at + 1}", places) for at in range(self.scenario.phones.count)]
+        for index, courier in enumerate(self.scenario.couriers):
+            self._walk(self.devices[f"courier {index + 1}"], courier.route, 0, courier.dwell_s, courier.walk_s)
+        servers: dict[str, SimChunkServer] = {}
+        self.phones = [SimPhone(self, f"phone {index + 1}", servers) for index in range(self.scenario.phones.count)]
         for phone in self.phones:
             self.clock.after(POWER_ON_S, phone.arrive)
 
-    def _take_zone_down(self, zone: ZoneConfig, rhythm: random.Random) -> None:
+    def _take_zone_down(self, zone: ZoneConfig, cycle_rng: random.Random) -> None:
         if not self.is_healed:
             self.fired[Fault.ZONE_DOWN.value] += 1
             self.network.zones_down.add(zone.name)
             self.network_changed(zone.name)
-            self.clock.after(rhythm.uniform(*zone.down_s), partial(self._bring_zone_up, zone, rhythm))
+            self.clock.after(cycle_rng.uniform(*zone.down_s), partial(self._bring_zone_up, zone, cycle_rng))
 
-    def _bring_zone_up(self, zone: ZoneConfig, rhythm: random.Random) -> None:
+    def _bring_zone_up(self, zone: ZoneConfig, cycle_rng: random.Random) -> None:
         if not self.is_healed:
             self.network.zones_down.discard(zone.name)
             self.network_changed(zone.name)
-            self.clock.after(rhythm.uniform(*zone.up_s), partial(self._take_zone_down, zone, rhythm))
+            self.clock.after(cycle_rng.uniform(*zone.up_s), partial(self._take_zone_down, zone, cycle_rng))
 
-    def _walk(self, device: SimDevice, route: tuple[str, ...], at: int, dwell_s: float, walk_s: float) -> None:
+    def _walk(self, device: SimDevice, route: tuple[str, ...], index: int, dwell_s: float, walk_s: float) -> None:
         def arrive() -> None:
-            device.move_to(route[at % len(route)])
+            device.move_to(route[index % len(route)])
             self.clock.after(device.rng.uniform(0.5, 1.5) * dwell_s, leave)
 
         def leave() -> None:
             # A courier is offline between zones.
-            device.move_to(f"{IN_TRANSIT} from {route[at % len(route)]}")
-            self._walk(device, route, at + 1, dwell_s, walk_s)
+            device.move_to(f"{IN_TRANSIT} from {route[index % len(route)]}")
+            self._walk(device, route, index + 1, dwell_s, walk_s)
 
-        self.clock.after(device.rng.uniform(0.5, 1.5) * walk_s if at else POWER_ON_S, arrive)
+        self.clock.after(device.rng.uniform(0.5, 1.5) * walk_s if index else POWER_ON_S, arrive)
 
     def heal(self) -> None:
         """End the safety phase and repair all faults. Permanently lost devices stay lost."""
@@ -434,10 +438,10 @@ class World:
         down = [device.name for device in honest if device.process is None]
         busy = [device.name for device in honest if device.process is not None and device.process.is_busy]
         waiting = sum(gateway.remaining() for gateway in self.running_gateways())
-        half_paid = self.people is not None and self.people.is_busy
+        partly_paid = self.people is not None and self.people.is_busy
         return (
             f"{len(self.digests(honest))} different sets of logs, {len(down)} devices down, {len(busy)} busy, "
-            f"{waiting} entries not settled{', an order half paid' if half_paid else ''}"
+            f"{waiting} entries not settled{', an order partially paid' if partly_paid else ''}"
         )
 
     def digests(self, devices: Iterable[SimDevice]) -> set[bytes]:
@@ -449,13 +453,13 @@ class World:
 
         Excess branches are not replicated (docs/adr/0040), so honest devices may differ in these logs, and only these.
         """
-        liars = {device.certificate.serial for device in self.devices.values() if not device.is_honest}
+        dishonest = {device.certificate.serial for device in self.devices.values() if not device.is_honest}
         return frozenset(
             log_id
             for device in self.honest
-            if liars and device.process is not None
+            if dishonest and device.process is not None
             for log_id, log in device.process.node.frontier.logs.items()
-            if len(log.branches) >= BRANCHES_PER_LOG_MAX and log.genesis.certificate.serial in liars
+            if len(log.branches) >= BRANCHES_PER_LOG_MAX and log.genesis.certificate.serial in dishonest
         )
 
 
@@ -468,7 +472,7 @@ def digest_without(frontier: Frontier, without: frozenset[bytes]) -> bytes:
 
 
 def _expand_counts(counts: Mapping[str, int]) -> Iterator[tuple[str, int]]:
-    return ((kind, at) for kind, count in sorted(counts.items()) for at in range(count))
+    return ((kind, index) for kind, count in sorted(counts.items()) for index in range(count))
 
 
 class ScreenObserver(Protocol):
@@ -476,7 +480,5 @@ class ScreenObserver(Protocol):
 
     @property
     def is_busy(self) -> bool: ...
-
-    def booted(self, device: SimDevice) -> None: ...
 
     def on_screen(self, device: SimDevice, screen: Screen) -> None: ...

@@ -5,8 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from reader.card import BLANK_SLOT
+from reader.card import BLANK_SLOT, card_id
 
+CARD_ID_KEY: Final = bytes(16)
+"""The key with which every simulated venue derives wristband ids from chip serial numbers."""
 HISTORY_MAX: Final = 8
 
 
@@ -51,3 +53,7 @@ class SimWristband:
         self.slots[:] = self.history[-steps]
         del self.history[-steps:]
         return True
+
+
+def wristband_id_of(band: SimWristband) -> bytes:
+    return card_id(CARD_ID_KEY, band.serial, b"")

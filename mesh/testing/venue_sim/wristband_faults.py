@@ -7,8 +7,10 @@ from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.entries.wristband_record import RECORD_BYTES, RECORD_SIGNATURE_BYTES, SIGNED_RECORD_BYTES, record_hash
-from mesh.testing.venue_sim.people import Attendee, Crowd, wristband_id_of
+from mesh.testing.venue_sim.attendee import Attendee
+from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
+from mesh.testing.venue_sim.wristband import wristband_id_of
 from reader.card import ValidWristband, read_card
 
 TEAR_RANGES: Final = ((RECORD_BYTES, SIGNED_RECORD_BYTES - 1), (31, 33))
@@ -26,21 +28,21 @@ class WristbandFaults:
 
     def clone(self) -> bool:
         """Give a thief a clone of a wristband that has a balance."""
-        rich = self._crowd.idle_with_balance()
-        if not rich:
+        eligible = self._crowd.idle_with_balance()
+        if not eligible:
             return False
-        victim = self._rng.choice(rich)
+        victim = self._rng.choice(eligible)
         self._world.truth.cloned_wristbands.add(wristband_id_of(victim.band))
         self._crowd.add_thief(f"thief of {victim.name}", victim.band.clone(), victim.balance_minor)
         return True
 
     def roll_back(self) -> bool:
         """Make a guest restore older contents to their wristband and buy with it."""
-        able = [one for one in self._crowd.attendees if not one.is_busy and not one.is_thief]
-        able = [one for one in able if len(one.band.history) > 2]
-        if not able:
+        eligible = [attendee for attendee in self._crowd.attendees if not attendee.is_busy and not attendee.is_thief]
+        eligible = [attendee for attendee in eligible if len(attendee.band.history) > 2]
+        if not eligible:
             return False
-        cheat = self._rng.choice(able)
+        cheat = self._rng.choice(eligible)
         if not cheat.band.roll_back(self._rng.randint(1, 2)):
             return False
         self._world.truth.cloned_wristbands.add(wristband_id_of(cheat.band))
@@ -50,38 +52,40 @@ class WristbandFaults:
 
     def forge_balance(self) -> bool:
         """Make a guest write a higher balance to their wristband without a key, and buy with it."""
-        able = self._crowd.idle_with_balance()
+        eligible = self._crowd.idle_with_balance()
         bars = [bar for bar in self._crowd.bars() if bar.process is not None]
-        if not able or not bars:
+        if not eligible or not bars:
             return False
-        first = self._rng.choice(able)
+        first = self._rng.choice(eligible)
         # Find the current record as a bar would, since a torn slot can look newer. An eavesdropper could learn this.
-        known = [bar.process.views.devices.sealing_keys for bar in bars if bar.process is not None]
-        read = ((one, read_card(one.band.content, keys)) for one in (first, *able) for keys in known)
-        found = next(((one, card) for one, card in read if isinstance(card, ValidWristband)), None)
+        key_sets = [bar.process.views.devices.sealing_keys for bar in bars if bar.process is not None]
+        read = (
+            (attendee, read_card(attendee.band.content, keys)) for attendee in (first, *eligible) for keys in key_sets
+        )
+        found = next(((attendee, content) for attendee, content in read if isinstance(content, ValidWristband)), None)
         if found is None:
             return False
-        cheat, card = found
-        record, parent = card.record, record_hash(card.record.encode())[:8]
-        more = replace(record, seq=record.seq + 1, balance=record.balance + FORGED_MINOR, parent=parent)
-        forged = more.encode() + self._rng.randbytes(RECORD_SIGNATURE_BYTES)
+        cheat, content = found
+        record, parent = content.record, record_hash(content.record.encode())[:8]
+        inflated = replace(record, seq=record.seq + 1, balance=record.balance + FORGED_MINOR, parent=parent)
+        forged = inflated.encode() + self._rng.randbytes(RECORD_SIGNATURE_BYTES)
         cheat.band.begin_write()
-        cheat.band.write(card.idle, forged)
+        cheat.band.write(content.idle, forged)
         self._world.truth.forged_slots.add(forged)
         self._crowd.place_order(cheat)
         return True
 
     def tear_twice(self) -> bool:
         """Tear a write at one bar, then tear another bar's write to the same slot."""
-        copied = self._world.truth.cloned_wristbands
-        able = [
-            one
-            for one in self._crowd.idle_with_balance()
-            if wristband_id_of(one.band) not in copied and not one.planned_tears
+        cloned = self._world.truth.cloned_wristbands
+        eligible = [
+            attendee
+            for attendee in self._crowd.idle_with_balance()
+            if wristband_id_of(attendee.band) not in cloned and not attendee.planned_tears
         ]
-        if not able:
+        if not eligible:
             return False
-        guest = self._rng.choice(able)
+        guest = self._rng.choice(eligible)
         guest.planned_tears = list(TEAR_RANGES)
         self._tear_at_next_bar(guest, BARS_TRIED_MAX)
         return True

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from mesh.core.kinds import Operation
 from mesh.testing.scenario import PEOPLE_MAX, PeopleConfig
-from mesh.testing.venue_sim.bootstrap import CARD_ID_KEY
+from mesh.testing.venue_sim.attendee import Attendee, CheckoutVisit
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.process import SimProcess
-from mesh.testing.venue_sim.wristband import SimWristband
+from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from mesh.views.wristbands.statement import (
     AccountStatement,
     account_statement,
@@ -22,22 +22,34 @@ from mesh.views.wristbands.statement import (
     missing_writes,
     records_read,
 )
-from reader.card import BLANK_SLOT, card_id
-
-if TYPE_CHECKING:
-    from mesh.testing.venue_sim.people import Attendee, CheckoutVisit, Crowd
+from reader.card import BLANK_SLOT
 
 FOUND_PROBABILITY: Final = 0.5
 """Probability that somebody finds a lost wristband and tries to buy with it."""
+
+
+class CrowdActions(Protocol):
+    """The part of `Crowd` that performs the chosen operations."""
+
+    def is_free(self, device: SimDevice) -> bool: ...
+    def add_thief(self, name: str, band: SimWristband, balance_minor: int) -> None: ...
+    def visit(
+        self,
+        attendee: Attendee,
+        devices: Sequence[SimDevice],
+        operation: Operation,
+        amount_minor: int,
+        lost_record: bytes = b"",
+    ) -> None: ...
 
 
 class WristbandServices:
     """Chooses the operations for the crowd to perform. Draws no random numbers if the scenario disables them."""
 
     def __init__(
-        self, crowd: Crowd, plan: PeopleConfig, chance: random.Random, lost: Callable[[SimWristband], None]
+        self, crowd: CrowdActions, config: PeopleConfig, rng: random.Random, on_lost: Callable[[SimWristband], None]
     ) -> None:
-        self._crowd, self._config, self._rng, self._on_lost = crowd, plan, chance, lost
+        self._crowd, self._config, self._rng, self._on_lost = crowd, config, rng, on_lost
         self._replaced = 0
 
     def should_void(self, visit: CheckoutVisit) -> bool:
@@ -71,8 +83,8 @@ class WristbandServices:
             return False
         till = self._rng.choice(free)
         assert till.process is not None
-        found = _load_statement(till.process, card_id(CARD_ID_KEY, attendee.band.serial, b""))
-        if found.unclear or found.balance_minor <= 0:
+        statement = _load_statement(till.process, wristband_id_of(attendee.band))
+        if statement.unclear or statement.balance_minor <= 0:
             return False
         self._on_lost(attendee.band)
         if self._rng.random() < FOUND_PROBABILITY:
@@ -80,15 +92,17 @@ class WristbandServices:
         self._replaced += 1
         serial = (PEOPLE_MAX + self._replaced).to_bytes(7, "big")
         attendee.band, attendee.balance_minor = SimWristband(f"band {self._replaced} of the till", serial), 0
-        self._crowd.visit(attendee, [till], Operation.REISSUE, found.balance_minor, found.newest)
+        self._crowd.visit(attendee, [till], Operation.REISSUE, statement.balance_minor, statement.newest)
         return True
 
 
-def _load_statement(process: SimProcess, card: bytes) -> AccountStatement:
+def _load_statement(process: SimProcess, band_id: bytes) -> AccountStatement:
     """Compute an account statement, like `reader.register.reissue` but synchronously."""
     read = [
         record
-        for tap in missing_writes(process.cards, card)
+        for tap in missing_writes(process.cards, band_id)
         for record in records_read(process.store_of(tap.log_id).read_at(tap.log_id, tap.seq), tap)
     ]
-    return account_statement(process.cards, card, [identify_signer(sealed, process.views.devices) for sealed in read])
+    return account_statement(
+        process.cards, band_id, [identify_signer(sealed, process.views.devices) for sealed in read]
+    )

@@ -17,6 +17,8 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 US_PER_S: Final = 1_000_000
+START_UNIX_MS: Final = 1_780_000_000_000
+"""The wall-clock time at which every simulation starts."""
 
 Callback: TypeAlias = Callable[[], None]
 
@@ -33,23 +35,23 @@ class VirtualClock:
         """Seconds since the start of the simulation."""
         return self.now_us / US_PER_S
 
-    def at_us(self, moment_us: int, action: Callback) -> None:
+    def at_us(self, moment_us: int, callback: Callback) -> None:
         """Schedule a callback at an absolute time. A time in the past means now."""
         self._sequence += 1
-        heapq.heappush(self._queue, (max(moment_us, self.now_us), self._sequence, action))
+        heapq.heappush(self._queue, (max(moment_us, self.now_us), self._sequence, callback))
 
-    def at(self, moment_s: float, action: Callback) -> None:
-        self.at_us(round(moment_s * US_PER_S), action)
+    def at(self, moment_s: float, callback: Callback) -> None:
+        self.at_us(round(moment_s * US_PER_S), callback)
 
-    def after(self, pause_s: float, action: Callback) -> None:
-        self.at_us(self.now_us + round(pause_s * US_PER_S), action)
+    def after(self, pause_s: float, callback: Callback) -> None:
+        self.at_us(self.now_us + round(pause_s * US_PER_S), callback)
 
     def run_until(self, moment_s: float) -> None:
         """Run every callback due up to `moment_s`, and advance the clock to that time."""
         end_us = round(moment_s * US_PER_S)
-        due = self._queue
-        while due and due[0][0] <= end_us:
-            self.now_us, _, action = heapq.heappop(due)
+        queue = self._queue
+        while queue and queue[0][0] <= end_us:
+            self.now_us, _, callback = heapq.heappop(queue)
             self.events_run += 1
-            action()
+            callback()
         self.now_us = max(self.now_us, end_us)

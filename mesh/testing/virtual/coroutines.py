@@ -48,10 +48,10 @@ def run_coroutine(
             coroutine.close()
             return
         try:
-            waits = coroutine.send(None)
+            suspension = coroutine.send(None)
         except StopIteration as stop:
             done(stop.value)
         else:
-            waits.subscribe(step)
+            suspension.subscribe(step)
 
     step()

@@ -30,47 +30,47 @@ class _BatchCache:
         self.hits = 0
 
     def split(self, count: int, blob: bytes) -> list[bytes]:
-        found = self._split.get((count, blob))
-        if found is None:
-            found = self._split[count, blob] = split_batch(count, blob)
+        result = self._split.get((count, blob))
+        if result is None:
+            result = self._split[count, blob] = split_batch(count, blob)
             if len(self._split) > CACHE_SIZE:
                 self._split.popitem(last=False)
-        return found
+        return result
 
     def check(self, log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> EntryBatch:
         if received is None:
             return validate_batch(log_id, entries)
-        found = self._checked.get((log_id, received))
-        if found is None:
-            found = self._checked[log_id, received] = validate_batch(log_id, entries, received)
+        result = self._checked.get((log_id, received))
+        if result is None:
+            result = self._checked[log_id, received] = validate_batch(log_id, entries, received)
             if len(self._checked) > CACHE_SIZE:
                 self._checked.popitem(last=False)
         else:
             self.hits += 1
-        return found
+        return result
 
 
 def _make_cached_decoder() -> Callable[[bytes], Message]:
     """Cache short frames only: those are broadcast to all peers, whereas long frames go to one."""
-    remembered = lru_cache(CACHE_SIZE)(decode_message)
-    return lambda frame: remembered(frame) if len(frame) <= SHORT_FRAME_BYTES else decode_message(frame)
+    cached = lru_cache(CACHE_SIZE)(decode_message)
+    return lambda frame: cached(frame) if len(frame) <= SHORT_FRAME_BYTES else decode_message(frame)
 
 
 @contextmanager
 def shared_decoding() -> Iterator[_BatchCache]:
     """Replace the decoding functions with cached versions for the duration of the block."""
-    runs = _BatchCache()
-    shared = [
-        (node, "split_batch", runs.split),
-        (node, "validate_batch", runs.check),
+    cache = _BatchCache()
+    patches = [
+        (node, "split_batch", cache.split),
+        (node, "validate_batch", cache.check),
         (session, "decode_message", _make_cached_decoder()),
         (acknowledgements, "decode_acknowledgement", lru_cache(CACHE_SIZE)(decode_acknowledgement)),
     ]
-    before = [(module, name, getattr(module, name)) for module, name, _ in shared]
-    for module, name, function in shared:
+    originals = [(module, name, getattr(module, name)) for module, name, _ in patches]
+    for module, name, function in patches:
         setattr(module, name, function)
     try:
-        yield runs
+        yield cache
     finally:
-        for module, name, function in before:
+        for module, name, function in originals:
             setattr(module, name, function)

@@ -107,9 +107,9 @@ class NetworkStats:
 class SimNetwork:
     """All connections and partitions of a simulated venue."""
 
-    def __init__(self, clock: VirtualClock, chance: random.Random, quality: LinkQuality, backbone: LinkQuality) -> None:
+    def __init__(self, clock: VirtualClock, rng: random.Random, quality: LinkQuality, backbone: LinkQuality) -> None:
         self._clock = clock
-        self._rng = chance
+        self._rng = rng
         self.quality = quality
         self.backbone = backbone
         self.stats = NetworkStats()
@@ -124,12 +124,12 @@ class SimNetwork:
         """Callbacks for every packet sent. A packet consists of complete length-prefixed frames."""
         self._last_number = 0
 
-    # -- Who reaches whom ------------------------------------------------------------------------------------------
+    # -- Reachability ----------------------------------------------------------------------------------------------
 
-    def can_reach(self, one: NetworkHost, other: NetworkHost) -> bool:
-        if self.blocked_pairs and frozenset((one.name, other.name)) in self.blocked_pairs:
+    def can_reach(self, first: NetworkHost, second: NetworkHost) -> bool:
+        if self.blocked_pairs and frozenset((first.name, second.name)) in self.blocked_pairs:
             return False
-        zones = {one.zone, other.zone}
+        zones = {first.zone, second.zone}
         if zones & self.zones_down:
             return False
         return len(zones) == 1 or (
@@ -139,36 +139,36 @@ class SimNetwork:
     def reset_unreachable(self, host_of: Callable[[str], NetworkHost]) -> None:
         """Reset every connection whose ends can no longer reach each other."""
         for connection in list(self.connections):
-            one, other = connection.ends
-            if not self.can_reach(host_of(one.owner), host_of(other.owner)):
+            first, second = connection.ends
+            if not self.can_reach(host_of(first.owner), host_of(second.owner)):
                 self.reset(connection)
 
     # -- Connections -----------------------------------------------------------------------------------------------
 
-    def handshake_s(self, one: NetworkHost, other: NetworkHost) -> float:
+    def handshake_s(self, first: NetworkHost, second: NetworkHost) -> float:
         """Draw the duration of a handshake between two hosts."""
-        return HANDSHAKE_TRIPS * 2 * self._latency_us(self._quality(one, other)) / US_PER_S
+        return HANDSHAKE_TRIPS * 2 * self._latency_us(self._quality(first, second)) / US_PER_S
 
     def open(
         self,
-        one: tuple[NetworkHost, ConnectionHandler, DeviceCertificate],
-        other: tuple[NetworkHost, ConnectionHandler, DeviceCertificate],
+        first: tuple[NetworkHost, ConnectionHandler, DeviceCertificate],
+        second: tuple[NetworkHost, ConnectionHandler, DeviceCertificate],
     ) -> tuple[ConnectionEnd, ConnectionEnd]:
         """Create an established connection and return its ends in argument order."""
-        zones = frozenset((one[0].zone, other[0].zone))
-        connection = SimConnection(self._quality(one[0], other[0]), zones)
-        near = ConnectionEnd(self._next_number(), one[0].name, one[1], other[2], other[0].zone_name, connection)
-        far = ConnectionEnd(self._next_number(), other[0].name, other[1], one[2], one[0].zone_name, connection)
+        zones = frozenset((first[0].zone, second[0].zone))
+        connection = SimConnection(self._quality(first[0], second[0]), zones)
+        near = ConnectionEnd(self._next_number(), first[0].name, first[1], second[2], second[0].zone_name, connection)
+        far = ConnectionEnd(self._next_number(), second[0].name, second[1], first[2], first[0].zone_name, connection)
         near.other, far.other = far, near
         connection.ends = (near, far)
         self.connections[connection] = None
         self.stats.connections += 1
         return near, far
 
-    def _quality(self, one: NetworkHost, other: NetworkHost) -> LinkQuality:
-        usual = self.quality if one.zone == other.zone else self.backbone
-        own = [quality for host in (one, other) if (quality := host.network_quality) is not None]
-        return min([usual, *own], key=lambda quality: quality.rate_kbit_s)
+    def _quality(self, first: NetworkHost, second: NetworkHost) -> LinkQuality:
+        default = self.quality if first.zone == second.zone else self.backbone
+        own = [quality for host in (first, second) if (quality := host.network_quality) is not None]
+        return min([default, *own], key=lambda quality: quality.rate_kbit_s)
 
     def _next_number(self) -> int:
         self._last_number += 1
@@ -190,39 +190,39 @@ class SimNetwork:
         quality, now = end.connection.quality, self._clock.now_us
         self.stats.packets += 1
         self.stats.bytes += len(data)
-        for watch in self.observers:
-            watch(data)
-        takes_us = round(len(data) * 8 * 1000 / quality.rate_kbit_s)
-        end.busy_until_us = max(end.busy_until_us, now) + takes_us
-        arrives = end.busy_until_us + self._latency_us(quality)
+        for observer in self.observers:
+            observer(data)
+        transmit_us = round(len(data) * 8 * 1000 / quality.rate_kbit_s)
+        end.busy_until_us = max(end.busy_until_us, now) + transmit_us
+        arrival_us = end.busy_until_us + self._latency_us(quality)
         if quality.loss and self._rng.random() < quality.loss:
             self.stats.stalls += 1
-            arrives += round(quality.stall_ms * 1000)
-        if not end.in_flight or arrives > end.last_arrival_us:
-            end.last_arrival_us = max(end.last_arrival_us, arrives)
+            arrival_us += round(quality.stall_ms * 1000)
+        if not end.in_flight or arrival_us > end.last_arrival_us:
+            end.last_arrival_us = max(end.last_arrival_us, arrival_us)
             self._clock.at_us(end.last_arrival_us, lambda: self._deliver(end))
         end.in_flight.append((end.last_arrival_us, data))
         end.in_flight_bytes += len(data)
 
     def _latency_us(self, quality: LinkQuality) -> int:
-        least, most = quality.latency_ms
-        return round(1000 * self._rng.uniform(least, most))
+        minimum, maximum = quality.latency_ms
+        return round(1000 * self._rng.uniform(minimum, maximum))
 
     def _deliver(self, end: ConnectionEnd) -> None:
         """Deliver all packets that are due, coalescing those that queued behind a lost one."""
         if not end.in_flight or end.connection.broken:
             return
-        parcels = []
+        packets = []
         while end.in_flight and end.in_flight[0][0] <= self._clock.now_us:
-            parcels.append(end.in_flight.popleft()[1])
-        data = b"".join(parcels)
+            packets.append(end.in_flight.popleft()[1])
+        data = b"".join(packets)
         end.in_flight_bytes -= len(data)
         other = end.other
         if other.up and not end.silent:
-            cut = self._rng.randrange(1, len(data)) if self._should_split(end, data) else len(data)
-            other.handler.receive(other.number, data[:cut])
-            if cut < len(data) and other.up:
-                other.handler.receive(other.number, data[cut:])
+            split_at = self._rng.randrange(1, len(data)) if self._should_split(end, data) else len(data)
+            other.handler.receive(other.number, data[:split_at])
+            if split_at < len(data) and other.up:
+                other.handler.receive(other.number, data[split_at:])
         if end.up:
             self.pump(end)
 
@@ -246,12 +246,12 @@ class SimNetwork:
         for end in connection.ends:
             rest = b"".join(data for _, data in end.in_flight)
             end.in_flight.clear()
-            arrives = rest[: self._rng.randint(0, len(rest))] if rest else b""
-            self._clock.after(self._rng.uniform(0.0, RESET_DETECTION_S), partial(self._finish_reset, end, arrives))
+            delivered = rest[: self._rng.randint(0, len(rest))] if rest else b""
+            self._clock.after(self._rng.uniform(0.0, RESET_DETECTION_S), partial(self._finish_reset, end, delivered))
 
-    def _finish_reset(self, end: ConnectionEnd, arrives: bytes) -> None:
-        if arrives and end.other.up and not end.silent:
-            end.other.handler.receive(end.other.number, arrives)
+    def _finish_reset(self, end: ConnectionEnd, delivered: bytes) -> None:
+        if delivered and end.other.up and not end.silent:
+            end.other.handler.receive(end.other.number, delivered)
         self._notify_closed(end.other)
 
     def _notify_closed(self, end: ConnectionEnd) -> None:

@@ -75,13 +75,13 @@ class SimStorage:
 
     def _start_commit(self) -> None:
         self._committing = True
-        life = self._generation
-        takes_s = self.rng.uniform(*self.fsync_ms) / 1000 * self.health.slowdown
-        self.clock.after(takes_s, lambda: self._finish_commit(life))
-        self.on_commit_start(takes_s)
+        generation = self._generation
+        duration_s = self.rng.uniform(*self.fsync_ms) / 1000 * self.health.slowdown
+        self.clock.after(duration_s, lambda: self._finish_commit(generation))
+        self.on_commit_start(duration_s)
 
-    def _finish_commit(self, life: int) -> None:
-        if life != self._generation:
+    def _finish_commit(self, generation: int) -> None:
+        if generation != self._generation:
             return
         if self.health.full:
             self.on_failure()
@@ -91,7 +91,7 @@ class SimStorage:
         self.commits += 1
         self._committing = False
         done()
-        if life == self._generation and self._waiting and not self._committing:
+        if generation == self._generation and self._waiting and not self._committing:
             self._start_commit()
 
     # -- replica.db ------------------------------------------------------------------------------------------------
@@ -105,17 +105,17 @@ class SimStorage:
         """Schedule a sync of replica.db unless one is pending."""
         if not self._sync_is_due:
             self._sync_is_due = True
-            life = self._generation
-            self.clock.after(REPLICA_SYNC_S, lambda: self._sync(life))
+            generation = self._generation
+            self.clock.after(REPLICA_SYNC_S, lambda: self._sync(generation))
 
-    def _sync(self, life: int) -> None:
-        if life == self._generation:
+    def _sync(self, generation: int) -> None:
+        if generation == self._generation:
             self._sync_is_due = False
             if not self.health.full:
                 self._unsynced.clear()
                 self.on_sync()
 
-    # -- Ends ------------------------------------------------------------------------------------------------------
+    # -- Failures --------------------------------------------------------------------------------------------------
 
     def cancel_pending(self) -> None:
         """Drop the queued commits of a process that ended. Completed writes are kept."""
@@ -125,18 +125,18 @@ class SimStorage:
 
     def power_cut(self) -> bool:
         """Apply a power cut. Return True if an interrupted commit to own.db survived."""
-        landed = False
+        survived = False
         if self._committing and not self.health.full and self.rng.random() < 0.5:
             work, _ = self._waiting[0]
             self.own.transact(work)
-            landed = True
+            survived = True
         self.cancel_pending()
         lost = self.rng.randint(0, len(self._unsynced))
         for undo in reversed(self._unsynced[len(self._unsynced) - lost :]):
-            for back in reversed(undo):
-                back()
+            for step in reversed(undo):
+                step()
         self._unsynced.clear()
-        return landed
+        return survived
 
     def lose_replica(self) -> None:
         """Reset replica.db to the bootstrap bundle, as a device does after quarantining a corrupt file."""

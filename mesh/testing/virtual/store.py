@@ -29,9 +29,9 @@ class BatchNode:
     __slots__ = ("_ids", "_successors", "entries", "first_seq", "last_seq", "previous", "tip_id")
 
     def __init__(
-        self, before: BatchNode | None, first_seq: int, last_seq: int, tip_id: bytes, entries: tuple[bytes, ...]
+        self, previous: BatchNode | None, first_seq: int, last_seq: int, tip_id: bytes, entries: tuple[bytes, ...]
     ) -> None:
-        self.previous = before
+        self.previous = previous
         self.first_seq = first_seq
         self.last_seq = last_seq
         self.tip_id = tip_id
@@ -47,11 +47,11 @@ class BatchNode:
 
     def extend(self, first_seq: int, last_seq: int, tip_id: bytes, entries: Sequence[bytes]) -> BatchNode:
         """Return the interned successor node with these entries."""
-        found = self._successors.get(tip_id)
-        if found is None or found.first_seq != first_seq:
-            found = BatchNode(self, first_seq, last_seq, tip_id, tuple(entries))
-            self._successors[tip_id] = found
-        return found
+        node = self._successors.get(tip_id)
+        if node is None or node.first_seq != first_seq:
+            node = BatchNode(self, first_seq, last_seq, tip_id, tuple(entries))
+            self._successors[tip_id] = node
+        return node
 
 
 class BatchPool:
@@ -60,13 +60,13 @@ class BatchPool:
     def __init__(self) -> None:
         self._first: dict[tuple[int, bytes], BatchNode] = {}
 
-    def first_node(self, run: EntryBatch) -> BatchNode:
-        key = (run.first_seq, run.tip_id)
-        found = self._first.get(key)
-        if found is None:
-            found = BatchNode(None, run.first_seq, run.last_seq, run.tip_id, tuple(run.entries))
-            self._first[key] = found
-        return found
+    def first_node(self, batch: EntryBatch) -> BatchNode:
+        key = (batch.first_seq, batch.tip_id)
+        node = self._first.get(key)
+        if node is None:
+            node = BatchNode(None, batch.first_seq, batch.last_seq, batch.tip_id, tuple(batch.entries))
+            self._first[key] = node
+        return node
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +83,10 @@ class _Branch:
     def nodes_from(self, first_seq: int) -> list[BatchNode]:
         """Return the batches that end at or after `first_seq`, oldest first."""
         found: list[BatchNode] = []
-        piece = self.tail
-        while piece is not None and piece.last_seq >= first_seq and piece.last_seq >= self.from_seq:
-            found.append(piece)
-            piece = piece.previous
+        node = self.tail
+        while node is not None and node.last_seq >= first_seq and node.last_seq >= self.from_seq:
+            found.append(node)
+            node = node.previous
         return found[::-1]
 
 
@@ -95,8 +95,8 @@ class MemoryStore:
 
     path = _MEMORY_PATH
 
-    def __init__(self, pieces: BatchPool) -> None:
-        self._pool = pieces
+    def __init__(self, pool: BatchPool) -> None:
+        self._pool = pool
         self._genesis: dict[bytes, bytes] = {}
         self._logs: dict[bytes, dict[int, _Branch]] = {}
         self._intents: dict[bytes, bytes] = {}
@@ -127,23 +127,23 @@ class MemoryStore:
 
     def _set_branch(self, log_id: bytes, number: int, branch: _Branch | None) -> None:
         branches = self._logs[log_id]
-        before = branches.get(number)
+        previous = branches.get(number)
 
-        def back() -> None:
-            if before is None:
+        def undo() -> None:
+            if previous is None:
                 branches.pop(number, None)
             else:
-                branches[number] = before
+                branches[number] = previous
 
         if branch is None:
             del branches[number]
         else:
             branches[number] = branch
-        self._record_undo(back)
+        self._record_undo(undo)
 
-    def _record_undo(self, back: Callable[[], None]) -> None:
-        assert self._undo is not None, "a store is changed in a transaction only"
-        self._undo.append(back)
+    def _record_undo(self, undo: Callable[[], None]) -> None:
+        assert self._undo is not None, "writes require a transaction"
+        self._undo.append(undo)
 
     # -- Writing ---------------------------------------------------------------------------------------------------
 
@@ -152,10 +152,10 @@ class MemoryStore:
             self._genesis[log_id] = genesis
             self._logs[log_id] = {}
 
-            def back() -> None:
+            def undo() -> None:
                 del self._genesis[log_id], self._logs[log_id]
 
-            self._record_undo(back)
+            self._record_undo(undo)
 
     def add_branch(
         self, log_id: bytes, number: int, from_seq: int, prev: bytes, *, parent: int | None, attached: bool
@@ -163,30 +163,30 @@ class MemoryStore:
         if number not in self._logs[log_id]:
             self._set_branch(log_id, number, _Branch(number, from_seq, prev, parent, attached, None, from_seq))
 
-    def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
-        assert isinstance(run, EntryBatch), "in memory a run stays as it was checked"
-        held = self._logs[run.log_id][branch]
-        if held.tail is None:
-            assert (run.first_seq, run.prev) == (held.from_seq, held.prev), "a branch begins where it says"
-            tail = self._pool.first_node(run)
+    def append_batch(self, batch: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
+        assert isinstance(batch, EntryBatch), "packed batches are not supported"
+        stored = self._logs[batch.log_id][branch]
+        if stored.tail is None:
+            assert (batch.first_seq, batch.prev) == (stored.from_seq, stored.prev), "wrong branch start"
+            tail = self._pool.first_node(batch)
         else:
-            assert (run.first_seq, run.prev) == (held.tail.last_seq + 1, held.tail.tip_id), "a run follows its branch"
-            tail = held.tail.extend(run.first_seq, run.last_seq, run.tip_id, run.entries)
-        reaches = verified and held.verified_to == run.first_seq
+            assert (batch.first_seq, batch.prev) == (stored.tail.last_seq + 1, stored.tail.tip_id), "not contiguous"
+            tail = stored.tail.extend(batch.first_seq, batch.last_seq, batch.tip_id, batch.entries)
+        extends_verified = verified and stored.verified_to == batch.first_seq
         self._set_branch(
-            run.log_id,
+            batch.log_id,
             branch,
-            replace(held, tail=tail, verified_to=run.last_seq + 1 if reaches else held.verified_to),
+            replace(stored, tail=tail, verified_to=batch.last_seq + 1 if extends_verified else stored.verified_to),
         )
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
         moved, onto = self._logs[log_id][branch], self._logs[log_id][into]
-        assert onto.tail is not None and moved.prev == onto.tail.tip_id, "an island is joined to what it follows"
+        assert onto.tail is not None and moved.prev == onto.tail.tip_id, "the segment must continue the branch"
         tail, all_verified = onto.tail, moved.tail is not None and moved.verified_to == moved.tail.last_seq + 1
-        for piece in moved.nodes_from(moved.from_seq):
-            tail = tail.extend(piece.first_seq, piece.last_seq, piece.tip_id, piece.entries)
-        reaches = all_verified and onto.verified_to == moved.from_seq
-        verified_to = tail.last_seq + 1 if reaches else onto.verified_to
+        for node in moved.nodes_from(moved.from_seq):
+            tail = tail.extend(node.first_seq, node.last_seq, node.tip_id, node.entries)
+        extends_verified = all_verified and onto.verified_to == moved.from_seq
+        verified_to = tail.last_seq + 1 if extends_verified else onto.verified_to
         self._set_branch(log_id, into, replace(onto, tail=tail, verified_to=verified_to))
         self._set_branch(log_id, branch, None)
 
@@ -195,9 +195,9 @@ class MemoryStore:
 
     def mark_verified(self, log_id: bytes, branch: int, below_seq: int) -> None:
         """Record that all signatures of a branch below `below_seq` are verified."""
-        held = self._logs[log_id].get(branch)
-        if held is not None and held.verified_to < below_seq:
-            self._set_branch(log_id, branch, replace(held, verified_to=below_seq))
+        stored = self._logs[log_id].get(branch)
+        if stored is not None and stored.verified_to < below_seq:
+            self._set_branch(log_id, branch, replace(stored, verified_to=below_seq))
 
     # -- Intents, evidence, statements -----------------------------------------------------------------------------
 
@@ -214,19 +214,19 @@ class MemoryStore:
         self._put(self._statements, digest, body)
 
     def _put(self, table: dict[bytes, bytes], key: bytes, body: bytes | None) -> None:
-        before = table.get(key)
+        previous = table.get(key)
 
-        def back() -> None:
-            if before is None:
+        def undo() -> None:
+            if previous is None:
                 table.pop(key, None)
             else:
-                table[key] = before
+                table[key] = previous
 
         if body is None:
             table.pop(key, None)
         else:
             table[key] = body
-        self._record_undo(back)
+        self._record_undo(undo)
 
     def intents(self) -> list[tuple[bytes, bytes]]:
         return list(self._intents.items())
@@ -243,7 +243,7 @@ class MemoryStore:
         found = []
         for log_id, genesis in self._genesis.items():
             branches = [
-                branch for held in self._logs[log_id].values() if (branch := _to_frontier_branch(held)) is not None
+                branch for stored in self._logs[log_id].values() if (branch := _to_frontier_branch(stored)) is not None
             ]
             if branches:
                 found.append(StoredLog(log_id, genesis, branches))
@@ -254,9 +254,9 @@ class MemoryStore:
 
     def stored_batches(self, log_id: bytes) -> Iterator[StoredBatch]:
         for number, branch in sorted(self._logs[log_id].items()):
-            for piece in branch.nodes_from(branch.from_seq):
-                verified = piece.last_seq < branch.verified_to
-                yield StoredBatch(number, piece.first_seq, piece.last_seq, verified, encode_batch(piece.entries))
+            for node in branch.nodes_from(branch.from_seq):
+                verified = node.last_seq < branch.verified_to
+                yield StoredBatch(number, node.first_seq, node.last_seq, verified, encode_batch(node.entries))
 
     def unverified_entries(self) -> int:
         return sum(
@@ -269,65 +269,65 @@ class MemoryStore:
     def unverified(self) -> list[tuple[bytes, int, int, tuple[bytes, ...]]]:
         """Return (log id, branch, first seq, entries) for each batch with unverified signatures, in order."""
         return [
-            (log_id, number, piece.first_seq, piece.entries)
+            (log_id, number, node.first_seq, node.entries)
             for log_id, branches in self._logs.items()
             for number, branch in branches.items()
-            for piece in branch.nodes_from(branch.verified_to)
+            for node in branch.nodes_from(branch.verified_to)
         ]
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         """Read as many stored batches from the start of `segment` as fit in one frame; None if there are none."""
         branch = self._logs.get(log_id, {}).get(segment.branch)
         entries: list[bytes] = []
-        size, next_seq, cut = 0, segment.first_seq, False
-        for piece in () if branch is None else branch.nodes_from(segment.first_seq):
-            if piece.first_seq > segment.last_seq:
+        size, next_seq, truncated = 0, segment.first_seq, False
+        for node in () if branch is None else branch.nodes_from(segment.first_seq):
+            if node.first_seq > segment.last_seq:
                 break
-            last = min(piece.last_seq, segment.last_seq)
-            taken = piece.entries[max(0, segment.first_seq - piece.first_seq) : last - piece.first_seq + 1]
+            last = min(node.last_seq, segment.last_seq)
+            taken = node.entries[max(0, segment.first_seq - node.first_seq) : last - node.first_seq + 1]
             added = sum(map(len, taken)) + 3 * len(taken)
             if entries and (len(entries) + len(taken) > BATCH_ENTRIES_MAX or size + added > BATCH_BYTES_MAX):
                 break
             entries += taken
-            size, next_seq, cut = size + added, last + 1, last < piece.last_seq
-        return Chunk(len(entries), encode_batch(entries), next_seq, cut) if entries else None
+            size, next_seq, truncated = size + added, last + 1, last < node.last_seq
+        return Chunk(len(entries), encode_batch(entries), next_seq, truncated) if entries else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         entries: list[bytes] = []
         while segment.first_seq <= segment.last_seq:
-            piece = self.read_batch(log_id, segment)
-            if piece is None:
+            batch = self.read_batch(log_id, segment)
+            if batch is None:
                 raise LocalError(f"log {log_id.hex()} lacks seq {segment.first_seq}, which it should hold")
-            entries += split_batch(piece.count, piece.blob)
-            segment = Segment(segment.branch, piece.next_seq, segment.last_seq)
+            entries += split_batch(batch.count, batch.blob)
+            segment = Segment(segment.branch, batch.next_seq, segment.last_seq)
         return entries
 
     def read_at(self, log_id: bytes, seq: int) -> list[bytes]:
         """Return the entries at `seq` in all branches of a log."""
         found: list[bytes] = []
         for branch in self._logs.get(log_id, {}).values():
-            pieces = branch.nodes_from(seq)
-            if pieces and pieces[0].first_seq <= seq:
-                found.append(pieces[0].entries[seq - pieces[0].first_seq])
+            nodes = branch.nodes_from(seq)
+            if nodes and nodes[0].first_seq <= seq:
+                found.append(nodes[0].entries[seq - nodes[0].first_seq])
         return found
 
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
         for position in locator:
             for segment in segments:
                 if segment.first_seq <= position.seq <= segment.last_seq:
-                    piece = self.read_batch(log_id, Segment(segment.branch, position.seq, position.seq))
-                    if piece is not None and entry_id(split_batch(piece.count, piece.blob)[0]) == position.id:
+                    batch = self.read_batch(log_id, Segment(segment.branch, position.seq, position.seq))
+                    if batch is not None and entry_id(split_batch(batch.count, batch.blob)[0]) == position.id:
                         return position
         return None
 
     def measure(self, log_id: bytes, segments: Sequence[Segment]) -> int:
         return sum(
-            sum(map(len, piece.entries))
+            sum(map(len, node.entries))
             for segment in segments
             for branch in (self._logs.get(log_id, {}).get(segment.branch),)
             if branch is not None
-            for piece in branch.nodes_from(segment.first_seq)
-            if piece.first_seq <= segment.last_seq
+            for node in branch.nodes_from(segment.first_seq)
+            if node.first_seq <= segment.last_seq
         )
 
     def height(self, log_id: bytes) -> int | None:
@@ -347,16 +347,16 @@ def _entry_ids(branches: dict[int, _Branch]) -> frozenset[bytes]:
     return frozenset(
         identifier
         for branch in branches.values()
-        for piece in branch.nodes_from(branch.from_seq)
-        for identifier in piece.ids
+        for node in branch.nodes_from(branch.from_seq)
+        for identifier in node.ids
     )
 
 
-def _to_frontier_branch(held: _Branch) -> Branch | None:
-    if held.tail is None:
+def _to_frontier_branch(stored: _Branch) -> Branch | None:
+    if stored.tail is None:
         return None
-    pieces = held.nodes_from(held.from_seq)
-    tips = [Position(piece.last_seq, piece.tip_id) for piece in pieces]
-    if tips[0].seq != held.from_seq:
-        tips.insert(0, Position(held.from_seq, entry_id(pieces[0].entries[0])))
-    return Branch(held.number, held.from_seq, held.prev, tips[-1], held.parent, held.attached, tips)
+    nodes = stored.nodes_from(stored.from_seq)
+    tips = [Position(node.last_seq, node.tip_id) for node in nodes]
+    if tips[0].seq != stored.from_seq:
+        tips.insert(0, Position(stored.from_seq, entry_id(nodes[0].entries[0])))
+    return Branch(stored.number, stored.from_seq, stored.prev, tips[-1], stored.parent, stored.attached, tips)

@@ -17,19 +17,19 @@ _HEAD: Final = struct.Struct(">QII")
 class Trace:
     """The event log of one run. `on_line` optionally receives each event as a line of text."""
 
-    def __init__(self, tell: Callable[[str], None] | None = None) -> None:
+    def __init__(self, on_line: Callable[[str], None] | None = None) -> None:
         self._digest = hashlib.blake2b(digest_size=16)
-        self._on_line = tell
+        self._on_line = on_line
 
-    def note(self, now_us: int, who: str, what: str, data: bytes = b"") -> None:
+    def note(self, now_us: int, actor: str, event: str, data: bytes = b"") -> None:
         """Record an event, with the bytes that it concerns."""
-        text = f"{who}\x1f{what}".encode()
+        text = f"{actor}\x1f{event}".encode()
         self._digest.update(_HEAD.pack(now_us, len(text), len(data)))
         self._digest.update(text)
         self._digest.update(data)
         if self._on_line is not None:
-            about = hashlib.sha256(data).hexdigest()[:12] if data else ""
-            self._on_line(f"{now_us / 1e6:12.6f}  {who:<12} {what} {about}".rstrip())
+            fingerprint = hashlib.sha256(data).hexdigest()[:12] if data else ""
+            self._on_line(f"{now_us / 1e6:12.6f}  {actor:<12} {event} {fingerprint}".rstrip())
 
     @property
     def hash(self) -> str:
