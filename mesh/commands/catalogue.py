@@ -20,7 +20,7 @@ from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.prices import known_prices, record_prices
+from mesh.shell.office.lists import known_prices, record_prices
 from mesh.shell.office.venue import edit_document
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.prices import TaxRules, read_prices

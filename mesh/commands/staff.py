@@ -15,7 +15,7 @@ from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
 from mesh.limits import STAFF_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.staff import known_staff, record_staff
+from mesh.shell.office.lists import known_staff, record_staff
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.staff import read_staff
 

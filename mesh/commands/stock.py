@@ -17,7 +17,7 @@ from mesh.commands.publish import network_options, try_publish
 from mesh.errors import LocalError
 from mesh.limits import STOCK_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
-from mesh.shell.office.stock import known_stock, record_delivery
+from mesh.shell.office.lists import known_stock, record_delivery
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.stock import read_stock
 

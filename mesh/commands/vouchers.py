@@ -13,7 +13,7 @@ from mesh.commands.options import (
 )
 from mesh.commands.output import echo, exit_on_error
 from mesh.limits import VOUCHERS_MAX
-from mesh.shell.office.vouchers import make_vouchers
+from mesh.shell.office.lists import make_vouchers
 from mesh.shell.system.files import require_absent, write_new_file
 from mesh.views.register.voucher_number import group_digits
 

@@ -1,0 +1,1 @@
+"""The I/O layer around the pure core: trio, SQLite, TLS, mDNS and key files. Start with `devices.device`."""

@@ -33,7 +33,7 @@ from mesh.limits import AMOUNT_MINOR_MAX, SETTINGS_BYTES_MAX
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import CERTIFICATE_FILE, load_identity
 from mesh.shell.office.authority import AUTHORITY_DIRECTORY
-from mesh.shell.office.prices import known_prices, record_prices
+from mesh.shell.office.lists import known_prices, record_prices
 from mesh.shell.office.venue import accept_response, build_bootstrap, create_venue, enrol
 from mesh.shell.service.bootstrap_import import submit_bootstrap
 from mesh.shell.service.settings import SETTINGS_FILE, BadSettings

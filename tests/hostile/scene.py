@@ -18,7 +18,8 @@ import trio
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.tap_body import AbortBody
 from mesh.replication.messages import WIRE_VERSION, BatchMessage, Hello, Message, Want, decode_message, encode_message
-from mesh.shell.devices.device import Device, DeviceNotice, PeerDisconnected, open_device
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.notices import DeviceNotice, PeerDisconnected
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.tls import client_context

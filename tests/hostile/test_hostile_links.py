@@ -16,7 +16,7 @@ from mesh.core.codec import encode
 from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind, Role
 from mesh.replication import messages
-from mesh.shell.devices.device import DownloadPlanned
+from mesh.shell.devices.notices import DownloadPlanned
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context
 from tests.factory import EnrolledDevice, LogWriter, Venue

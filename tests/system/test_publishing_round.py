@@ -5,7 +5,8 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.limits import TRACKED_REPLICAS_MAX
-from mesh.shell.devices.device import PeerInSync, open_device
+from mesh.shell.devices.device import open_device
+from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.office.publishing import PublishingRound

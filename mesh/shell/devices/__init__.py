@@ -1,0 +1,1 @@
+"""A running device and its background tasks. Start with `device`."""

@@ -1,8 +1,8 @@
-"""One device, opened: its keys, its two stores, the node, and the views, kept in step.
+"""A running device: its identity, two stores, replication node and views.
 
-:func:`open_device` is what every program of ours starts with: reader, courier, gateway, manager and the tools. It loads
-and checks what is on the disk, folds the views again, and carries out the effects of the pure node. Links are the
-business of :mod:`mesh.shell.net.network`; a device without any works the same, only alone.
+Every program starts with :func:`open_device`, which validates the stored logs and rebuilds the views from them. The
+:class:`Device` then passes events to the sans-I/O node and executes the resulting effects. Networking is optional;
+:mod:`mesh.shell.net.network` attaches it.
 """
 
 from __future__ import annotations
@@ -12,10 +12,9 @@ import math
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -24,6 +23,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.core.revocation import RevocationStatement
+from mesh.device.proofs import SignedTap, find_signed_tap
 from mesh.device.writing import deferred_write, heights
 from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
@@ -31,6 +31,17 @@ from mesh.ports import Links, Store, Uplink, UpstreamHealth
 from mesh.replication import events
 from mesh.replication.frontier import Segment, entry_count
 from mesh.replication.node import Node
+from mesh.shell.devices.notices import (
+    DeviceNotice,
+    DoubleSpendDetected,
+    DownloadPlanned,
+    ForkDetected,
+    OperatorNote,
+    PeerConnected,
+    PeerDisconnected,
+    PeerInSync,
+    RevocationReceived,
+)
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.sealed_keys import load_wristband_mac_key
@@ -49,7 +60,7 @@ from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.views.device_views import DeviceViews
 from mesh.views.wristbands.evidence import DoubleSpendProof
-from mesh.views.wristbands.view import Conflict
+from mesh.views.wristbands.view import Conflict, TapRef
 
 _Result = TypeVar("_Result")
 _OFFICE_EDITS: Final = frozenset({Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK})
@@ -59,82 +70,12 @@ class QuotaExhausted(LocalError):
     """An edit was refused because the rest of the manager's quota is reserved; nothing was written."""
 
 
-@dataclass(frozen=True, slots=True)
-class DoubleSpendDetected:
-    """A double spend became visible here; `case` is its proof, checkable with the venue root alone."""
-
-    conflict: Conflict
-    case: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class ForkDetected:
-    """A log is contested from `from_seq` on: its key signed two entries at one seq, or a signature in it is bad."""
-
-    log_id: bytes
-    from_seq: int
-
-
-@dataclass(frozen=True, slots=True)
-class RevocationReceived:
-    """The authority's word about a device was heard here, or read again at start; the highest number holds."""
-
-    statement: RevocationStatement
-
-
-@dataclass(frozen=True, slots=True)
-class DownloadPlanned:
-    """A peer is about to send this much of one log."""
-
-    log_id: bytes
-    entries: int
-    bytes: int
-
-
-@dataclass(frozen=True, slots=True)
-class OperatorNote:
-    """Something for whoever looks after this device."""
-
-    text: str
-
-
-@dataclass(frozen=True, slots=True)
-class PeerConnected:
-    """A link to a peer carries logs from now on: each accepted the other."""
-
-    peer: DeviceCertificate
-
-
-@dataclass(frozen=True, slots=True)
-class PeerDisconnected:
-    """A link to a peer ended; `reason` is for people."""
-
-    peer: DeviceCertificate
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class PeerInSync:
-    """A peer and this device hold the same entries, `seconds` after they met."""
-
-    peer: DeviceCertificate
-    seconds: float
-
-
-DeviceNotice: TypeAlias = (
-    DoubleSpendDetected
-    | ForkDetected
-    | RevocationReceived
-    | DownloadPlanned
-    | OperatorNote
-    | PeerConnected
-    | PeerDisconnected
-    | PeerInSync
-)
-
-
 class Device:
-    """See the module's docstring; made by :func:`open_device` only."""
+    """An open device; create it with :func:`open_device`.
+
+    Call its methods in the trio thread, except for :meth:`pen`. A `StorageError` from a write is fatal: the store
+    refuses further writes, and the process must exit.
+    """
 
     def __init__(
         self,
@@ -158,15 +99,13 @@ class Device:
         self.bundle_keys = self.views.bundle_keys
         self.node = Node(identity.certificate, identity.root, zone)
         self.replica = replica
-        self.replica.take_changed_heights, self.replica.on_durable = (
-            self._take_changed_heights,
-            self._on_replica_durable,
-        )
+        self.replica.take_changed_heights = self._take_changed_heights
+        self.replica.on_durable = self._on_replica_durable
         self.precedence = TapPriority()
-        """What a tap asks for while a wristband is at the reader."""
+        """Pauses background work during a tap."""
         self.replica.yield_to_tap = self.precedence.yield_to_tap
         self._changed_logs: set[bytes] = set()
-        """Others' logs of which something was put into the replica since it last asked."""
+        """Logs with writes queued in the replica since it last asked for their heights."""
         self.verifier = Verifier(
             replica, self._log_key, lambda log_id, seq: self.post(events.SignatureFailed(log_id, seq)), surroundings
         )
@@ -175,30 +114,37 @@ class Device:
         self.alerts = Alerts()
         """Sources of the warnings that `status` and `doctor` show."""
         self.alerts.add_source(lambda: quota_alerts(self.node.quotas, self.node.revocations, self.certificate.serial))
-        self.heard: Callable[[EntryBatch], None] = lambda run: None
-        """Told of every run of others' entries as it comes over a link; not of what the disk held at the start."""
+        self.heard: Callable[[EntryBatch], None] = lambda batch: None
+        """Callback for each batch received from elsewhere; not called for batches loaded at startup."""
         self.upstreams: Callable[[], Awaitable[Sequence[UpstreamHealth]]] | None = None
-        """How it stands with those to whom this device forwards; set by what does it."""
+        """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connections to settlement services."""
         self.fiscal: Callable[[], dict[str, Json] | None] = lambda: None
-        """How it stands with the fiscal API, for the status; set by a register, and None where the venue has none."""
+        """Status hook, set by a register: returns the state of fiscal reporting, or None if the venue has none."""
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
-        """The peers that accepted us and were accepted, by link, and since when."""
+        """Link number -> peer and time of connection."""
         self._own_reader = own_reader
         self._own_limiter = trio.CapacityLimiter(1)
         self._logs = OwnLogs(identity, own, [], surroundings)
         self._own_writers = trio.CapacityLimiter(1)
-        self.prover = Prover(self)
+        self.prover = Prover(
+            identity.root,
+            conflicts=self.cards.conflicts,
+            read_taps=self._read_taps,
+            write_own=self.write_own,
+            post=self.post,
+            on_proven=self.conflict_proven,
+            yield_to_tap=self.precedence.yield_to_tap,
+        )
         self._fork_writes: list[Callable[[Store], None]] = []
         self._fork_writes_lock = trio.Lock()
         self._subscribers: list[trio.MemorySendChannel[DeviceNotice]] = []
         self._nursery: trio.Nursery | None = None
         self._timer_changed = trio.Event()
         self._next_tick_at = -math.inf
-        """When the next tick is due, unless something wakes it before."""
 
-    # -- What programs use -----------------------------------------------------------------------------------------
+    # -- Public interface ------------------------------------------------------------------------------------------
 
     @property
     def certificate(self) -> DeviceCertificate:
@@ -215,57 +161,57 @@ class Device:
     async def append(
         self, lane: Lane, kind: Kind, body: bytes, *, also: Callable[[BatchStore], None] | None = None
     ) -> AppendResult:
-        """Sign and store an entry of this device; returns after the fsync, when it is also visible to peers.
+        """Sign an entry and append it to this device's log in `lane`. On return it is durable and visible to peers.
 
-        `also` writes to own.db in the same transaction, for what must become durable together with the entry.
-        Raises :class:`QuotaExhausted` for an office edit when the quota is nearly used.
+        `also` runs in the same own.db transaction, for data that must commit atomically with the entry.
+        Raises :class:`QuotaExhausted` for an office edit when the quota is nearly used up.
         """
         if kind in _OFFICE_EDITS and (usage := self.usage(lane)).share >= QUOTA_STOP_SHARE:
             raise QuotaExhausted(
                 f"{self.certificate.name} has nearly used up its quota ({usage.figures()}); nothing was changed. The "
                 f"rest is reserved for enrolling and revoking devices. Make further edits with another manager"
             )
-        return await self.with_pen(lambda pen: pen.append(lane, kind, body, also=also))
+        return await self.with_pen(lambda writer: writer.append(lane, kind, body, also=also))
 
     async def open_lane(self, lane: Lane) -> bytes:
-        """The id of this process's log in a lane, for bodies that must name it."""
-        return await self.with_pen(lambda pen: pen.open(lane))
+        """Return the id of this process's log in `lane`, creating the log if necessary."""
+        return await self.with_pen(lambda writer: writer.open(lane))
 
     async def write_own(self, work: Callable[[BatchStore], None]) -> None:
-        """One durable transaction in own.db without an entry: an intent stored or dropped."""
-        await self.with_pen(lambda pen: pen.write(work))
+        """Run `work` in one durable own.db transaction without appending an entry."""
+        await self.with_pen(lambda writer: writer.write(work))
 
     def pen(self) -> AbstractContextManager[LogWriter]:
-        """For a thread that has more to do than to write: what it appended is visible after :meth:`tell_of_own`."""
+        """Lock own.db for a worker thread. Entries that it appends become visible after :meth:`tell_of_own`."""
         return self._logs.writer()
 
     def tell_of_own(self) -> None:
-        """Make visible, to this device's views and to peers, what was appended to its logs. In the event loop only."""
+        """Publish entries appended through :meth:`pen` to the views and to peers."""
         while self._logs.unpublished:
             appended = self._logs.unpublished.popleft()
             self.own_logs.add(appended.log_id)
             self.post(events.OwnAppended(appended.run))
 
     async def with_pen(self, work: Callable[[LogWriter], _Result]) -> _Result:
-        """Run `work` in a thread with own.db in its hands; what it appended is visible when this returns."""
+        """Run `work` in a thread with the writer of own.db, publish what it appended, and return its result."""
 
-        def written() -> _Result:
-            with self.pen() as pen:
-                return work(pen)
+        def write() -> _Result:
+            with self.pen() as writer:
+                return work(writer)
 
         try:
-            return await self.surroundings.in_thread(written, limiter=self._own_writers)
+            return await self.surroundings.in_thread(write, limiter=self._own_writers)
         finally:
             self.tell_of_own()
 
     async def read_own(self, work: Callable[[BatchStore], list[tuple[bytes, bytes]]]) -> list[tuple[bytes, bytes]]:
-        """Read something else than runs from own.db."""
+        """Run a key-value query, such as `BatchStore.intents`, on own.db in a thread."""
         return await self._read_own(work)
 
     async def read_store(self, log_id: bytes, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
-        """Run `work` in a thread on the store that holds the log; never on the connection that a tap writes to.
+        """Run `work` in a thread on a read-only connection to the store that has the log, and return its result.
 
-        Without `hurry` it waits for others' entries to be written in the usual batches first.
+        Queued writes are committed first: immediately with `hurry`, otherwise at the next regular group commit.
         """
         if log_id in self.own_logs:
             await self._flush_fork_writes()
@@ -276,7 +222,7 @@ class Device:
         return await self.surroundings.in_thread(partial(work, self._own_reader), limiter=self._own_limiter)
 
     async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
-        """The raw entries of consecutive segments of one log."""
+        """Return the encoded entries of consecutive segments of a log."""
 
         def work(store: BatchStore) -> list[bytes]:
             return [entry for segment in segments for entry in store.read_entries(log_id, segment)]
@@ -284,11 +230,11 @@ class Device:
         return await self.read_store(log_id, work)
 
     async def read_entry(self, log_id: bytes, seq: int) -> list[bytes]:
-        """Every entry held at one seq of a log: one, or several where the log forked."""
+        """Return the encoded entries at `seq`; there are several if the log forked."""
         return await self.read_store(log_id, lambda store: store.read_at(log_id, seq))
 
     def subscribe(self) -> trio.MemoryReceiveChannel[DeviceNotice]:
-        """Who is revoked, then everything that surfaces. Notices are few (conflicts, forks): the queue has no bound."""
+        """Return a channel of notices, starting with all known revocations. Unbounded, because notices are rare."""
         send, receive = trio.open_memory_channel[DeviceNotice](math.inf)
         self._subscribers.append(send)
         for serial in self.trust.revocations.serials():
@@ -297,14 +243,14 @@ class Device:
         return receive
 
     def post(self, event: events.Event) -> None:
-        """Feed the node one event and carry out its effects; returns without waiting for any disk or link."""
+        """Pass an event to the node and apply its effects, without blocking on disk or network."""
         for effect in self.node.handle(event, trio.current_time()):
             self._apply_effect(effect)
         if self.node.deadline() < self._next_tick_at:
             self._timer_changed.set()
 
     def link_ended(self, link: int, reason: str) -> bool:
-        """The carrier of links says that one is gone; True if its peer had been met."""
+        """Record that a link closed. Return True if both ends had accepted it."""
         self.post(events.LinkDown(link))
         if link not in self._connected_peers:
             return False
@@ -313,7 +259,7 @@ class Device:
 
     @property
     def entries_held(self) -> int:
-        """Entries in all logs, forks and islands included."""
+        """The number of stored entries, including forks and detached segments."""
         return entry_count(self.node.frontier.logs.values())
 
     # -- Effects ---------------------------------------------------------------------------------------------------
@@ -345,7 +291,6 @@ class Device:
                 self.notify(OperatorNote(text))
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:
-        """A peer was met, or holds the same: for people, and for what looks after links."""
         match effect:
             case events.PeerReady(link, peer):
                 self._connected_peers[link] = (peer, trio.current_time())
@@ -363,23 +308,23 @@ class Device:
         self._nursery.start_soon(work, *arguments)
 
     def notify(self, notice: DeviceNotice) -> None:
-        """Tell every subscriber."""
+        """Send a notice to every subscriber."""
         for subscriber in self._subscribers:
             with suppress(trio.BrokenResourceError):
                 subscriber.send_nowait(notice)
 
     def _on_accepted(self, accepted: events.Accepted) -> None:
-        run = accepted.run
+        batch = accepted.run
         if not accepted.on_disk:
-            self._queue_write(run.log_id, deferred_write(accepted, run.packed()), sum(map(len, run.entries)))
-            if run.log_id not in self.own_logs and not accepted.signatures_verified:
-                self.verifier.expect(len(run.entries))
+            self._queue_write(batch.log_id, deferred_write(accepted, batch.packed()), sum(map(len, batch.entries)))
+            if batch.log_id not in self.own_logs and not accepted.signatures_verified:
+                self.verifier.expect(len(batch.entries))
             with self.views.changing:
-                self.heard(run)
-        self.prover.enqueue(self.fold(run, accepted.genesis))
+                self.heard(batch)
+        self.prover.enqueue(self.fold(batch, accepted.genesis))
 
     def _queue_write(self, log_id: bytes, work: Callable[[Store], None], size: int) -> None:
-        """Store what arrived of a log: in replica.db soon, or, of a log of this device's own, in own.db."""
+        """Queue a write of received data: to own.db for this device's logs, otherwise to replica.db."""
         if log_id in self.own_logs:
             self._fork_writes.append(work)
             self._spawn(self._flush_fork_writes)
@@ -388,15 +333,15 @@ class Device:
             self.replica.put(work, size)
 
     def _take_changed_heights(self) -> dict[bytes, int]:
-        """How far those logs reach now. Asked between two events, when all that the node accepted has been put."""
-        grown, self._changed_logs = self._changed_logs, set()
-        return heights(self.node.frontier, grown)
+        """Return the heights of the changed logs. Called between events, when every accepted batch is queued."""
+        changed, self._changed_logs = self._changed_logs, set()
+        return heights(self.node.frontier, changed)
 
-    def _on_replica_durable(self, held: dict[bytes, int]) -> None:
-        self.post(events.Stored(tuple(held.items())))
+    def _on_replica_durable(self, durable: dict[bytes, int]) -> None:
+        self.post(events.Stored(tuple(durable.items())))
 
     def fold(self, run: EntryBatch, genesis: Genesis) -> list[bytes]:
-        """Fold one run into the views; returns the cards that have a conflict now and had none before."""
+        """Apply the batch `run` to the views, and return the ids of wristbands that have newly become conflicted."""
         with self.views.changing:
             return self.views.fold(run, genesis, self.node.untrusted_from.get(run.log_id))
 
@@ -404,28 +349,41 @@ class Device:
         log = self.node.frontier.logs.get(log_id)
         if log is not None:
             with self.views.changing:
-                cards = self.views.contest(log_id, log.genesis, from_seq)
-            self.prover.enqueue(cards)
+                wristbands = self.views.contest(log_id, log.genesis, from_seq)
+            self.prover.enqueue(wristbands)
         self.notify(ForkDetected(log_id, from_seq))
 
     def _on_revoked(self, statement: RevocationStatement) -> None:
         with self.views.changing:
-            cards = self.cards.revoke(statement)
-        self.prover.enqueue(cards)
+            wristbands = self.cards.revoke(statement)
+        self.prover.enqueue(wristbands)
         digest = hashlib.sha256(statement.body).digest()
         self._spawn(self.write_own, partial(BatchStore.put_statement, digest=digest, body=statement.body))
         self.notify(RevocationReceived(statement))
 
     async def _read_back(self, effect: events.ReadBack) -> None:
-        pieces = [await self.read_entries(effect.log_id, piece) for piece in effect.pieces]
-        self.post(events.ReadBackDone(effect.token, pieces))
+        chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
+        self.post(events.ReadBackDone(effect.token, chunks))
+
+    async def _read_taps(self, taps: Sequence[TapRef]) -> dict[TapRef, SignedTap]:
+        """Read the signed entries of `taps`, with at most one visit to each store."""
+
+        def read(refs: Sequence[TapRef], store: BatchStore) -> dict[TapRef, list[bytes]]:
+            return {tap: store.read_at(tap.log_id, tap.seq) for tap in refs}
+
+        entries: dict[TapRef, list[bytes]] = {}
+        for is_own in (True, False):
+            if refs := [tap for tap in taps if (tap.log_id in self.own_logs) is is_own]:
+                entries |= await self.read_store(refs[0].log_id, partial(read, refs), hurry=False)
+        logs = self.node.frontier.logs
+        return {tap: find_signed_tap(tap, logs[tap.log_id].genesis.entry, entries[tap]) for tap in taps}
 
     def conflict_proven(self, conflict: Conflict, case: DoubleSpendProof) -> None:
-        """The proof is in own.db: tell people."""
+        """Notify subscribers of a double spend whose proof, `case`, is stored in own.db."""
         self.notify(DoubleSpendDetected(conflict, case.data))
 
     async def _flush_fork_writes(self) -> None:
-        """Store what somebody else signed with this device's key, in own.db beside what this device signed."""
+        """Store entries of this device's logs that were signed elsewhere, with a copy of its key."""
         async with self._fork_writes_lock:
             while self._fork_writes:
                 await self.write_own(self._fork_writes[0])
@@ -437,17 +395,17 @@ class Device:
     # -- Running ---------------------------------------------------------------------------------------------------
 
     def load(self, own: BatchStore, replica: BatchStore) -> list[events.Effect]:
-        """Put back what the disk holds and fold the views again; at start only."""
+        """Rebuild the node and views from disk at startup. Return the effects to pass to :meth:`run`."""
         loaded = load_stores(self, own, replica)
         self._changed_logs |= self.node.frontier.logs.keys() - self.own_logs
         self._logs.open.earlier.extend(loaded.own_heads)
         self.verifier.expect(loaded.unverified, arriving=False)
-        for case in loaded.proofs:
-            self.prover.proofs.remember(case)
+        for proof in loaded.proofs:
+            self.prover.proofs.remember(proof)
         return loaded.effects
 
     async def run(self, nursery: trio.Nursery, effects: Sequence[events.Effect]) -> None:
-        """Start the background tasks, and carry out what loading asked for."""
+        """Start the background tasks and apply the effects that :meth:`load` returned."""
         self._nursery = nursery
         nursery.start_soon(self.replica.run)
         nursery.start_soon(self.verifier.run)
@@ -458,7 +416,7 @@ class Device:
         self.prover.enqueue(self.cards.look_again())
 
     async def _run_timer(self) -> None:
-        """Wake the node when it asked to be woken: a phone that has nothing to do sleeps."""
+        """Tick the node at its deadlines rather than periodically, so that an idle device can sleep."""
         while True:
             self._next_tick_at = self.node.deadline()
             self._timer_changed = trio.Event()
@@ -482,7 +440,16 @@ def _apply_link_effect(links: Links, effect: events.Send | events.Serve | events
 async def open_device(
     directory: Path, *, zone: str = "", surroundings: Runtime = SYSTEM_RUNTIME
 ) -> AsyncIterator[Device]:
-    """Open the device in `directory` for this process alone; refuses if it is in use, not enrolled, or damaged."""
+    """Open the device in `directory` exclusively, and run its background tasks for the duration of the block.
+
+    Args:
+        zone: The part of the venue that the device reports to peers as its location.
+        surroundings: Clocks, threads and randomness; simulations replace them.
+
+    Raises:
+        LocalError: The device is not enrolled, or another process has it open.
+        StorageError: A store is damaged or inaccessible.
+    """
     identity = load_identity(directory)
     vfs = surroundings.vfs
     with lock_directory(directory), ExitStack() as open_stores:

@@ -1,4 +1,8 @@
-"""How a manager's device gives others the bundle key and the key for small chips."""
+"""Distribution of the venue's symmetric keys by a manager device.
+
+The bundle key encrypts the log chunks that couriers carry, and the wristband key authenticates records on small chips.
+Each is published in the control log as one sealed box (public-key encryption) per device.
+"""
 
 from __future__ import annotations
 
@@ -39,12 +43,12 @@ class ManagerDevice(Protocol):
 
 
 class KeyGenerationsExhausted(LocalError):
-    """The venue's bundle key was rotated as often as its number allows; nothing was changed."""
+    """The bundle key has reached its highest generation number; nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeyRotation:
-    """A new generation of the bundle key: who can open it, and enrolled devices for which nothing could be sealed."""
+    """A new bundle key, with the names of its recipients and of the devices for which encryption failed."""
 
     name: KeyName
     holders: tuple[str, ...]
@@ -52,7 +56,7 @@ class KeyRotation:
 
 
 async def rotate(device: ManagerDevice, random_bytes: Callable[[int], bytes] = os.urandom) -> KeyRotation:
-    """Draw a new key, and publish a box of it for each live device as this manager."""
+    """Generate a new bundle key and publish a sealed box for every entitled device."""
     generation = device.views.bundle_keys.generation() + 1
     if generation > BUNDLE_GENERATION_MAX:
         raise KeyGenerationsExhausted(
@@ -68,7 +72,7 @@ async def rotate(device: ManagerDevice, random_bytes: Callable[[int], bytes] = o
 
 
 async def publish_wristband_key(device: Device, key: bytes) -> None:
-    """Seal the key for small chips, whose name is in the venue document, for this manager to hand on."""
+    """Publish the wristband key encrypted for this manager only, which distributes it later."""
     await _publish_key(
         device, Kind.CARD_KEY, KeyName(WRISTBAND_KEY_GENERATION, key_id(key)), key, [device.certificate], os.urandom
     )
@@ -84,7 +88,7 @@ async def distribute_keys(
 ) -> None:
     """Give every live device the keys that it lacks, and rotate if this manager has no safe bundle key. Idempotent.
 
-    Old bundle keys are included: phones and files may still carry parcels that were sealed under them.
+    Old bundle keys are included: phones and files may still carry chunks that were encrypted with them.
     """
     views = device.views
 
@@ -99,8 +103,8 @@ async def distribute_keys(
 
     if device.certificate.serial in views.trust.revocations:
         return
-    held = await share(Kind.BUNDLE_KEY, views.bundle_keys, views.bundle_keys.names())
-    if views.bundle_keys.current() not in held:
+    available = await share(Kind.BUNDLE_KEY, views.bundle_keys, views.bundle_keys.names())
+    if views.bundle_keys.current() not in available:
         await rotate(device, random_bytes)
     document = views.venue.document()
     if document is not None and document.card_key_id is not None:
@@ -115,7 +119,7 @@ async def _publish_key(
     devices: Sequence[DeviceCertificate],
     random_bytes: Callable[[int], bytes],
 ) -> tuple[str, ...]:
-    """Returns the names of devices for which nothing could be sealed."""
+    """Publish a sealed box of `key` for each device. Return the names of those for which encryption failed."""
     boxes: dict[int, bytes] = {}
     left_out: list[str] = []
     for certificate in devices:
@@ -124,7 +128,7 @@ async def _publish_key(
         except PeerError:
             left_out.append(certificate.name)
     serials = sorted(boxes)
-    for at in range(0, len(serials), BUNDLE_BOXES_PER_ENTRY_MAX):
-        part = {serial: boxes[serial] for serial in serials[at : at + BUNDLE_BOXES_PER_ENTRY_MAX]}
+    for start in range(0, len(serials), BUNDLE_BOXES_PER_ENTRY_MAX):
+        part = {serial: boxes[serial] for serial in serials[start : start + BUNDLE_BOXES_PER_ENTRY_MAX]}
         await device.append(Lane.CONTROL, kind, encode_sealed_keys(name, part))
     return tuple(left_out)

@@ -1,7 +1,7 @@
-"""The history of a device that lost its disk, from what any other device of the venue holds. Changes nothing.
+"""Read-only reconstruction of a lost device's history from another device's replica.
 
-A device that is enrolled again has new keys and a new serial number; the name is what people know it by. So history is
-asked for a name, and means every device that ever had it, but for the one that is asked.
+A re-enrolled device has new keys and a new serial number but the same name. History is therefore looked up by name,
+and covers every device that ever had that name, except the one whose directory is being read.
 """
 
 from __future__ import annotations
@@ -27,50 +27,50 @@ class UnknownDeviceName(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class LostDeviceHistory:
-    """What is left of every device of one name. `problems` is what could not be read here."""
+    """The recovered history of all devices with one name. `problems` lists read errors."""
 
     name: str
     recovered: RecoveryReport
     currency: Currency | None
     names: dict[bytes, str]
-    """By log id: which device wrote it."""
+    """Log id -> name of its author."""
     problems: Sequence[str]
 
 
 def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
-    """Work out what `directory` holds of the devices called `name`, by default of the name of the device in it."""
-    look = inspect_directory(directory)
+    """Recover the history of the devices called `name`, which defaults to that of the device in `directory`."""
+    inspector = inspect_directory(directory)
     own = parse_device_certificate(
-        read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), look.root
+        read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), inspector.root
     )
-    asked = own.name if name is None else name
-    logs = look.logs()
-    views = DeviceViews(look.root)
-    recovered = RecoveryView(views.cards, views.devices, look.root)
+    wanted = own.name if name is None else name
+    logs = inspector.logs()
+    views = DeviceViews(inspector.root)
+    recovered = RecoveryView(views.cards, views.devices, inspector.root)
     known = [(log, log.genesis) for log in logs if log.genesis is not None]
-    contested = look.untrusted_from(logs)
+    untrusted = inspector.untrusted_from(logs)
     for log, genesis in known:
         views.cards.open_log(log.log_id, genesis)
         recovered.open_log(log.log_id, genesis)
-        if log.log_id in contested:
-            views.cards.contest(log.log_id, contested[log.log_id])
-    for statement in look.revocations(logs):
+        if log.log_id in untrusted:
+            views.cards.contest(log.log_id, untrusted[log.log_id])
+    for statement in inspector.revocations(logs):
         views.cards.revoke(statement)
-    for log, genesis in sorted(known, key=lambda one: one[1].lane is not Lane.CONTROL):
-        for run in look.batches(log):
-            views.fold(run, genesis, contested.get(log.log_id))
-            recovered.fold(run)
-    serials = {device.serial for device in _filter_by_name(views.devices.all(), asked)} - {own.serial}
+    for log, genesis in sorted(known, key=lambda pair: pair[1].lane is not Lane.CONTROL):
+        for batch in inspector.batches(log):
+            views.fold(batch, genesis, untrusted.get(log.log_id))
+            recovered.fold(batch)
+    serials = {device.serial for device in _filter_by_name(views.devices.all(), wanted)} - {own.serial}
     if not serials:
         others = ", ".join(sorted({repr(device.name) for device in views.devices.all() if device != own}))
         raise UnknownDeviceName(
-            f"no other device called {asked!r} is known in {directory} (known are {others or 'none'}). If it lost its "
+            f"no other device called {wanted!r} is known in {directory} (known are {others or 'none'}). If it lost its "
             f"disk, let this device meet the others first; --of asks for another name"
         )
     document = views.venue.document()
     currency = None if document is None else document.currency
     names = {log.log_id: genesis.certificate.name for log, genesis in known}
-    return LostDeviceHistory(asked, recovered.recover(serials), currency, names, look.problems)
+    return LostDeviceHistory(wanted, recovered.recover(serials), currency, names, inspector.problems)
 
 
 def _filter_by_name(devices: Sequence[DeviceCertificate], name: str) -> list[DeviceCertificate]:

@@ -1,4 +1,4 @@
-"""A device says which rules of money it knows, when it first runs a version that has new ones."""
+"""Announcement of the newest version of the accounting rules that this device supports."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from mesh.shell.devices.device import Device
 
 
 async def announce_rules_version(device: Device, newest: int = RULES_LATEST) -> None:
-    """Append a RULES entry, unless an earlier one says as much."""
+    """Append a RULES entry, unless this version was already announced."""
     if device.views.rules.known(device.certificate.serial) < newest:
         await device.precedence.yield_to_tap()
         await device.append(Lane.CONTROL, Kind.RULES, encode_rules(newest))

@@ -1,6 +1,6 @@
-"""How a device gets at keys that the venue sealed for it.
+"""Decryption of the symmetric keys that a manager published for this device.
 
-The private half stays in the device's link key file: a box is for the X25519 key that belongs to it (docs/adr/0070).
+Each key is a sealed box for the X25519 key derived from the device's link key (docs/adr/0070).
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from mesh.views.device_views import DeviceViews
 from mesh.views.membership.bundle_keys import BundleKeysView
 
 WRISTBAND_KEY_GENERATION: Final = 1
-"""The key for small chips is never changed during an event: every wristband would be worthless."""
+"""The wristband key is never rotated during an event, because that would invalidate every wristband."""
 
 
 def decrypt_keys(identity: Identity, view: BundleKeysView) -> dict[KeyName, bytes]:
-    """Every generation of a key that this device has a good box of."""
+    """Return every generation of a key that this device can decrypt."""
     boxes = view.boxes_for(identity.certificate.serial)
     return open_boxes(boxes, load_link_seed(identity)) if boxes else {}
 
@@ -30,7 +30,7 @@ def load_link_seed(identity: Identity) -> bytes:
 
 
 def load_wristband_mac_key(identity: Identity, views: DeviceViews, document: VenueConfig) -> bytes | None:
-    """The key for records on small chips: in an older document itself, else in this device's box; None without one."""
+    """Return the MAC key for records on small chips, if available. Older venue configurations contain it directly."""
     if document.card_key_id is None:
         return document.card_mac_key
     key = decrypt_keys(identity, views.card_keys).get(KeyName(WRISTBAND_KEY_GENERATION, document.card_key_id))

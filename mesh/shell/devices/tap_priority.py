@@ -1,13 +1,8 @@
-"""While a wristband is at the reader all else in the process gives way: a tap never waits behind replication.
+"""Priority for taps over background work, so that a tap never waits behind replication.
 
-Python runs one thread at a time, and whatever is being worked on when a stage of a tap is done is finished first. So
-what takes in others' entries, writes them down or checks their signatures asks before each small piece of work whether
-a tap is under way. One is over in a tenth of a second; where it takes longer, all goes on after `YIELD_S_MAX`.
-
-A thread that is at a piece of work already hands the interpreter over sooner than it usually would
-(`TAP_SWITCH_INTERVAL_S`).
-
-Garbage is collected between taps too: in one, a collection would only come at the worst moment.
+Under the GIL, background work delays every stage of a tap. Tasks that receive, store or verify entries therefore call
+`yield_to_tap` before each small unit of work. During a tap (about 100 ms) the interpreter also switches threads sooner
+and does not collect garbage.
 """
 
 from __future__ import annotations
@@ -20,15 +15,14 @@ from typing import Final
 import trio
 
 YIELD_S_MAX: Final = 0.5
-"""A wristband whose tap takes longer than this is torn, or the disk is: others' entries wait no longer for it."""
+"""Background work resumes after this long: so slow a tap was interrupted, or is waiting for a stalled disk."""
 
 TAP_SWITCH_INTERVAL_S: Final = 0.0002
-"""In a tap a thread computes this long, at most, while another waits. Python's usual five milliseconds, met once or
-twice, are what the slowest taps were made of. Not between taps: replication is faster where threads may go on."""
+"""Python's default of 5 ms dominated the slowest taps. It is restored between taps, where it speeds up replication."""
 
 
 class TapPriority:
-    """One per process that sells. :meth:`begin` may be called in any thread, all else in the event loop."""
+    """One instance per process. :meth:`begin` may be called from any thread, the rest only from the trio thread."""
 
     def __init__(self) -> None:
         self._in_tap = False
@@ -38,13 +32,13 @@ class TapPriority:
         self._switch_s = sys.getswitchinterval()
 
     def begin(self) -> None:
-        """A wristband was found."""
+        """Pause background work, because a wristband was detected."""
         self._in_tap = True
         gc.disable()
         sys.setswitchinterval(TAP_SWITCH_INTERVAL_S)
 
     def end(self) -> None:
-        """Its tap is over, whatever became of it. Without a tap nothing happens."""
+        """Resume background work. Does nothing outside a tap."""
         if self._in_tap:
             self._in_tap, self._yield_deadline = False, math.inf
             sys.setswitchinterval(self._switch_s)
@@ -54,7 +48,7 @@ class TapPriority:
             self._tap_ended = trio.Event()
 
     async def yield_to_tap(self) -> None:
-        """Wait until no tap is under way; returns at once where none is."""
+        """Wait for the current tap to end, for at most `YIELD_S_MAX`."""
         if self._in_tap:
             self._yield_deadline = min(self._yield_deadline, trio.current_time() + YIELD_S_MAX)
             with trio.move_on_at(self._yield_deadline):

@@ -1,7 +1,8 @@
-"""Every signature is verified, in the background: the tip of each run when it arrived, the rest here.
+"""Background verification of the signatures that were skipped on arrival.
 
-Catching up comes first: while runs arrive in bulk this waits, but never longer than `_WAIT_S_MAX`. What it finds bad is
-its author's doing (the entry lies below a verified successor that vouches for it by hash), never the relay's.
+Only the last signature of a batch is verified when it is received. The rest wait while a bulk sync is running, for at
+most `_WAIT_S_MAX`. A bad signature found here is the fault of the author, never of a relay: a verified later entry
+commits to it through the hash chain.
 """
 
 from __future__ import annotations
@@ -22,31 +23,30 @@ _QUIET_S: Final = 0.2
 _WAIT_S_MAX: Final = 30.0
 _BATCHES_PER_READ: Final = 16
 _SLICE_ENTRIES: Final = 64
-"""Checked in one go, in some milliseconds: a tap waits for no more than that."""
+"""Entries verified without yielding. This bounds the delay of a tap to a few milliseconds."""
 
 
 def find_bad_signature(log_id: bytes, entries: Sequence[bytes], log_key: bytes) -> int | None:
-    """The seq of the first entry of a stored run whose own signature does not verify."""
+    """Return the seq of the first entry with an invalid signature, if any."""
     return first_bad_signature(validate_batch(log_id, entries), log_key)
 
 
 class Verifier:
-    """Walks the stored runs whose signatures were not all checked; `pending` is how many entries are left."""
+    """Worker that verifies stored batches. `pending` and `verified` count entries."""
 
     def __init__(
         self,
         replica: Replica,
         log_key: Callable[[bytes], bytes],
-        failed: Callable[[bytes, int], None],
+        on_bad_signature: Callable[[bytes, int], None],
         surroundings: Runtime = SYSTEM_RUNTIME,
     ) -> None:
         self.yield_to_tap: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
-        """Asked before each slice of a run."""
         self.pending = 0
         self.verified = 0
         self._replica = replica
         self._log_key = log_key
-        self._on_bad_signature = failed
+        self._on_bad_signature = on_bad_signature
         self._in_thread = surroundings.in_thread
         self._limiter = trio.CapacityLimiter(surroundings.cores)
         self._wake = trio.Event()
@@ -55,19 +55,18 @@ class Verifier:
         self._progress = trio.Event()
 
     def expect(self, entries: int, *, arriving: bool = True) -> None:
-        """A run of this many entries was put into the replica unverified."""
+        """Add unverified entries to the backlog. `arriving` is False for those found at startup."""
         self.pending += entries
         if arriving and entries >= _BULK_ENTRIES:
             self._bulk_at = trio.current_time()
         self._wake.set()
 
     async def wait_idle(self) -> None:
-        """Wait until every signature that was expected so far has been verified."""
         while self.pending:
             await self._progress.wait()
 
     async def run(self) -> None:
-        """Verify for ever; a bad signature leaves its run unverified, so the next start finds it again."""
+        """Verify until cancelled. A batch with a bad signature stays unverified, so a restart finds it again."""
         while True:
             await self._wake.wait()
             await self._wait_for_lull()
@@ -76,37 +75,37 @@ class Verifier:
                 await self._wait_for_lull()
 
     async def _wait_for_lull(self) -> None:
-        latest = trio.current_time() + _WAIT_S_MAX
-        while trio.current_time() < min(self._bulk_at + _QUIET_S, latest):  # noqa: ASYNC110 - time itself is awaited
+        deadline = trio.current_time() + _WAIT_S_MAX
+        while trio.current_time() < min(self._bulk_at + _QUIET_S, deadline):  # noqa: ASYNC110 - time itself is awaited
             await trio.sleep_until(self._bulk_at + _QUIET_S)
 
     async def _verify_next(self) -> bool:
-        runs = await self._replica.read(lambda store: store.unverified(self._cursor, _BATCHES_PER_READ))
-        good: list[int] = []
+        batches = await self._replica.read(lambda store: store.unverified(self._cursor, _BATCHES_PER_READ))
+        valid_rows: list[int] = []
 
         async def verify(number: int, log_id: bytes, entries: list[bytes]) -> None:
             key = self._log_key(log_id)
-            bad = None
-            for at in range(0, len(entries), _SLICE_ENTRIES):
+            bad_seq = None
+            for start in range(0, len(entries), _SLICE_ENTRIES):
                 await self.yield_to_tap()
-                check = partial(find_bad_signature, log_id, entries[at : at + _SLICE_ENTRIES], key)
-                bad = await self._in_thread(check, limiter=self._limiter)
-                if bad is not None:
+                check = partial(find_bad_signature, log_id, entries[start : start + _SLICE_ENTRIES], key)
+                bad_seq = await self._in_thread(check, limiter=self._limiter)
+                if bad_seq is not None:
                     break
-            if bad is None:
-                good.append(number)
+            if bad_seq is None:
+                valid_rows.append(number)
             else:
-                self._on_bad_signature(log_id, bad)
+                self._on_bad_signature(log_id, bad_seq)
             self.pending -= len(entries)
             self.verified += len(entries)
 
         async with trio.open_nursery() as nursery:
-            for number, log_id, entries in runs:
+            for number, log_id, entries in batches:
                 nursery.start_soon(verify, number, log_id, entries)
         self._progress.set()
         self._progress = trio.Event()
-        if runs:
-            self._cursor = runs[-1][0]
-        if good:
-            self._replica.put(lambda store: store.mark_verified(good), 0)
-        return bool(runs)
+        if batches:
+            self._cursor = batches[-1][0]
+        if valid_rows:
+            self._replica.put(lambda store: store.mark_verified(valid_rows), 0)
+        return bool(batches)

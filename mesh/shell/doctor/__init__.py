@@ -1,0 +1,1 @@
+"""The readiness checks of `tapmesh doctor`. Start with `checks`."""

@@ -173,7 +173,7 @@ async def run_join_server(venue: Path, options: JoinServerOptions, output: Outpu
 
         async def accept(stream: trio.SocketStream) -> None:
             with ConnectionGuard(
-                lambda text: output.emit("note", text, text=text), comes_out=(StorageError, TooManyWrongCodes)
+                lambda text: output.emit("note", text, text=text), propagate=(StorageError, TooManyWrongCodes)
             ):
                 await welcome.serve(trio.SSLStream(stream, context, server_side=True))
 

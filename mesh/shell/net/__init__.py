@@ -1,0 +1,1 @@
+"""Links between devices: mDNS discovery, mutual TLS and connection management. Start with `network`."""

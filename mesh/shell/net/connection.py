@@ -1,8 +1,7 @@
-"""One connection and its end: what arrives over a connection may end that connection, never the program that serves it.
+"""Per-connection error isolation: bad input may end its connection, but never the server.
 
-Every port of ours is served inside a :class:`ConnectionGuard`, so that no server has to know all the ways in which
-bytes
-from outside can be wrong. Faults of our own disk still come out: after a commit that failed, the program has to end.
+Every server wraps its handlers in :class:`ConnectionGuard`, so none has to anticipate every kind of malformed input.
+Storage errors still propagate, because the process must exit after a failed commit.
 """
 
 from __future__ import annotations
@@ -18,24 +17,21 @@ from mesh.shell.net.tls import SilentDisconnect
 from mesh.shell.system.output import log_to_stderr
 
 DISCONNECT_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, SilentDisconnect)
-"""How a connection ends every day: the other end left, or said nothing for too long."""
+"""Routine disconnects and timeouts, which are not reported."""
 _ERROR_CHARS_MAX: Final = 200
 
 
 class ConnectionGuard:
-    """Serve one connection inside the `with` block: any error in it ends the block, and `tell` gets a line about it.
-
-    Cancellation comes out, and so do the errors in `comes_out`.
-    """
+    """Context manager that reports and suppresses errors, except for cancellation and the types in `propagate`."""
 
     def __init__(
         self,
-        tell: Callable[[str], None] = log_to_stderr,
+        report: Callable[[str], None] = log_to_stderr,
         *,
-        comes_out: tuple[type[TapmeshError], ...] = (StorageError,),
+        propagate: tuple[type[TapmeshError], ...] = (StorageError,),
     ) -> None:
-        self._tell = tell
-        self._comes_out = comes_out
+        self._report = report
+        self._propagate = propagate
 
     def __enter__(self) -> None:
         pass
@@ -46,18 +42,18 @@ class ConnectionGuard:
         if error is None:
             return False
 
-        def is_fault(one: BaseException) -> bool:
-            if isinstance(one, BaseExceptionGroup):
-                return False  # What is in it decides.
-            return not isinstance(one, Exception) or isinstance(one, self._comes_out)
+        def is_fatal(leaf: BaseException) -> bool:
+            if isinstance(leaf, BaseExceptionGroup):
+                return False  # `split` then tests its members.
+            return not isinstance(leaf, Exception) or isinstance(leaf, self._propagate)
 
         group = error if isinstance(error, BaseExceptionGroup) else BaseExceptionGroup("", [error])
-        faults, others = group.split(is_fault)
+        fatal, others = group.split(is_fatal)
         if others is not None:
             self._report_errors(others)
-            if faults is not None:
-                raise faults
-        return faults is None
+            if fatal is not None:
+                raise fatal
+        return fatal is None
 
     def _report_errors(self, group: BaseExceptionGroup[BaseException]) -> None:
         for error in _flatten(group):
@@ -65,10 +61,10 @@ class ConnectionGuard:
                 case _ if isinstance(error, DISCONNECT_ERRORS):
                     pass
                 case PeerError():
-                    self._tell(f"a connection was refused: {error}")
+                    self._report(f"a connection was refused: {error}")
                 case _:
-                    # As Python writes it: what came over the connection must not move about on somebody's terminal.
-                    self._tell(
+                    # `repr` escapes terminal control characters in untrusted input.
+                    self._report(
                         f"a connection was ended, because what came over it could not be handled "
                         f"({repr(error)[:_ERROR_CHARS_MAX]}). Everything else goes on. Please report this line"
                     )

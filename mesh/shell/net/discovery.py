@@ -1,19 +1,15 @@
-"""Finding peers on the local network: mDNS service discovery (RFC 6762, RFC 6763) through zeroconf's threads.
+"""Peer discovery with mDNS and DNS-SD (RFC 6762, RFC 6763), using zeroconf.
 
 A node announces `NODE._tapmesh._tcp.local.`, where NODE is 16 hex digits derived from its link key, with TXT records
-`v` (version), `venue` (first 16 hex digits of the venue id), `zone`, `node`, and on gateways `gateway`.
-What is heard is a rumour: anyone can say anything on a network. It only tells where to try; who is there is decided by
-TLS, and whether a peer still lives by the link itself, because a device that loses power says no goodbye.
+`v` (version), `venue` (first 16 hex digits of the venue id), `zone`, `node`, and on gateways `gateway`. Announcements
+are unauthenticated hints: TLS establishes a peer's identity, and the link detects its failure.
 
-Questions become rare, once an hour in the end, and what was said once is not heard on a cable that is plugged in later.
-So a node says again and again that it is here, the less often the more there are; ADR 49.
+mDNS queries back off to one per hour, so a segment that is connected later would miss a single announcement. Nodes
+therefore repeat theirs, less often the more nodes there are (ADR 49).
 
-A reader sells without a network. Where there is none this says so once, :class:`NoNetwork`, and tries again. Whenever
-this machine has other addresses, or the same ones on another network card, everything is opened anew: multicast groups
-belong to the card.
-
-zeroconf calls back in its own thread. Only the name is handed over, through `TrioToken.run_sync_soon`, into a table
-with one place a name, so that nothing is queued twice; whatever is not of use is dropped in trio's thread.
+A missing network is reported once and retried. Multicast membership is per interface, so zeroconf is reopened whenever
+addresses or interfaces change. Its callbacks run in its own thread and only pass names to trio, which deduplicates
+and filters them.
 """
 
 from __future__ import annotations
@@ -69,7 +65,7 @@ _HEXADECIMAL: Final = frozenset("0123456789abcdef")
 
 @dataclass(frozen=True, slots=True)
 class NodeAnnouncement:
-    """What a node says about itself. `venue` and `node` are 16 hex digits; discovery fills in where it is."""
+    """The data that a node advertises. `venue` and `node` are 16 hex digits; discovery fills in `addresses`."""
 
     venue: str
     node: str
@@ -81,7 +77,7 @@ class NodeAnnouncement:
 
 @dataclass(frozen=True, slots=True)
 class PeerFound:
-    """A node of this venue says it is here, or has changed what it says. Nothing of it has been checked."""
+    """A new or changed announcement for this venue. Unauthenticated."""
 
     name: str
     addresses: tuple[str, ...]
@@ -101,21 +97,21 @@ class OwnNameAnnounced:
 
 @dataclass(frozen=True, slots=True)
 class PeerLost:
-    """A node said goodbye, or has not been heard for its record's lifetime (about an hour)."""
+    """A node withdrew its announcement, or its record expired (after about an hour)."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class NoNetwork:
-    """There is no network but loopback: said once an outage. Sales go on; this node keeps trying."""
+    """Only loopback is available. Sent once per outage, while discovery keeps retrying."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class TooManyNames:
-    """More instances are announced than are followed; those beyond the bound are not tried."""
+    """An announcement was ignored because `DISCOVERED_NAMES_MAX` was reached."""
 
     name: str
 
@@ -126,8 +122,8 @@ DiscoveryEvent: TypeAlias = PeerFound | PeerLost | NoNetwork | TooManyNames | Ow
 class _OwnNameListener(RecordUpdateListener):
     """Inspects each mDNS response, because the cache merges the records of two machines that have one name."""
 
-    def __init__(self, own: NodeAnnouncement, heard: Callable[[OwnNameAnnounced], None]) -> None:
-        self._own, self._heard = service_info(own), heard
+    def __init__(self, own: NodeAnnouncement, callback: Callable[[OwnNameAnnounced], None]) -> None:
+        self._own, self._callback = service_info(own), callback
         self._addresses = {ip_address(address).packed for address in own.addresses}
 
     def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
@@ -142,28 +138,27 @@ class _OwnNameListener(RecordUpdateListener):
             and (port != self._own.port or record.address not in self._addresses)
         ]
         if port and addresses:
-            self._heard(OwnNameAnnounced(tuple(addresses[:PEER_ADDRESSES_MAX]), port))
+            self._callback(OwnNameAnnounced(tuple(addresses[:PEER_ADDRESSES_MAX]), port))
 
 
 @dataclass(slots=True)
 class _BrowserState:
-    """Names that changed and wait to be looked up; only touched in trio's thread."""
+    """Service names that are known or await resolution. Used only in the trio thread."""
 
     local_addresses: Collection[OwnAddress]
-    """The addresses of this machine meanwhile."""
     names: dict[str, ServiceStateChange] = field(default_factory=dict)
     known: set[str] = field(default_factory=set)
     overflowed: list[str] = field(default_factory=list)
     changed: trio.Event = field(default_factory=trio.Event)
     own_name: OwnNameAnnounced | None = None
 
-    def record_own_name(self, notice: OwnNameAnnounced) -> None:
-        self.own_name = notice
+    def record_own_name(self, event: OwnNameAnnounced) -> None:
+        self.own_name = event
         self.changed.set()
 
-    def record_change(self, name: str, state: ServiceStateChange) -> None:
+    def record_change(self, name: str, change: ServiceStateChange) -> None:
         if name in self.names or len(self.names) < DISCOVERED_NAMES_MAX:
-            self.names[name] = state
+            self.names[name] = change
         elif not self.overflowed:
             self.overflowed.append(name)
         self.changed.set()
@@ -173,7 +168,7 @@ class _BrowserState:
 async def discovery(
     own: NodeAnnouncement, *, interfaces: Sequence[str] | None = None
 ) -> AsyncIterator[trio.MemoryReceiveChannel[DiscoveryEvent]]:
-    """Announce `own` and yield a channel of notices about others, until the block ends.
+    """Announce `own` and yield a channel of events about other nodes, until the block ends.
 
     `interfaces` are IPv4 addresses of this machine (`["127.0.0.1"]` keeps everything on it); None means all.
     """
@@ -187,58 +182,58 @@ async def discovery(
 async def _keep_discovering(
     own: NodeAnnouncement, interfaces: Sequence[str] | None, send: trio.MemorySendChannel[DiscoveryEvent]
 ) -> None:
-    told = False
+    outage_reported = False
     with suppress(trio.BrokenResourceError):  # the receiver went away first
         while True:
-            here = await trio.to_thread.run_sync(own_addresses, interfaces)
-            lacking = no_network_reason(here, interfaces)
-            if lacking and not told:
-                await send.send(_no_network(lacking))
-                told = True
+            local_addresses = await trio.to_thread.run_sync(own_addresses, interfaces)
+            problem = no_network_reason(local_addresses, interfaces)
+            if problem and not outage_reported:
+                await send.send(_no_network(problem))
+                outage_reported = True
             try:
-                zeroconf = await trio.to_thread.run_sync(open_mdns, here)
+                zeroconf = await trio.to_thread.run_sync(open_mdns, local_addresses)
             except MDNS_ERRORS as error:
-                if not told:
+                if not outage_reported:
                     await send.send(_no_network(str(error)))
-                told = True
+                outage_reported = True
                 await trio.sleep(RETRY_NETWORK_S)
                 continue
-            told = bool(lacking)
-            at = replace(own, addresses=tuple(str(address.ip) for address in here))
-            await _discover(zeroconf, here, at, interfaces, send)
+            outage_reported = bool(problem)
+            announcement = replace(own, addresses=tuple(str(address.ip) for address in local_addresses))
+            await _discover(zeroconf, local_addresses, announcement, interfaces, send)
 
 
-def _no_network(why: str) -> NoNetwork:
-    return NoNetwork(f"no network to find other devices on ({why}); sales go on here")
+def _no_network(reason: str) -> NoNetwork:
+    return NoNetwork(f"no network to find other devices on ({reason}); sales go on here")
 
 
 async def _discover(
     zeroconf: Zeroconf,
-    here: Collection[OwnAddress],
+    local_addresses: Collection[OwnAddress],
     own: NodeAnnouncement,
     interfaces: Sequence[str] | None,
     send: trio.MemorySendChannel[DiscoveryEvent],
 ) -> None:
-    """Run until cancelled, or until this machine's addresses are other ones than `here`; always closes `zeroconf`."""
-    heard = _BrowserState(here)
+    """Announce and browse until cancelled or until the local addresses change. Always closes `zeroconf`."""
+    state = _BrowserState(local_addresses)
     token = trio.lowlevel.current_trio_token()
 
     def on_change(zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange) -> None:
         with suppress(trio.RunFinishedError):
-            token.run_sync_soon(heard.record_change, name, state_change)
+            token.run_sync_soon(state.record_change, name, state_change)
 
-    def on_own_name(notice: OwnNameAnnounced) -> None:
+    def on_own_name(event: OwnNameAnnounced) -> None:
         with suppress(trio.RunFinishedError):
-            token.run_sync_soon(heard.record_own_name, notice)
+            token.run_sync_soon(state.record_own_name, event)
 
     browser = None
     try:
         zeroconf.add_listener(_OwnNameListener(own, on_own_name), None)
         browser = await trio.to_thread.run_sync(partial(ServiceBrowser, zeroconf, SERVICE_TYPE, handlers=[on_change]))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_announce, zeroconf, own, heard.known)
-            nursery.start_soon(_resolve_changes, zeroconf, own, heard, send)
-            await _wait_for_address_change(here, interfaces)
+            nursery.start_soon(_announce, zeroconf, own, state.known)
+            nursery.start_soon(_resolve_changes, zeroconf, own, state, send)
+            await _wait_for_address_change(local_addresses, interfaces)
             nursery.cancel_scope.cancel()
     finally:
         with trio.CancelScope(shield=True):
@@ -248,11 +243,10 @@ async def _discover(
             await trio.to_thread.run_sync(close_mdns, zeroconf)
 
 
-async def _wait_for_address_change(here: Collection[OwnAddress], interfaces: Sequence[str] | None) -> None:
-    """Return when this machine has other addresses, or the same ones on another network card."""
+async def _wait_for_address_change(local_addresses: Collection[OwnAddress], interfaces: Sequence[str] | None) -> None:
     while True:
         await trio.sleep(ADDRESS_POLL_S)
-        if await trio.to_thread.run_sync(own_addresses, interfaces) != here:
+        if await trio.to_thread.run_sync(own_addresses, interfaces) != local_addresses:
             return
 
 
@@ -262,15 +256,14 @@ async def _announce(zeroconf: Zeroconf, own: NodeAnnouncement, known: Collection
 
 
 async def keep_announcing(zeroconf: Zeroconf, own: NodeAnnouncement, known: Collection[str]) -> None:
-    """Say again and again that this node is here, unasked; `known` are the others now."""
+    """Repeat this node's announcement until cancelled. `known` is the live set of other nodes."""
     while True:
         await trio.sleep(announcement_interval_s(own.node, len(known)))
-        # As it is now: an address may have changed since.
         zeroconf.send(zeroconf.generate_service_broadcast(service_info(own), None))
 
 
 def announcement_interval_s(node: str, known: int) -> float:
-    """How long to say nothing, with so many others to be heard. Nodes of different names never keep in step.
+    """Return the interval for `known` other nodes, with jitter derived from the node's name.
 
     >>> pause_s("0000000000000000", 0), pause_s("ffffffffffffffff", 0)
     (7.5, 12.5)
@@ -282,28 +275,28 @@ def announcement_interval_s(node: str, known: int) -> float:
 
 
 async def _resolve_changes(
-    zeroconf: Zeroconf, own: NodeAnnouncement, heard: _BrowserState, send: trio.MemorySendChannel[DiscoveryEvent]
+    zeroconf: Zeroconf, own: NodeAnnouncement, state: _BrowserState, send: trio.MemorySendChannel[DiscoveryEvent]
 ) -> None:
-    # Counts and knows no names: one that is told of over IPv4 and IPv6 changes again while it is being looked up.
+    # A semaphore, not a per-name limiter: a name announced over IPv4 and IPv6 changes again during its lookup.
     resolvers = trio.Semaphore(_RESOLVERS)
     async with trio.open_nursery() as nursery:
         while True:
-            await heard.changed.wait()
-            heard.changed = trio.Event()
-            names, heard.names = heard.names, {}
-            own_name, heard.own_name = heard.own_name, None
+            await state.changed.wait()
+            state.changed = trio.Event()
+            names, state.names = state.names, {}
+            own_name, state.own_name = state.own_name, None
             if own_name is not None:
                 await send.send(own_name)
-            while heard.overflowed:
-                await send.send(TooManyNames(heard.overflowed.pop()))
-            for name, state in names.items():
+            while state.overflowed:
+                await send.send(TooManyNames(state.overflowed.pop()))
+            for name, change in names.items():
                 if name == instance_name(own.node):
                     continue
-                if state is not ServiceStateChange.Removed:
+                if change is not ServiceStateChange.Removed:
                     await resolvers.acquire()
-                    nursery.start_soon(_resolve, zeroconf, own, name, heard, send, resolvers)
-                elif name in heard.known:
-                    heard.known.discard(name)
+                    nursery.start_soon(_resolve, zeroconf, own, name, state, send, resolvers)
+                elif name in state.known:
+                    state.known.discard(name)
                     await send.send(PeerLost(name))
 
 
@@ -311,32 +304,30 @@ async def _resolve(
     zeroconf: Zeroconf,
     own: NodeAnnouncement,
     name: str,
-    heard: _BrowserState,
+    state: _BrowserState,
     send: trio.MemorySendChannel[DiscoveryEvent],
     resolvers: trio.Semaphore,
 ) -> None:
-    """Ask what a name stands for and tell, if it is a peer. Names that do not answer are heard of again by mDNS."""
+    """Resolve a service name and report it if it is a peer. A failed lookup waits for the next announcement."""
     try:
-        info = await trio.to_thread.run_sync(partial(_request, zeroconf, name), abandon_on_cancel=True)
+        info = await trio.to_thread.run_sync(partial(request_service, zeroconf, name), abandon_on_cancel=True)
     finally:
         resolvers.release()
-    peer = parse_peer(info, own, heard.local_addresses) if info is not None else None
+    peer = parse_peer(info, own, state.local_addresses) if info is not None else None
     if peer is None:
         return
-    if name not in heard.known and len(heard.known) >= DISCOVERED_NAMES_MAX:
+    if name not in state.known and len(state.known) >= DISCOVERED_NAMES_MAX:
         await send.send(TooManyNames(name))
         return
-    heard.known.add(name)
+    state.known.add(name)
     await send.send(peer)
 
 
 def instance_name(node: str) -> str:
-    """The full service instance name of a node."""
     return f"{node}.{SERVICE_TYPE}"
 
 
 def service_info(own: NodeAnnouncement) -> ServiceInfo:
-    """The records that announce a node."""
     role = {"gateway": "1"} if own.is_gateway else {}
     return ServiceInfo(
         SERVICE_TYPE,
@@ -348,11 +339,10 @@ def service_info(own: NodeAnnouncement) -> ServiceInfo:
     )
 
 
-def parse_peer(info: ServiceInfo, own: NodeAnnouncement, here: Collection[OwnAddress] = ()) -> PeerFound | None:
-    """What an announcement says, if it is of this venue, not one's own, and within every bound; else None.
-
-    `here` are this machine's addresses: those of the peer that are near them come first.
-    """
+def parse_peer(
+    info: ServiceInfo, own: NodeAnnouncement, local_addresses: Collection[OwnAddress] = ()
+) -> PeerFound | None:
+    """Parse an announcement, ordering its addresses nearest first. None if invalid, foreign or this node's own."""
     texts = {key: _decode_text(info.properties.get(key.encode())) for key in ("v", "venue", "zone", "node")}
     node, zone = texts["node"], texts["zone"]
     if texts["v"] != PROTOCOL_VERSION or texts["venue"] != own.venue or node is None or node == own.node:
@@ -361,19 +351,21 @@ def parse_peer(info: ServiceInfo, own: NodeAnnouncement, here: Collection[OwnAdd
         return None
     if zone is None or not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
         return None
-    addresses = tuple(nearest_first(info.parsed_scoped_addresses(), here)[:PEER_ADDRESSES_MAX])
+    addresses = tuple(nearest_first(info.parsed_scoped_addresses(), local_addresses)[:PEER_ADDRESSES_MAX])
     if not addresses or info.port is None or not 0 < info.port < 2**16:
         return None
     return PeerFound(info.name, addresses, info.port, zone, node, info.properties.get(b"gateway") == b"1")
 
 
-def _request(zeroconf: Zeroconf, name: str) -> ServiceInfo | None:
-    """Look a name up, from what was heard already or by asking; None if nobody answers. Runs in a thread."""
+def request_service(
+    zeroconf: Zeroconf, name: str, service_type: str = SERVICE_TYPE, timeout_ms: int = _RESOLVE_MS
+) -> ServiceInfo | None:
+    """Resolve a name from the cache or by a blocking query; None if there is no response."""
     try:
-        info = ServiceInfo(SERVICE_TYPE, name)
-        return info if info.request(zeroconf, _RESOLVE_MS) else None
+        info = ServiceInfo(service_type, name)
+        return info if info.request(zeroconf, timeout_ms) else None
     except (*MDNS_ERRORS, BadTypeInNameException, ValueError):
-        return None  # a name that cannot be a service's, or zeroconf was closed meanwhile
+        return None  # The name is invalid, or zeroconf was closed.
 
 
 def _decode_text(value: bytes | None) -> str | None:

@@ -1,4 +1,4 @@
-"""One link: an authenticated stream, and the tasks that move bytes. What leaves next: :mod:`mesh.device.outbox`."""
+"""The read and write tasks of an authenticated peer connection. :mod:`mesh.device.outbox` schedules the output."""
 
 from __future__ import annotations
 
@@ -19,10 +19,9 @@ from mesh.shell.net.tcp_monitor import TcpMonitor
 
 READ_BYTES: Final = 256 * 1024
 GATHER_S: Final = 0.25
-"""A frame is gathered for at most this long before the node hears of it: on a slow link it must hear that the peer
-lives."""
+"""A partial frame is passed to the node after this long, so that a slow peer is not mistaken for a dead one."""
 CHUNKS_PER_READ: Final = 4
-"""Pieces of a log that one visit to the store brings: about a megabyte."""
+"""About one megabyte per read from the store."""
 STALL_S: Final = KEEPALIVE_S + 0.25
 """After this long without readable data, the kernel is asked whether segments still arrive."""
 STALL_S_MAX: Final = 60.0
@@ -30,12 +29,12 @@ STALL_S_MAX: Final = 60.0
 POLL_S: Final = 1.0
 """The interval between checks of a slow or stalled link."""
 GOODBYE_S: Final = 0.5
-"""How long a link that is being closed may take to deliver why; then it is gone, whatever the peer does."""
+"""The time that a closing link has to deliver its `Bye` message before it is aborted."""
 
 
 @dataclass(slots=True)
 class Link:
-    """The outgoing side of a link. `number` is what the node knows it by."""
+    """A connection to one peer. `number` identifies it in the node's events and effects."""
 
     number: int
     peer: DeviceCertificate
@@ -43,7 +42,6 @@ class Link:
     stream: trio.abc.Stream
     scope: trio.CancelScope
     since: float = field(default_factory=trio.current_time)
-    """When it was made, on the monotonic clock."""
     instance: bytes | None = None
     """The instance id of the peer's process; None for earlier releases."""
     outbox: Outbox = field(default_factory=Outbox)
@@ -74,7 +72,7 @@ class Link:
         self._wake.set()
 
     def close(self, reason: str) -> None:
-        """End the link once what is in the outbox has been sent, or when a peer that takes nothing had its time."""
+        """Close the link once the outbox is drained, or after `GOODBYE_S`."""
         if self.closing is None:
             self.closing = reason
             self.outbox.close()
@@ -82,7 +80,7 @@ class Link:
         self._wake.set()
 
     async def run(self, device: Device) -> None:
-        """Move bytes both ways until either side ends the link. Returns why, through `closing`."""
+        """Transfer data until either side ends the link. Afterwards `closing` has the reason."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._read, device, nursery.cancel_scope)
             nursery.start_soon(self._watch_stalls, device)
@@ -123,19 +121,19 @@ class Link:
             self._record_read(device)
             device.post(Received(self.number, data))
             if self.closing is not None:
-                # Told to close by what was just received: let the writer say why before the stream goes.
+                # The node closed the link in response to this data. Let the writer send the reason first.
                 return
             await device.replica.wait_for_room()
         scope.cancel()
 
     async def _receive(self, device: Device) -> bytes:
-        """As many bytes as complete a frame; fewer at the end of the stream, or where they do not come fast."""
+        """Read until a frame is complete, the stream ends or `GATHER_S` has passed."""
         wanted = device.node.wanted_bytes(self.number)
         first = await self.stream.receive_some(READ_BYTES)
         if not first or len(first) >= wanted:
             return bytes(first)
-        parts, size, latest = [bytes(first)], len(first), trio.current_time() + GATHER_S
-        while size < wanted and trio.current_time() < latest and (more := await self.stream.receive_some(READ_BYTES)):
+        parts, size, deadline = [bytes(first)], len(first), trio.current_time() + GATHER_S
+        while size < wanted and trio.current_time() < deadline and (more := await self.stream.receive_some(READ_BYTES)):
             parts.append(bytes(more))
             size += len(more)
             await device.precedence.yield_to_tap()
@@ -161,7 +159,7 @@ class Link:
                 if self.closing is None:
                     await device.precedence.yield_to_tap()
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            # Whoever went away needs no goodbye.
+            # The stream is broken, so the remaining output is dropped.
             self.closing = self.closing or _describe_error(error)
 
     async def _read_log(self, device: Device, job: LogTransfer) -> None:

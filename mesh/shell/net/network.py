@@ -1,15 +1,13 @@
-"""The mesh around a device: accept links, dial peers, and keep at most one link to each.
+"""A device's mesh networking: accept connections, dial peers, and keep at most one link to each.
 
-Whom to dial, whom to let in and which link to give up is decided by :mod:`mesh.replication.overlay`;
-`mesh.shell.net.peer_manager` has
-the tasks for it. Here links begin and end.
+This module opens and closes links. :mod:`mesh.replication.overlay` decides which peers to dial, admit and drop, and
+:mod:`mesh.shell.net.peer_manager` executes those decisions.
 """
 
 from __future__ import annotations
 
 import errno
 import math
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -22,16 +20,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.zone import ACROSS_ZONES
 from mesh.errors import LocalError, PeerError
-from mesh.limits import (
-    ACCEPT_PAUSE_S,
-    CROSSING_S,
-    DIAL_S_MAX,
-    HANDSHAKE_PAUSE_S,
-    HANDSHAKE_S_MAX,
-    HANDSHAKES_MAX,
-    LINKS_MAX,
-    REFUSED_PEER_S,
-)
+from mesh.limits import CROSSING_S, DIAL_S_MAX, HANDSHAKE_S_MAX, LINKS_MAX, REFUSED_PEER_S
 from mesh.replication.events import LinkDown, LinkUp, Serve, ZoneChanged
 from mesh.replication.messages import Bye, encode_message
 from mesh.replication.overlay import ENOUGH_LINKS, NEWER_LINK, TAKE_TURNS, Overlay
@@ -40,8 +29,8 @@ from mesh.replication.overlay_gateway import GatewayOverlay, entries_by_node
 from mesh.shell.devices.device import Device
 from mesh.shell.net import discovery
 from mesh.shell.net.duplicate_identity import OTHER_INSTANCE, DuplicateDetector
+from mesh.shell.net.inbound import HandshakeLimiter, accept_connections, follow_link_local, listen_ipv6
 from mesh.shell.net.link import GOODBYE_S, Link
-from mesh.shell.net.mdns import own_addresses
 from mesh.shell.net.peer_manager import Address, DialResult, PeerManager, static_candidates
 from mesh.shell.net.probe import answer_probe
 from mesh.shell.net.tls import PROBE_PROTOCOL, SilentDisconnect, exchange_instances, negotiated_protocol
@@ -53,8 +42,6 @@ OWN_NAME_PAUSE_S: Final = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Where a node listens, or a peer is dialled."""
-
     host: str
     port: int
 
@@ -63,48 +50,31 @@ class Endpoint:
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether this means all networks of the machine, over IPv4 and IPv6."""
+        """True for the address that stands for all interfaces, over both IPv4 and IPv6."""
         return self.host == "0.0.0.0"
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkSettings:
-    """How a device takes part in the mesh. Port 0 lets the system choose."""
+    """Addresses and discovery options. Listening on port 0 selects a free port."""
 
     listen: Endpoint
     peers: tuple[Endpoint, ...] = ()
     mdns: bool = True
     interfaces: tuple[str, ...] | None = None
     zone_bound: bool = False
-    """Dial only nodes of the own zone, also where the role would allow others: a courier is in one place at a time."""
-
-
-class _RateLimitedListener(trio.abc.Listener[trio.abc.Stream]):
-    """Accepts connections no faster than one each `ACCEPT_PAUSE_S`; a lone one waits for nothing."""
-
-    def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
-        self._listener = listener
-        self._opens_at = -math.inf
-
-    async def accept(self) -> trio.abc.Stream:
-        await trio.sleep_until(self._opens_at)
-        stream = await self._listener.accept()
-        self._opens_at = trio.current_time() + ACCEPT_PAUSE_S
-        return stream
-
-    async def aclose(self) -> None:
-        await self._listener.aclose()
+    """Dial only within the current zone even if the role allows more, as a courier does."""
 
 
 @dataclass(slots=True)
 class Network:
-    """Carries a device's effects out over TLS links; `report` tells people what happens to links."""
+    """The implementation of `mesh.ports.Links` for a device. `report` receives messages for the operator."""
 
     device: Device
     settings: NetworkSettings
     report: Callable[[str], None] = field(default=lambda text: None)
     transport: LinkTransport | None = None
-    """What carries the links; TLS over TCP unless something else was given."""
+    """Defaults to TLS over TCP."""
     links: dict[int, Link] = field(default_factory=dict)
     refused: int = 0
     port: int = 0
@@ -112,17 +82,14 @@ class Network:
     """Called for every device that discovery reports, in any zone."""
     _last_link_number: int = 0
     _zone_scope: trio.CancelScope | None = None
-    """Everything that happens where the device is now; cancelled when it is carried to another place."""
+    """The scope of all tasks for the current zone, cancelled by :meth:`move`."""
     _zone_entered: trio.Event = field(default_factory=trio.Event)
     _no_links: trio.Event = field(default_factory=trio.Event)
     _peer_manager: PeerManager | None = None
-    """Of the place where the device is."""
-    _handshaking: deque[trio.CancelScope] = field(default_factory=deque)
-    """Accepted connections before their certificates, the oldest first."""
-    _door: trio.Lock = field(default_factory=trio.Lock)
-    _door_opens_at: float = -math.inf
+    """None while moving between zones."""
+    _handshakes: HandshakeLimiter = field(default_factory=HandshakeLimiter)
     _refused_until: dict[int, float] = field(default_factory=dict)
-    """Until when a device that broke a rule is not listened to, by serial number: at most every enrolled device."""
+    """Serial number -> end of the ban for a protocol violation. Bounded by the number of enrolled devices."""
     _probes: dict[int, trio.CancelScope] = field(default_factory=dict)
     """The newest link test of each device, by serial number."""
     _duplicates: DuplicateDetector = field(init=False)
@@ -157,7 +124,7 @@ class Network:
         self._notify_peer_manager(LinkInSync(link))
 
     def _disconnect(self, number: int, reason: str) -> None:
-        """End a link by choice. The node forgets it first: behind a bye nothing may be said."""
+        """Close a link gracefully. The node is informed first, so that it sends nothing after the `Bye`."""
         link = self.links.get(number)
         if link is not None and link.closing is None:
             self.device.post(LinkDown(number))
@@ -167,19 +134,19 @@ class Network:
     # -- Running ---------------------------------------------------------------------------------------------------
 
     async def run(self, *, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) -> None:
-        """Take part in the mesh until cancelled; reports the port that is listened on when ready."""
+        """Run until cancelled. `task_status` receives the listening port."""
         self.device.links = self
         self.device.node.zone_bound = self.settings.zone_bound
-        carrier = TlsTransport(self.device.identity, self.report) if self.transport is None else self.transport
+        transport = TlsTransport(self.device.identity, self.report) if self.transport is None else self.transport
         try:
             while True:
-                listening = await self._listen(carrier)
-                self.port = listening.port
+                bound = await self._listen(transport)
+                self.port = bound.port
                 if self._zone_scope is None:
                     task_status.started(self.port)
                 with trio.CancelScope() as self._zone_scope:
                     self._zone_entered.set()
-                    await self._run_in_zone(carrier, listening)
+                    await self._run_in_zone(transport, bound)
         finally:
             self.device.links = None
             for number in list(self.links):
@@ -187,9 +154,9 @@ class Network:
                 self.device.link_ended(number, "this program ends")
 
     async def move(self, zone: str) -> None:
-        """Take part in another zone from now on: say goodbye to everyone here, listen anew, announce the new zone.
+        """Switch zones: close all links, listen again and announce the new zone.
 
-        With port 0 the port is another one afterwards: what knew the old address belongs to the place that was left.
+        With port 0 the port changes too, so peers in the previous zone cannot reconnect.
         """
         self._peer_manager = None
         self.device.post(ZoneChanged(zone))
@@ -202,24 +169,23 @@ class Network:
         self._zone_scope.cancel()
         await self._zone_entered.wait()
 
-    async def _run_in_zone(self, carrier: LinkTransport, listening: BoundListeners) -> None:
+    async def _run_in_zone(self, transport: LinkTransport, bound: BoundListeners) -> None:
         async with trio.open_nursery() as nursery:
-            company = self._peer_manager = self._create_peer_manager(carrier, nursery)
-            nursery.start_soon(self._accept, carrier, listening, nursery)
-            nursery.start_soon(company.run)
+            peer_manager = self._peer_manager = self._create_peer_manager(transport, nursery)
+            accept = partial(accept_connections, partial(self._run_link, transport, candidate=None), nursery)
+            nursery.start_soon(accept, bound)
+            nursery.start_soon(peer_manager.run)
             if self.settings.interfaces == (self.settings.listen.host,):
-                nursery.start_soon(self._follow_link_local, carrier, nursery)
+                nursery.start_soon(
+                    follow_link_local, transport, self.settings.listen.host, self.port, accept, self.report
+                )
             if self.settings.mdns:
-                nursery.start_soon(self._discover, carrier, company)
+                nursery.start_soon(self._discover, transport, peer_manager)
 
-    async def _accept(self, carrier: LinkTransport, listening: BoundListeners, links: trio.Nursery) -> None:
-        listeners = [_RateLimitedListener(listener) for listener in listening.listeners]
-        await trio.serve_listeners(partial(self._run_link, carrier, candidate=None), listeners, handler_nursery=links)
-
-    async def _listen(self, carrier: LinkTransport) -> BoundListeners:
+    async def _listen(self, transport: LinkTransport) -> BoundListeners:
         listen = self.settings.listen
         try:
-            listening = await carrier.listen(listen.host, listen.port)
+            bound = await transport.listen(listen.host, listen.port)
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 raise LocalError(
@@ -227,50 +193,20 @@ class Network:
                     f"for any that is free"
                 ) from error
             raise LocalError(f"cannot listen on {listen}: {error.strerror}; nothing was started") from error
-        if listen.is_wildcard and (also := await self._listen_ipv6(carrier, "::", listening.port)):
-            return BoundListeners([*listening.listeners, *also.listeners], listening.port)
-        return listening
-
-    async def _follow_link_local(self, carrier: LinkTransport, links: trio.Nursery) -> None:
-        """Listen on the IPv6 address of the configured interface, which may appear late or change with the adapter."""
-
-        async def look_up() -> str | None:
-            addresses = await trio.to_thread.run_sync(own_addresses, [self.settings.listen.host])
-            return next((str(own.ip) for own in addresses if own.ip.version == 6), None)
-
-        host = await look_up()
-        while True:
-            async with trio.open_nursery() as nursery:
-                if host is not None and (listening := await self._listen_ipv6(carrier, host, self.port)):
-                    nursery.start_soon(self._accept, carrier, listening, links)
-                previous = host
-                while host == previous:
-                    await trio.sleep(discovery.ADDRESS_POLL_S)
-                    host = await look_up() or previous
-                nursery.cancel_scope.cancel()
-
-    async def _listen_ipv6(self, carrier: LinkTransport, host: str, port: int) -> BoundListeners | None:
-        """Listen over IPv6 too, if possible: it keeps working when DHCP leases expire."""
-        try:
-            return await carrier.listen(host, port)
-        except OSError as error:
-            if error.errno == errno.EADDRINUSE:
-                self.report(
-                    f"port {port} is taken by another program over IPv6: a device that has no IPv4 address "
-                    f"cannot reach this one. Choose another --listen"
-                )
-            return None
+        if listen.is_wildcard and (ipv6 := await listen_ipv6(transport, "::", bound.port, self.report)):
+            return BoundListeners([*bound.listeners, *ipv6.listeners], bound.port)
+        return bound
 
     # -- One link --------------------------------------------------------------------------------------------------
 
-    async def _run_link(self, carrier: LinkTransport, stream: trio.abc.Stream, candidate: str | None) -> DialResult:
-        """Authenticate and run one link to its end; `candidate` is what was dialled, None for a peer that came."""
+    async def _run_link(self, transport: LinkTransport, stream: trio.abc.Stream, candidate: str | None) -> DialResult:
+        """Authenticate a connection and run it until it ends. `candidate` is the dialled name, or None if inbound."""
         scope = trio.CancelScope()
         link: Link | None = None
         node: str | None = None
         try:
             with scope:
-                peer, instance = await self._authenticate(carrier, stream, scope, dialled=candidate is not None)
+                peer, instance = await self._authenticate(transport, stream, scope, dialled=candidate is not None)
                 node = peer.node
                 if negotiated_protocol(stream) == PROBE_PROTOCOL:
                     await self._answer_probe(stream, peer, scope)
@@ -302,45 +238,41 @@ class Network:
         if self.links.pop(link.number, None) is None:
             return
         reason = link.closing or "this end was stopped"
-        met = self.device.link_ended(link.number, reason)
+        was_established = self.device.link_ended(link.number, reason)
         # Earlier releases close the duplicate of two simultaneous dials without a bye.
-        if not met and self._link_to(link.peer) is None and ENOUGH_LINKS not in reason and NEWER_LINK not in reason:
+        if (
+            not was_established
+            and self._link_to(link.peer) is None
+            and ENOUGH_LINKS not in reason
+            and NEWER_LINK not in reason
+        ):
             self.report(f"a link to {link.peer.name} did not come about: {reason}")
         self._notify_peer_manager(LinkClosed(link.number, self._is_refused(link.peer), wait_turn=TAKE_TURNS in reason))
         if not self.links:
             self._no_links.set()
 
     async def _authenticate(
-        self, carrier: LinkTransport, stream: trio.abc.Stream, scope: trio.CancelScope, *, dialled: bool
+        self, transport: LinkTransport, stream: trio.abc.Stream, scope: trio.CancelScope, *, dialled: bool
     ) -> tuple[DeviceCertificate, bytes | None]:
-        """Return the peer's certificate and instance id. Of too many handshakes at once, the oldest is cancelled.
-
-        An honest handshake takes milliseconds, so it is never the one.
-        """
-        if not dialled:
-            self._handshaking.append(scope)
-            if len(self._handshaking) > HANDSHAKES_MAX:
-                self._handshaking.popleft().cancel()
-                self.refused += 1
-                self.report("a connection was refused: too many handshakes at once, and this one took longest")
+        """Perform the handshake and return the peer's certificate and instance id."""
+        if not dialled and self._handshakes.add(scope):
+            self.refused += 1
+            self.report("a connection was refused: too many handshakes at once, and this one took longest")
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 if not dialled:
-                    async with self._door:
-                        await trio.sleep_until(self._door_opens_at)
-                        self._door_opens_at = trio.current_time() + HANDSHAKE_PAUSE_S
-                peer = await carrier.authenticate(stream)
+                    await self._handshakes.wait_turn()
+                peer = await transport.authenticate(stream)
                 instance = await exchange_instances(stream, self._duplicates.instance)
             self._duplicates.connected(peer, instance)
             return peer, instance
         finally:
-            if scope in self._handshaking:
-                self._handshaking.remove(scope)
+            self._handshakes.discard(scope)
 
     @property
     def handshakes(self) -> int:
-        """Accepted connections whose other end has not shown yet who it is."""
-        return len(self._handshaking)
+        """The number of inbound connections that are not authenticated yet."""
+        return len(self._handshakes)
 
     async def _admit(
         self,
@@ -350,8 +282,8 @@ class Network:
         scope: trio.CancelScope,
         candidate: str | None,
     ) -> Link | None:
-        """Let an authenticated peer in, unless it is ourselves, one link too many, or a second link that should go."""
-        revoked = peer.serial in self.device.node.revocations  # It is told why, each time.
+        """Create a link, unless the peer is banned, is this device, exceeds the limit or has a preferred link."""
+        revoked = peer.serial in self.device.node.revocations  # Always admitted, so that the node can tell it.
         if self._is_refused(peer) and not revoked:
             return None
         if peer.serial == self.device.certificate.serial:
@@ -362,7 +294,8 @@ class Network:
         if (other := self._link_to(peer)) is not None:
             is_same_process = other.instance == instance
             is_crossing = is_same_process and trio.current_time() - other.since < CROSSING_S
-            if is_crossing and self._preferred(other) and not self._is_preferred(peer, dialled=candidate is not None):
+            other_is_preferred = self._is_preferred(peer, dialled=other.dialled)
+            if is_crossing and other_is_preferred and not self._is_preferred(peer, dialled=candidate is not None):
                 await _reject(stream, NEWER_LINK)
                 return None
             self._disconnect(other.number, NEWER_LINK if is_same_process else OTHER_INSTANCE)
@@ -375,22 +308,21 @@ class Network:
         return link
 
     def _link_to(self, peer: DeviceCertificate) -> Link | None:
-        return next((one for one in self.links.values() if one.peer.serial == peer.serial and not one.closing), None)
+        return next(
+            (link for link in self.links.values() if link.peer.serial == peer.serial and not link.closing), None
+        )
 
     def _is_refused(self, peer: DeviceCertificate) -> bool:
         return trio.current_time() < self._refused_until.get(peer.serial, -math.inf)
 
     def _has_room(self, peer: DeviceCertificate, candidate: str | None) -> bool:
         if self._peer_manager is None:
-            return False  # On the way to another place.
+            return False
         overlay = self._peer_manager.overlay
         return overlay.has_room(peer.node, trio.current_time(), bridges=_bridges_zones(peer), candidate=candidate)
 
-    def _preferred(self, link: Link) -> bool:
-        return self._is_preferred(link.peer, dialled=link.dialled)
-
     def _is_preferred(self, peer: DeviceCertificate, *, dialled: bool) -> bool:
-        """Both ends keep the link that the smaller serial number dialled."""
+        """Break the tie between simultaneous dials: both ends keep the link dialled by the smaller serial number."""
         return dialled == (self.device.certificate.serial < peer.serial)
 
     # -- Finding peers ---------------------------------------------------------------------------------------------
@@ -399,8 +331,7 @@ class Network:
     def _is_gateway(self) -> bool:
         return Role.GATEWAY in self.device.certificate.roles and not self.settings.zone_bound
 
-    def _create_peer_manager(self, carrier: LinkTransport, nursery: trio.Nursery) -> PeerManager:
-        """A policy that knows nobody yet but the addresses that a person gave."""
+    def _create_peer_manager(self, transport: LinkTransport, nursery: trio.Nursery) -> PeerManager:
         certificate, settings = self.device.certificate, self.settings
         addresses = dict(static_candidates([(peer.host, peer.port) for peer in settings.peers]))
         policy: Callable[..., Overlay] = Overlay
@@ -418,8 +349,8 @@ class Network:
         )
 
         async def dial(candidate: str, address: Address) -> DialResult:
-            stream = await _connect(carrier, address)
-            return DialResult(linked=False) if stream is None else await self._run_link(carrier, stream, candidate)
+            stream = await _connect(transport, address)
+            return DialResult(linked=False) if stream is None else await self._run_link(transport, stream, candidate)
 
         return PeerManager(overlay, dial, self._disconnect, addresses, nursery)
 
@@ -427,7 +358,7 @@ class Network:
         if self._peer_manager is not None:
             self._peer_manager.handle(event)
 
-    async def _discover(self, carrier: LinkTransport, company: PeerManager) -> None:
+    async def _discover(self, transport: LinkTransport, peer_manager: PeerManager) -> None:
         own = discovery.NodeAnnouncement(
             venue=self.device.root.venue_id.hex()[:16],
             node=self.device.certificate.node,
@@ -436,42 +367,42 @@ class Network:
             is_gateway=self._is_gateway,
         )
         suspect, suspects = trio.open_memory_channel[discovery.OwnNameAnnounced](1)
-        company.nursery.start_soon(self._check_own_name, carrier, suspects)
-        async with carrier.discovery(own, self.settings.interfaces) as notices:
-            async for notice in notices:
-                match notice:
+        peer_manager.nursery.start_soon(self._check_own_name, transport, suspects)
+        async with transport.discovery(own, self.settings.interfaces) as discoveries:
+            async for event in discoveries:
+                match event:
                     case discovery.PeerFound():
-                        company.on_discovered(notice)
-                        self.on_found(notice)
+                        peer_manager.on_discovered(event)
+                        self.on_found(event)
                     case discovery.PeerLost(name):
-                        company.on_lost(name)
+                        peer_manager.on_lost(name)
                     case discovery.OwnNameAnnounced():
                         with suppress(trio.WouldBlock):
-                            suspect.send_nowait(notice)
+                            suspect.send_nowait(event)
                     case discovery.NoNetwork(reason):
                         self.report(reason)
                     case discovery.TooManyNames(name):
                         self.report(f"more devices announce themselves than are followed; {name} is not tried")
 
     async def _check_own_name(
-        self, carrier: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery.OwnNameAnnounced]
+        self, transport: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery.OwnNameAnnounced]
     ) -> None:
         """Connect to whatever announces this device's name: only a handshake proves that it has the same key."""
         async for suspect in suspects:
             for host in suspect.addresses:
-                if (stream := await _connect(carrier, (host, suspect.port))) is None:
+                if (stream := await _connect(transport, (host, suspect.port))) is None:
                     continue
                 try:
                     with suppress(PeerError, trio.TooSlowError):
-                        await self._authenticate(carrier, stream, trio.CancelScope(), dialled=True)
+                        await self._authenticate(transport, stream, trio.CancelScope(), dialled=True)
                 finally:
                     await trio.aclose_forcefully(stream)
             await trio.sleep(OWN_NAME_PAUSE_S)
 
 
-async def _connect(carrier: LinkTransport, address: Address) -> trio.abc.Stream | None:
+async def _connect(transport: LinkTransport, address: Address) -> trio.abc.Stream | None:
     with trio.move_on_after(DIAL_S_MAX), suppress(OSError, UnicodeError):  # UnicodeError: an invalid host name.
-        return await carrier.dial(*address)
+        return await transport.dial(*address)
     return None
 
 
@@ -480,7 +411,7 @@ def _bridges_zones(certificate: DeviceCertificate) -> bool:
 
 
 async def _reject(stream: trio.abc.Stream, reason: str) -> None:
-    """Say why there will be no link, and wait until that was heard: what is unread would end the stream before it."""
+    """Send a `Bye` and drain the stream, because closing with unread data could reset it before delivery."""
     with trio.move_on_after(GOODBYE_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
         await stream.send_all(encode_message(Bye(reason)))
         while await stream.receive_some():

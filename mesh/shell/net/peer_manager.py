@@ -1,7 +1,6 @@
-"""Whom a device keeps company with in one place: carries out what :mod:`mesh.replication.overlay` decides.
+"""The I/O driver of the peer selection policy in :mod:`mesh.replication.overlay`.
 
-The policy knows names; here they have addresses. What mDNS says is a rumour: TLS and the certificate decide who is
-there.
+The policy deals in candidate names. This module maps them to addresses, dials them and runs the policy's timer.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ Address: TypeAlias = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class DialResult:
-    """What became of one address: whether there was a link, which is over by now, and who answered, if anybody did."""
+    """The result of one dial: whether it became a link (now ended), and which node responded, if any."""
 
     linked: bool
     node: str | None = None
@@ -30,23 +29,22 @@ class DialResult:
 
 @dataclass(slots=True)
 class PeerManager:
-    """The policy of a device, with the tasks that it takes."""
+    """The driver for one stay in a zone."""
 
     overlay: Overlay
     dial: Callable[[str, Address], Awaitable[DialResult]]
-    """Dial a candidate at one address, and run what becomes of it to its end."""
+    """Dials a candidate at one address, and returns when the resulting link ends."""
     drop: Callable[[int, str], None]
-    """Say goodbye on a link."""
+    """Closes a link, given its number and a reason."""
     addresses: dict[str, Sequence[Address]]
-    """Of each candidate."""
+    """Candidate name -> its addresses."""
     nursery: trio.Nursery
-    """Where dials and links run."""
     _nodes: dict[str, str] = field(default_factory=dict)
-    """Of each name that discovery uses, whose it is."""
+    """mDNS service name -> node name."""
     _changed: trio.Event = field(default_factory=trio.Event)
 
     async def run(self) -> None:
-        """Keep company until cancelled."""
+        """Tick the policy at its deadlines until cancelled."""
         while True:
             self.handle(Tick())
             await self._wait_for_deadline()
@@ -59,7 +57,7 @@ class PeerManager:
                 await self._changed.wait()
 
     def handle(self, event: Event) -> None:
-        """Tell the policy of something, and carry out what follows."""
+        """Pass an event to the policy and apply its effects."""
         for effect in self.overlay.handle(event, trio.current_time()):
             match effect:
                 case Dial(candidate):
@@ -69,13 +67,12 @@ class PeerManager:
         self._changed.set()
 
     def on_discovered(self, peer: PeerFound) -> None:
-        """Discovery tells of somebody, or of new addresses."""
         self._nodes[peer.name] = peer.node
         self.addresses[peer.node] = [(address, peer.port) for address in peer.addresses]
         self.handle(CandidateFound(peer.node, peer.zone, peer.is_gateway))
 
     def on_lost(self, name: str) -> None:
-        """Discovery says that a name is gone; who is linked stays."""
+        """Forget a peer that is no longer announced. An existing link stays open."""
         node = self._nodes.pop(name, None)
         if node is not None:
             del self.addresses[node]
@@ -84,15 +81,15 @@ class PeerManager:
     async def _dial(self, candidate: str) -> None:
         node = None
         for address in self.addresses.get(candidate, ()):
-            dialled = await self.dial(candidate, address)
-            if dialled.linked:
+            result = await self.dial(candidate, address)
+            if result.linked:
                 return
-            node = dialled.node or node
+            node = result.node or node
             if node == candidate:
                 break  # The device answered; its other addresses would give the same result.
         self.handle(DialFailed(candidate, node))
 
 
 def static_candidates(peers: Sequence[Address]) -> Mapping[str, Sequence[Address]]:
-    """What a person gave, as candidates: their names are their addresses."""
+    """Turn configured peer addresses into candidates named `host:port`."""
     return {f"{host}:{port}": [(host, port)] for host, port in peers}

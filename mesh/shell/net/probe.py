@@ -1,6 +1,6 @@
 """The link test of `tapmesh doctor`: a TLS handshake, hellos, and more than a full TLS record in each direction.
 
-The test uses ordinary wire messages: wants for a log that does not exist, each answered with `missing`. A current peer
+The test uses ordinary wire messages: requests for a nonexistent log, each answered with `missing`. A current peer
 recognises a probe by ALPN and answers it apart from its links. An earlier release takes it for a link, which would
 replace that of the running program. If there is such a link, the probe stops before it sends its certificate.
 """
@@ -34,7 +34,7 @@ from mesh.shell.net.tls import PROBE_PROTOCOL, client_context
 
 PROBE_S_MAX: Final = 60.0
 PROBE_BYTES_MAX: Final = 128 * 1024
-"""What the answering end reads at most."""
+"""The responder's limit on received bytes."""
 _WANT: Final = Want(bytes(LOG_ID_BYTES), Position(0, bytes(ID_BYTES)), ())
 _WANTS_PER_ROUND: Final = 75
 _ROUNDS: Final = 4
@@ -47,8 +47,6 @@ _Result = TypeVar("_Result")
 
 
 class ProbeVerdict(Enum):
-    """The outcome of a probe."""
-
     OK = "ok"
     PARTIAL = "partial"
     UNREACHABLE = "unreachable"
@@ -69,7 +67,7 @@ class ProbeResult:
 
     @property
     def is_usable(self) -> bool:
-        """Whether nothing was found that prevents a link."""
+        """True if nothing was found that prevents a link."""
         return self.verdict in {ProbeVerdict.OK, ProbeVerdict.PARTIAL}
 
 
@@ -127,7 +125,7 @@ class Prober:
     """The device's zone; None if it is unknown and cannot be checked."""
     revoked: Container[int] = ()
     may_be_linked: Callable[[DeviceCertificate], bool] = field(default=lambda peer: False)
-    """Whether the device's running program may have a link to this peer."""
+    """Returns True if the device's running program may have a link to this peer."""
     timeout_s: float = HANDSHAKE_S_MAX
     _locks: dict[int, threading.Lock] = field(default_factory=dict)
     """By serial number: simultaneous probes of one peer would replace each other."""
@@ -208,7 +206,7 @@ class Prober:
         assert isinstance(hello, Hello), "a session accepts nothing else first"
         zone = hello.zone if self.zone is None else self.zone
         # A courier is in one zone at a time, so only a gateway links across zones.
-        own_roles, peer_roles = (one.roles - {Role.COURIER} for one in (self.identity.certificate, peer))
+        own_roles, peer_roles = (device.roles - {Role.COURIER} for device in (self.identity.certificate, peer))
         if not accepts_zone(zone, own_roles, hello.zone, peer_roles) and not self.may_be_linked(peer):
             connection.send(Bye(_FINISHED))
             detail = f"{peer.name} is in another zone, {hello.zone!r}; this device is in {zone!r}"

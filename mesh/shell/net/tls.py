@@ -1,12 +1,12 @@
-"""Links: TLS 1.3 with both certificates required, and only this venue's root trusted.
+"""Mutual TLS 1.3 for links, trusting only the venue's root certificate.
 
-* No session tickets: a resumed session would skip the check of the peer's certificate after it was revoked.
-* No check of certificate dates: boards boot without a clock (X509_V_FLAG_NO_CHECK_TIME).
-* No check of host names: a peer is who its certificate says, wherever it was found.
-* OpenSSL checks the chain; :func:`peer_certificate` then applies this system's own rules, which are stricter.
+* No session tickets: resumption would skip the certificate check of a peer that has since been revoked.
+* No validity-date check (X509_V_FLAG_NO_CHECK_TIME): boards boot without a clock.
+* No host name check: the certificate alone identifies a peer.
+* OpenSSL verifies the chain, then :func:`peer_certificate` applies tapmesh's stricter profile.
 
-A refused client sees its handshake succeed and then the end of the stream (TLS 1.3 sends the client's certificate
-last): nobody is in before the first application message was answered.
+TLS 1.3 sends the client's certificate last, so a rejected client sees a successful handshake followed by EOF. Only the
+first application message confirms that it was accepted.
 """
 
 from __future__ import annotations
@@ -34,49 +34,47 @@ _Stream = TypeVar("_Stream", bound=trio.abc.Stream)
 
 
 class _FullReads(ssl.SSLObject):
-    """Reads as much as has arrived, not one TLS record (16 KiB) at a time: a stream above pays its way once a read."""
+    """An `SSLObject` that reads all buffered records instead of one (16 KiB), to amortise trio's per-read cost."""
 
     def read(self, size: int = 1024, buffer: Any = None) -> Any:
         first = super().read(size, buffer)
         if buffer is not None or not first:
             return first
-        parts, left = [first], size - len(first)
-        while left > 0:
+        parts, remaining = [first], size - len(first)
+        while remaining > 0:
             try:
-                part = super().read(left)
+                part = super().read(remaining)
             except ssl.SSLError:
-                # Nothing more for now; or the link has ended, or is at fault: then the next read meets that first.
+                # No more data for now. If this was EOF or a real error, the next read raises it again.
                 break
             if not part:
                 break
             parts.append(part)
-            left -= len(part)
+            remaining -= len(part)
         return b"".join(parts)
 
 
 class NoPeerCertificate(PeerError):
-    """The link's other end showed no certificate; the link is closed."""
+    """The peer presented no certificate."""
 
 
 class HandshakeRefused(PeerError):
-    """TLS did not come about: another venue, another protocol, no certificate, or a broken connection."""
+    """The handshake failed: wrong venue, wrong protocol, missing certificate or broken connection."""
 
 
 def with_full_reads(context: ssl.SSLContext) -> ssl.SSLContext:
-    """The same context, for links that carry bulk. Not for HTTP: a server there bounds what one read may bring."""
+    """Enable large reads on `context` for bulk transfers. Not for HTTP servers, which limit the size of a read."""
     context.sslobject_class = _FullReads
     return context
 
 
 def server_context(identity: Identity) -> ssl.SSLContext:
-    """The context for accepted links."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0
     return _configure(context, identity)
 
 
 def client_context(identity: Identity) -> ssl.SSLContext:
-    """The context for links this node opens."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     return _configure(context, identity)
@@ -87,8 +85,7 @@ class SilentDisconnect(HandshakeRefused):
 
 
 async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
-    """Carry the handshake out and return who is there; any refusal is a :class:`PeerError`. The caller sets the
-    deadline (`HANDSHAKE_S_MAX`) and closes the stream."""
+    """Return the authenticated peer, or raise `PeerError`. The caller sets the deadline and closes the stream."""
     if stream.server_side and not await _peek_first_byte(stream.transport_stream):
         raise SilentDisconnect("whoever connected left without a word")
     try:
@@ -121,7 +118,7 @@ async def exchange_instances(stream: trio.abc.Stream, own: bytes) -> bytes | Non
 
 
 async def _peek_first_byte(stream: trio.abc.Stream) -> bool:
-    """Whether the first byte came, which is left where it is."""
+    """Wait for data without consuming it. Return False if the peer disconnects first."""
     if not isinstance(stream, trio.SocketStream):
         return True
     try:
@@ -131,7 +128,7 @@ async def _peek_first_byte(stream: trio.abc.Stream) -> bool:
 
 
 def peer_certificate(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
-    """After the handshake: the peer's certificate under this system's rules, or a :class:`PeerError`."""
+    """Return the peer's validated certificate after the handshake, or raise :class:`PeerError`."""
     der = stream.getpeercert(binary_form=True)
     if not isinstance(der, bytes):
         raise NoPeerCertificate("the other end of the link showed no certificate")

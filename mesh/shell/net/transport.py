@@ -1,7 +1,6 @@
-"""What a network needs from below: a door to listen at, a way to dial, news of who is there, and who somebody is.
+"""The transport interface under `Network`: listen, dial, authenticate and discover.
 
-:class:`TlsTransport` is TLS over TCP with mDNS, as everywhere; the simulator has one whose streams are in memory
-(docs/adr/0046-simulators.md).
+:class:`TlsTransport` is the real implementation. The simulator's uses in-memory streams (docs/adr/0046-simulators.md).
 """
 
 from __future__ import annotations
@@ -23,36 +22,28 @@ from mesh.shell.net.tls import LINK_PROTOCOL, PROBE_PROTOCOL, client_context, ha
 
 @dataclass(frozen=True, slots=True)
 class BoundListeners:
-    """Where others can reach this device now."""
-
     listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]
     port: int
 
 
 class LinkTransport(Protocol):
-    """Carries the links of one device."""
-
     async def listen(self, host: str, port: int) -> BoundListeners:
-        """Listen, at any port where 0 is asked for; `OSError` where that cannot be."""
-        ...
+        """Start listening, on a free port if `port` is 0. Raises `OSError`."""
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
-        """Connect to whoever is there; `OSError` where nobody is."""
-        ...
+        """Open an unauthenticated connection. Raises `OSError`."""
 
     async def authenticate(self, stream: trio.abc.Stream) -> DeviceCertificate:
-        """Find out who is at the other end of a new stream, or raise a `PeerError`; the caller sets a deadline."""
-        ...
+        """Identify the peer on a new stream, or raise `PeerError`. The caller sets the deadline."""
 
     def discovery(
         self, own: NodeAnnouncement, interfaces: Sequence[str] | None
     ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[DiscoveryEvent]]:
-        """Announce this device, and hear of others, while the block lasts."""
-        ...
+        """Announce this device and receive discovery events for the duration of the block."""
 
 
 class TlsTransport:
-    """Implements :class:`LinkTransport` on this machine's network."""
+    """Mutual TLS over TCP, with mDNS discovery."""
 
     def __init__(self, identity: Identity, report: Callable[[str], None] = lambda text: None) -> None:
         self._report = report
@@ -71,7 +62,7 @@ class TlsTransport:
         return trio.SSLStream(await trio.open_tcp_stream(host, port), self._client)
 
     async def authenticate(self, stream: trio.abc.Stream) -> DeviceCertificate:
-        assert isinstance(stream, trio.SSLStream), "a stream that this carrier did not make"
+        assert isinstance(stream, trio.SSLStream), "the stream must come from this transport"
         return await handshake(stream, self._root)
 
     def discovery(

@@ -16,8 +16,8 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.limits import DIALS_MAX
-from mesh.shell.devices.device import PeerInSync
 from mesh.shell.devices.key_distribution import distribute_missing_keys
+from mesh.shell.devices.notices import PeerInSync
 from mesh.shell.net.discovery import PeerFound
 from mesh.shell.net.network import Endpoint, Network
 from mesh.views.config.history import all_zones

@@ -23,8 +23,14 @@ from pathlib import Path
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.revocation import RevocationStatement
-from mesh.shell.devices.device import Device, open_device
-from mesh.shell.office.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE, Authority, open_authority
+from mesh.shell.devices.device import Device
+from mesh.shell.office.authority import (
+    AUTHORITY_DIRECTORY,
+    ROOT_KEY_FILE,
+    Authority,
+    open_authority,
+    open_manager,
+)
 from mesh.shell.office.join_codes import open_office
 from mesh.shell.office.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.lock import StoreInUse
@@ -48,7 +54,7 @@ async def recover_from_manager(venue: Path) -> RegistryRecovery:
     """Learn what the manager's device has heard; nothing while another program runs with it."""
     open_authority(venue / AUTHORITY_DIRECTORY)
     try:
-        async with open_device(venue / MANAGER_DIRECTORY) as device:
+        async with open_manager(venue) as device:
             return recover_registry(venue, device)
     except StoreInUse:
         return RegistryRecovery()

@@ -31,7 +31,7 @@ from mesh.entries.transaction import Transaction
 from mesh.errors import LocalError, StorageError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
 from mesh.replication.frontier import LogState
-from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.device import Device
 from mesh.shell.devices.key_distribution import KeyRotation, rotate
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.office.authority import (
@@ -41,6 +41,7 @@ from mesh.shell.office.authority import (
     Authority,
     find_device,
     open_authority,
+    open_manager,
 )
 from mesh.shell.office.join_codes import open_office
 from mesh.shell.office.registry_recovery import RegistryRecovery, recover_registry
@@ -113,7 +114,7 @@ class RevocationResult:
 async def revoke(venue: Path, name: str, wish: CutoffRequest) -> RevocationResult:
     """End the trust in an enrolled device, or move its cut; without a wish a revoked device stays as it is."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
-    async with open_device(venue / MANAGER_DIRECTORY) as device:
+    async with open_manager(venue) as device:
         learned = recover_registry(venue, device)
         try:
             certificate = _resolve_device(authority, venue, name, wish)
@@ -181,7 +182,7 @@ async def _revoke(
 async def rotate_bundle_key(venue: Path) -> KeyRotation:
     """Give the venue a new bundle key, as the office's manager; what the register holds is published first."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
-    async with open_device(venue / MANAGER_DIRECTORY) as device:
+    async with open_manager(venue) as device:
         await _publish_revocations(authority, device)
         known = {certificate.serial for certificate in device.devices.all()}
         for certificate in authority.issued():

@@ -29,6 +29,7 @@ from mesh.shell.office.authority import (
     Authority,
     create_authority,
     open_authority,
+    open_manager,
 )
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent
@@ -141,7 +142,7 @@ async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
 
 async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
     """Change the venue document as the manager; returns it as it is then."""
-    async with open_device(venue / MANAGER_DIRECTORY) as device:
+    async with open_manager(venue) as device:
         if edit != ConfigEdit():
             log_id = await device.open_lane(Lane.CONTROL)
             body = make_change(device.venue.changes(), log_id, edit)
@@ -166,7 +167,7 @@ async def upgrade_rules(venue: Path) -> None:
     if document.rules >= RULES_LATEST:
         raise HasRules(f"{document.name} counts by these rules already; nothing was changed")
     holders = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
-    async with open_device(venue / MANAGER_DIRECTORY) as device:
+    async with open_manager(venue) as device:
         behind = device.views.rules.behind(holders, RULES_LATEST)
     if behind:
         names = ", ".join(one.name for one in behind)

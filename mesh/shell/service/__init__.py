@@ -1,0 +1,1 @@
+"""The scaffolding of long-running programs: options, settings, event output and status. Start with `program`."""

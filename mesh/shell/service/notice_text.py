@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.shell.devices.device import (
-    Device,
+from mesh.shell.devices.device import Device
+from mesh.shell.devices.notices import (
     DeviceNotice,
     DoubleSpendDetected,
     DownloadPlanned,

@@ -35,7 +35,8 @@ import trio
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import ZONE_CHARS_MAX
-from mesh.shell.devices.device import Device, DeviceNotice, open_device
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.notices import DeviceNotice
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.bootstrap_import import watch_bootstrap_spool
 from mesh.shell.service.device_directory import DeviceDirectory

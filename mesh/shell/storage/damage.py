@@ -1,9 +1,8 @@
-"""What a device does about a store that is damaged or gone: it names it, says what that means, and replaces nothing.
+"""Detection and explanation of damaged or missing stores. Neither store is ever replaced automatically.
 
-* own.db holds what this device sold and what it must never forget. No program replaces it, and one that is gone is
-  noticed by a mark that was made beside it when it was new.
-* replica.db holds others' entries, which peers send again. When staff ask for it, it is renamed, never deleted, and a
-  new one has what can be read of it: it may hold the only copy of what a device that is lost has sold.
+* own.db has this device's sales. A marker file created with it distinguishes a lost store from a first start.
+* replica.db has other devices' entries, which peers can resend. It may still be the only replica of a lost device's
+  sales, so it is quarantined on request (:mod:`mesh.shell.storage.quarantine`) and never deleted.
 """
 
 from __future__ import annotations
@@ -21,24 +20,24 @@ MARKER_SUFFIX: Final = ".made"
 
 
 class StoreMissing(StoreDamaged):
-    """own.db was there once and is not any more."""
+    """own.db existed before, but is now missing or empty."""
 
 
 def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
-    """Open and check own.db, making it at this device's first start only; raises :class:`StoreDamaged`."""
-    mark = path.with_name(path.name + MARKER_SUFFIX)
-    if mark.exists() and is_missing_or_empty(path):
+    """Open and check own.db, creating it only on the device's first start. Raises :class:`StoreDamaged`."""
+    marker = path.with_name(path.name + MARKER_SUFFIX)
+    if marker.exists() and is_missing_or_empty(path):
         raise StoreMissing(
             f"{path} is gone or empty, though this device has sold or signed before. It holds every sale that has not "
             f"reached another device yet: put the file back, with the one that ends in -wal. If it is lost for good, "
-            f"delete {mark.name}: the device then begins anew, and what other devices hold of its sales still counts"
+            f"delete {marker.name}: the device then begins anew, and what other devices hold of its sales still counts"
         )
     with explain_own_damage(path):
         store = BatchStore(path, Durability.POWER_CUT, vfs=vfs)
         try:
             store.check()
-            if not mark.exists():
-                write_new_file(mark, b"own.db was made. Delete this file only when own.db is lost for good.\n")
+            if not marker.exists():
+                write_new_file(marker, b"own.db was made. Delete this file only when own.db is lost for good.\n")
         except BaseException:
             store.close()
             raise
@@ -46,13 +45,12 @@ def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
 
 
 def is_missing_or_empty(path: Path) -> bool:
-    """Whether a store is not there, or has nothing in it."""
     return not path.exists() or path.stat().st_size == 0
 
 
 @contextmanager
 def explain_own_damage(path: Path) -> Iterator[None]:
-    """Add to the name of the damage what it means for the money, and what to do."""
+    """Add the consequences and recovery advice to a `StoreDamaged` error about own.db."""
     try:
         yield
     except StoreDamaged as error:
@@ -65,7 +63,7 @@ def explain_own_damage(path: Path) -> Iterator[None]:
 
 @contextmanager
 def explain_replica_damage(path: Path) -> Iterator[None]:
-    """As for own.db."""
+    """Add the consequences and recovery advice to a `StoreDamaged` error about replica.db."""
     try:
         yield
     except StoreDamaged as error:

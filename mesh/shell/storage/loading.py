@@ -1,7 +1,7 @@
-"""Putting a device back together from its two files: frontier, views, and what must survive anything.
+"""Startup: rebuild a device's replication state and views from its two stores.
 
-The views are folds, so their durable form is the runs themselves: they are folded again here, which also checks every
-link of every log. What is not a chain is damage, and is named.
+Views are not persisted. They are recomputed by replaying every stored batch, which also validates every hash link.
+A broken chain is reported as `StoreDamaged`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from mesh.views.wristbands.view import WristbandsView
 
 
 class LoadableStore(Protocol):
-    """What is read of a store at a start; :class:`mesh.shell.storage.store.BatchStore` has it, and the simulator's."""
+    """The read interface that loading needs, implemented by `BatchStore` and by the simulator's store."""
 
     @property
     def path(self) -> Path: ...
@@ -45,7 +45,7 @@ class LoadableStore(Protocol):
 
 
 class LoadTarget(Protocol):
-    """A fresh device that is put back together."""
+    """A newly constructed device, real or simulated."""
 
     @property
     def node(self) -> Node: ...
@@ -64,16 +64,13 @@ class LoadTarget(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LoadResult:
-    """What the caller needs from loading."""
-
     own_heads: list[KnownHead]
-    """What a new genesis names."""
+    """The heads of this device's earlier logs, which the genesis entry of a new log refers to."""
     effects: list[Effect]
-    """To be carried out."""
+    """Effects that the caller must apply."""
     unverified: int
-    """Entries in runs whose signatures were not all checked yet."""
+    """The number of entries that await signature verification."""
     proofs: list[DoubleSpendProof]
-    """Proofs that are in own.db."""
 
 
 def load_stores(device: LoadTarget, own: LoadableStore, replica: LoadableStore) -> LoadResult:
@@ -91,14 +88,14 @@ def load_stores(device: LoadTarget, own: LoadableStore, replica: LoadableStore) 
             effects += _load_log(device, replica, log, is_own=False)
         unverified = replica.unverified_entries()
     with explain_own_damage(own.path):
-        cases = _load_proofs(device, own, effects)
-    # A conflict that only seemed to be there while half was loaded would not be told when it really comes.
+        proofs = _load_proofs(device, own, effects)
+    # Partly loaded logs can show spurious conflicts, which must not suppress the report of a real one later.
     device.cards.forget_reports()
-    return LoadResult(heads, effects, unverified, cases)
+    return LoadResult(heads, effects, unverified, proofs)
 
 
 def _load_revocations(device: LoadTarget, own: LoadableStore) -> list[Effect]:
-    """Who was revoked stays revoked even where replica.db was lost."""
+    """Restore revocations from own.db, so that they survive the loss of replica.db."""
     effects: list[Effect] = []
     for _, body in own.statements():
         try:
@@ -114,13 +111,13 @@ def _load_log(device: LoadTarget, store: LoadableStore, log: StoredLog, *, is_ow
     effects: list[Effect] = []
     try:
         genesis = parse_genesis(log.genesis, device.root)
-        runs = read_validated_batches(store, log)
+        batches = read_validated_batches(store, log)
         effects += device.node.restore(log.log_id, genesis, log.branches, own=is_own)
-        for run in runs:
-            device.fold(run, genesis)
-            effects += device.node.restore_usage(genesis, run)
+        for batch in batches:
+            device.fold(batch, genesis)
+            effects += device.node.restore_usage(genesis, batch)
             if genesis.lane is Lane.CONTROL:
-                effects += device.node.restore_control(run)
+                effects += device.node.restore_control(batch)
     except PeerError as error:
         raise StoreDamaged(
             f"{store.path}: log {log.log_id.hex()} does not hold together ({error}); the file was left as it is"
@@ -129,25 +126,25 @@ def _load_log(device: LoadTarget, store: LoadableStore, log: StoredLog, *, is_ow
 
 
 def read_validated_batches(store: LoadableStore, log: StoredLog) -> Iterator[EntryBatch]:
-    """Every run of a stored log, checked to follow what is before it; raises a `PeerError` where it does not hold."""
-    # Now and not with the first run: a frontier thins the tips out that it is given.
+    """Iterate over a stored log's batches, raising `PeerError` if its hash chain is broken."""
+    # Not a generator: the validator must copy the branch tips before the frontier prunes them.
     return _validate_batches(store, log, _ChainValidator(log))
 
 
-def _validate_batches(store: LoadableStore, log: StoredLog, chains: _ChainValidator) -> Iterator[EntryBatch]:
+def _validate_batches(store: LoadableStore, log: StoredLog, validator: _ChainValidator) -> Iterator[EntryBatch]:
     for stored in store.stored_batches(log.log_id):
-        run = validate_batch(log.log_id, split_batch(stored.last_seq - stored.first_seq + 1, stored.blob))
-        chains.advance(stored, run)
-        yield run
-    chains.require_complete()
+        batch = validate_batch(log.log_id, split_batch(stored.last_seq - stored.first_seq + 1, stored.blob))
+        validator.advance(stored, batch)
+        yield batch
+    validator.require_complete()
 
 
 class BrokenStoredChain(PeerError):
-    """What is stored of a log does not hold together, though each piece of it may."""
+    """A log's stored batches do not form a hash chain."""
 
 
 class _ChainValidator:
-    """The branches of one stored log, followed run by run: SQLite may call a file whole in which a run is missing."""
+    """Continuity check of a log's branches. SQLite's integrity check cannot detect a missing batch."""
 
     def __init__(self, log: StoredLog) -> None:
         if entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
@@ -156,37 +153,37 @@ class _ChainValidator:
         self._tips = {branch.number: frozenset(branch.tips) for branch in log.branches}
         self._positions = {branch.number: Position(branch.from_seq - 1, branch.prev) for branch in log.branches}
         self._fork_points: dict[tuple[int, int], bytes] = {}
-        """Ids that forks leave from, by branch and seq, until they are met."""
+        """(branch, seq) -> expected entry id, for fork points that have not been reached yet."""
         for branch in log.branches:
             if branch.parent is not None:
                 self._fork_points[self._find_fork_point(branch)] = branch.prev
 
     def _find_fork_point(self, branch: Branch) -> tuple[int, int]:
-        """Which branch holds the entry that `branch` follows: its parent, or what that hangs from."""
-        numbered = {held.number: held for held in self._log.branches}
+        """Return the branch number and seq of the entry that precedes `branch`, searching its ancestors."""
+        by_number = {other.number: other for other in self._log.branches}
         seq = branch.from_seq - 1
-        holder = branch
-        for _ in numbered:
-            found = None if holder.parent is None else numbered.get(holder.parent)
+        ancestor = branch
+        for _ in by_number:
+            found = None if ancestor.parent is None else by_number.get(ancestor.parent)
             if found is None:
                 break
-            holder = found
-            if holder.from_seq <= seq <= holder.head.seq:
-                return holder.number, seq
+            ancestor = found
+            if ancestor.from_seq <= seq <= ancestor.head.seq:
+                return ancestor.number, seq
         raise BrokenStoredChain(f"the branch from seq {branch.from_seq} leaves one that is not there")
 
-    def advance(self, stored: StoredBatch, run: EntryBatch) -> None:
-        """The next run of a branch, in order of seq."""
+    def advance(self, stored: StoredBatch, batch: EntryBatch) -> None:
+        """Validate the next batch of a branch. Batches must come in seq order."""
         before = self._positions.get(stored.branch)
-        if before is None or (run.first_seq, run.prev) != (before.seq + 1, before.id):
-            raise BrokenStoredChain(f"the run at seq {run.first_seq} follows nothing that is stored")
-        at = Position(run.last_seq, run.tip_id)
-        if stored.first_seq != run.first_seq or at not in self._tips[stored.branch]:
-            raise BrokenStoredChain(f"the run at seq {run.first_seq} is not what it is filed as")
-        self._positions[stored.branch] = at
+        if before is None or (batch.first_seq, batch.prev) != (before.seq + 1, before.id):
+            raise BrokenStoredChain(f"the run at seq {batch.first_seq} follows nothing that is stored")
+        tip = Position(batch.last_seq, batch.tip_id)
+        if stored.first_seq != batch.first_seq or tip not in self._tips[stored.branch]:
+            raise BrokenStoredChain(f"the run at seq {batch.first_seq} is not what it is filed as")
+        self._positions[stored.branch] = tip
         for (branch, seq), prev in list(self._fork_points.items()):
-            if branch == stored.branch and run.first_seq <= seq <= run.last_seq:
-                if run.ids[seq - run.first_seq] != prev:
+            if branch == stored.branch and batch.first_seq <= seq <= batch.last_seq:
+                if batch.ids[seq - batch.first_seq] != prev:
                     raise BrokenStoredChain(f"a branch says that it follows another entry than the one at seq {seq}")
                 del self._fork_points[branch, seq]
 
@@ -201,24 +198,24 @@ class _ChainValidator:
 
 
 def _load_proofs(device: LoadTarget, own: LoadableStore, effects: list[Effect]) -> list[DoubleSpendProof]:
-    """Proven double spends hold their cards even where replica.db was lost: their taps are folded from the proof.
+    """Replay the taps in stored double-spend proofs, so that wristbands stay blocked if replica.db was lost.
 
-    They also go back into their logs, and so to everybody: the bar that signed one may be gone with its disk.
+    The taps are also restored to their logs and replicated again, because their authors may have been lost too.
     """
-    cases: list[DoubleSpendProof] = []
+    proofs: list[DoubleSpendProof] = []
     for _, body in own.evidence():
         try:
-            case = verify_proof(body, device.root)
+            proof = verify_proof(body, device.root)
         except PeerError as error:
             raise StoreDamaged(
                 f"{own.path}: a stored case does not hold ({error}); the file was left as it is"
             ) from error
-        cases.append(case)
-        for tap in case.taps:
+        proofs.append(proof)
+        for tap in proof.taps:
             log_id, genesis = tap.entry.log_id, parse_genesis(tap.genesis, device.root)
-            held = {fact.entry_id for fact, _ in device.cards.taps(tap.tap.card)}
-            if entry_id(tap.entry.data)[:HASH_PREFIX_BYTES] not in held:
+            known_ids = {transaction.entry_id for transaction, _ in device.cards.taps(tap.tap.card)}
+            if entry_id(tap.entry.data)[:HASH_PREFIX_BYTES] not in known_ids:
                 effects += device.node.restore_evidence(log_id, genesis, tap.entry.data)
                 device.cards.open_log(log_id, genesis)
                 device.cards.fold(validate_batch(log_id, [tap.entry.data]))
-    return cases
+    return proofs

@@ -1,6 +1,6 @@
-"""This device's own logs on its disk: sign, write, fsync, and only then tell anybody.
+"""Durable appends to this device's own logs: sign, write, fsync, and only then publish.
 
-What is signed next is the business of :mod:`mesh.device.own_logs`.
+:mod:`mesh.device.own_logs` tracks the log heads and builds the entries.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from mesh.shell.system.tap_delays import timed_lock
 
 @dataclass(frozen=True, slots=True)
 class AppendResult:
-    """Entries of ours that are on disk: durable before visible. `seq` and `id` are those of the last one."""
+    """A durably stored batch, `run`. `seq` and `id` identify its last entry."""
 
     log_id: bytes
     seq: int
@@ -32,50 +32,48 @@ class AppendResult:
 
 
 class OwnLogs:
-    """Appends to own.db. Waits for the disk, never for anything else."""
+    """The write side of own.db. All writes go through :meth:`writer`."""
 
     def __init__(
         self,
         identity: Identity,
         store: BatchStore,
         earlier: Iterable[KnownHead],
-        surroundings: Runtime = SYSTEM_RUNTIME,
+        runtime: Runtime = SYSTEM_RUNTIME,
     ) -> None:
         self.open = OpenLogs(identity.certificate.der, identity.signer, earlier)
         self.store = store
         self.unpublished: deque[AppendResult] = deque()
-        """What is durable and nobody was told of yet, in the order in which it was written."""
-        self._runtime = surroundings
+        """Durable appends that views and peers have not seen yet, in order."""
+        self._runtime = runtime
         self._lock = threading.Lock()
 
     @contextmanager
     def writer(self) -> Iterator[LogWriter]:
-        """For a thread: own.db for itself. Whoever else has something to write there waits."""
+        """Lock own.db for the calling thread."""
         with timed_lock(self._lock, "store_us"):
             yield LogWriter(self)
 
     def prepare(self, lane: Lane) -> None:
-        """For :class:`LogWriter` alone."""
         self.open.prepare(lane, self._runtime.unix_ms(), self._runtime.random_bytes)
 
     def append(
         self, drafts: Sequence[EntryDraft], also: Callable[[BatchStore], None] | None = None
     ) -> list[AppendResult]:
-        """For :class:`LogWriter` alone."""
-        runs = self.open.sign(drafts, self._runtime.unix_ms(), self._runtime.random_bytes)
+        batches = self.open.sign(drafts, self._runtime.unix_ms(), self._runtime.random_bytes)
         with self.store.transaction():
-            write_batches(self.store, runs.values())
+            write_batches(self.store, batches.values())
             if also is not None:
                 also(self.store)
-        self.open.committed(runs)
-        appended = [AppendResult(run.log_id, run.last_seq, run.tip_id, run) for run in runs.values()]
+        self.open.committed(batches)
+        appended = [AppendResult(batch.log_id, batch.last_seq, batch.tip_id, batch) for batch in batches.values()]
         self.unpublished += appended
         return appended
 
 
 @dataclass(frozen=True, slots=True)
 class LogWriter:
-    """own.db in the hands of one thread (:meth:`OwnLogs.writer`). Each call blocks until the disk has what it wrote."""
+    """Exclusive write access to own.db. Each write blocks until it is durable."""
 
     _logs: OwnLogs
 
@@ -89,13 +87,13 @@ class LogWriter:
     def append_all(
         self, drafts: Sequence[EntryDraft], *, also: Callable[[BatchStore], None] | None = None
     ) -> list[AppendResult]:
-        """The same with several entries: after a power cut all are there, or none. One answer a lane."""
+        """Append several entries atomically, and return one result per lane."""
         return self._logs.append(drafts, also)
 
     def open(self, lane: Lane) -> bytes:
-        """The log id of a lane, whose genesis is written now if it has none.
+        """Return the id of a lane's log, writing its genesis entry if necessary.
 
-        For bodies that must name the log they are in (an Automerge change's actor id) before they can be appended.
+        Some bodies must contain the id of their own log, for example as an Automerge actor id.
         """
         self._logs.append([EntryDraft(lane, Kind.GENESIS, b"")])
         return self._logs.open.heads[lane].log_id
@@ -105,9 +103,9 @@ class LogWriter:
         self._logs.prepare(lane)
 
     def head(self, lane: Lane) -> KnownHead | None:
-        """Where this process's log of a lane ends; `None` while it has none."""
+        """Return the head of this process's log in `lane`, or None if it has no such log yet."""
         return self._logs.open.heads.get(lane)
 
     def write(self, work: Callable[[BatchStore], None]) -> None:
-        """One transaction without an entry: an intent, a piece of evidence."""
+        """Run `work` in one transaction without appending an entry."""
         self._logs.store.in_transaction(lambda: work(self._logs.store))

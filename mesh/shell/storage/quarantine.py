@@ -1,48 +1,65 @@
-"""Setting a damaged replica.db aside, when staff ask for it: a new one takes its place, with all that could be read.
+"""Quarantine of a damaged replica.db (`tapmesh device set-aside`).
 
-The damaged file is renamed with its log, and nothing is deleted. A device that hears no other one sells on: it has the
-venue document, and what it knew of wristbands.
+The damaged file is renamed, never deleted. Its replacement gets each log up to the first damage, validated as if a
+peer had sent it, so an isolated device can keep selling. Salvage uses plain SQL, because `BatchStore` refuses a
+damaged file.
 """
 
 from __future__ import annotations
 
 import re
 from collections import deque
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote
+
+import apsw
 
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import parse_genesis
+from mesh.core.chain import EntryBatch, parse_genesis, split_batch, validate_batch, verify_tip
+from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.errors import LocalError, PeerError
 from mesh.shell.storage.bootstrap import import_saved_bootstrap
 from mesh.shell.storage.loading import read_validated_batches
-from mesh.shell.storage.salvage import SalvageCounts, salvage_replica
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.files import sync_directory
 from mesh.shell.system.lock import lock_directory
 
 QUARANTINED_NAME: Final = re.compile(r"replica\.db\.damaged-(\d+)(-wal)?")
+_READ_ONLY: Final = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY
+_SELECT_LOGS: Final = "SELECT number, genesis FROM log ORDER BY number"
+_SELECT_BATCHES: Final = (
+    "SELECT last_seq - first_seq + 1, verified, entries FROM run JOIN branch ON branch.log = run.log AND "
+    "branch.number = run.branch WHERE run.log = ? AND from_seq = 0 ORDER BY first_seq"
+)
 
 
 class NothingToQuarantine(LocalError):
-    """replica.db is whole, or not there."""
+    """replica.db is intact or does not exist."""
+
+
+@dataclass(frozen=True, slots=True)
+class SalvageCounts:
+    logs: int = 0
+    entries: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class QuarantineResult:
-    """Where the damaged file is now, and what the new one has of it."""
+    """The damaged file's new path, and how much was recovered from it."""
 
     path: Path
     salvaged: SalvageCounts
 
 
 def quarantine_replica(directory: Path, root: VenueRoot) -> QuarantineResult:
-    """Rename a damaged replica.db, with its log, to ``replica.db.damaged-N``, and put a sound one in its place.
+    """Rename a damaged replica.db and its WAL to ``replica.db.damaged-N``, and install a salvaged replacement.
 
-    Raises :class:`NothingToQuarantine` if it is whole, and `StoreInUse` while the device runs.
+    Raises :class:`NothingToQuarantine`, or `StoreInUse` if the device is running.
     """
     path = directory / REPLICA_FILE
     with lock_directory(directory):
@@ -53,30 +70,30 @@ def quarantine_replica(directory: Path, root: VenueRoot) -> QuarantineResult:
                 f"{path} is whole, so it stays: every entry in it was read and follows the one before it. Nothing was "
                 f"changed"
             )
-        taken = [
+        used_numbers = [
             int(found[1])
             for name in directory.iterdir()
             if (found := QUARANTINED_NAME.fullmatch(name.name)) is not None
         ]
-        aside = path.with_name(f"{path.name}.damaged-{max(taken, default=0) + 1}")
+        quarantined = path.with_name(f"{path.name}.damaged-{max(used_numbers, default=0) + 1}")
         new = path.with_name(f"{path.name}.new")
-        for left in directory.glob(f"{new.name}*"):
-            left.unlink()  # of an attempt that was interrupted
-        carried = salvage_replica(path, new, root)
+        for leftover in directory.glob(f"{new.name}*"):
+            leftover.unlink()  # From an interrupted attempt.
+        salvaged = salvage_replica(path, new, root)
         import_saved_bootstrap(directory, new, root)
-        # The log first: a database that is found without its log is older than it looks, a log alone misleads nobody.
+        # Move the WAL first: a quarantined database without it would be silently stale, while a lone WAL is harmless.
         for suffix in ("-wal", ""):
             source = path.with_name(path.name + suffix)
             if source.exists():
-                source.rename(aside.with_name(aside.name + suffix))
+                source.rename(quarantined.with_name(quarantined.name + suffix))
         path.with_name(path.name + "-shm").unlink(missing_ok=True)
         new.rename(path)
         sync_directory(directory)
-    return QuarantineResult(aside, carried)
+    return QuarantineResult(quarantined, salvaged)
 
 
 def _is_intact(path: Path, root: VenueRoot) -> bool:
-    """Whether everything in the file can be read and is a set of chains. A disk that refuses to be read raises."""
+    """Return True if the file is readable and all its hash chains are valid. I/O errors propagate."""
     try:
         with closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
             store.check()
@@ -86,3 +103,48 @@ def _is_intact(path: Path, root: VenueRoot) -> bool:
     except (StoreDamaged, PeerError):
         return False
     return True
+
+
+def salvage_replica(damaged: Path, new: Path, root: VenueRoot) -> SalvageCounts:
+    """Durably create the store `new` with everything that is readable in `damaged`."""
+    logs = entries = 0
+    with closing(BatchStore(new, Durability.POWER_CUT)) as store:
+        for log_id, genesis, batches in _readable_logs(damaged, root):
+            with store.transaction():
+                store.add_log(log_id, genesis)
+                store.add_branch(log_id, 0, 0, NO_PREV, parent=None, attached=True)
+                for batch, verified in batches:
+                    store.append_batch(batch, 0, verified=verified)
+                    entries += len(batch.entries)
+            logs += 1
+    return SalvageCounts(logs, entries)
+
+
+def _readable_logs(damaged: Path, root: VenueRoot) -> Iterator[tuple[bytes, bytes, list[tuple[EntryBatch, bool]]]]:
+    """Yield (log id, genesis, batches) for each log that has a valid prefix."""
+    try:
+        with closing(apsw.Connection(f"file:{quote(str(damaged))}", flags=_READ_ONLY)) as db:
+            for number, genesis in db.execute(_SELECT_LOGS):
+                batches = list(_readable_batches(db, number, genesis, root))
+                if batches:
+                    yield entry_id(genesis)[:LOG_ID_BYTES], genesis, batches
+    except apsw.Error:
+        return  # Keep what was read before the damage.
+
+
+def _readable_batches(
+    db: apsw.Connection, number: int, genesis: bytes, root: VenueRoot
+) -> Iterator[tuple[EntryBatch, bool]]:
+    """Yield (batch, all signatures verified) from the start of a log up to the first damage."""
+    next_seq, prev = 0, NO_PREV
+    try:
+        log_id, log_key = entry_id(genesis)[:LOG_ID_BYTES], parse_genesis(genesis, root).certificate.log_key
+        for count, verified, blob in db.execute(_SELECT_BATCHES, (number,)):
+            batch = validate_batch(log_id, split_batch(count, blob))
+            if (batch.first_seq, batch.prev) != (next_seq, prev):
+                return
+            verify_tip(batch, log_key)
+            yield batch, bool(verified)
+            next_seq, prev = batch.last_seq + 1, batch.tip_id
+    except (apsw.Error, PeerError):
+        return

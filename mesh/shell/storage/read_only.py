@@ -1,7 +1,4 @@
-"""Looking into a device's two files without changing anything, also while it runs or when something in them is broken.
-
-Whatever cannot be read is named and left out; the rest is shown.
-"""
+"""Read-only inspection of a device's stores, even if they are in use or damaged. Unreadable data is reported."""
 
 from __future__ import annotations
 
@@ -27,12 +24,12 @@ STORE_FILES: Final = ("own.db", "replica.db")
 
 
 class NotFoundInStore(LocalError):
-    """The directory holds no store, or no log of that name."""
+    """The directory has no store, or no single log matches the given prefix."""
 
 
 @dataclass(frozen=True, slots=True)
 class InspectedLog:
-    """One log as a store has it. `genesis` is None where its beginning does not hold together."""
+    """A stored log. `genesis` is None if its first entry is invalid."""
 
     file: str
     log_id: bytes
@@ -51,13 +48,12 @@ class InspectedLog:
 
     @property
     def forks(self) -> list[Branch]:
-        """Branches that leave another one."""
         return [branch for branch in self.branches if branch.attached and branch.parent is not None]
 
 
 @dataclass(frozen=True, slots=True)
 class InspectedEntry:
-    """One place of a log: the entry, or the bytes there and why they are none."""
+    """The bytes at one log position, with either the decoded `entry` or the `problem` that prevented decoding."""
 
     branch: int
     seq: int
@@ -68,51 +64,51 @@ class InspectedEntry:
 
 @dataclass(slots=True)
 class StoreInspector:
-    """One look into a device's directory. `problems` fills up as things turn out to be unreadable."""
+    """Reader of one device directory. Its methods skip unreadable data and add a message to `problems`."""
 
     root: VenueRoot
     directory: Path
     problems: list[str] = field(default_factory=list)
 
     def logs(self) -> list[InspectedLog]:
-        """Every log of both files, the device's own first."""
+        """Return the logs of both stores, the device's own first."""
         return [log for name in STORE_FILES if (self.directory / name).exists() for log in self._read_logs(name)]
 
     def untrusted_from(self, logs: list[InspectedLog]) -> dict[bytes, int]:
-        """The smallest seq from which a log is contested, from its branches and from the fork proofs held."""
-        contested = {log.log_id: min(branch.from_seq for branch in log.forks) for log in logs if log.forks}
+        """Return the first untrusted seq of each forked log, from stored branches and fork proofs."""
+        untrusted = {log.log_id: min(branch.from_seq for branch in log.forks) for log in logs if log.forks}
         for log in logs:
             if log.genesis is None or log.genesis.lane is not Lane.CONTROL:
                 continue
-            for seen in self.entries(log):
-                if seen.entry is None or seen.entry.kind != Kind.FORK_PROOF:
+            for inspected in self.entries(log):
+                if inspected.entry is None or inspected.entry.kind != Kind.FORK_PROOF:
                     continue
                 try:
-                    proof = check_fork_proof(seen.entry.body, self.root)
+                    proof = check_fork_proof(inspected.entry.body, self.root)
                 except PeerError:
                     continue
-                contested[proof.log_id] = min(proof.seq, contested.get(proof.log_id, proof.seq))
-        return contested
+                untrusted[proof.log_id] = min(proof.seq, untrusted.get(proof.log_id, proof.seq))
+        return untrusted
 
-    def trust(self, logs: list[InspectedLog], contested: dict[bytes, int]) -> TrustView:
-        """What counts of each log whose beginning can be read, by the revocations and the forks that are seen here."""
+    def trust(self, logs: list[InspectedLog], untrusted: dict[bytes, int]) -> TrustView:
+        """Build a trust view from the stored revocations and the result of :meth:`untrusted_from`."""
         trust = TrustView()
         known = [(log, log.genesis) for log in logs if log.genesis is not None]
         for log, genesis in known:
             trust.open_log(log.log_id, genesis.certificate.serial)
-            if log.log_id in contested:
-                trust.contest(log.log_id, contested[log.log_id])
+            if log.log_id in untrusted:
+                trust.contest(log.log_id, untrusted[log.log_id])
         for statement in self.revocations(logs):
             trust.revoke(statement)
         for log, genesis in known:
             if genesis.certificate.serial in trust.revocations:
-                for seen in self.entries(log):
-                    if seen.entry is not None:
-                        trust.hold(log.log_id, seen.seq, seen.entry.prev, [seen.entry.id])
+                for inspected in self.entries(log):
+                    if inspected.entry is not None:
+                        trust.hold(log.log_id, inspected.seq, inspected.entry.prev, [inspected.entry.id])
         return trust
 
     def revocations(self, logs: list[InspectedLog]) -> Iterator[RevocationStatement]:
-        """Every revocation that the venue's authority signed, in these logs' control lanes and apart in own.db."""
+        """Yield the validly signed revocations in the control logs and in own.db's revocation table."""
         for body in self._revocation_bodies([log for log in logs if log.genesis and log.genesis.lane is Lane.CONTROL]):
             try:
                 yield parse_revocation(body, self.root)
@@ -120,7 +116,6 @@ class StoreInspector:
                 continue
 
     def batches(self, log: InspectedLog) -> Iterator[EntryBatch]:
-        """What a log holds, as views fold it; a row that cannot be read is named and left out."""
         try:
             with closing(self._open(log.file)) as store:
                 for row in store.stored_batches(log.log_id):
@@ -134,9 +129,10 @@ class StoreInspector:
             self.problems.append(str(error))
 
     def _revocation_bodies(self, control: list[InspectedLog]) -> Iterator[bytes]:
-        """Every revocation in the control logs, and those that own.db keeps apart."""
         for log in control:
-            yield from (s.entry.body for s in self.entries(log) if s.entry and s.entry.kind == Kind.REVOCATION)
+            yield from (
+                item.entry.body for item in self.entries(log) if item.entry and item.entry.kind == Kind.REVOCATION
+            )
         if (self.directory / STORE_FILES[0]).exists():
             try:
                 with closing(self._open(STORE_FILES[0])) as store:
@@ -145,12 +141,12 @@ class StoreInspector:
                 self.problems.append(f"{STORE_FILES[0]}: {error}")
 
     def entries(self, log: InspectedLog, first_seq: int = 0, last_seq: int | None = None) -> Iterator[InspectedEntry]:
-        """What a log holds, branch by branch."""
+        """Yield the entries in an inclusive seq range, branch by branch."""
         try:
             with closing(self._open(log.file)) as store:
-                for run in store.stored_batches(log.log_id):
-                    if run.last_seq >= first_seq and (last_seq is None or run.first_seq <= last_seq):
-                        yield from self._decode_entries(run, first_seq, last_seq)
+                for batch in store.stored_batches(log.log_id):
+                    if batch.last_seq >= first_seq and (last_seq is None or batch.first_seq <= last_seq):
+                        yield from self._decode_entries(batch, first_seq, last_seq)
         except StorageError as error:
             self.problems.append(str(error))
 
@@ -173,24 +169,24 @@ class StoreInspector:
             self.problems.append(f"{name}: the beginning of log {log.log_id.hex()} does not hold together: {error}")
             return None
 
-    def _decode_entries(self, run: StoredBatch, first_seq: int, last_seq: int | None) -> Iterator[InspectedEntry]:
+    def _decode_entries(self, batch: StoredBatch, first_seq: int, last_seq: int | None) -> Iterator[InspectedEntry]:
         try:
-            entries = split_batch(run.last_seq - run.first_seq + 1, run.blob)
+            entries = split_batch(batch.last_seq - batch.first_seq + 1, batch.blob)
         except PeerError as error:
-            self.problems.append(f"the entries from seq {run.first_seq} to {run.last_seq} cannot be read: {error}")
+            self.problems.append(f"the entries from seq {batch.first_seq} to {batch.last_seq} cannot be read: {error}")
             return
-        for seq, data in enumerate(entries, run.first_seq):
+        for seq, data in enumerate(entries, batch.first_seq):
             if seq < first_seq or (last_seq is not None and seq > last_seq):
                 continue
             try:
-                yield InspectedEntry(run.branch, seq, data, decode_entry(data), None)
+                yield InspectedEntry(batch.branch, seq, data, decode_entry(data), None)
             except PeerError as error:
                 self.problems.append(f"the entry at seq {seq} cannot be read: {error}")
-                yield InspectedEntry(run.branch, seq, data, None, str(error))
+                yield InspectedEntry(batch.branch, seq, data, None, str(error))
 
 
 def inspect_directory(directory: Path) -> StoreInspector:
-    """Begin to look; needs the venue's root, which says whose logs these are, and at least one store."""
+    """Return an inspector for a directory that has the venue's root certificate and at least one store."""
     if not any((directory / name).exists() for name in STORE_FILES):
         raise NotFoundInStore(
             f"{directory} holds no store: it is not a device's directory, or the device was never started"
@@ -201,7 +197,7 @@ def inspect_directory(directory: Path) -> StoreInspector:
 
 
 def find_log(logs: list[InspectedLog], prefix: str) -> InspectedLog:
-    """The one log whose id begins with these hexadecimal digits."""
+    """Return the only log whose id starts with the hexadecimal `prefix`, or raise :class:`NotFoundInStore`."""
     found = [log for log in logs if log.log_id.hex().startswith(prefix.lower())]
     if not found:
         raise NotFoundInStore(f"no log here begins with {prefix!r}; 'tapmesh log ls' lists them")

@@ -1,7 +1,6 @@
-"""What registers signed, read from any device's directory that has their logs, also while it runs. Changes nothing.
+"""Read-only access to the sales journals of registers (points of sale), from any device that has their logs.
 
-A register's entries are the same wherever they were merged to, so its reports come out the same there. What is missing,
-or does not count because its log forked or its device was revoked, is said.
+Every complete replica gives the same report. Missing and invalid entries are counted, so that reports can flag them.
 """
 
 from __future__ import annotations
@@ -33,19 +32,19 @@ class UnknownRegister(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class RegisterJournal:
-    """One register's days, the oldest first."""
+    """A register's business days, oldest first."""
 
     register: DeviceCertificate
     days: tuple[DaySales, ...]
     missing: int
     """Entries that are known to exist and are not here."""
     invalid: int
-    """Entries behind a fork or a revocation, and those that break a rule of their kind."""
+    """Entries after a fork or a revocation cutoff, and entries that fail validation."""
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterJournals:
-    """The books that were asked for, and what their numbers mean. `problems` is what could not be read."""
+    """Journals with the context needed to display them. `problems` lists read errors."""
 
     journals: tuple[RegisterJournal, ...]
     currency: Currency
@@ -53,20 +52,19 @@ class RegisterJournals:
     problems: Sequence[str]
 
     def product_name(self, catalogue: bytes, number: int) -> str:
-        """A product's name by the price list that it was sold by; empty for an amount that was typed."""
-        listed = self.views.catalogue.named(catalogue.hex()) if catalogue else None
-        found = None if listed is None else listed.product(number)
+        """Return a product's name in the price list that it was sold from; empty for a manually entered amount."""
+        price_list = self.views.catalogue.named(catalogue.hex()) if catalogue else None
+        found = None if price_list is None else price_list.product(number)
         return "" if found is None else found.name
 
     def cashier_name(self, number: int) -> str:
-        """Who has this number; empty for nobody."""
         staff = self.views.staff.current()
         return "" if staff is None else staff.name_of(number)
 
 
 @dataclass(frozen=True, slots=True)
 class _ReadableLog:
-    """A log whose beginning can be read."""
+    """A log with a valid genesis entry."""
 
     inspected: InspectedLog
     genesis: Genesis
@@ -77,88 +75,95 @@ class _ReadableLog:
 
 
 def read_journals(directory: Path, name: str | None) -> RegisterJournals:
-    """The books of the register in `directory`, or of every register called `name` whose log is held there."""
-    look = inspect_directory(directory)
+    """Read the journal of every register called `name`, or of the device in `directory` if `name` is None."""
+    inspector = inspect_directory(directory)
     own = parse_device_certificate(
-        read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), look.root
+        read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), inspector.root
     )
-    logs = look.logs()
-    contested, begun = (
-        look.untrusted_from(logs),
+    logs = inspector.logs()
+    untrusted, readable = (
+        inspector.untrusted_from(logs),
         [_ReadableLog(log, log.genesis) for log in logs if log.genesis is not None],
     )
-    views, trust = _fold_control_logs(look, begun, contested), look.trust(logs, contested)
+    views, trust = _fold_control_logs(inspector, readable, untrusted), inspector.trust(logs, untrusted)
     document = views.venue.document()
-    if document is None and look.problems:
+    if document is None and inspector.problems:
         raise StorageError(
-            f"{look.problems[0]}. Is this a copy on a disk that takes no write? Then copy it to one that does, and ask "
+            f"{inspector.problems[0]}. Is this a copy on a disk that takes no write? Then copy it to one that does, and ask "
             f"there"
         )
     if document is None:
         raise LocalError(f"{directory} holds no venue document, so the currency is not known: let it meet its venue")
     by_device: defaultdict[int, list[_ReadableLog]] = defaultdict(list)
-    for log in begun:
+    for log in readable:
         by_device[log.genesis.certificate.serial].append(log)
-    sellers = {log.genesis.certificate.serial: log.genesis.certificate for log in begun}
-    sellers = {serial: one for serial, one in sellers.items() if one.roles & SELLING} | {own.serial: own}
-    asked = [one for one in sellers.values() if (one == own if name is None else same_device_name(one.name, name))]
-    if not asked:
-        known = ", ".join(sorted({repr(one.name) for one in sellers.values() if one.roles & SELLING})) or "none"
+    sellers = {log.genesis.certificate.serial: log.genesis.certificate for log in readable}
+    sellers = {serial: seller for serial, seller in sellers.items() if seller.roles & SELLING} | {own.serial: own}
+    selected = [
+        seller
+        for seller in sellers.values()
+        if (seller == own if name is None else same_device_name(seller.name, name))
+    ]
+    if not selected:
+        known = (
+            ", ".join(sorted({repr(seller.name) for seller in sellers.values() if seller.roles & SELLING})) or "none"
+        )
         raise UnknownRegister(
             f"nothing of a register called {name!r} is held in {directory} (there are {known}). If it sold, it has met "
             f"no device yet that told this one: look there"
         )
-    books = tuple(
-        _read_journal(look, one, by_device[one.serial], trust) for one in sorted(asked, key=lambda one: one.serial)
+    journals = tuple(
+        _read_journal(inspector, seller, by_device[seller.serial], trust)
+        for seller in sorted(selected, key=lambda seller: seller.serial)
     )
-    return RegisterJournals(books, document.currency, views, tuple(dict.fromkeys(look.problems)))
+    return RegisterJournals(journals, document.currency, views, tuple(dict.fromkeys(inspector.problems)))
 
 
 def _fold_control_logs(
-    look: StoreInspector, begun: Sequence[_ReadableLog], contested: Mapping[bytes, int]
+    inspector: StoreInspector, readable: Sequence[_ReadableLog], untrusted: Mapping[bytes, int]
 ) -> DeviceViews:
-    """What the venue published: price lists, staff, its document."""
-    views = DeviceViews(look.root)
-    control = [log for log in begun if log.genesis.lane is Lane.CONTROL]
+    """Build the views of price lists, staff and venue configuration."""
+    views = DeviceViews(inspector.root)
+    control = [log for log in readable if log.genesis.lane is Lane.CONTROL]
     for log in control:
         views.cards.open_log(log.log_id, log.genesis)
-    for statement in look.revocations([log.inspected for log in control]):
+    for statement in inspector.revocations([log.inspected for log in control]):
         views.cards.revoke(statement)
     for log in control:
-        for run in look.batches(log.inspected):
-            views.fold(run, log.genesis, contested.get(log.log_id))
+        for batch in inspector.batches(log.inspected):
+            views.fold(batch, log.genesis, untrusted.get(log.log_id))
     return views
 
 
 def _read_journal(
-    look: StoreInspector, register: DeviceCertificate, logs: Sequence[_ReadableLog], trust: TrustView
+    inspector: StoreInspector, register: DeviceCertificate, logs: Sequence[_ReadableLog], trust: TrustView
 ) -> RegisterJournal:
-    named: defaultdict[bytes, int] = defaultdict(lambda: -1)
+    known_seq: defaultdict[bytes, int] = defaultdict(lambda: -1)
     for log in logs:
         for head in log.genesis.known_heads:
-            named[head.log_id] = max(named[head.log_id], head.seq)
-    missing = not_counted = 0
+            known_seq[head.log_id] = max(known_seq[head.log_id], head.seq)
+    missing = invalid = 0
 
     def entries() -> Iterator[Entry]:
-        nonlocal missing, not_counted
+        nonlocal missing, invalid
         for log in money_logs(logs):
-            held = _entries_by_seq(look, log)
-            missing += max(named[log.log_id], *held, -1) + 1 - len(held)
-            for seq, seen in sorted(held.items()):
-                wrong = validation_error(seen, log.genesis, look.root)
-                if wrong is None and trust.counts(log.log_id, seq, seen.id):
-                    yield seen
+            stored = _entries_by_seq(inspector, log)
+            missing += max(known_seq[log.log_id], *stored, -1) + 1 - len(stored)
+            for seq, entry in sorted(stored.items()):
+                violation = validation_error(entry, log.genesis, inspector.root)
+                if violation is None and trust.counts(log.log_id, seq, entry.id):
+                    yield entry
                 else:
-                    not_counted += 1
+                    invalid += 1
 
     days = tuple(sales_by_day(entries()))
-    return RegisterJournal(register, days, missing, not_counted)
+    return RegisterJournal(register, days, missing, invalid)
 
 
-def _entries_by_seq(look: StoreInspector, log: _ReadableLog) -> dict[int, Entry]:
-    """A log's entries by their places; of a fork the branch that was there first."""
+def _entries_by_seq(inspector: StoreInspector, log: _ReadableLog) -> dict[int, Entry]:
+    """Index a log's entries. At a fork, the branch that was stored first wins."""
     found: dict[int, Entry] = {}
-    for seen in look.entries(log.inspected):
-        if seen.entry is not None:
-            found.setdefault(seen.seq, seen.entry)
+    for inspected in inspector.entries(log.inspected):
+        if inspected.entry is not None:
+            found.setdefault(inspected.seq, inspected.entry)
     return found

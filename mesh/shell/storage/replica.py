@@ -1,11 +1,10 @@
-"""Other devices' runs on their way to disk and back, without holding up anything that a tap waits for.
+"""Write-behind queue for replica.db, which keeps the storing of other devices' entries off the tap path.
 
-Accepted runs queue here and are written by one task, many to a transaction. The queue is bounded: when it is full,
-links are not read any further (`room`), and TCP tells the sender. Reads use a connection of their own and first wait
-until what was accepted so far is committed.
+One task writes the queue with group commits. When the queue is full, links stop reading (`wait_for_room`) and TCP
+applies backpressure. Reads use a separate connection, and wait for earlier writes to commit.
 
-A commit survives the process, not yet a power cut. Every `REPLICA_SYNC_S` at the most what was committed is synced, in
-the same thread, and only then called durable (docs/adr/0033-copies-and-receipts.md).
+A commit survives a process crash but not a power cut. Commits are synced at most once per `REPLICA_SYNC_S`, and only
+then reported as durable (docs/adr/0033-copies-and-receipts.md).
 """
 
 from __future__ import annotations
@@ -25,18 +24,18 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME, ThreadRunner
 _Result = TypeVar("_Result")
 _BATCH_BYTES: Final = 4 * 1024 * 1024
 _COALESCE_S: Final = 0.05
-"""Writes are collected this long, unless a full batch is there or somebody waits for them."""
+"""Writes accumulate for this long, unless a batch fills up or a flush is requested."""
 
 
 Heights: TypeAlias = "dict[bytes, int]"
-"""Up to which seq logs are held, each from its genesis."""
+"""Log id -> highest seq that is stored contiguously from the genesis."""
 
 
 class Replica:
-    """Owns both connections to replica.db; `run` must be running.
+    """Owner of both connections to replica.db. Writes make progress only while :meth:`run` is running.
 
-    `grown` is asked, when everything put so far is about to be written, how far the logs reach that grew since it was
-    last asked; `durable` is told the same once all of it would survive a power cut.
+    Before writing, it calls `take_changed_heights` for the heights that the queued writes will reach. Once those
+    writes are synced, it passes the same heights to `on_durable`.
     """
 
     def __init__(
@@ -48,7 +47,6 @@ class Replica:
         self.take_changed_heights: Callable[[], Heights] = dict
         self.on_durable: Callable[[Heights], None] = lambda heights: None
         self.yield_to_tap: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
-        """Asked before each transaction and each sync."""
         self._read_limiter = trio.CapacityLimiter(1)
         self._queue: list[tuple[Callable[[BatchStore], None], int]] = []
         self._queued_bytes = 0
@@ -71,7 +69,6 @@ class Replica:
             self._flush_requested.set()
 
     async def wait_for_room(self) -> None:
-        """Wait until the disk has caught up enough to take more; returns at once where there is room."""
         if self._queued_bytes <= REPLICA_PENDING_BYTES_MAX:
             return
         async with self._changed:
@@ -79,7 +76,7 @@ class Replica:
                 await self._changed.wait()
 
     async def flushed(self, *, hurry: bool = True) -> None:
-        """Wait until everything that was put so far is committed; without `hurry`, as soon as it would be anyway."""
+        """Wait until all writes queued so far are committed. `hurry` skips the coalescing delay."""
         target = self._enqueued
         if hurry:
             self._flush_requested.set()
@@ -93,9 +90,9 @@ class Replica:
         return await self._in_thread(partial(work, self._reader), limiter=self._read_limiter)
 
     async def run(self) -> None:
-        """Write what is queued, for ever. A failed commit ends the process (`StorageError`)."""
+        """Write until cancelled. A failed commit raises `StorageError`, which ends the process."""
         if not self._queue:
-            # What was loaded. Where something was put already, all of it is asked for when that is written.
+            # Report the logs loaded at startup. If writes are queued already, the first commit covers them.
             self._unsynced = self.take_changed_heights()
         while True:
             with trio.move_on_at(self._sync_due()):
@@ -108,8 +105,8 @@ class Replica:
             with trio.move_on_after(_COALESCE_S):
                 await self._flush_requested.wait()
             self._flush_requested = trio.Event()
-            # Not what comes while this is being written: a link that brings much would be written in crumbs.
-            target, grown = self._enqueued, self.take_changed_heights()
+            # Later writes wait for the next round, or a bulk sync would be split into many tiny transactions.
+            target, changed = self._enqueued, self.take_changed_heights()
             while self._committed < target:
                 await self.yield_to_tap()
                 batch, size = self._take_batch()
@@ -119,7 +116,7 @@ class Replica:
                     self._queued_bytes -= size
                     self._committed += len(batch)
                     self._changed.notify_all()
-            self._unsynced |= grown
+            self._unsynced |= changed
             if self._queue:
                 self._wake.set()
 
@@ -142,8 +139,8 @@ class Replica:
 
     def _take_batch(self) -> tuple[list[Callable[[BatchStore], None]], int]:
         size = count = 0
-        for _, bytes_of_one in self._queue:
-            count, size = count + 1, size + bytes_of_one
+        for _, write_bytes in self._queue:
+            count, size = count + 1, size + write_bytes
             if size >= _BATCH_BYTES:
                 break
         batch = [write for write, _ in self._queue[:count]]
@@ -160,7 +157,7 @@ class Replica:
             raise
 
     def close(self) -> None:
-        """Write what is left, unless a write failed, and let go of the file; only after `run` has ended."""
+        """Commit the remaining writes, unless one has failed, and close the file. Call only after `run` has ended."""
         if self._queue and not self._failed:
             self._write([write for write, _ in self._queue])
             self._queue.clear()

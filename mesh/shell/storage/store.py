@@ -1,13 +1,13 @@
-"""Runs on disk: one SQLite file through APSW, spoken to in runs and never in rows of entries.
+"""SQLite storage of logs, with one row per batch of consecutive entries (table `run`).
 
-A device has two such files:
+A device has two stores, both in WAL mode:
 
-* ``own.db``: its own logs, open intents, and what must survive anything. WAL, ``synchronous=FULL``, ``psow=0``: a
-  commit that returned is on the flash, also with 4 KiB sectors.
-* ``replica.db``: other devices' runs. WAL, ``synchronous=NORMAL``. It may be lost and is rebuilt from peers.
+* ``own.db``: its own logs, tap intents, double-spend proofs and revocations. With ``synchronous=FULL`` and ``psow=0``,
+  a commit survives a power cut even on flash with 4 KiB sectors.
+* ``replica.db``: other devices' logs, with ``synchronous=NORMAL``. It can be rebuilt from peers.
 
-A run is stored as it travels (a CBOR sequence of entries), so that serving it again costs next to nothing. How such a
-file is opened and written without harm is said in :mod:`mesh.shell.storage.store_file`.
+Batches are stored in their wire format (a CBOR sequence), so serving them needs no re-encoding.
+:mod:`mesh.shell.storage.store_file` has the schema and the transaction handling.
 """
 
 from __future__ import annotations
@@ -38,18 +38,14 @@ _Result = TypeVar("_Result")
 
 
 class Durability(Enum):
-    """What a commit that returned means."""
+    """The failure that a commit survives. Values are SQLite's `synchronous` levels."""
 
     POWER_CUT = "FULL"
-    """It survives a power cut: own.db."""
     PROCESS = "NORMAL"
-    """It survives the process; a power cut may take the newest commits: replica.db."""
 
 
 @dataclass(frozen=True, slots=True)
 class StoredLog:
-    """One log as the store has it."""
-
     log_id: bytes
     genesis: bytes
     branches: list[Branch]
@@ -57,7 +53,7 @@ class StoredLog:
 
 @dataclass(frozen=True, slots=True)
 class StoredBatch:
-    """One row: consecutive entries of one branch as they were accepted. `blob` is undecoded."""
+    """One row: consecutive entries of a branch, encoded in `blob`."""
 
     branch: int
     first_seq: int
@@ -67,15 +63,14 @@ class StoredBatch:
 
 
 class BatchStore:
-    """One file; implements `mesh.ports.Store`. Not for two threads at once; every method may block on the disk."""
+    """The SQLite implementation of `mesh.ports.Store`. Not thread-safe; every method may block."""
 
     def __init__(self, path: Path, durability: Durability, *, vfs: str | None = None, read_only: bool = False) -> None:
         self.path = path
         self._log_numbers: dict[bytes, int] = {}
         self._known_branches: set[tuple[bytes, int]] = set()
         self._pending_rows: list[tuple[object, ...]] = []
-        """Runs of the open transaction. They are inserted together: to a thread each statement is a wait for the lock
-        of the interpreter, and to the loop that holds it an interruption."""
+        """Batches of the open transaction, inserted together because every SQL statement contends for the GIL."""
         self._file = StoreFile(path, durability.value, vfs=vfs, read_only=read_only)
         self._db = self._file.db
         self.sync, self.check, self.close = self._file.sync, self._file.check, self._file.close
@@ -93,8 +88,8 @@ class BatchStore:
 
     def _insert_pending(self) -> None:
         rows, self._pending_rows = self._pending_rows, []
-        for at in range(0, len(rows), _ROWS_PER_INSERT):
-            part = rows[at : at + _ROWS_PER_INSERT]
+        for start in range(0, len(rows), _ROWS_PER_INSERT):
+            part = rows[start : start + _ROWS_PER_INSERT]
             self._db.execute(
                 _INSERT_BATCH + ", ".join([_BATCH_VALUES] * len(part)), [value for row in part for value in row]
             )
@@ -105,7 +100,7 @@ class BatchStore:
         self._known_branches.clear()
 
     def _execute(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
-        # Not inside: a write that fails here is the transaction's to report, which then writes nothing more.
+        # Outside `read`: a failed insert must reach the transaction, which then blocks further writes.
         self._insert_pending()
         yield from self._file.read(sql, values)
 
@@ -123,12 +118,12 @@ class BatchStore:
             self._known_branches.add((log_id, number))
 
     def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
-        """Store a run that follows what the branch holds. `verified` says that every signature in it was checked."""
+        """Append a batch to a branch. `verified` is True if all its signatures were checked."""
         log = self._log_number(run.log_id)
         self._pending_rows.append((log, branch, run.first_seq, run.last_seq, run.tip_id, verified, run.blob))
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
-        """An island was joined to branch `into`."""
+        """Merge a detached segment into branch `into`."""
         log = self._log_number(log_id)
         self._insert_pending()
         self._known_branches.discard((log_id, branch))
@@ -136,12 +131,12 @@ class BatchStore:
         self._db.execute("DELETE FROM branch WHERE log = ? AND number = ?", (log, branch))
 
     def attach(self, log_id: bytes, branch: int, parent: int) -> None:
-        """An island turned out to hang from `parent`."""
+        """Record that a detached segment forks from branch `parent`."""
         row = (parent, self._log_number(log_id), branch)
         self._db.execute("UPDATE branch SET attached = 1, parent = ? WHERE log = ? AND number = ?", row)
 
     def mark_verified(self, numbers: Sequence[int]) -> None:
-        """Every signature in these runs has been checked."""
+        """Record that all signatures in these rows are valid."""
         self._insert_pending()
         self._db.executemany("UPDATE run SET verified = 1 WHERE number = ?", [(number,) for number in numbers])
 
@@ -159,7 +154,7 @@ class BatchStore:
     # -- Reading ---------------------------------------------------------------------------------------------------
 
     def logs(self) -> list[StoredLog]:
-        """Every log, with its branches and the ids of their newest entries, without reading entries."""
+        """Return every log with its branches and their tips."""
         found = []
         for number, log_id, genesis in list(self._execute("SELECT number, log_id, genesis FROM log ORDER BY number")):
             assert isinstance(number, int) and isinstance(log_id, bytes) and isinstance(genesis, bytes)
@@ -197,9 +192,9 @@ class BatchStore:
         return None
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
-        """As many whole runs from `segment.first_seq` on as fit one frame; None where nothing is left.
+        """Read as many whole batches from the start of `segment` as fit into one frame; None if there are none.
 
-        A piece ends where a stored run ends (its last signature was verified), or at the segment's end.
+        The result ends with a stored batch, whose last signature was verified, or at the end of the segment.
         """
         sql = (
             "SELECT first_seq, last_seq, entries FROM run WHERE log = ? AND branch = ? AND last_seq >= ? "
@@ -207,35 +202,34 @@ class BatchStore:
         )
         values = (self._log_number(log_id), segment.branch, segment.first_seq, segment.last_seq)
         blobs: list[bytes] = []
-        count, size, next_seq, cut = 0, 0, segment.first_seq, False
-        for first, run_last, stored in self._execute(sql, values):
-            assert isinstance(first, int) and isinstance(run_last, int) and isinstance(stored, bytes)
-            last, blob = min(run_last, segment.last_seq), stored
-            if first < segment.first_seq or run_last > segment.last_seq:
-                entries = split_batch(run_last - first + 1, stored)
+        count, size, next_seq, truncated = 0, 0, segment.first_seq, False
+        for first, batch_last, stored in self._execute(sql, values):
+            assert isinstance(first, int) and isinstance(batch_last, int) and isinstance(stored, bytes)
+            last, blob = min(batch_last, segment.last_seq), stored
+            if first < segment.first_seq or batch_last > segment.last_seq:
+                entries = split_batch(batch_last - first + 1, stored)
                 blob = encode_batch(entries[max(0, segment.first_seq - first) : last - first + 1])
             added = last - next_seq + 1
             if count and (count + added > BATCH_ENTRIES_MAX or size + len(blob) > BATCH_BYTES_MAX):
                 break
             blobs.append(blob)
-            count, size, next_seq, cut = count + added, size + len(blob), last + 1, last < run_last
-        return Chunk(count, b"".join(blobs), next_seq, cut) if count else None
+            count, size, next_seq, truncated = count + added, size + len(blob), last + 1, last < batch_last
+        return Chunk(count, b"".join(blobs), next_seq, truncated) if count else None
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
-        """The raw entries of one segment."""
         entries: list[bytes] = []
         while segment.first_seq <= segment.last_seq:
-            piece = self.read_batch(log_id, segment)
-            if piece is None:
+            chunk = self.read_batch(log_id, segment)
+            if chunk is None:
                 raise StoreDamaged(
                     f"{self.path}: log {log_id.hex()} lacks seq {segment.first_seq}, which it should hold"
                 )
-            entries += split_batch(piece.count, piece.blob)
-            segment = Segment(segment.branch, piece.next_seq, segment.last_seq)
+            entries += split_batch(chunk.count, chunk.blob)
+            segment = Segment(segment.branch, chunk.next_seq, segment.last_seq)
         return entries
 
     def read_at(self, log_id: bytes, seq: int) -> list[bytes]:
-        """Every entry held at one seq of a log, in whatever branches: one, or several where the log forked."""
+        """Return the entries at `seq` on all branches; there are several if the log forked."""
         sql = "SELECT first_seq, last_seq, entries FROM run WHERE log = ? AND first_seq <= ? AND last_seq >= ?"
         found: list[bytes] = []
         for first, last, blob in self._execute(sql, (self._log_number(log_id), seq, seq)):
@@ -244,20 +238,20 @@ class BatchStore:
         return found
 
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
-        """The first position of `locator` that lies on the chain of `segments`.
+        """Return the first position in `locator` that is on the chain described by `segments`.
 
-        A branch may have been joined to another since the segments were named: what is gone by now is passed over.
+        Segments whose branch has since been merged into another are skipped.
         """
         for position in locator:
             for segment in segments:
                 if segment.first_seq <= position.seq <= segment.last_seq:
-                    piece = self.read_batch(log_id, Segment(segment.branch, position.seq, position.seq))
-                    if piece is not None and entry_id(split_batch(piece.count, piece.blob)[0]) == position.id:
+                    chunk = self.read_batch(log_id, Segment(segment.branch, position.seq, position.seq))
+                    if chunk is not None and entry_id(split_batch(chunk.count, chunk.blob)[0]) == position.id:
                         return position
         return None
 
     def measure(self, log_id: bytes, segments: Sequence[Segment]) -> int:
-        """About how many bytes the entries of these segments have."""
+        """Estimate the size of these segments in bytes."""
         sql = (
             "SELECT coalesce(sum(length(entries)), 0) FROM run WHERE log = ? AND branch = ? AND last_seq >= ? "
             "AND first_seq <= ?"
@@ -272,14 +266,14 @@ class BatchStore:
         return total
 
     def size(self) -> tuple[int, int]:
-        """How many entries all logs here have together, and how many bytes."""
+        """Return the total number of entries and of bytes."""
         sql = "SELECT coalesce(sum(last_seq - first_seq + 1), 0), coalesce(sum(length(entries)), 0) FROM run"
         ((entries, size),) = self._execute(sql)
         assert isinstance(entries, int) and isinstance(size, int)
         return entries, size
 
     def log_size(self, log_id: bytes) -> tuple[int, int]:
-        """Bytes of one log, and how many of its entries lie in runs whose signatures were not all checked yet."""
+        """Return a log's size in bytes and its number of unverified entries."""
         sql = (
             "SELECT coalesce(sum(length(entries)), 0), coalesce(sum((last_seq - first_seq + 1) * (verified = 0)), 0) "
             "FROM run WHERE log = ?"
@@ -289,7 +283,7 @@ class BatchStore:
         return size, unverified
 
     def stored_batches(self, log_id: bytes) -> Iterator[StoredBatch]:
-        """Every row of a log, branch by branch, for looking at what is there."""
+        """Yield a log's rows, branch by branch."""
         sql = "SELECT branch, first_seq, last_seq, verified, entries FROM run WHERE log = ? ORDER BY branch, first_seq"
         for branch, first, last, verified, blob in self._execute(sql, (self._log_number(log_id),)):
             assert isinstance(branch, int) and isinstance(first, int) and isinstance(last, int)
@@ -297,21 +291,21 @@ class BatchStore:
             yield StoredBatch(branch, first, last, bool(verified), blob)
 
     def runs(self, log_id: bytes) -> Iterator[list[bytes]]:
-        """The entries of every stored run of a log, branch by branch, for folding views again."""
+        """Yield the encoded entries of each batch of a log, branch by branch."""
         sql = "SELECT last_seq - first_seq + 1, entries FROM run WHERE log = ? ORDER BY branch, first_seq"
         for count, blob in self._execute(sql, (self._log_number(log_id),)):
             assert isinstance(count, int) and isinstance(blob, bytes)
             yield split_batch(count, blob)
 
     def unverified_entries(self) -> int:
-        """How many entries lie in runs whose signatures were not all checked yet."""
+        """Count the entries in batches that await signature verification."""
         (row,) = self._execute("SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM run WHERE verified = 0")
         (count,) = row
         assert isinstance(count, int)
         return count
 
     def unverified(self, after: int, limit: int) -> list[tuple[int, bytes, list[bytes]]]:
-        """Up to `limit` runs past number `after` whose signatures were not all checked: number, log id, entries."""
+        """Return (row number, log id, entries) for up to `limit` unverified batches after row `after`."""
         sql = (
             "SELECT run.number, log_id, last_seq - first_seq + 1, entries FROM run JOIN log ON log.number = run.log "
             "WHERE verified = 0 AND run.number > ? ORDER BY run.number LIMIT ?"
@@ -332,23 +326,23 @@ class BatchStore:
         self._db.execute("DELETE FROM intent WHERE tap_id = ?", (tap_id,))
 
     def intents(self) -> list[tuple[bytes, bytes]]:
-        """Open intents: tap id and body."""
+        """Return (tap id, body) for each intent, the write-ahead record of an unfinished tap."""
         return self._pairs("SELECT tap_id, body FROM intent ORDER BY tap_id")
 
     def put_evidence(self, digest: bytes, body: bytes) -> None:
-        """Keep a case (two signed taps) that holds a card, whatever becomes of replica.db."""
+        """Store a double-spend proof, so that its wristband stays blocked if replica.db is lost."""
         self._db.execute("INSERT OR IGNORE INTO evidence VALUES (?, ?)", (digest, body))
 
     def evidence(self) -> list[tuple[bytes, bytes]]:
         return self._pairs("SELECT digest, body FROM evidence ORDER BY digest")
 
     def put_statement(self, digest: bytes, body: bytes) -> None:
-        """Keep a revocation of the authority, whatever becomes of replica.db."""
+        """Store a revocation, so that it survives the loss of replica.db."""
         self._db.execute("INSERT OR IGNORE INTO statement VALUES (?, ?)", (digest, body))
 
     def statements(self) -> list[tuple[bytes, bytes]]:
         if not list(self._execute("SELECT 1 FROM sqlite_schema WHERE name = 'statement'")):
-            return []  # a file that was written before there were any, and is only looked at
+            return []  # An older file, opened read-only, has no such table.
         return self._pairs("SELECT digest, body FROM statement ORDER BY digest")
 
     def _pairs(self, sql: str) -> list[tuple[bytes, bytes]]:
@@ -359,6 +353,5 @@ class BatchStore:
         return found
 
     def in_transaction(self, work: Callable[[], _Result]) -> _Result:
-        """Run `work` in one transaction; for handing to a thread."""
         with self.transaction():
             return work()

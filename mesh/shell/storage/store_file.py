@@ -1,7 +1,7 @@
-"""One SQLite file of runs: opened so that nothing is harmed, written in transactions, and checked.
+"""A store's SQLite file: schema, safe opening, transactions and integrity checks.
 
-A failed commit is a :class:`~mesh.errors.StorageError`: the process ends, because after it SQLite may show rows that
-were never synced; the next opening truncates the WAL first and checks.
+A failed commit raises :class:`~mesh.errors.StorageError` and must end the process, because SQLite may afterwards return
+rows that were never synced. The next open checkpoints and truncates the WAL first.
 """
 
 from __future__ import annotations
@@ -41,16 +41,16 @@ CREATE TABLE evidence (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWI
 _SCHEMA_ADDITIONS: Final = """
 CREATE TABLE IF NOT EXISTS statement (digest BLOB PRIMARY KEY, body BLOB NOT NULL) WITHOUT ROWID;
 """
-"""What version 1 has come to have since: programs that do not know it leave it alone, so the version stays."""
+"""Backward-compatible additions. Older programs ignore them, so the schema version is unchanged."""
 
 
 class StoreDamaged(StorageError):
-    """The file is not a store of ours, or its contents do not hold together."""
+    """The file is corrupt or is not a tapmesh store."""
 
 
 @contextmanager
 def _translate_open_errors(path: Path) -> Iterator[None]:
-    """Say whether a file is damaged, or whole on a disk that cannot be used now: an operator does different things."""
+    """Distinguish a corrupt file from an unusable disk, which need different remedies."""
     try:
         yield
     except (apsw.CorruptError, apsw.NotADBError) as error:
@@ -63,7 +63,7 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
 
 
 class StoreFile:
-    """`synchronous` is SQLite's: FULL, and a commit that returned survives a power cut; NORMAL, and it may not."""
+    """One connection. Commits survive a power cut if `synchronous` is FULL, but not necessarily if it is NORMAL."""
 
     def __init__(self, path: Path, synchronous: str, *, vfs: str | None = None, read_only: bool = False) -> None:
         self.path = path
@@ -76,7 +76,7 @@ class StoreFile:
         try:
             with _translate_open_errors(path):
                 self.db.set_busy_timeout(5_000)
-                # Closing writes the log into the file: not before it is known to be ours, or it is not left as it was.
+                # Closing checkpoints the WAL. Disable that until the format is checked, to leave foreign files intact.
                 self.db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
                 if not read_only:
                     self._prepare(synchronous)
@@ -97,15 +97,15 @@ class StoreFile:
             raise StorageError(f"{self.path}: this file system does not allow a write-ahead log ({mode[0][0]})")
         self.db.execute(f"PRAGMA synchronous={synchronous}")
         self.db.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES_MAX}")
-        # What a failed commit left behind must not be taken for durable: write everything out before anything else.
+        # A failed commit may have left unsynced pages. Make them durable before anything relies on them.
         checkpoint_wal(self.db, self.path)
         with self.transaction():
             if is_new:
                 self.db.execute(_SCHEMA)
                 self.db.execute(f"PRAGMA application_id={APPLICATION_ID}")
-            # Also where the version is there already. The truncation is not synced: after a power cut the old log would
-            # be back, without what its failed sync had lost, and would put old pages over new ones. A commit that
-            # writes makes it durable; one that finds everything done (`INSERT OR IGNORE`) does not.
+            # Write the version even if it is unchanged. WAL truncation is not synced, so a power cut could bring back
+            # the old, incomplete WAL and replay stale pages over newer ones. Only a commit that really writes makes the
+            # truncation durable; a no-op such as `INSERT OR IGNORE` does not.
             self.db.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
             self.db.execute(_SCHEMA_ADDITIONS)
 
@@ -118,10 +118,9 @@ class StoreFile:
             raise StoreDamaged(f"{self.path} has version {version}, this program reads {SCHEMA_VERSION}; left as it is")
 
     def sync(self) -> None:
-        """Everything that was committed so far survives a power cut when this returns; else :class:`StorageError`.
+        """Make all earlier commits survive a power cut, or raise :class:`StorageError`.
 
-        One commit that is synced takes the whole WAL before it along, through SQLite and its VFS. It is not a
-        checkpoint: nothing is written twice for it.
+        One synchronous commit flushes the whole WAL through SQLite's VFS. Unlike a checkpoint, it writes nothing twice.
         """
         try:
             self.db.execute("PRAGMA synchronous=FULL")
@@ -132,7 +131,7 @@ class StoreFile:
             raise StorageError(f"{self.path}: the disk refused a write ({error}); check the disk") from error
 
     def check(self) -> None:
-        """Let SQLite look through the file, or raise :class:`StoreDamaged`; time grows with its size."""
+        """Run SQLite's quick check, which reads the whole file. Raises :class:`StoreDamaged`."""
         faults = [row[0] for row in self.read("PRAGMA quick_check(3)") if row[0] != "ok"]
         if faults:
             raise StoreDamaged(f"{self.path} is damaged ({'; '.join(map(str, faults))}); it was left as it is")
@@ -148,10 +147,10 @@ class StoreFile:
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """Everything inside is durable together when this returns, or :class:`StorageError`: end the process.
+        """Commit the block atomically, or raise :class:`StorageError`, which must end the process.
 
-        After one that failed nothing more is written here, whoever still tries while the process ends: what follows a
-        lost run would leave a hole, and what repeats it could be taken for durable.
+        After a failure, all further transactions are refused: a later batch would leave a gap, and a retry could be
+        mistaken for durable.
         """
         if self._failed:
             raise StorageError(
@@ -174,7 +173,7 @@ class StoreFile:
             ) from error
 
     def read(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
-        """The rows of a statement, or :class:`StorageError`; :class:`StoreDamaged` where the file is at fault."""
+        """Yield a query's rows. Raises :class:`StoreDamaged` for corruption and :class:`StorageError` otherwise."""
         try:
             yield from self.db.execute(sql, tuple(values))
         except (apsw.CorruptError, apsw.NotADBError) as error:

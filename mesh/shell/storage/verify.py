@@ -1,13 +1,11 @@
-"""`tapmesh log verify`: every entry, link, signature and role of a store, from the venue's root alone; changes nothing.
+"""`tapmesh log verify`: a read-only audit of entries, hash links, signatures and roles against the root certificate.
 
-Who is to blame for what is found:
+Each finding blames one of two parties:
 
-* the *file*: bytes are missing, or are not what was once accepted. Links and tips were checked before anything was
-  stored, so a broken one means that the disk, or somebody with access to it, changed the file. What other devices hold
-  of these logs comes back from them.
-* the *author*: the entries hold together, but a device signed what it must not: two entries at one seq, an entry whose
-  signature is bad though later ones vouch for it, a kind that its role does not allow. Such entries are kept, and count
-  for nothing or are contested; the money of the others is not touched.
+* The *file*: data is missing or altered. Hash links and batch tips were verified before storing, so the disk or
+  somebody with access to it changed them. Peers can resend the entries that they have.
+* The *author*: the chain is intact, but the device signed two entries with one seq, built on a bad signature, or wrote
+  a kind that its role forbids. Such entries are kept as invalid or untrusted, and affect no other device's money.
 """
 
 from __future__ import annotations
@@ -36,21 +34,19 @@ from mesh.views.wristbands.evidence import verify_proof
 FINDINGS_MAX: Final = 1000
 _BATCH_ENTRIES: Final = 512
 _CHUNK_ENTRIES: Final = 64
-"""What one thread verifies at a time."""
+"""The number of entries per thread-pool job."""
 _LinkedEntry: TypeAlias = tuple[Entry, bool]
-"""An entry, and whether it follows the one before it, so that its signature vouches for that one too."""
+"""An entry, and True if it links to the previous entry, so that its signature covers that entry too."""
 
 
 class Blame(Enum):
-    """Who is to blame for a finding; see this module's text."""
-
     FILE = "the file was damaged or changed"
     AUTHOR = "the device that signed it"
 
 
 @dataclass(frozen=True, slots=True)
 class StoreFinding:
-    """One thing that is wrong, and where."""
+    """A defect and its location."""
 
     file: str
     log_id: bytes | None
@@ -62,15 +58,15 @@ class StoreFinding:
 
 @dataclass(slots=True)
 class VerificationReport:
-    """What verifying came to. `findings` are in the order of the files and logs, at most `FINDINGS_MAX` of them."""
+    """Totals, and at most `FINDINGS_MAX` findings in file and log order."""
 
     logs: int = 0
     entries: int = 0
     signatures: int = 0
     unchecked: int = 0
-    """Entries whose log's beginning could not be read, so that nobody knows under which key they should verify."""
+    """Entries whose signing key is unknown because their log's genesis is unreadable."""
     detached_segments: int = 0
-    """Pieces of logs whose beginning is not here; nothing is wrong with that."""
+    """Log segments whose predecessors have not arrived. These are not defects."""
     findings: list[StoreFinding] = field(default_factory=list)
     omitted: int = 0
 
@@ -82,7 +78,7 @@ class VerificationReport:
 
 @dataclass(slots=True)
 class _LogWalk:
-    """One log being walked."""
+    """The state of one log's verification."""
 
     rows: RowReader
     root: VenueRoot
@@ -94,7 +90,7 @@ class _LogWalk:
     on_progress: Callable[[int], None]
     findings: list[StoreFinding] = field(default_factory=list)
     fork_point_seqs: dict[bytes, int] = field(default_factory=dict)
-    """Of the entries that branches hang from: id and seq, as far as they were met."""
+    """Entry id -> seq, for the `fork_points` reached so far."""
     fork_points: frozenset[bytes] = frozenset()
 
     def add_finding(self, seq: int | None, blame: Blame, text: str) -> None:
@@ -102,28 +98,28 @@ class _LogWalk:
         self.findings.append(StoreFinding(self.rows.path.name, self.log.log_id, name, seq, blame, text))
 
 
-def verify_store(path: Path, root: VenueRoot, tell: Callable[[int, int | None], None]) -> VerificationReport:
-    """Verify a device's directory or one of its files; `tell` hears how many entries are done, of how many.
+def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | None], None]) -> VerificationReport:
+    """Verify a device directory or one store file, calling `on_progress(entries done, total)`.
 
-    Raises :class:`NotFoundInStore` where there is no store. Everything else is in the verdict.
+    Raises :class:`NotFoundInStore` if there is no store. All other problems become findings.
     """
     paths = [path / name for name in STORE_FILES if (path / name).exists()] if path.is_dir() else [path]
     if not paths or not path.exists():
         raise NotFoundInStore(
             f"{path} holds no store: give a device's directory, or a copy of its own.db or replica.db"
         )
-    verdict, cuts = VerificationReport(), CutoffChecker(root)
+    report, cutoffs = VerificationReport(), CutoffChecker(root)
     with ThreadPoolExecutor(max_workers=max(1, os.cpu_count() or 1)) as pool:
         for file in paths:
             try:
                 rows = open_rows(file)
             except CannotOpen as error:
-                verdict.add([StoreFinding(file.name, None, None, None, Blame.FILE, str(error))])
+                report.add([StoreFinding(file.name, None, None, None, Blame.FILE, str(error))])
                 continue
             with closing(rows):
-                _verify_file(rows, cuts, verdict, pool, tell)
-    verdict.add([_cutoff_finding(found) for found in cuts.logs_past_cutoff()])
-    return verdict
+                _verify_file(rows, cutoffs, report, pool, on_progress)
+    report.add([_cutoff_finding(found) for found in cutoffs.logs_past_cutoff()])
+    return report
 
 
 def _cutoff_finding(found: LogPastCutoff) -> StoreFinding:
@@ -137,39 +133,39 @@ def _cutoff_finding(found: LogPastCutoff) -> StoreFinding:
 
 def _verify_file(
     rows: RowReader,
-    cuts: CutoffChecker,
-    verdict: VerificationReport,
+    cutoffs: CutoffChecker,
+    report: VerificationReport,
     pool: ThreadPoolExecutor,
-    tell: Callable[[int, int | None], None],
+    on_progress: Callable[[int, int | None], None],
 ) -> None:
     def in_file(text: str) -> StoreFinding:
         return StoreFinding(rows.path.name, None, None, None, Blame.FILE, text)
 
     faults = [in_file(f"SQLite finds: {fault}") for fault in rows.integrity_errors()]
     total = rows.count_entries()
-    places = rows.batch_locations()
+    locations = rows.batch_locations()
     for log in rows.logs():
-        walk = _LogWalk(rows, cuts.root, log, None, verdict, cuts, pool, lambda done: tell(done, total))
+        walk = _LogWalk(rows, cutoffs.root, log, None, report, cutoffs, pool, lambda done: on_progress(done, total))
         _verify_genesis(walk)
-        _walk_log(walk, places.pop(log.number, []))
-        verdict.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))
-    for number, orphans in places.items():
+        _walk_log(walk, locations.pop(log.number, []))
+        report.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))
+    for number, orphans in locations.items():
         faults.append(in_file(f"{len(orphans)} runs belong to log {number} of the file, which is not there"))
     for _digest, body in rows.evidence():
         try:
-            verify_proof(body, cuts.root)
+            verify_proof(body, cutoffs.root)
         except PeerError as error:
             faults.append(in_file(f"a stored case of a double spend does not hold: {error}"))
     for body in rows.revocations():
-        cuts.add_revocation(body)
+        cutoffs.add_revocation(body)
     faults += [in_file(text) for text in dict.fromkeys(rows.unreadable)]
     if rows.was_opened_concurrently:
         faults = [in_file("a program opened the file while it was looked at: run this again"), *faults]
-    verdict.add(faults)
+    report.add(faults)
 
 
 def _verify_genesis(walk: _LogWalk) -> None:
-    """Read the log's beginning, which says whose it is and under which key its entries verify."""
+    """Verify the log's first entry, which identifies its author and signing key."""
     log = walk.log
     walk.report.logs += 1
     if entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
@@ -182,17 +178,17 @@ def _verify_genesis(walk: _LogWalk) -> None:
         walk.add_finding(0, Blame.AUTHOR, f"the log does not begin as one of this venue: {error}")
 
 
-def _walk_log(walk: _LogWalk, places: list[tuple[int, int, int]]) -> None:
+def _walk_log(walk: _LogWalk, locations: list[tuple[int, int, int]]) -> None:
     branches = {branch.number: branch for branch in walk.rows.branches(walk.log.number)}
-    hanging = [branch for branch in branches.values() if branch.attached and branch.from_seq > 0]
-    walk.fork_points = frozenset(branch.prev for branch in hanging)
+    forks = [branch for branch in branches.values() if branch.attached and branch.from_seq > 0]
+    walk.fork_points = frozenset(branch.prev for branch in forks)
     walk.report.detached_segments += sum(not branch.attached for branch in branches.values())
-    for number, group in groupby(places, key=lambda place: place[0]):
+    for number, group in groupby(locations, key=lambda location: location[0]):
         branch = branches.get(number)
         if branch is None:
             walk.add_finding(None, Blame.FILE, f"entries lie on branch {number}, which the file does not know")
         _walk_branch(walk, branch, [(first_seq, row) for _, first_seq, row in group])
-    for branch in hanging:
+    for branch in forks:
         if walk.fork_point_seqs.get(branch.prev) != branch.from_seq - 1:
             walk.add_finding(branch.from_seq, Blame.FILE, "a branch hangs from an entry that is not in the file")
         walk.add_finding(
@@ -205,28 +201,28 @@ def _walk_log(walk: _LogWalk, places: list[tuple[int, int, int]]) -> None:
 
 @dataclass(slots=True)
 class _ChainCursor:
-    """Where a branch has got to; None where what comes next cannot be compared with what came before."""
+    """The seq and `prev` hash expected next on a branch; None after unreadable data."""
 
     next_seq: int | None
     prev: bytes | None
     bad_signatures: list[int] = field(default_factory=list)
-    """Seqs with a bad signature for which no later entry has vouched yet."""
+    """Seqs with a bad signature that no validly signed successor covers yet."""
 
 
-def _walk_branch(walk: _LogWalk, branch: BranchRow | None, places: list[tuple[int, int]]) -> None:
+def _walk_branch(walk: _LogWalk, branch: BranchRow | None, locations: list[tuple[int, int]]) -> None:
     chain = _ChainCursor(0, None) if branch is None else _ChainCursor(branch.from_seq, branch.prev)
     if branch is not None and branch.from_seq == 0:
         chain.prev = NO_PREV
-    for batch in _batches(_read_branch(walk, chain, places)):
+    for batch in _batches(_read_branch(walk, chain, locations)):
         _check_signatures(walk, chain, batch)
         walk.report.entries += len(batch)
         walk.on_progress(walk.report.entries)
     _report_corrupted_signatures(walk, chain)
 
 
-def _read_branch(walk: _LogWalk, chain: _ChainCursor, places: list[tuple[int, int]]) -> Iterator[_LinkedEntry]:
-    """The entries of a branch that can be read; what is wrong with the others becomes findings."""
-    for first_seq, number in places:
+def _read_branch(walk: _LogWalk, chain: _ChainCursor, locations: list[tuple[int, int]]) -> Iterator[_LinkedEntry]:
+    """Yield a branch's readable entries, and record findings for the rest."""
+    for first_seq, number in locations:
         row = walk.rows.batch(number)
         if row is None:
             walk.add_finding(first_seq, Blame.FILE, "the entries that begin here lie where the file cannot be read")
@@ -268,11 +264,11 @@ def _read_row(walk: _LogWalk, chain: _ChainCursor, row: BatchRow) -> Iterator[_L
             continue
         if chain.prev is not None and entry.prev != chain.prev:
             walk.add_finding(seq, Blame.FILE, "BROKEN LINK: the entry does not follow the one before it")
-        joined = entry.prev == chain.prev
+        linked = entry.prev == chain.prev
         chain.prev = entry.id
         if chain.prev in walk.fork_points:
             walk.fork_point_seqs[chain.prev] = seq
-        yield entry, joined
+        yield entry, linked
 
 
 def _check_signatures(walk: _LogWalk, chain: _ChainCursor, batch: list[_LinkedEntry]) -> None:
@@ -280,12 +276,12 @@ def _check_signatures(walk: _LogWalk, chain: _ChainCursor, batch: list[_LinkedEn
     if genesis is None:
         walk.report.unchecked += len(batch)
         return
-    pieces = [batch[at : at + _CHUNK_ENTRIES] for at in range(0, len(batch), _CHUNK_ENTRIES)]
-    signed_pieces = walk.pool.map(_are_signed, pieces, [genesis.certificate.log_key] * len(pieces))
+    chunks = [batch[start : start + _CHUNK_ENTRIES] for start in range(0, len(batch), _CHUNK_ENTRIES)]
+    results = walk.pool.map(_are_signed, chunks, [genesis.certificate.log_key] * len(chunks))
     walk.report.signatures += len(batch)
     walk.cutoffs.add_entries(walk.rows.path.name, genesis, batch)
-    for (entry, joined), signed in zip(batch, chained.from_iterable(signed_pieces), strict=True):
-        if not joined:
+    for (entry, linked), signed in zip(batch, chained.from_iterable(results), strict=True):
+        if not linked:
             _report_corrupted_signatures(walk, chain)
         if not signed:
             chain.bad_signatures.append(entry.seq)
@@ -293,13 +289,13 @@ def _check_signatures(walk: _LogWalk, chain: _ChainCursor, batch: list[_LinkedEn
         for seq in chain.bad_signatures:
             walk.add_finding(seq, Blame.AUTHOR, "BAD SIGNATURE, though the device signed later entries on top of it")
         chain.bad_signatures.clear()
-        wrong = validation_error(entry, genesis, walk.root)
-        if wrong is not None:
-            walk.add_finding(entry.seq, Blame.AUTHOR, wrong)
+        violation = validation_error(entry, genesis, walk.root)
+        if violation is not None:
+            walk.add_finding(entry.seq, Blame.AUTHOR, violation)
 
 
 def _report_corrupted_signatures(walk: _LogWalk, chain: _ChainCursor) -> None:
-    """A bad signature that nothing later vouches for was not there when the entry was accepted."""
+    """Blame the file for bad signatures without a valid successor: they would have been rejected on arrival."""
     for seq in chain.bad_signatures:
         walk.add_finding(seq, Blame.FILE, "BAD SIGNATURE: the entry is not what the device signed")
     chain.bad_signatures.clear()

@@ -1,7 +1,6 @@
-"""Reading a store that may be damaged, row by row, as far as the file allows, without writing to it.
+"""Best-effort, read-only access to the rows of a possibly corrupt store.
 
-A file that no program has open (no write-ahead log beside it) is read as it lies there, also from a medium that cannot
-be written to. Where SQLite cannot go on, rows are looked for by the index and by the table from both its ends.
+A file without a WAL is not in use, so it is opened as immutable, which also works on read-only media.
 """
 
 from __future__ import annotations
@@ -26,8 +25,6 @@ class CannotOpen(StorageError):
 
 @dataclass(frozen=True, slots=True)
 class LogRow:
-    """One log of the file."""
-
     number: int
     log_id: bytes
     genesis: bytes
@@ -45,8 +42,6 @@ class BranchRow:
 
 @dataclass(frozen=True, slots=True)
 class BatchRow:
-    """One stored run, undecoded."""
-
     branch: int
     first_seq: int
     last_seq: int
@@ -56,12 +51,12 @@ class BatchRow:
 
 @dataclass(slots=True)
 class RowReader:
-    """A file opened for looking. `unreadable` fills up with what SQLite could not read."""
+    """An open store. Its methods skip unreadable rows and add a message to `unreadable`."""
 
     path: Path
     connection: apsw.Connection
     is_immutable: bool
-    """Read without locks because nothing had it open."""
+    """True if the file is read without locks."""
     unreadable: list[str] = field(default_factory=list)
 
     def close(self) -> None:
@@ -69,11 +64,10 @@ class RowReader:
 
     @property
     def was_opened_concurrently(self) -> bool:
-        """Some program opened the file while it was read as if none had."""
+        """True if another process opened the file while it was being read without locks."""
         return self.is_immutable and _wal_path(self.path).exists()
 
     def integrity_errors(self) -> Iterator[str]:
-        """What SQLite's own check finds."""
         try:
             for (text,) in self.connection.execute("PRAGMA integrity_check(10)"):
                 if text != "ok":
@@ -82,7 +76,6 @@ class RowReader:
             yield str(error)
 
     def count_entries(self) -> int | None:
-        """How many entries the file says it has; None where that cannot be read."""
         try:
             row = self.connection.execute("SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM run").fetchone()
         except apsw.Error:
@@ -90,7 +83,6 @@ class RowReader:
         return row[0] if row is not None and type(row[0]) is int else None
 
     def logs(self) -> list[LogRow]:
-        """Every log that can be read, in the order in which they came."""
         found: list[LogRow] = []
         for row in self._scan_table("log", "number, log_id, genesis"):
             match row:
@@ -112,7 +104,7 @@ class RowReader:
         return found
 
     def batch_locations(self) -> dict[int, list[tuple[int, int, int]]]:
-        """Of each log the places of its runs: branch, first seq, number of the row; in order."""
+        """Map each log number to the sorted (branch, first seq, row number) of its batches."""
         found: dict[int, list[tuple[int, int, int]]] = {}
         for row in self._scan_table("run", "number, log, branch, first_seq", index="run_place"):
             match row:
@@ -120,12 +112,12 @@ class RowReader:
                     found.setdefault(log, []).append((branch, first_seq, number))
                 case _:
                     self.unreadable.append("a run's row has values that cannot be its own")
-        for places in found.values():
-            places.sort()
+        for locations in found.values():
+            locations.sort()
         return found
 
     def batch(self, number: int) -> BatchRow | None:
-        """One row, or None where the file does not give it."""
+        """Return the row with this number, or None if it is unreadable."""
         sql = "SELECT branch, first_seq, last_seq, tip, entries FROM run WHERE number = ?"
         try:
             row = self.connection.execute(sql, (number,)).fetchone()
@@ -138,7 +130,7 @@ class RowReader:
                 return None
 
     def evidence(self) -> list[tuple[bytes, bytes]]:
-        """Stored cases."""
+        """Return (digest, body) for each stored double-spend proof."""
         found: list[tuple[bytes, bytes]] = []
         for row in self._query("SELECT digest, body FROM evidence"):
             match row:
@@ -149,7 +141,7 @@ class RowReader:
         return found
 
     def revocations(self) -> list[bytes]:
-        """Stored revocation statements; files of before there were any have no table for them."""
+        """Return the stored revocations. Older files have no table for them."""
         found: list[bytes] = []
         if self._query("SELECT 1 FROM sqlite_schema WHERE name = 'statement'"):
             for row in self._query("SELECT body FROM statement"):
@@ -161,15 +153,15 @@ class RowReader:
         return found
 
     def _scan_table(self, table: str, columns: str, index: str | None = None) -> list[tuple[object, ...]]:
-        """Every row that any way of reading brings, by its number; a damaged page hides only what is on it."""
+        """Scan by index and, on errors, from both ends of the table, so that a bad page hides only its own rows."""
         by_number: dict[object, tuple[object, ...]] = {}
         hint = f" INDEXED BY {index}" if index else ""
-        ways = (
+        queries = (
             f"SELECT {columns} FROM {table}{hint}",
             f"SELECT {columns} FROM {table} NOT INDEXED ORDER BY number",
             f"SELECT {columns} FROM {table} NOT INDEXED ORDER BY number DESC",
         )
-        for sql in ways:
+        for sql in queries:
             before = len(self.unreadable)
             for row in self._query(sql):
                 by_number.setdefault(row[0], row)
@@ -187,10 +179,10 @@ class RowReader:
 
 
 def open_rows(path: Path) -> RowReader:
-    """Open a store for looking, or raise :class:`CannotOpen`."""
-    lies_still = not _wal_path(path).exists()
+    """Open a store read-only, or raise :class:`CannotOpen`."""
+    is_immutable = not _wal_path(path).exists()
     # A file with a write-ahead log is in use, or was when it was copied: then SQLite must read both.
-    uri = f"file:{quote(str(path))}?{'immutable=1' if lies_still else 'psow=0'}"
+    uri = f"file:{quote(str(path))}?{'immutable=1' if is_immutable else 'psow=0'}"
     try:
         connection = apsw.Connection(uri, flags=apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_READONLY)
         connection.set_busy_timeout(_BUSY_MS)
@@ -204,7 +196,7 @@ def open_rows(path: Path) -> RowReader:
     if application != (APPLICATION_ID,) or version != (SCHEMA_VERSION,):
         connection.close()
         raise CannotOpen(f"{path} is not a store that this program reads; nothing was changed")
-    return RowReader(path, connection, lies_still)
+    return RowReader(path, connection, is_immutable)
 
 
 def _wal_path(path: Path) -> Path:

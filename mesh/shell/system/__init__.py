@@ -1,0 +1,1 @@
+"""Independent operating-system helpers: atomic files, locks, standard streams, clocks and threads."""

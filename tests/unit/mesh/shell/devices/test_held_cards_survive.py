@@ -10,7 +10,8 @@ import trio
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.shell.devices.device import Device, DoubleSpendDetected, open_device
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.notices import DoubleSpendDetected
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.views.wristbands.evidence import verify_proof
 from mesh.views.wristbands.view import WristbandStatus

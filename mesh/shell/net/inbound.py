@@ -1,0 +1,111 @@
+"""Inbound connections: rate limits that keep a connection flood from delaying taps, and IPv6 listeners."""
+
+from __future__ import annotations
+
+import errno
+import math
+from collections import deque
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from mesh.limits import ACCEPT_PAUSE_S, HANDSHAKE_PAUSE_S, HANDSHAKES_MAX
+from mesh.shell.net.discovery import ADDRESS_POLL_S
+from mesh.shell.net.mdns import own_addresses
+from mesh.shell.net.transport import BoundListeners, LinkTransport
+
+
+class HandshakeLimiter:
+    """Bounds on the number and rate of inbound handshakes, each represented by its cancel scope."""
+
+    def __init__(self) -> None:
+        self._pending: deque[trio.CancelScope] = deque()
+        self._lock = trio.Lock()
+        self._next_at = -math.inf
+
+    def __len__(self) -> int:
+        return len(self._pending)
+
+    def add(self, scope: trio.CancelScope) -> bool:
+        """Register a handshake, and return True if the oldest was cancelled to make room.
+
+        An honest handshake takes milliseconds, so it is never the oldest.
+        """
+        self._pending.append(scope)
+        if is_full := len(self._pending) > HANDSHAKES_MAX:
+            self._pending.popleft().cancel()
+        return is_full
+
+    def discard(self, scope: trio.CancelScope) -> None:
+        if scope in self._pending:
+            self._pending.remove(scope)
+
+    async def wait_turn(self) -> None:
+        async with self._lock:
+            await trio.sleep_until(self._next_at)
+            self._next_at = trio.current_time() + HANDSHAKE_PAUSE_S
+
+
+class _RateLimitedListener(trio.abc.Listener[trio.abc.Stream]):
+    """A listener that accepts at most one connection per `ACCEPT_PAUSE_S`."""
+
+    def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
+        self._listener = listener
+        self._next_at = -math.inf
+
+    async def accept(self) -> trio.abc.Stream:
+        await trio.sleep_until(self._next_at)
+        stream = await self._listener.accept()
+        self._next_at = trio.current_time() + ACCEPT_PAUSE_S
+        return stream
+
+    async def aclose(self) -> None:
+        await self._listener.aclose()
+
+
+async def accept_connections(
+    handler: Callable[[trio.abc.Stream], Awaitable[object]], nursery: trio.Nursery, bound: BoundListeners
+) -> None:
+    """Accept until cancelled. Handlers run in `nursery`, so they outlive the listeners."""
+    listeners = [_RateLimitedListener(listener) for listener in bound.listeners]
+    await trio.serve_listeners(handler, listeners, handler_nursery=nursery)
+
+
+async def listen_ipv6(
+    transport: LinkTransport, host: str, port: int, report: Callable[[str], None]
+) -> BoundListeners | None:
+    """Listen over IPv6 too, if possible: it keeps working when DHCP leases expire."""
+    try:
+        return await transport.listen(host, port)
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
+            report(
+                f"port {port} is taken by another program over IPv6: a device that has no IPv4 address "
+                f"cannot reach this one. Choose another --listen"
+            )
+        return None
+
+
+async def follow_link_local(
+    transport: LinkTransport,
+    interface: str,
+    port: int,
+    accept: Callable[[BoundListeners], Awaitable[None]],
+    report: Callable[[str], None],
+) -> None:
+    """Listen on the link-local IPv6 address of `interface`, which may appear late or change with the adapter."""
+
+    async def look_up() -> str | None:
+        addresses = await trio.to_thread.run_sync(own_addresses, [interface])
+        return next((str(own.ip) for own in addresses if own.ip.version == 6), None)
+
+    host = await look_up()
+    while True:
+        async with trio.open_nursery() as nursery:
+            if host is not None and (bound := await listen_ipv6(transport, host, port, report)):
+                nursery.start_soon(accept, bound)
+            previous = host
+            while host == previous:
+                await trio.sleep(ADDRESS_POLL_S)
+                host = await look_up() or previous
+            nursery.cancel_scope.cancel()

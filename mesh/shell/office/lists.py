@@ -1,0 +1,234 @@
+"""The office's lists: prices, staff, stock deliveries and vouchers.
+
+Each `known_*` function reads a list from the manager device, and each `record_*` function appends one to its control
+log, from where it replicates. A new price or staff list supersedes all that the manager knows, while deliveries add up.
+Vouchers need no entry, because registers verify their numbers with a shared key.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from mesh.core.currency import Currency
+from mesh.core.device_name import folded_name
+from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.entries.staff import SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
+from mesh.entries.stock import Delivery
+from mesh.errors import LocalError
+from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.shell.devices.device import Device
+from mesh.shell.office.authority import open_manager
+from mesh.shell.office.venue import NoDocument
+from mesh.spreadsheets.prices import PriceRow
+from mesh.spreadsheets.staff import StaffRow
+from mesh.views.config.automerge_document import FiscalCountry
+from mesh.views.lists.catalogue import product_name
+from mesh.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
+
+_PIN_MIN: Final = 1000
+_PINS: Final = 9000
+"""The number of four-digit PINs without a leading zero."""
+_PRICES_TOO_LARGE: Final = "the names and categories are too long together: nothing was published. Shorten them"
+_STAFF_TOO_LARGE: Final = "the names are too long together: nothing was published. Shorten them"
+_DELIVERY_TOO_LARGE: Final = "the names of the bars are too long together: nothing was recorded. Split the list in two"
+
+
+class ListRejected(LocalError):
+    """A list is too large or inconsistent; nothing was changed."""
+
+
+async def _publish(device: Device, kind: Kind, body: bytes, too_large_message: str) -> None:
+    if len(body) > ENTRY_BODY_BYTES_MAX:
+        raise ListRejected(too_large_message)
+    await device.append(Lane.CONTROL, kind, body)
+
+
+# -- Prices ------------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class KnownPrices:
+    """The current price lists. There are several only if managers published concurrently."""
+
+    currency: Currency
+    lists: tuple[Catalogue, ...]
+    fiscal: FiscalCountry | None = None
+    """The country whose tax authority receives each sale."""
+
+
+async def known_prices(venue: Path) -> KnownPrices:
+    async with open_manager(venue) as device:
+        document = device.venue.document()
+        if document is None:
+            raise NoDocument(f"{venue} has no readable venue document: {device.venue.problem()}")
+        return KnownPrices(document.currency, tuple(device.views.catalogue.rivals()), document.fiscal)
+
+
+async def record_prices(venue: Path, rows: Sequence[PriceRow]) -> Catalogue:
+    """Publish a price list and return it. Idempotent."""
+    async with open_manager(venue) as device:
+        before = device.views.catalogue.rivals()
+        products = assign_numbers(rows, before)
+        if len(before) == 1 and before[0].products == products:
+            return before[0]
+        body = Catalogue(products, tuple(catalogue.digest for catalogue in before)).encode()
+        await _publish(device, Kind.CATALOGUE, body, _PRICES_TOO_LARGE)
+    return decode_catalogue(body)
+
+
+def assign_numbers(rows: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
+    """Turn rows into numbered products. A product that is in one of the lists `before` keeps its number."""
+    numbers = {
+        product.name.casefold(): product.number for catalogue in reversed(before) for product in catalogue.products
+    }
+    taken = {product.number for catalogue in before for product in catalogue.products}
+    assigned, last_number = dict[str, int](), max(taken, default=0)
+    for row in rows:
+        name = row.name.casefold()
+        number = numbers.get(name, 0)
+        if number == 0 or number in assigned.values():
+            number = last_number = last_number + 1
+        assigned[name] = number
+    return tuple(_product(row, assigned) for row in rows)
+
+
+def _product(row: PriceRow, numbers: Mapping[str, int]) -> Product:
+    number, deposit = numbers[row.name.casefold()], numbers[row.deposit.casefold()] if row.deposit else 0
+    simple = Product(number, row.name, row.category, row.price_minor, row.rate)
+    return replace(
+        simple, away_rate=row.away_rate, deposit=deposit, staff_minor=row.staff_minor, hours=row.hours, bars=row.bars
+    )
+
+
+# -- Staff -------------------------------------------------------------------------------------------------------------
+
+
+async def known_staff(venue: Path) -> StaffList | None:
+    async with open_manager(venue) as device:
+        return device.views.staff.current()
+
+
+async def record_staff(venue: Path, people: Sequence[StaffRow]) -> tuple[StaffList, dict[str, str]]:
+    """Publish a staff list, and return it with the supplied and generated PINs by name.
+
+    Existing cashiers keep their numbers, and their PINs unless the list has new ones.
+    """
+    async with open_manager(venue) as device:
+        current_lists = device.views.staff.rivals()
+        before = current_lists[0] if current_lists else StaffList(secrets.token_bytes(SALT_BYTES), ())
+        known = {cashier.name.casefold(): cashier for cashier in before.cashiers}
+        pins = _pins(people, known, before.salt)
+        last_number = max((cashier.number for cashier in before.cashiers), default=0)
+        cashiers = []
+        for person in people:
+            old = known.get(person.name.casefold())
+            last_number += old is None
+            hashed = hash_pin(pins[person.name], before.salt) if person.name in pins else b""
+            number = last_number if old is None else old.number
+            cashiers.append(Cashier(number, person.name, hashed or (b"" if old is None else old.hash)))
+        if len(current_lists) == 1 and before.cashiers == tuple(cashiers):
+            return before, {}
+        body = StaffList(before.salt, tuple(cashiers), tuple(staff.digest for staff in current_lists)).encode()
+        await _publish(device, Kind.STAFF, body, _STAFF_TOO_LARGE)
+    return decode_staff(body), pins
+
+
+def _pins(people: Sequence[StaffRow], known: Mapping[str, Cashier], salt: bytes) -> dict[str, str]:
+    """Return the supplied PINs, plus a unique random PIN for each new cashier who has none."""
+    pins = {person.name: person.pin for person in people if person.pin}
+    existing_hashes = {known[person.name.casefold()].hash for person in people if person.name.casefold() in known}
+    for person in people:
+        if person.name in pins or person.name.casefold() in known:
+            continue
+        while True:
+            pin = str(_PIN_MIN + secrets.randbelow(_PINS))
+            if pin not in pins.values() and hash_pin(pin, salt) not in existing_hashes:
+                break
+        pins[person.name] = pin
+    return pins
+
+
+# -- Stock -------------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class KnownStock:
+    """Delivery totals, and the products and bars that a delivery may name."""
+
+    products: Mapping[str, int]
+    """Product name -> number in the current price list."""
+    bars: tuple[str, ...]
+    """Names of devices that sell."""
+    delivered: Mapping[tuple[str, str], int]
+    """(bar, product name) -> quantity."""
+
+
+async def known_stock(venue: Path) -> KnownStock:
+    async with open_manager(venue) as device:
+        views = device.views
+        catalogue = views.catalogue.current()
+        products = {} if catalogue is None else {product.name: product.number for product in catalogue.products}
+        bars = dict.fromkeys(seller.name for seller in views.devices.all() if seller.roles & SELLING)
+        names = views.stock.bar_names(bars)
+        delivered = {
+            (names[bar], product_name(views.catalogue, product)): number
+            for (bar, product), number in views.stock.delivered().items()
+        }
+        return KnownStock(products, tuple(bars), delivered)
+
+
+async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int], *, again: bool) -> bool:
+    """Publish quantities by (bar, product number). Return False for a duplicate delivery, unless `again` is set."""
+    async with open_manager(venue) as device:
+        stock, catalogue = device.views.stock, device.views.catalogue
+        places = Delivery(quantities).places
+        repeats = [delivery.again for delivery in stock.deliveries() if delivery.places == places]
+        if repeats and not again:
+            return False
+        delivered = stock.delivered()
+        for (bar, product), quantity in quantities.items():
+            available = delivered.get((folded_name(bar), product), 0)
+            if available + quantity < 0:
+                name = product_name(catalogue, product)
+                raise ListRejected(
+                    f"{-quantity} {name} cannot be moved away from {bar}: {available} were delivered there. Nothing was "
+                    f"recorded: correct the list and give it again"
+                )
+        body = Delivery(quantities, max(repeats, default=-1) + 1).encode()
+        await _publish(device, Kind.STOCK, body, _DELIVERY_TOO_LARGE)
+        return True
+
+
+# -- Vouchers ----------------------------------------------------------------------------------------------------------
+
+
+class NoVoucherKey(LocalError):
+    """The venue has no shared key with which registers could verify vouchers."""
+
+
+@dataclass(frozen=True, slots=True)
+class VoucherBatch:
+    numbers: tuple[str, ...]
+    worth_minor: int
+    currency: Currency
+
+
+async def make_vouchers(venue: Path, count: int, face_value: str) -> VoucherBatch:
+    """Generate vouchers with consecutive serials from a random start, so that offices need not coordinate."""
+    async with open_manager(venue) as device:
+        document = device.venue.document()
+        key = None if document is None else device.views.card_mac_key(document)
+    if document is None or key is None:
+        raise NoVoucherKey(
+            "this event was made before there were vouchers, and its registers have no key for them: no file was "
+            "written. See 'tapmesh venue edit --allow-ntag', which gives them one"
+        )
+    value_minor = document.currency.parse(face_value)
+    first = secrets.randbelow(10**SERIAL_DIGITS - count + 1)
+    numbers = tuple(make_voucher_number(key, value_minor, first + offset) for offset in range(count))
+    return VoucherBatch(numbers, value_minor, document.currency)
