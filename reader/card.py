@@ -1,23 +1,22 @@
-"""What a wristband shows and what may be written to it next. Pure; docs/spec/card.md is the normative text.
+"""Wristband state: interpret a chip's two slots and build the next record. No I/O; docs/spec/card.md is normative.
 
-The rules of the two slots, in the order in which they are applied:
+In this module's API, *card* means wristband and a *seal* is a record's Ed25519 signature or MAC.
 
-1. A slot is *blank* (all zeros), *valid* (a record of this version whose seal verifies under an enrolled device's
-   log key), *of an unknown writer* (a record whose writer's key is not held here), or *broken* (anything else;
-   a seal of zeros is a write over an empty slot that was torn before it was through with the record). The record that
-   a valid one names as its parent is valid too.
-2. Two valid slots: the higher seq is the card, if its parent is the record in the other slot; else *disagreeing*.
-3. One valid slot: it is the card, unless the other slot holds its child by an unknown writer: falling back there
-   would spend a state twice, so the card is *unreadable* until that writer's certificate has arrived.
-4. No valid slot: *blank* if both are blank, or if one is blank and the other is broken (the first write ever was
-   torn; nothing was on the card). Otherwise *unreadable*.
+The slots form a double buffer. A write goes to the idle slot, so a torn (interrupted) write leaves the current record
+intact, and the previous record stays on the chip as evidence. Reading applies these rules in order:
 
-A write goes to the slot that does not hold the card, so a torn write leaves the card as it was (rule 3), and the
-record before the newest one stays on the card as evidence. A slot that a torn write left is erased first: the beginning
-of one record and the end of another over the same parent may look like a child by an unknown writer.
+1. A slot is *blank* (all zeros), *valid* (signed by an enrolled device's log key, or the parent of a valid record),
+   from an *unknown writer* (the signer's key is not known here), or *broken* (anything else, including the all-zero
+   signature that a torn write to a blank slot leaves).
+2. Two valid slots: the child is current. If neither is the other's child, the wristband is *inconsistent*.
+3. One valid slot: it is current, unless the other slot has its child from an unknown writer. Falling back would then
+   spend a state twice, so the wristband is *unreadable* until that writer's certificate arrives.
+4. No valid slot: the wristband is *blank* if one slot is blank and the other is blank or broken (its first write was
+   torn). Otherwise it is *unreadable*.
 
-Small chips hold packed records under a MAC (mesh.entries.packed_record), which come here as 50 bytes. The same rules
-hold. There is one key and no unknown writer, so that nothing has to be erased.
+A torn slot is erased before reuse, because a mix of two sibling records can look like a child from an unknown writer.
+NTAG21x chips store packed records with a MAC (:mod:`mesh.entries.packed_record`), expanded here to 50 bytes. The same
+rules apply, but with one shared key there are no unknown writers and nothing needs erasing.
 """
 
 from __future__ import annotations
@@ -54,14 +53,15 @@ from mesh.entries.wristband_record import (
 )
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX, CARD_SEQ_MAX
+from mesh.messages import _
 from mesh.ports import StatementSigner
 
 KeysById: TypeAlias = Callable[[bytes], Sequence[bytes]]
-"""From a 4-byte key id to the 32-byte log keys of enrolled devices that have it (two by chance, at most)."""
+"""Maps a 4-byte key id to the matching 32-byte log keys of enrolled devices. Key ids can collide."""
 
 BLANK_SLOT: Final = bytes(SIGNED_RECORD_BYTES)
 BLANK_HASH: Final = bytes(32)
-"""Stands for the record before the first one, where a hash is asked for."""
+"""Placeholder for the record hash of a blank wristband."""
 FIRST_SEQ: Final = 1
 
 
@@ -70,15 +70,15 @@ class NotEnoughBalance(LocalError):
 
 
 class BalanceTooHigh(LocalError):
-    """The balance, or what was spent in all, would pass the largest amount a record holds; nothing was written."""
+    """The balance or the offline spend would overflow its record field; nothing was written."""
 
 
 class CardWornOut(LocalError):
-    """The record's seq is at its end; the wristband must be replaced. Nothing was written."""
+    """The sequence number is exhausted and the wristband must be replaced; nothing was written."""
 
 
 class AllowanceUsedUp(LocalError):
-    """The wristband cannot count further from the tap that last renewed its allowance. Nothing was written."""
+    """A packed record's offline tap counter or period would overflow; nothing was written."""
 
 
 class SlotState(Enum):
@@ -101,70 +101,70 @@ class Slot:
 
 @dataclass(frozen=True, slots=True)
 class BlankWristband:
-    """No money has ever been on this card; the next write goes to slot 0, or to the one that a tear left."""
+    """A wristband that has never stored money. The next write goes to slot `idle`: the torn slot if any, else 0."""
 
     idle: int = 0
     is_torn: bool = False
-    """Whether the idle slot is neither blank nor valid, as a torn write leaves it: it is erased before a write."""
+    """True if the idle slot must be erased before it is written."""
     version: int = RECORD_VERSION
-    """Of the records that this chip takes."""
+    """The record version that this chip stores."""
 
 
 @dataclass(frozen=True, slots=True)
 class ValidWristband:
-    """A card that shows one valid record."""
+    """A wristband with a valid current record."""
 
     record: WristbandRecord
     sealed: bytes
-    """The record and its seal as read, 106 bytes or 50: the witness of the next tap."""
+    """The record with its signature (106 bytes) or MAC (50 bytes), as read. The next tap logs it as evidence."""
     idle: int
     """The slot to write next."""
     previous: WristbandRecord | None
     """The valid record in the idle slot, the parent of `record`; `None` after a tear or on the first record."""
     is_torn: bool = False
-    """Whether the idle slot is neither blank nor valid, as a torn write leaves it: it is erased before a write."""
+    """True if the idle slot must be erased before it is written."""
 
 
 @dataclass(frozen=True, slots=True)
 class InconsistentWristband:
-    """Two valid slots that are not parent and child: something other than a reader put them there."""
+    """Two valid records that are not parent and child. Readers never produce this state."""
 
     slots: tuple[WristbandRecord, WristbandRecord]
 
 
 @dataclass(frozen=True, slots=True)
 class UnreadableWristband:
-    """No slot can be believed here; `unproven` is the record of an unknown writer, if that is the reason."""
+    """A wristband whose state cannot be verified. `unproven` is set if the cause is an unknown writer's record."""
 
     unproven: WristbandRecord | None
     version: int = RECORD_VERSION
-    """Of the records that this chip takes."""
+    """The record version that this chip stores."""
 
 
 CardView: TypeAlias = BlankWristband | ValidWristband | InconsistentWristband | UnreadableWristband
 
 
 def card_id(card_id_key: bytes, uid: bytes, serial: bytes) -> bytes:
-    """The 8 bytes that stand for one chip at one event: no serial number leaves the reader (docs/spec/card.md).
+    """Derive a chip's 8-byte wristband id. The id is keyed per event, so serial numbers never leave the reader.
 
-    `uid` is the chip's anticollision identifier, empty where the chip makes up a new one each time; `serial` is
-    what the applet on the chip answers, empty where there is none.
+    `uid` is the anticollision identifier, empty if the chip randomises it. `serial` is the applet's serial number,
+    empty if the chip has no applet.
     """
     message = bytes([len(uid)]) + uid + serial
     return hmac.new(card_id_key, b"tapmesh/card-id/1" + message, hashlib.sha256).digest()[:8]
 
 
 def seal(record: WristbandRecord, signer: StatementSigner, card_mac_key: bytes | None = None) -> bytes:
-    """Return the record with the writing device's signature over it, 106 bytes; a packed one with its MAC, 50."""
+    """Return the encoded record with its signature (106 bytes), or with its MAC if it is packed (50 bytes)."""
     encoded = record.encode()
     if record.version == PACKED_VERSION:
-        assert card_mac_key is not None, "a chip that needs the key is refused where there is none"
+        assert card_mac_key is not None, "NTAG21x chips are rejected earlier if there is no MAC key"
         return encoded + mac(card_mac_key, encoded)
     return encoded + signer.sign(Domain.CARD, encoded)
 
 
 def open_slot(data: bytes, keys_by_id: KeysById, card_mac_key: bytes | None = None) -> Slot:
-    """Judge one slot by rule 1; never raises, whatever the bytes are."""
+    """Parse, verify and classify one slot (rule 1). Never raises."""
     if not any(data):
         return Slot(SlotState.BLANK, data, None)
     if len(data) == MAC_RECORD_BYTES:
@@ -180,8 +180,8 @@ def open_slot(data: bytes, keys_by_id: KeysById, card_mac_key: bytes | None = No
     keys = keys_by_id(record.reader)
     if not keys:
         return Slot(SlotState.UNKNOWN_WRITER, data, record)
-    sealed_by_one = any(is_signed_by(data, key) for key in keys)
-    return Slot(SlotState.VALID if sealed_by_one else SlotState.BROKEN, data, record)
+    is_signed = any(is_signed_by(data, key) for key in keys)
+    return Slot(SlotState.VALID if is_signed else SlotState.BROKEN, data, record)
 
 
 def _open_packed(data: bytes, card_mac_key: bytes | None) -> Slot:
@@ -197,7 +197,7 @@ def _open_packed(data: bytes, card_mac_key: bytes | None) -> Slot:
 
 
 def is_child(child: WristbandRecord, parent: WristbandRecord) -> bool:
-    """Whether `child` is a record written directly over `parent`."""
+    """Return True if `child` is the direct successor of `parent`."""
     return (
         child.card == parent.card
         and child.event == parent.event
@@ -208,10 +208,10 @@ def is_child(child: WristbandRecord, parent: WristbandRecord) -> bool:
 
 
 def read_card(slots: tuple[bytes, bytes], keys_by_id: KeysById, card_mac_key: bytes | None = None) -> CardView:
-    """Apply rules 2 to 4 to the two slots as read."""
-    shown = _read_linked_slots(slots, keys_by_id)
-    if shown is not None:
-        return shown
+    """Determine a wristband's state from the raw bytes of its two slots (rules 2 to 4)."""
+    linked = _read_linked_slots(slots, keys_by_id)
+    if linked is not None:
+        return linked
     opened = [open_slot(data, keys_by_id, card_mac_key) for data in slots]
     valid = [index for index in (0, 1) if opened[index].state is SlotState.VALID]
     match valid:
@@ -224,9 +224,9 @@ def read_card(slots: tuple[bytes, bytes], keys_by_id: KeysById, card_mac_key: by
 
 
 def _read_linked_slots(slots: tuple[bytes, bytes], keys_by_id: KeysById) -> ValidWristband | None:
-    """The usual case, in which one seal is enough: whoever wrote a valid child had read its parent and checked it.
+    """Fast path: verify only the child's signature, because the child's writer has already verified the parent.
 
-    Under a MAC, which costs nothing, a record has 4 bytes of its parent's hash, and they vouch for nobody.
+    Not used for packed records: a MAC is cheap, and their 4-byte parent hash is too short to authenticate the parent.
     """
     if {len(data) for data in slots} != {SIGNED_RECORD_BYTES}:
         return None
@@ -234,14 +234,14 @@ def _read_linked_slots(slots: tuple[bytes, bytes], keys_by_id: KeysById) -> Vali
         first, second = (decode_record(data[:RECORD_BYTES]) for data in slots)
     except BadWristbandRecord:
         return None
-    for child, parent, at in ((first, second, 0), (second, first, 1)):
-        if is_child(child, parent) and open_slot(slots[at], keys_by_id).state is SlotState.VALID:
-            return ValidWristband(child, slots[at], idle=1 - at, previous=parent)
+    for child, parent, position in ((first, second, 0), (second, first, 1)):
+        if is_child(child, parent) and open_slot(slots[position], keys_by_id).state is SlotState.VALID:
+            return ValidWristband(child, slots[position], idle=1 - position, previous=parent)
     return None
 
 
 def record_of(sealed: bytes) -> WristbandRecord:
-    """The record inside bytes that were verified before they were kept, or `BadWristbandRecord`."""
+    """Decode an already verified slot without checking its seal. Raises `BadWristbandRecord`."""
     return decode_record(sealed[:RECORD_BYTES])
 
 
@@ -256,10 +256,10 @@ def next_record(
     currency: Currency,
     version: int = RECORD_VERSION,
 ) -> WristbandRecord:
-    """The record after this operation, or :class:`NotEnoughBalance`, :class:`BalanceTooHigh`, :class:`CardWornOut`.
+    """Return the record that results from applying an operation. Pass the final record to :func:`check_capacity`.
 
-    `current` is `None` on a blank card, which takes records of this `version`; `reader` is the writing device's 4-byte
-    key id. Whether a packed record has room for it all is for :func:`check_capacity` to say, when it is finished.
+    `current` is None for a blank wristband, and only then is `version` used. `reader` is the writer's 4-byte key id.
+    Raises :class:`NotEnoughBalance`, :class:`BalanceTooHigh` or :class:`CardWornOut`.
     """
     version = current.version if current else version
     balance = current.balance if current else 0
@@ -268,15 +268,21 @@ def next_record(
         balance += amount_minor
     elif amount_minor > balance:
         has, needs = currency.format(balance), currency.format(amount_minor)
-        raise NotEnoughBalance(f"not enough balance: has {has}, needs {needs}. Nothing was charged.")
+        raise NotEnoughBalance(
+            _("not enough balance: has {balance}, needs {amount}. Nothing was charged.").format(
+                balance=has, amount=needs
+            )
+        )
     else:
         balance -= amount_minor
         spent += amount_minor
     if max(balance, spent) > AMOUNT_MINOR_MAX:
-        most = currency.format(AMOUNT_MINOR_MAX)
-        raise BalanceTooHigh(f"a wristband holds and spends at most {most}. Nothing was charged.")
+        maximum = currency.format(AMOUNT_MINOR_MAX)
+        raise BalanceTooHigh(
+            _("a wristband holds and spends at most {amount}. Nothing was charged.").format(amount=maximum)
+        )
     if current is not None and current.seq >= CARD_SEQ_MAX:
-        raise CardWornOut("this wristband has been written as often as it can be: replace it. Nothing was charged.")
+        raise CardWornOut(_("this wristband has been written as often as it can be: replace it. Nothing was charged."))
     return WristbandRecord(
         card=card,
         event=event,
@@ -292,18 +298,22 @@ def next_record(
 
 
 def check_capacity(record: WristbandRecord, currency: Currency) -> None:
-    """Raise :class:`BalanceTooHigh`, :class:`CardWornOut` or :class:`AllowanceUsedUp` where its chip cannot hold it."""
+    """Raise :class:`BalanceTooHigh`, :class:`CardWornOut` or :class:`AllowanceUsedUp` if a packed field overflows."""
     if record.version != PACKED_VERSION:
         return
     if max(record.balance, record.offline_spent) > PACKED_AMOUNT_MINOR_MAX:
-        most = currency.format(PACKED_AMOUNT_MINOR_MAX)
-        raise BalanceTooHigh(f"a wristband of this kind holds and spends at most {most}. Nothing was charged.")
+        maximum = currency.format(PACKED_AMOUNT_MINOR_MAX)
+        raise BalanceTooHigh(
+            _("a wristband of this kind holds and spends at most {amount}. Nothing was charged.").format(amount=maximum)
+        )
     if record.seq > PACKED_SEQ_MAX:
-        raise CardWornOut("this wristband has been written as often as it can be: replace it. Nothing was charged.")
+        raise CardWornOut(_("this wristband has been written as often as it can be: replace it. Nothing was charged."))
     if record.seq - record.allowance_seq > PACKED_TAPS_MAX or record.period > PACKED_PERIOD_MAX:
         raise AllowanceUsedUp(
-            f"this wristband was used {PACKED_TAPS_MAX} times, or for {PACKED_PERIOD_MAX} periods, without the venue's "
-            "office, and counts no further: try again when the network is back, or replace it. Nothing was charged."
+            _(
+                "this wristband was used {taps} times, or for {periods} periods, without the venue's office, and "
+                "counts no further: try again when the network is back, or replace it. Nothing was charged."
+            ).format(taps=PACKED_TAPS_MAX, periods=PACKED_PERIOD_MAX)
         )
 
 
@@ -341,5 +351,4 @@ def _resolve_none_valid(first: Slot, second: Slot) -> CardView:
 
 
 def _needs_erase(slot: Slot) -> bool:
-    """Whether a slot that does not hold the card has to be erased before it is written."""
     return slot.state is not SlotState.BLANK and len(slot.sealed) != MAC_RECORD_BYTES

@@ -1,4 +1,4 @@
-"""`tapmesh reader`: sell at a bar."""
+"""`tapmesh reader`: run a point of sale, check its readiness and export its texts for translation."""
 
 from __future__ import annotations
 
@@ -17,14 +17,12 @@ from mesh.shell.system.output import Output
 
 SCREEN_PORT: Final = 7480
 BY_HAND: Final = "by hand"
-DEVICE_HELP: Final = (
-    "NFC reader: usb finds one on USB; tty:USB0:pn532 is a PN532 on a serial line; none takes no wristbands."
-)
-TEXTS_HELP: Final = "A file with pages, receipts and reports in another language: see 'tapmesh reader texts'."
+DEVICE_HELP: Final = "NFC reader: 'usb' (auto-detect), 'tty:USB0:pn532' (serial PN532) or 'none' (no wristbands)."
+TEXTS_HELP: Final = "Translation file for pages, receipts and reports; see 'tapmesh reader texts'."
 
 
 class CardTerminalType(EndpointType):
-    """An address, or the words for a terminal that no cable joins to the register."""
+    """HOST:PORT, or "by hand" for a standalone terminal."""
 
     name = "HOST:PORT"
 
@@ -34,7 +32,7 @@ class CardTerminalType(EndpointType):
 
 @click.group()
 def reader() -> None:
-    """Run a reader: wristbands, orders, green or red."""
+    """Run a wristband reader and its cash register."""
 
 
 @reader.command()
@@ -46,21 +44,21 @@ def reader() -> None:
     type=click.IntRange(0, 65535),
     is_flag=False,
     flag_value=SCREEN_PORT,
-    help=f"Show taps and take orders on a page for this machine's browser [port: {SCREEN_PORT}].",
+    help=f"Serve the register's web page to this machine's browser [port: {SCREEN_PORT}].",
 )
 @click.option(
     "--tablets",
     type=EndpointType(),
-    help="With --screen: let tablets on the bar's network sell too, at this address of this machine.",
+    help="With --screen: also serve tablets at this local address.",
 )
 @click.option(
     "--card-terminal",
     type=CardTerminalType(),
-    help="Charge bank cards with the terminal at HOST:PORT (Caisse-AP), or type amounts into one 'by hand'.",
+    help="Address of a Caisse-AP bank card terminal, or 'by hand' for a standalone terminal.",
 )
-@click.option("--printer", help="Print receipts at HOST:PORT, or on a device like /dev/usb/lp0.")
+@click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
-@click.option("--view", "fills_terminal", is_flag=True, help="Fill this terminal with what a screen would show.")
+@click.option("--view", "fills_terminal", is_flag=True, help="Show a full-screen view in this terminal.")
 def run(
     options: ProgramOptions,
     device_path: str,
@@ -72,38 +70,42 @@ def run(
     *,
     fills_terminal: bool,
 ) -> None:
-    """Sell with the device in DIR until it is stopped.
+    """Take orders and payments until stopped.
 
     \b
-    Orders come from standard input:
+    Commands on standard input:
       sale 6.50    void    cancel    served    not-served    status    quit
-    and at a till
+    At a till (top-up station):
       topup 20.00    refund 3.00    payout    issue    reissue 3f9a-77c2    correct
-    An order waits until a wristband is held to the reader or it is cancelled. 'void' takes the last sale back, on the
-    wristband that paid it. Without an order a wristband shows its balance, its number and its last five lines.
+
+    An order stays open until a wristband is presented or the order is cancelled. 'void' reverses the last sale and
+    needs the wristband that paid. With no order open, a tap shows the wristband's balance, number and last five
+    transactions.
     """
-    # Here, because nfcpy takes time to import, and asking for help should not.
+    # Imported late to keep --help fast.
     from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
-    from reader.program.app import EquipmentOptions, ScreenOptions  # noqa: PLC0415
+    from reader.program.app import ScreenOptions  # noqa: PLC0415
+    from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
     from reader.program.run import run_reader  # noqa: PLC0415
 
     if tablets is not None and screen_port is None:
-        raise click.UsageError("--tablets needs --screen: a tablet is let in on the bar's own screen")
-    beside = EquipmentOptions(card_terminal, printer, device_path != "none")
+        raise click.UsageError("--tablets needs --screen: tablets are paired on the bar's own screen")
+    equipment = EquipmentOptions(card_terminal, printer, device_path != "none")
     with exit_on_error():
-        spoken = ENGLISH if texts is None else load_translator(texts, options.directory)
-        screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=spoken)
-        run_reader(options, device_path, screens, beside, Output(options.as_json))
+        translator = ENGLISH if texts is None else load_translator(texts, options.directory)
+        screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
+        run_reader(options, device_path, screens, equipment, Output(options.as_json))
 
 
 @reader.command("texts")
 def print_texts() -> None:
-    """Print all that staff and guests read, to be translated.
+    """Print a translation template with all texts for staff and guests.
 
     \b
       tapmesh reader texts > german.toml
       tapmesh reader run --texts german.toml ...
-    What has no translation stays English.
+
+    Untranslated texts are shown in English.
     """
     from reader.display.translation import catalogue  # noqa: PLC0415
 
@@ -111,14 +113,14 @@ def print_texts() -> None:
 
 
 @reader.command()
-@click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="Its directory.")
+@click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="Device directory.")
 @click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
-@click.option("--json", "as_json", is_flag=True, help="As one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def warm(directory: Path, device_path: str, as_json: bool) -> None:
-    """Check before doors that the device in DIR could sell now, and how fast.
+    """Check that a reader is ready to sell, and time a dry run.
 
-    Loads and uses everything that a tap needs: stores, keys, the venue document, the antenna, and the whole way of a
-    tap with wristbands that exist only in memory. No money moves. 'tapmesh reader run' does the same when it starts.
+    Exercises the stores, keys, venue configuration and NFC reader, and runs complete taps with in-memory wristbands. No
+    money moves. 'tapmesh reader run' does the same at startup.
     """
     from reader.chips.radio import LazyRadio  # noqa: PLC0415
     from reader.program.app import check_readiness  # noqa: PLC0415

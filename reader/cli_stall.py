@@ -1,4 +1,4 @@
-"""`tapmesh stall`: one register that needs nobody else."""
+"""`tapmesh stall`: a standalone cash register that needs no office or network."""
 
 from __future__ import annotations
 
@@ -33,22 +33,22 @@ from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType
 _CHANGES_SHOWN_MAX: Final = 40
 _DEFAULT_CURRENCY: Final = "EUR"
 _SAVED_OPTIONS: Final = ("device_path", "screen_port", "card_terminal", "printer", "texts")
-"""Options that hold tomorrow too."""
+"""Options that are saved as defaults for later runs."""
 _PRICES = click.Path(path_type=Path, dir_okay=False)
 _Notify: TypeAlias = Callable[[str], None]
 
 
 class StallMismatch(LocalError):
-    """The stall in the directory is not the one that was named; nothing was changed."""
+    """The given name or currency differs from the existing stall's; nothing was changed."""
 
 
 @click.group()
 def stall() -> None:
-    """Sell at a stall of your own: one machine, no office, no network."""
+    """Run a standalone register without an office or a network."""
 
 
 def _load_saved_options(context: click.Context, _: click.Parameter, directory: Path) -> Path:
-    """Let the other options fall back to what the stall was opened with before."""
+    """Use the stall's saved settings as defaults for the other options."""
     if not context.resilient_parsing:
         with exit_on_error():
             context.default_map = read_settings(directory).by_parameter()
@@ -57,11 +57,11 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
 
 @stall.command("open")
 @click.argument("directory", type=DeviceDirectory(), is_eager=True, callback=_load_saved_options)
-@click.option("--name", help="The stall's name, as on its receipts. Needed the first time.")
-@click.option("--prices", type=_PRICES, help="What is sold: a spreadsheet with the columns product and price, as CSV.")
-@click.option("--currency", help=f"Three letters; only the first time [default: {_DEFAULT_CURRENCY}].")
-@click.option("--card-terminal", type=CardTerminalType(), help="Take cards: the terminal's HOST:PORT, or 'by hand'.")
-@click.option("--printer", help="Print receipts at HOST:PORT, or on a device like /dev/usb/lp0.")
+@click.option("--name", help="Name printed on receipts; required for a new stall.")
+@click.option("--prices", type=_PRICES, help="Price list: a CSV file with the columns product and price.")
+@click.option("--currency", help=f"ISO 4217 currency code of a new stall [default: {_DEFAULT_CURRENCY}].")
+@click.option("--card-terminal", type=CardTerminalType(), help="Bank card terminal: its address, or 'by hand'.")
+@click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
 @click.option("--device", "device_path", default="none", show_default=True, help=DEVICE_HELP)
 @click.option(
@@ -70,10 +70,10 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
     type=click.IntRange(0, 65535),
     default=SCREEN_PORT,
     show_default=True,
-    help="The port of the register's page.",
+    help="Port of the register's web page.",
 )
 @click.option("--browser/--no-browser", default=True, help="Open the page in this machine's browser [default: yes].")
-@click.option("--json", "as_json", is_flag=True, help="Say what happens as one JSON object a line.")
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 @click.pass_context
 def open_command(
     context: click.Context,
@@ -87,41 +87,42 @@ def open_command(
     as_json: bool,
     **settings: Any,
 ) -> None:
-    """Open the register of the stall in DIRECTORY, until Ctrl-C. The first time this makes the stall.
+    """Run the stall in DIRECTORY until interrupted, creating it if necessary.
 
-    Nothing is needed besides this machine, and nobody else can reach it. What is set by an option is so tomorrow too.
+    The register is reachable only from this machine. Hardware, port and translation options are saved for next time.
 
     \b
       tapmesh stall open ./crepes --name "Crêpes Marie" --prices prices.csv
       tapmesh stall open ./crepes
     """
-    # Here, because they take time to import, and asking for help should not.
+    # Imported late to keep --help fast.
     from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
-    from reader.program.app import EquipmentOptions, ScreenOptions  # noqa: PLC0415
+    from reader.program.app import ScreenOptions  # noqa: PLC0415
+    from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
     from reader.program.run import run_reader  # noqa: PLC0415
     from reader.program.stall import drawer_is_open, is_stall, require_closed, save_settings, updated_settings  # noqa: PLC0415
 
-    typed = {key for key in _SAVED_OPTIONS if context.get_parameter_source(key) is ParameterSource.COMMANDLINE}
-    tell = partial(click.echo, err=as_json)  # standard output is for programs then
+    explicit = {key for key in _SAVED_OPTIONS if context.get_parameter_source(key) is ParameterSource.COMMANDLINE}
+    notify = partial(click.echo, err=as_json)  # With --json, standard output carries only JSON.
     with exit_on_error():
-        spoken = ENGLISH
+        translator = ENGLISH
         if settings["texts"] is not None:
-            spoken = load_translator(settings["texts"], directory)
-            if (written := Path(settings["texts"])).exists():
-                settings["texts"] = str(written.resolve())  # Tomorrow it may be opened from elsewhere.
+            translator = load_translator(settings["texts"], directory)
+            if (texts_file := Path(settings["texts"])).exists():
+                settings["texts"] = str(texts_file.resolve())  # Later runs may have another working directory.
         if is_stall(directory):
             require_closed(directory)
-            _reopen(directory, name, prices, currency, tell)
+            _reopen(directory, name, prices, currency, notify)
         else:
-            _create(directory, name, prices, currency or _DEFAULT_CURRENCY, tell)
-            typed = set(_SAVED_OPTIONS)
-        tomorrow = updated_settings(directory, _as_settings({key: settings[key] for key in typed}))
-        words = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
+            _create(directory, name, prices, currency or _DEFAULT_CURRENCY, notify)
+            explicit = set(_SAVED_OPTIONS)
+        settings_text = updated_settings(directory, _as_settings({key: settings[key] for key in explicit}))
+        greeting = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
 
         def opened(address: str) -> None:
-            save_settings(directory, tomorrow)  # now that the register opened with them
+            save_settings(directory, settings_text)  # Saved only now that they are known to work.
             if not as_json:
-                words.opened(address)
+                greeting.opened(address)
 
         options = ProgramOptions(
             directory,
@@ -135,62 +136,62 @@ def open_command(
             network=False,
         )
         device_path, card_terminal = settings["device_path"], settings["card_terminal"]
-        screens = ScreenOptions(settings["screen_port"], opened=opened, texts=spoken)
-        beside = EquipmentOptions(card_terminal, settings["printer"], device_path != "none")
-        run_reader(options, device_path, screens, beside, Output(as_json, shows_text=_is_relevant))
+        screens = ScreenOptions(settings["screen_port"], opened=opened, texts=translator)
+        equipment = EquipmentOptions(card_terminal, settings["printer"], device_path != "none")
+        run_reader(options, device_path, screens, equipment, Output(as_json, shows_text=_is_relevant))
     if not as_json:
-        echo(f"Closed. What it took: tapmesh report {directory}")
+        echo(f"Closed. To see the takings: tapmesh report {directory}")
 
 
 def _as_settings(settings: Mapping[str, str | int | Endpoint | None]) -> dict[str, str | bool]:
-    """Options as the settings file has them."""
+    """Convert option values to entries of the settings file."""
     return {BY_PARAMETER[key].key: str(value) for key, value in settings.items() if value is not None}
 
 
-def _create(directory: Path, name: str | None, prices: Path | None, code: str, tell: _Notify) -> None:
+def _create(directory: Path, name: str | None, prices: Path | None, code: str, notify: _Notify) -> None:
     from reader.program.stall import NoStall, make_stall  # noqa: PLC0415
 
     if name is None:
         raise NoStall(
-            f"there is no stall in {directory} yet. The first time say its name: tapmesh stall open {directory} --name "
-            f"'Crêpes Marie'. Nothing was made"
+            f"there is no stall in {directory} yet. To create one, give its name: tapmesh stall open {directory} "
+            "--name 'Crêpes Marie'. Nothing was made"
         )
     currency = known_currency(code)
-    listed = [] if prices is None else read_prices(_read_price_file(prices), currency)
-    trio.run(make_stall, directory, plain_name(name), currency, listed)
-    sells = f"products: {len(listed)}" if listed else "without a price list it sells amounts that are typed"
-    tell(f"{plain_name(name)} is ready in {directory}; {sells}.")
-    tell(f"Its money is {currency.code}, for good. For another one close it now, delete {directory}, and open it again")
-    tell("with --currency.")
+    products = [] if prices is None else read_prices(_read_price_file(prices), currency)
+    trio.run(make_stall, directory, plain_name(name), currency, products)
+    summary = f"products: {len(products)}" if products else "without a price list you enter amounts manually"
+    notify(f"{plain_name(name)} is ready in {directory}; {summary}.")
+    notify(f"Its currency is {currency.code} and cannot be changed later. For a different one, close the stall now,")
+    notify(f"delete {directory}, and open it again with --currency.")
 
 
-def _reopen(directory: Path, name: str | None, prices: Path | None, currency: str | None, tell: _Notify) -> None:
-    """What is said again of a stall that is there: the same changes nothing, and prices may be new."""
+def _reopen(directory: Path, name: str | None, prices: Path | None, currency: str | None, notify: _Notify) -> None:
+    """Check the name and currency against an existing stall, and update its prices if a list was given."""
     from reader.program.stall import current_prices  # noqa: PLC0415
 
-    called = load_identity(directory).certificate.name
-    if name is not None and plain_name(name) != called:
+    stall_name = load_identity(directory).certificate.name
+    if name is not None and plain_name(name) != stall_name:
         raise StallMismatch(
-            f"the stall in {directory} is called {called!r}, and keeps that name; nothing was changed. Another stall "
-            f"needs another directory"
+            f"the stall in {directory} is called {stall_name!r}, and keeps that name; nothing was changed. Another "
+            "stall needs another directory"
         )
-    if currency is not None and known_currency(currency) != (has := trio.run(current_prices, directory)[0]):
+    if currency is not None and known_currency(currency) != (stall_currency := trio.run(current_prices, directory)[0]):
         raise StallMismatch(
-            f"{called} sells in {has.code}, and what it sold stays so; nothing was changed. For another currency make "
-            f"a new stall, in another directory"
+            f"{stall_name} sells in {stall_currency.code}, which cannot be changed; nothing was changed. For another "
+            "currency make a new stall, in another directory"
         )
     if prices is not None:
-        _change_prices(directory, prices, tell)
+        _change_prices(directory, prices, notify)
 
 
 @stall.command("prices")
 @click.argument("prices", type=_PRICES)
 @click.argument("directory", type=DeviceDirectory())
 def prices_command(prices: Path, directory: Path) -> None:
-    """Sell by the list in PRICES from now on, at the stall in DIRECTORY, also while it is open.
+    """Replace the stall's price list with the CSV file PRICES.
 
-    One line of PRICES names the columns: product and price, and vat and category if wanted. It takes the place of the
-    list before. An order that is rung up already keeps its price.
+    The header row must have the columns product and price; vat and category are optional. This works while the stall
+    is running. Open orders keep their prices.
 
     \b
       tapmesh stall prices new.csv ./crepes
@@ -202,60 +203,57 @@ def prices_command(prices: Path, directory: Path) -> None:
         _change_prices(directory, prices, echo)
 
 
-def _change_prices(directory: Path, prices: Path, tell: _Notify) -> None:
+def _change_prices(directory: Path, prices: Path, notify: _Notify) -> None:
     from reader.program.stall import change_prices, current_prices, price_changes  # noqa: PLC0415
 
     currency, before = trio.run(current_prices, directory)
     after = trio.run(change_prices, directory, read_prices(_read_price_file(prices), currency))
     changes = list(price_changes(before, after, currency))
     for line in changes[:_CHANGES_SHOWN_MAX]:
-        tell(line)
+        notify(line)
     if len(changes) > _CHANGES_SHOWN_MAX:
-        tell(f"and {len(changes) - _CHANGES_SHOWN_MAX} more changes")
+        notify(f"and {len(changes) - _CHANGES_SHOWN_MAX} more changes")
     if changes:
-        tell(f"The stall sells by {prices} from now on. Products: {len(after.products)}.")
+        notify(f"The stall uses {prices} from now on. Products: {len(after.products)}.")
     else:
-        tell(f"Nothing changed: the stall sells by this list already. Products: {len(after.products)}.")
+        notify(f"Nothing changed: the stall uses this list already. Products: {len(after.products)}.")
 
 
 def _read_price_file(prices: Path) -> bytes:
     return read_file(prices, bytes_max=PRICES_CSV_BYTES_MAX, meaning="the price list")
 
 
-# -- What whoever sells is told ----------------------------------------------------------------------------------------
-
-
 def _is_relevant(event: str, fields: Mapping[str, Json]) -> bool:
-    """Not what only matters among many devices; a trial before doors counts where something stands in the way."""
+    """Hide startup events that matter only in a mesh, and the warm-up result unless it found a problem."""
     return event not in {"ready", "screen", "loaded"} and (event != "warm" or fields["obstacle"] is not None)
 
 
 class _Greeting:
-    """Says how to begin, once the page is there."""
+    """Prints first steps and launches the browser once the page is available."""
 
-    def __init__(self, directory: Path, name: str, is_open: bool, browser: bool) -> None:
-        self._directory, self._name, self._is_open, self._browser = directory, name, is_open, browser
+    def __init__(self, directory: Path, name: str, has_open_drawer: bool, browser: bool) -> None:
+        self._directory, self._name, self._has_open_drawer, self._browser = directory, name, has_open_drawer, browser
 
     def opened(self, address: str) -> None:
         from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415
 
         echo(f"{self._name} is open. Its page, for this machine's browser:")
         echo(f"  {address}")
-        if self._is_open:
+        if self._has_open_drawer:
             echo("The drawer was not counted at the end, so the day goes on. You can sell.")
         else:
             echo("First count the money in the drawer, and type it here, for example:  float 100")
         echo("In the evening count it again, and type:  count 82.50      Then Ctrl-C closes the register.")
         if self._browser:
-            # The file, not the address: others on this machine see what a program is started with, and the address has
-            # the key. In a thread of its own, because some browsers end only when their window is closed.
+            # Pass the launch file because the URL contains the access key and other users can see command lines. Use a
+            # thread because some browsers block until their window is closed.
             page = (self._directory / LAUNCH_FILE).absolute().as_uri()
             threading.Thread(target=_browse, args=(page,), daemon=True).start()
 
 
 def _browse(page: str) -> None:
-    """Open the page in a window, where there can be one. A browser of the terminal would take what is typed here."""
+    """Open the page, unless the default is a text-mode browser, which would capture the register's input."""
     with suppress(webbrowser.Error):
-        found = webbrowser.get()
-        if os.environ.get("BROWSER") or type(found) is not webbrowser.GenericBrowser:
-            found.open(page)
+        controller = webbrowser.get()
+        if os.environ.get("BROWSER") or type(controller) is not webbrowser.GenericBrowser:
+            controller.open(page)

@@ -1,6 +1,6 @@
-"""`tapmesh wristband`: emulated wristbands, for trying things out and for attacking them.
+"""`tapmesh wristband`: emulated wristbands for demos and for testing clone and rollback detection.
 
-Importing this module is cheap, because presenting a wristband means starting this command.
+Keep imports light: every emulated tap starts this command.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from reader.chips.timing import LAYOUTS, Chip, whole_tap
 
 @click.group()
 def wristband() -> None:
-    """Emulate an NFC wristband on this machine, of any chip that readers take; clone it, roll it back."""
+    """Create, emulate, clone and roll back NFC wristbands."""
 
 
 _IMAGE = click.Path(path_type=Path, dir_okay=False)
@@ -28,23 +28,23 @@ _CHIP = click.option(
     type=click.Choice([chip.value for chip in Chip]),
     default=Chip.ISO_DEP.value,
     show_default=True,
-    help="What a wristband that is made now has inside.",
+    help="Chip type of a new wristband.",
 )
 
 
 @wristband.command()
-@click.option("--port", type=click.IntRange(1, 65535), required=True, help="UDP port of 127.0.0.1: the reader's.")
-@click.option("--image", type=_IMAGE, required=True, help="The wristband's file; made, blank, if it is not there.")
-@click.option("--serial", help="16 hexadecimal digits for a wristband that is made now; random if left out.")
+@click.option("--port", type=click.IntRange(1, 65535), required=True, help="Loopback UDP port that the reader polls.")
+@click.option("--image", type=_IMAGE, required=True, help="Wristband image file; created blank if missing.")
+@click.option("--serial", help="Serial number of a new wristband, 16 hex digits [default: random].")
 @_CHIP
 @click.option(
     "--block-ms",
     type=click.FloatRange(0, 1000),
-    help="Milliseconds to program 16 bytes (iso-dep, ntag424) or 4, instead of the chip's own time.",
+    help="Override the milliseconds to write one block (16 bytes on iso-dep and ntag424, else 4).",
 )
-@click.option("--tear-after", type=click.IntRange(0, 106), help="Be pulled away after this many bytes of a write.")
-@click.option("--no-waiting", is_flag=True, help="Answer as fast as this machine can, not as a chip does.")
-@click.option("--json", "as_json", is_flag=True, help="Say what happens as JSON lines.")
+@click.option("--tear-after", type=click.IntRange(0, 106), help="Interrupt a write after this many bytes.")
+@click.option("--no-waiting", is_flag=True, help="Respond immediately, without emulating chip timing.")
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 def run(
     port: int,
     image: Path,
@@ -55,11 +55,11 @@ def run(
     no_waiting: bool,
     as_json: bool,
 ) -> None:
-    """Hold a wristband to the reader at PORT until stopped."""
-    # Here, because nfcpy takes longer to import than the other subcommands take to run.
+    """Present an emulated wristband to a reader until stopped."""
+    # Imported late: nfcpy takes longer to import than the other subcommands take to run.
     from reader.chips.emulator import NO_WAITING, REAL_CHIP, Emulator, PulledAway  # noqa: PLC0415
 
-    def tell(event: str, count: int) -> None:
+    def report(event: str, count: int) -> None:
         data = {"event": event, "port": port, "bytes": count}
         click.echo(json.dumps(data) if as_json else f"{event.upper()} {count or ''}".rstrip())
 
@@ -69,18 +69,18 @@ def run(
     with exit_on_error():
         if not image.exists():
             save_image(image, blank_image(_parse_serial(serial), Chip(chip)))
-        emulator = Emulator(image, port, pace, tear_after, tell)
-    tell("ready", 0)
+        emulator = Emulator(image, port, pace, tear_after, report)
+    report("ready", 0)
     with suppress(PulledAway, KeyboardInterrupt):
         emulator.run()
 
 
 @wristband.command()
 @click.argument("file", type=_IMAGE)
-@click.option("--serial", help="16 hexadecimal digits; random if left out.")
+@click.option("--serial", help="Serial number, 16 hex digits [default: random].")
 @_CHIP
 def new(file: Path, serial: str | None, chip: str) -> None:
-    """Make a blank wristband."""
+    """Create a blank wristband image."""
     with exit_on_error():
         if file.exists():
             raise BadImage(f"{file} is there already, and a wristband is not overwritten: choose another file")
@@ -89,9 +89,12 @@ def new(file: Path, serial: str | None, chip: str) -> None:
 
 @wristband.command()
 @click.argument("file", type=_IMAGE)
-@click.option("--json", "as_json", is_flag=True, help="As one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def show(file: Path, as_json: bool) -> None:
-    """Show what a wristband holds. Seals are not checked here: amounts are in the currency's minor unit."""
+    """Show the records in a wristband image.
+
+    Signatures and MACs are not verified. Amounts are in minor currency units.
+    """
     with exit_on_error():
         image = load_image(file)
     slots = [
@@ -115,8 +118,8 @@ def show(file: Path, as_json: bool) -> None:
     click.echo(f"{image.chip.value}  uid {image.uid.hex()}  serial {image.serial.hex() or 'none'}")
     for index, slot in enumerate(slots):
         fields = {} if slot is None else {name: value for name, value in slot.items() if value is not None}
-        words = "  ".join(f"{name} {value}" for name, value in fields.items()) or "empty or torn"
-        click.echo(f"slot {index}: {words}")
+        summary = "  ".join(f"{name} {value}" for name, value in fields.items()) or "empty or torn"
+        click.echo(f"slot {index}: {summary}")
     click.echo(f"can be rolled back to seq {', '.join(map(str, history)) or 'nothing: it was never written'}")
 
 
@@ -124,24 +127,27 @@ def show(file: Path, as_json: bool) -> None:
 @click.argument("source", type=_IMAGE)
 @click.argument("target", type=_IMAGE)
 def clone(source: Path, target: Path) -> None:
-    """Copy a wristband with its uid and serial, as a forger with blank chips does."""
+    """Clone a wristband, including its uid and serial number."""
     with exit_on_error():
         save_image(target, load_image(source))
 
 
 @wristband.command()
 @click.argument("file", type=_IMAGE)
-@click.option("--to", "seq", type=click.IntRange(0), required=True, help="The seq that it is to show again.")
+@click.option("--to", "seq", type=click.IntRange(0), required=True, help="Sequence number to restore.")
 def rollback(file: Path, seq: int) -> None:
-    """Put an earlier state back, as somebody with a dump of his own wristband does."""
+    """Restore an earlier state of a wristband, simulating a rollback attack."""
     with exit_on_error():
         save_image(file, load_image(file).rolled_back(seq))
 
 
 @wristband.command("times")
-@click.option("--json", "as_json", is_flag=True, help="As one JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def times_command(as_json: bool) -> None:
-    """Show how long each kind of chip takes over a tap, by its data sheet: without reader, disk and screen."""
+    """Show each chip type's time per tap, computed from its data sheet.
+
+    Time spent in the reader, on disk and on screen is not included.
+    """
     taps = {
         f"{chip.value}{', first tap' if is_first else ''}": {
             stage: round(cost.total_us / 1000, 1) for stage, cost in whole_tap(chip, is_first=is_first).items()

@@ -1,10 +1,7 @@
-"""A card terminal for trying the register without one: it speaks Caisse-AP on 127.0.0.1, and no card is charged.
+"""A simulated Caisse-AP card terminal on 127.0.0.1, for testing a register without hardware.
 
-::
-
-    python -m reader.simulated_terminal --port 8888
-
-Each request is answered as the last line says that was typed: one of `BEHAVIOURS`. `taken` lists what was really taken.
+Run `python -m reader.simulated_terminal --port 8888`. Type one of `BEHAVIOURS` to choose how later requests are
+handled, or `taken` to list the simulated charges.
 """
 
 from __future__ import annotations
@@ -28,29 +25,26 @@ from reader.bank_cards.caisse_ap import BadCaisseMessage, MessageReader, Payment
 
 LOOPBACK: Final = "127.0.0.1"
 BEHAVIOURS: Final = {
-    "pays": "takes the money and says so",
-    "declines": "takes nothing and says so",
-    "late SECONDS": "takes the money after a while and says so",
-    "silent": "takes nothing and never answers",
-    "drops": "takes the money and hangs up without an answer",
-    "garbage": "takes nothing and answers what nobody can read",
+    "pays": "charges the card and approves",
+    "declines": "declines",
+    "late SECONDS": "charges the card and approves after a delay",
+    "silent": "charges nothing and never responds",
+    "drops": "charges the card and disconnects without responding",
+    "garbage": "charges nothing and sends a malformed response",
 }
 _BEHAVIOUR_PATTERN: Final = re.compile(r"pays|declines|late ([0-9]{1,4}(?:\.[0-9]{1,3})?)|silent|drops|garbage")
 _REQUIRED_TAGS: Final = {Tag.AMOUNT, Tag.ACTION, Tag.CURRENCY, Tag.TILL}
-"""A request has no end either: it is whole once all of these are there."""
+"""Requests have no framing, so a request is complete once these fields have arrived."""
 
 
 class SimulatedTerminal:
-    """What it does, and what it has taken so far."""
-
     def __init__(self, output: Output) -> None:
         self._output = output
         self._behaviour, self._late_s = "pays", 0.0
         self._taken: list[tuple[str, int]] = []
-        """Currency and amount; negative where money was given back."""
+        """Currency code and amount of each charge. Refunds are negative."""
 
     def handle_command(self, line: str) -> None:
-        """Do what was typed, or say what can be typed."""
         if match := _BEHAVIOUR_PATTERN.fullmatch(line):
             self._behaviour, self._late_s = line, float(match[1] or 0)
             self._output.emit("does", f"from now on: {line}", behaviour=line)
@@ -62,7 +56,7 @@ class SimulatedTerminal:
             self._output.emit("help", f"type taken, or one of these:{choices}")
 
     async def handle_connection(self, stream: trio.abc.Stream) -> None:
-        """Serve one connection, which is for one request."""
+        """Serve the single request of one connection."""
         request = MessageReader()
         async with stream:
             try:
@@ -76,37 +70,37 @@ class SimulatedTerminal:
             except trio.BrokenResourceError:
                 self._output.emit("gone", "the till has gone away")
 
-    async def _serve(self, stream: trio.abc.Stream, asked: dict[str, str]) -> None:
-        if not asked[Tag.AMOUNT].isdecimal():
+    async def _serve(self, stream: trio.abc.Stream, request: dict[str, str]) -> None:
+        if not request[Tag.AMOUNT].isdecimal():
             raise BadCaisseMessage("the amount is not a number")
-        code = next((code for code, number in NUMBERS.items() if number == asked[Tag.CURRENCY]), "XXX")
-        amount = int(asked[Tag.AMOUNT]) * (-1 if asked[Tag.ACTION] == "1" else 1)
+        code = next((code for code, number in NUMBERS.items() if number == request[Tag.CURRENCY]), "XXX")
+        amount = int(request[Tag.AMOUNT]) * (-1 if request[Tag.ACTION] == "1" else 1)
         behaviour = self._behaviour
         self._output.emit("asked", f"asked for {currency_of(code).format(amount)}", currency=code, amount_minor=amount)
         await trio.sleep(self._late_s)
         if behaviour not in {"declines", "silent", "garbage"}:
             self._taken.append((code, amount))
-        said = b""
+        response = b""
         match behaviour:
             case "silent" | "drops":
                 pass
             case "garbage":
-                said = b"\x02garbage\x03"
+                response = b"\x02garbage\x03"
             case "declines":
-                said = encode_message(
+                response = encode_message(
                     {"CZ": "0300", Tag.STATUS: PaymentStatus.NOT_DONE, Tag.CAUSE: "04", Tag.AMOUNT: "0" * 12}
                 )
             case _:
-                done = {Tag.STATUS: PaymentStatus.DONE, Tag.CARD: "############1234", Tag.AUTHORISATION: "123456"}
-                said = encode_message(asked | {Tag.AMOUNT: f"{abs(amount):012d}"} | done)
-        message = said.decode("ascii")
-        self._output.emit("answered", f"answered {message!r}" if said else "answered nothing", message=message)
-        await stream.send_all(said)
+                approval = {Tag.STATUS: PaymentStatus.DONE, Tag.CARD: "############1234", Tag.AUTHORISATION: "123456"}
+                response = encode_message(request | {Tag.AMOUNT: f"{abs(amount):012d}"} | approval)
+        message = response.decode("ascii")
+        self._output.emit("answered", f"answered {message!r}" if response else "answered nothing", message=message)
+        await stream.send_all(response)
         while behaviour == "silent" and await stream.receive_some():
             pass
 
     async def run(self, port: int) -> None:
-        """Listen, and obey what is typed; does not return."""
+        """Serve connections and commands from standard input until cancelled."""
         try:
             listeners = await trio.open_tcp_listeners(port, host=LOOPBACK)
         except OSError as error:
@@ -120,11 +114,11 @@ class SimulatedTerminal:
 
 
 @click.command()
-@click.option("--port", type=click.IntRange(0, 65_535), default=8888, show_default=True, help="0: any free one.")
-@click.option("--does", default="pays", show_default=True, help=f"One of: {', '.join(BEHAVIOURS)}.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a line, for programs.")
+@click.option("--port", type=click.IntRange(0, 65_535), default=8888, show_default=True, help="0 picks a free port.")
+@click.option("--does", default="pays", show_default=True, help=f"Initial behaviour: {', '.join(BEHAVIOURS)}.")
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
 def simulated_terminal(port: int, does: str, as_json: bool) -> None:
-    """Play a card terminal on 127.0.0.1; no card is charged. Type a line to change what it does."""
+    """Simulate a card terminal on 127.0.0.1. Type a behaviour on standard input to switch to it."""
     with exit_on_error():
         if _BEHAVIOUR_PATTERN.fullmatch(does) is None:
             raise LocalError(f"a terminal cannot do {does!r}: choose one of {', '.join(BEHAVIOURS)}")

@@ -56,7 +56,9 @@ class _Publication:
         view = program.device.venue
         before = view.changes()
         authority = open_authority(self.venue / AUTHORITY_DIRECTORY)
-        retired = {one.serial for one in authority.issued()} - {one.serial for one in authority.active_devices()}
+        retired = {issued.serial for issued in authority.issued()} - {
+            issued.serial for issued in authority.active_devices()
+        }
         publishing = PublishingRound(program.network, retired)
         async with trio.open_nursery() as nursery:
 

@@ -1,0 +1,1 @@
+"""Bank card payments through an external card terminal. Start with :mod:`.terminal`."""

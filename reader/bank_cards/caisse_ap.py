@@ -1,18 +1,18 @@
-"""Caisse-AP over IP, version 3: how a till asks a French card terminal for money. Pure.
+"""Sans-I/O codec for Caisse-AP over IP, version 3, the French protocol between cash registers and card terminals.
 
-A message is a row of fields, `CZ` first. Each is a tag of 2 characters, the length of the value in 3 digits, and the
-value, all in ASCII. This asks for EUR 6.50, once the spaces are taken out::
+A message is a sequence of ASCII tag-length-value fields, starting with `CZ`. Tags have 2 characters and lengths have 3
+digits. This message, without the spaces, requests EUR 6.50::
 
     CZ0040300 CJ012012345678901 CA00201 CE003978 BF0010 CD0010 CB003650
 
-Nothing frames a message and nothing in it says where it ends. So an answer is whole when both of these hold:
+The protocol has no framing, so a response is considered complete when both conditions hold:
 
-1. It ends with a whole field, and `AE` is among its fields: :attr:`MessageReader.may_be_complete`.
-2. Nothing follows: the terminal has closed the connection, or has been silent for `CARD_TERMINAL_PAUSE_S`.
+1. It ends on a field boundary and contains `AE` (:attr:`MessageReader.may_be_complete`).
+2. The terminal has closed the connection or has been silent for `CARD_TERMINAL_PAUSE_S`.
 
-The first alone would end too early where a network cuts an answer between two fields. The second alone would take a
-connection that was lost for an end. Where one is lost just between two fields, both hold and fields are missing: so a
-payment counts only with everything that the terminal has to repeat of the request (`reader/bank_cards/terminal.py`).
+The first alone would truncate a response that TCP splits between fields, and the second alone would accept a dropped
+connection. A connection dropped exactly between fields satisfies both, so :mod:`.terminal` also requires an approval
+to echo the request's fields.
 """
 
 from __future__ import annotations
@@ -31,8 +31,6 @@ _HEADER_BYTES: Final = 5
 
 
 class Tag(StrEnum):
-    """The fields that we send or look at."""
-
     VERSION = "CZ"
     PROTOCOL = "CJ"
     TILL = "CA"
@@ -40,7 +38,7 @@ class Tag(StrEnum):
     ACTION = "CD"
     CURRENCY = "CE"
     PART = "BF"
-    """Whether the terminal may take a part of the amount."""
+    """Flag that allows partial approval."""
     STATUS = "AE"
     CAUSE = "AF"
     CARD = "AA"
@@ -56,29 +54,27 @@ class PaymentStatus(StrEnum):
 
 
 class BadCaisseMessage(PeerError):
-    """What came is no message of Caisse-AP. The text names the cause, but no value: that may be a card number."""
+    """A malformed message. The error text never quotes a value, which could be a card number."""
 
 
 @dataclass(frozen=True, slots=True)
 class PaymentRequest:
-    """Take an amount from a card, or give it back."""
-
     amount_minor: int
     """In hundredths of the currency."""
     currency: str
-    """Its number in ISO 4217, three digits."""
+    """Three-digit ISO 4217 numeric code."""
     till: int = 1
     is_refund: bool = False
 
     def fields(self) -> dict[str, str]:
-        """By their tags, in the order in which they are sent; `LocalError` where the protocol has no room for them."""
+        """Return the fields by tag, in wire order. Raises `LocalError` if a value is out of range."""
         if not 0 < self.amount_minor <= AMOUNT_MINOR_MAX:
             raise LocalError(f"a card terminal takes amounts from 0.01 to {AMOUNT_MINOR_MAX / 100:.2f}")
         if not 0 < self.till <= CARD_TERMINAL_TILLS_MAX:
             raise LocalError(f"the number of this till is {self.till}: set one from 1 to {CARD_TERMINAL_TILLS_MAX}")
         return {
             Tag.VERSION: "0300",
-            Tag.PROTOCOL: "012345678901",  # Required, and without a meaning over IP.
+            Tag.PROTOCOL: "012345678901",  # Mandatory, but meaningless over IP.
             Tag.TILL: f"{self.till:02d}",
             Tag.CURRENCY: self.currency,
             Tag.PART: "0",
@@ -88,29 +84,27 @@ class PaymentRequest:
 
 
 def encode_message(fields: Mapping[str, str]) -> bytes:
-    """The message with these fields, in their order; the first has to be `CZ`."""
+    """Encode the fields in order. The first must be `CZ`."""
     return "".join(f"{tag}{len(value):03d}{value}" for tag, value in fields.items()).encode("ascii")
 
 
 class MessageReader:
-    """The fields of one message, from pieces as they arrive."""
+    """Incremental parser for one message. `fields` has the values parsed so far, by tag."""
 
     def __init__(self) -> None:
         self.fields: dict[str, str] = {}
-        """Those that are complete, by their tags."""
         self._buffer = b""
-        """Of the next field."""
-        self._bytes = 0
+        self._received_bytes = 0
 
     @property
     def may_be_complete(self) -> bool:
-        """Whether an answer may end here; see this module's text for what else it takes."""
+        """True if a response could end here; see the module docstring."""
         return Tag.STATUS in self.fields and not self._buffer
 
     def feed(self, data: bytes) -> None:
-        """Take the next piece, of any length. After a :class:`BadCaisseMessage` the rest means nothing."""
-        self._bytes += len(data)
-        if self._bytes > CARD_TERMINAL_MESSAGE_BYTES_MAX:
+        """Parse more bytes. The parser is unusable once it has raised :class:`BadCaisseMessage`."""
+        self._received_bytes += len(data)
+        if self._received_bytes > CARD_TERMINAL_MESSAGE_BYTES_MAX:
             raise BadCaisseMessage(f"it is longer than {CARD_TERMINAL_MESSAGE_BYTES_MAX} bytes")
         self._buffer += data
         while len(self._buffer) >= _HEADER_BYTES:
@@ -122,7 +116,6 @@ class MessageReader:
             self._buffer = self._buffer[end:]
 
     def _parse_header(self) -> tuple[str, int]:
-        """Tag and length of the field that begins here."""
         tag = _decode_ascii(self._buffer[:_TAG_BYTES], "a tag")
         length = self._buffer[_TAG_BYTES:_HEADER_BYTES]
         if not self.fields and tag != Tag.VERSION:
@@ -134,8 +127,8 @@ class MessageReader:
         return tag, int(length)
 
 
-def _decode_ascii(data: bytes, what: str) -> str:
+def _decode_ascii(data: bytes, label: str) -> str:
     text = data.decode("ascii", "replace")
     if not (text.isascii() and text.isprintable()):
-        raise BadCaisseMessage(f"{what} has characters that are not printable ASCII")
+        raise BadCaisseMessage(f"{label} has characters that are not printable ASCII")
     return text

@@ -1,11 +1,11 @@
-"""Bank cards, by a card terminal that decides itself whether it may authorise offline.
+"""Client for a bank card terminal. The terminal itself decides whether to authorise offline.
 
-**Money is never taken twice.** The protocol has no id by which a request could be sent again, so:
+The protocol has no idempotency key, so requests are sent at most once and a card is never charged twice:
 
-1. What fails before a byte of the request was sent is DECLINED: nothing can have happened.
-2. From then on only a clear answer counts. Everything else is UNKNOWN, because the guest may have held the card: a lost
-   connection, a silent terminal, and an answer that is broken, contradicts itself or names another amount.
-3. UNKNOWN is never sent again from here. Only staff can tell: the terminal shows, and prints, what it did.
+1. A failure before the first byte is sent is DECLINED: no money can have moved.
+2. After that, anything but an unambiguous response is UNKNOWN, because the guest may have paid. This covers a lost
+   connection, a timeout, and a response that is malformed, inconsistent or for another amount.
+3. UNKNOWN is never retried automatically. Staff resolve it from the terminal's display or printed slip.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from mesh.core.currencies import NUMBERS
 from mesh.core.currency import Currency
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_ANSWER_S_MAX, CARD_TERMINAL_DIAL_S_MAX, CARD_TERMINAL_PAUSE_S
+from mesh.messages import _, join
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.caisse_ap import (
     BadCaisseMessage,
@@ -38,132 +39,140 @@ _DECIMALS: Final = 2
 """The protocol counts in hundredths."""
 _CARD_CHARS_MAX: Final = 19
 _CARD_DIGITS_KEPT: Final = 4
-"""Of a card number, the last ones, however many the terminal shows."""
+"""Trailing digits of the card number to keep, however many the terminal sends."""
 _AUTHORISATION: Final = re.compile(r"[0-9A-Za-z]{1,10}")
-"""Shorter than any card number, so that none can stand in its place."""
+"""Shorter than any card number, so that a card number cannot leak through this field."""
 _ECHOED_TAGS: Final = (Tag.ACTION, Tag.CURRENCY, Tag.TILL)
-"""What the terminal repeats of the request when it is done, besides the amount."""
+"""Request fields that an approval must repeat, in addition to the amount."""
 _DECLINE_REASONS: Final = {
-    "04": "the card was refused",
-    "05": "the terminal may not take this card",
-    "06": "it was given up at the terminal",
-    "07": "the terminal did not get to the end of it",
-    "08": "nobody held a card or typed a PIN in time",
-    "09": "the terminal did not understand this till",
-    "11": "staff gave it up at the terminal",
-    "12": "the terminal cannot do this",
-    "13": "the terminal does not take this currency",
+    "04": _("the card was refused"),
+    "05": _("the terminal may not take this card"),
+    "06": _("it was given up at the terminal"),
+    "07": _("the terminal did not get to the end of it"),
+    "08": _("nobody held a card or typed a PIN in time"),
+    "09": _("the terminal did not understand this till"),
+    "11": _("staff gave it up at the terminal"),
+    "12": _("the terminal cannot do this"),
+    "13": _("the terminal does not take this currency"),
 }
-"""Values of `AF` with which nothing was done."""
+"""`AF` codes that mean no money moved."""
 _AUTHORISED: Final = frozenset({"01", "02", "03"})
-"""Values of `AF` for what was authorised after all: by the bank, by telephone, or by force."""
+"""`AF` codes that mean authorised: by the bank, by telephone, or forced."""
 
 
 class TerminalOutcome(Enum):
-    """What became of the money."""
-
     PAID = "paid"
     DECLINED = "declined"
-    """Nothing was taken or given back: another try is safe."""
+    """No money moved, so a retry is safe."""
     UNKNOWN = "unknown"
-    """Staff has to say what the terminal shows before anything else is done about this amount."""
+    """Staff must read the result off the terminal before this payment can proceed."""
 
 
 @dataclass(frozen=True, slots=True)
 class TerminalResponse:
-    """What came of one request."""
-
     outcome: TerminalOutcome
     reference: bytes = b""
-    """Of PAID: masked card number, a space, authorisation number. ASCII; empty where the terminal left one out."""
+    """PAID only: masked card number, a space and the authorisation code, in ASCII. Either part may be empty."""
     reason: str = ""
-    """For staff. Of DECLINED it can stand behind "The card was not charged: "; of UNKNOWN it ends with a question."""
+    """Text for staff. For DECLINED it completes "The card was not charged: "; for UNKNOWN it ends in a question."""
 
 
 class CardTerminal:
-    """The terminal at one address. `till` is the number of this till, from 1 to 99."""
+    """A networked card terminal. `till` is this register's number in the protocol, from 1 to 99."""
 
     def __init__(self, address: Endpoint, till: int = 1) -> None:
         self._address = address
         self._till = till
 
-    async def charge(self, amount_minor: int, currency: Currency, *, gives_back: bool = False) -> TerminalResponse:
-        """Ask for an amount, or give it back, and wait until the terminal is done: for minutes, where a guest is slow.
+    async def charge(self, amount_minor: int, currency: Currency, *, is_refund: bool = False) -> TerminalResponse:
+        """Charge or refund an amount and wait for the result, which can take minutes.
 
-        Raises nothing but cancellation. The terminal does not notice that one: treat a cancelled request as UNKNOWN.
+        Failures are returned, not raised. Cancellation does not reach the terminal, so treat it as UNKNOWN.
         """
         number = NUMBERS.get(currency.code)
         if number is None:
-            return _declined(f"card terminals do not know the currency {currency.code}")
+            return _declined(_("card terminals do not know the currency {code}").format(code=currency.code))
         if currency.exponent != _DECIMALS:
             return _declined(
-                f"card terminals take amounts with two decimals, and {currency.code} has {currency.exponent}"
+                _("card terminals take amounts with two decimals, and {code} has {decimals}").format(
+                    code=currency.code, decimals=currency.exponent
+                )
             )
         try:
-            asked = PaymentRequest(amount_minor, number, self._till, gives_back).fields()
+            request = PaymentRequest(amount_minor, number, self._till, is_refund).fields()
             with trio.fail_after(CARD_TERMINAL_DIAL_S_MAX):
                 stream = await trio.open_tcp_stream(self._address.host, self._address.port)
         except LocalError as error:
             return _declined(str(error))
-        except (OSError, ValueError, trio.TooSlowError):  # ValueError: no host can have this name.
-            return _declined(f"the card terminal at {self._address} does not answer: is it on, and on this network?")
+        except (OSError, ValueError, trio.TooSlowError):  # ValueError: invalid host name.
+            return _declined(
+                _("the card terminal at {address} does not answer: is it on, and on this network?").format(
+                    address=self._address
+                )
+            )
         try:
-            return await send_request(stream, asked, currency)
+            return await send_request(stream, request, currency)
         finally:
-            # Shielded: a cancellation that comes now must not take a clear answer away.
+            # Shielded so that a late cancellation cannot discard a definite result.
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
 
 
-async def send_request(stream: trio.abc.Stream, asked: Mapping[str, str], currency: Currency) -> TerminalResponse:
-    """Send a request with these fields, once, and say what the answer means. The stream stays open."""
+async def send_request(stream: trio.abc.Stream, request: Mapping[str, str], currency: Currency) -> TerminalResponse:
+    """Send a request once and interpret the response. Leaves the stream open."""
     message = MessageReader()
-    trouble = f"the card terminal has not answered for {CARD_TERMINAL_ANSWER_S_MAX:.0f} s"
+    failure = _("the card terminal has not answered for {seconds} s").format(
+        seconds=f"{CARD_TERMINAL_ANSWER_S_MAX:.0f}"
+    )
     try:
         with trio.move_on_after(CARD_TERMINAL_ANSWER_S_MAX):
-            await stream.send_all(encode_message(asked))
+            await stream.send_all(encode_message(request))
             while data := await _receive_chunk(stream, message):
                 message.feed(data)
-            trouble = "the card terminal hung up before it had answered"
+            failure = _("the card terminal hung up before it had answered")
     except trio.BrokenResourceError:
-        trouble = "the connection to the card terminal was lost"
+        failure = _("the connection to the card terminal was lost")
     except BadCaisseMessage as error:
-        return _unknown(f"the answer of the card terminal cannot be read ({error})")
-    return _interpret_response(asked, message.fields, currency) if message.may_be_complete else _unknown(trouble)
+        return _unknown(_("the answer of the card terminal cannot be read ({error})").format(error=error))
+    return _interpret_response(request, message.fields, currency) if message.may_be_complete else _unknown(failure)
 
 
 async def _receive_chunk(stream: trio.abc.Stream, message: MessageReader) -> bytes:
-    """The next bytes of an answer; none at its end."""
+    """Return the next bytes of the response, or b"" at its end."""
     with trio.move_on_after(CARD_TERMINAL_PAUSE_S if message.may_be_complete else math.inf):
         return bytes(await stream.receive_some(_RECEIVE_BYTES))
     return b""
 
 
-def _interpret_response(asked: Mapping[str, str], said: Mapping[str, str], currency: Currency) -> TerminalResponse:
-    """What a whole answer means for the money."""
-    wanted, named = int(asked[Tag.AMOUNT]), said.get(Tag.AMOUNT, "")
-    amount = int(named) if named.isdecimal() else 0
-    if amount not in {0, wanted}:
-        return _unknown(f"the card terminal answered for another amount than {currency.format(wanted)}")
-    cause = said.get(Tag.CAUSE, "")
-    match said[Tag.STATUS]:
-        # Where somebody pressed the red button, a terminal says that the amount is 0, and may repeat nothing else.
+def _interpret_response(
+    request: Mapping[str, str], response: Mapping[str, str], currency: Currency
+) -> TerminalResponse:
+    requested_minor, amount_field = int(request[Tag.AMOUNT]), response.get(Tag.AMOUNT, "")
+    amount = int(amount_field) if amount_field.isdecimal() else 0
+    if amount not in {0, requested_minor}:
+        return _unknown(
+            _("the card terminal answered for another amount than {amount}").format(
+                amount=currency.format(requested_minor)
+            )
+        )
+    cause = response.get(Tag.CAUSE, "")
+    match response[Tag.STATUS]:
+        # After the cancel button is pressed, a terminal reports amount 0 and may echo nothing else.
         case PaymentStatus.NOT_DONE if cause not in _AUTHORISED:
-            return _declined(_DECLINE_REASONS.get(cause, "the terminal did not say why"))
+            return _declined(_DECLINE_REASONS.get(cause, _("the terminal did not say why")))
         case PaymentStatus.DONE if (
-            amount and cause not in _DECLINE_REASONS and all(said.get(t) == asked[t] for t in _ECHOED_TAGS)
+            amount and cause not in _DECLINE_REASONS and all(response.get(tag) == request[tag] for tag in _ECHOED_TAGS)
         ):
-            return TerminalResponse(TerminalOutcome.PAID, _masked_reference(said))
+            return TerminalResponse(TerminalOutcome.PAID, _masked_reference(response))
         case _:
-            return _unknown("the answer of the card terminal is not clear")
+            return _unknown(_("the answer of the card terminal is not clear"))
 
 
-def _masked_reference(said: Mapping[str, str]) -> bytes:
-    """For :attr:`TerminalResponse.reference`. A terminal that shows a whole card number is not believed: it is masked
-    here."""
-    card = re.sub(r"[^0-9]", "*", said.get(Tag.CARD, "").strip())[-_CARD_CHARS_MAX:]
+def _masked_reference(response: Mapping[str, str]) -> bytes:
+    """Build :attr:`TerminalResponse.reference`, masking the card number even if the terminal did not."""
+    card = re.sub(r"[^0-9]", "*", response.get(Tag.CARD, "").strip())[-_CARD_CHARS_MAX:]
     masked = "*" * (len(card) - _CARD_DIGITS_KEPT) + card[-_CARD_DIGITS_KEPT:]
-    authorisation = said.get(Tag.AUTHORISATION, "").strip()
+    authorisation = response.get(Tag.AUTHORISATION, "").strip()
     return f"{masked} {authorisation if _AUTHORISATION.fullmatch(authorisation) else ''}".encode("ascii")
 
 
@@ -172,4 +181,4 @@ def _declined(why: str) -> TerminalResponse:
 
 
 def _unknown(why: str) -> TerminalResponse:
-    return TerminalResponse(TerminalOutcome.UNKNOWN, reason=f"{why}: what does the terminal show?")
+    return TerminalResponse(TerminalOutcome.UNKNOWN, reason=join(": ", (why, _("what does the terminal show?"))))

@@ -1,4 +1,4 @@
-"""Has cards charged while the counter waits: by the card terminal, or by staff who type the amount into one."""
+"""Background task that runs bank card payments for the checkout."""
 
 from __future__ import annotations
 
@@ -8,61 +8,61 @@ from typing import Final
 import trio
 
 from mesh.core.currency import Currency
+from mesh.messages import _
 from mesh.shell.net.network import Endpoint
 from reader.bank_cards.terminal import CardTerminal, TerminalOutcome, TerminalResponse
 from reader.tap.commands import BankCardResult, Command
 from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown, RequestCardPayment
 
 BY_HAND: Final = "by hand"
-"""Instead of an address: this till has a card terminal that no cable or network joins to it."""
-STILL_BUSY: Final = "the terminal is still busy with the card before"
+"""Configured instead of an address if staff key amounts into a standalone terminal."""
+STILL_BUSY: Final = _("the terminal is still busy with the card before")
 
 
 class CardTerminalWorker:
-    """Carries out :class:`reader.tap.events.RequestCardPayment`."""
+    """Executes `RequestCardPayment` effects. Without an `address`, every result is left for staff to confirm."""
 
     def __init__(
-        self, where: Endpoint | None, currency: Callable[[], Currency], orders: trio.MemorySendChannel[Command]
+        self, address: Endpoint | None, currency: Callable[[], Currency], commands: trio.MemorySendChannel[Command]
     ) -> None:
-        """`where` the terminal is; None: staff type the amount into it."""
-        self._terminal = None if where is None else CardTerminal(where)
-        self._currency, self._commands = currency, orders
+        self._terminal = None if address is None else CardTerminal(address)
+        self._currency, self._commands = currency, commands
         self._send, self._requests = trio.open_memory_channel[RequestCardPayment](1)
         self._is_busy = False
 
-    def submit(self, asked: RequestCardPayment) -> None:
-        """Begin; what the terminal says goes to the counter as a command."""
-        self._send.send_nowait(asked)
+    def submit(self, payment: RequestCardPayment) -> None:
+        """Start a payment. The checkout receives the result as a `BankCardResult` command."""
+        self._send.send_nowait(payment)
 
     async def run(self) -> None:
-        """Until cancelled. What is under way then is asked of staff at the next start."""
+        """Run until cancelled. Staff are asked to resolve an interrupted payment at the next start."""
         async with trio.open_nursery() as nursery:
-            async for asked in self._requests:
-                nursery.start_soon(self._handle, asked)
+            async for payment in self._requests:
+                nursery.start_soon(self._handle, payment)
 
-    async def _handle(self, asked: RequestCardPayment) -> None:
-        """One at a time. Staff may stop waiting for a request that the terminal is still busy with: behind that one no
-        other waits for its turn, or a card would be charged that nobody thinks of any more."""
+    async def _handle(self, payment: RequestCardPayment) -> None:
+        # Staff can abandon a request that the terminal is still processing. Reject later requests rather than queue
+        # them, or a card could be charged for an order that staff have also abandoned.
         if self._is_busy:
-            await self._commands.send(BankCardResult(CardNotCharged(STILL_BUSY), asked.request))
+            await self._commands.send(BankCardResult(CardNotCharged(STILL_BUSY), payment.request))
             return
         self._is_busy = True
         try:
-            said = await self._charge(asked)
+            result = await self._charge(payment)
         finally:
             self._is_busy = False
-        await self._commands.send(BankCardResult(said, asked.request))
+        await self._commands.send(BankCardResult(result, payment.request))
 
-    async def _charge(self, asked: RequestCardPayment) -> CardCharged | CardNotCharged | CardResultUnknown:
+    async def _charge(self, payment: RequestCardPayment) -> CardCharged | CardNotCharged | CardResultUnknown:
         if self._terminal is None:
             return CardResultUnknown()
-        answer = await self._terminal.charge(
-            abs(asked.amount_minor), self._currency(), gives_back=asked.amount_minor < 0
+        response = await self._terminal.charge(
+            abs(payment.amount_minor), self._currency(), is_refund=payment.amount_minor < 0
         )
-        match answer:
+        match response:
             case TerminalResponse(TerminalOutcome.PAID, reference=reference):
                 return CardCharged(reference)
-            case TerminalResponse(TerminalOutcome.DECLINED, reason=why):
-                return CardNotCharged(why)
+            case TerminalResponse(TerminalOutcome.DECLINED, reason=reason):
+                return CardNotCharged(reason)
             case _:
                 return CardResultUnknown()

@@ -1,10 +1,7 @@
-"""A wristband over nfcpy's `udp:` device, with a real chip's time (reader.chips.timing), and the ways it goes wrong.
+"""Wristband emulator on nfcpy's `udp:` device, with realistic timing (:mod:`.timing`) and torn writes.
 
-What a chip answers to a command is pure (:func:`activate_chip`). ISO-DEP chips have :class:`BlockLink` under it
-(ISO/IEC
-14443-4 blocks, the card's side, pure). :class:`Emulator` waits as air and
-memory would, keeps the image file, and can be pulled away in the middle of a write. A write is programmed block by
-block and the file follows each block, so `kill -9` tears it truly.
+:func:`activate_chip` models a chip's commands and :class:`BlockLink` the ISO-DEP transport, both without I/O.
+:class:`Emulator` adds the socket, delays and image file. It saves after each block, so `kill -9` really tears a write.
 """
 
 from __future__ import annotations
@@ -40,14 +37,14 @@ SENS_RES: Final = bytearray(b"\x44\x00")
 ISO_DEP_SEL_RES: Final = bytearray(b"\x20")
 TYPE_2_SEL_RES: Final = bytearray(b"\x00")
 FRAME_WAITING: Final = 10
-"""FWI: an answer takes at most 4096 / 13.56 MHz * 2**10 = 309 ms."""
+"""Frame waiting time integer (FWI): a response takes at most 4096 / 13.56 MHz * 2**10 = 309 ms."""
 FRAME_WAITING_S: Final = 4096 / 13.56e6 * 2**FRAME_WAITING
 FRAME_PAYLOAD_BYTES: Final = timing.FRAME_BYTES[Chip.ISO_DEP] - timing.FRAME_HEAD_BYTES
 ANSWER_TO_SELECT: Final = bytes([0x05, 0x78, 0x80, FRAME_WAITING << 4, 0x00])
 """Frames of up to 256 bytes (FSCI 8), no CID."""
 ANSWERS_TO_SELECT: Final = {
     Chip.ISO_DEP: ANSWER_TO_SELECT,
-    # A real one says FWI 7, which is 39 ms: a busy machine may take longer to play it.
+    # The real chip announces FWI 7 (39 ms), which an emulator on a busy machine could exceed.
     Chip.NTAG424: bytes([0x06, 0x77, 0x77, FRAME_WAITING << 4 | 1, 0x02, 0x80]),
 }
 WAIT_MULTIPLIER_MAX: Final = 59
@@ -61,20 +58,20 @@ NO_SUCH_COMMAND: Final = b"\x6d\x00"
 
 
 class PortTaken(LocalError):
-    """Another wristband (or program) is at this port."""
+    """The emulator's UDP port is in use."""
 
 
 class PulledAway(LocalError):
-    """The wristband left the field in the middle of a write, as it was told to."""
+    """The emulator tore a write, as requested by `tear_after_bytes`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ChipPace:
-    """How much of a chip's time is really waited for."""
+    """Emulation speed. With `is_real`, the emulator sleeps as long as a real chip would take."""
 
     is_real: bool = True
     block_us: float | None = None
-    """To program one block (16 bytes, or a page of 4), whatever the chip's table says."""
+    """Overrides the time to program one block (16 bytes, or a 4-byte page), in microseconds."""
 
 
 REAL_CHIP: Final = ChipPace()
@@ -82,8 +79,8 @@ NO_WAITING: Final = ChipPace(is_real=False)
 
 
 @dataclass(frozen=True, slots=True)
-class ChipResponse:
-    """What the applet says, and what it programs before it says so."""
+class EmulatorResponse:
+    """The response `data`, to be sent after the bytes `program` have been written to memory at `offset`."""
 
     data: bytes
     offset: int = 0
@@ -91,50 +88,50 @@ class ChipResponse:
 
 
 class Applet:
-    """The application on the chip: one file of two slots (see `iso_dep.py`)."""
+    """The tapmesh ISO-DEP application: one file with two slots (see :mod:`.iso_dep`)."""
 
     def __init__(self, serial: bytes) -> None:
         self._serial = serial
         self._selected = False
 
-    def answer(self, command: bytes, memory: bytes) -> ChipResponse:
-        """Judge one command against the memory as it is; whatever the bytes are, there is an answer."""
+    def answer(self, command: bytes, memory: bytes) -> EmulatorResponse:
+        """Return the response to one APDU without modifying `memory`. Never raises."""
         if len(command) < 5 or command[0] != 0:
-            return ChipResponse(WRONG_LENGTH)
+            return EmulatorResponse(WRONG_LENGTH)
         offset, length = int.from_bytes(command[2:4], "big"), command[4]
         match command[1]:
             case ins if ins == INS_SELECT:
                 self._selected = command[5 : 5 + length] == AID
-                return ChipResponse(self._serial + STATUS_OK if self._selected else NOT_FOUND)
+                return EmulatorResponse(self._serial + STATUS_OK if self._selected else NOT_FOUND)
             case ins if ins not in {INS_READ_BINARY, INS_UPDATE_BINARY}:
-                return ChipResponse(NO_SUCH_COMMAND)
+                return EmulatorResponse(NO_SUCH_COMMAND)
             case _ if not self._selected:
-                return ChipResponse(NOT_SELECTED)
+                return EmulatorResponse(NOT_SELECTED)
             case _ if offset + length > FILE_BYTES:
-                return ChipResponse(OUT_OF_FILE)
+                return EmulatorResponse(OUT_OF_FILE)
             case ins if ins == INS_READ_BINARY:
-                return ChipResponse(memory[offset : offset + length] + STATUS_OK)
+                return EmulatorResponse(memory[offset : offset + length] + STATUS_OK)
             case _ if len(command) != 5 + length:
-                return ChipResponse(WRONG_LENGTH)
+                return EmulatorResponse(WRONG_LENGTH)
             case _:
-                return ChipResponse(STATUS_OK, offset, command[5:])
+                return EmulatorResponse(STATUS_OK, offset, command[5:])
 
 
-def activate_chip(image: CardImage) -> Callable[[bytes, bytes], ChipResponse]:
-    """What the wristband's chip answers to a command and its memory, from this activation on."""
+def activate_chip(image: CardImage) -> Callable[[bytes, bytes], EmulatorResponse]:
+    """Return the command handler `(command, memory) -> response` of a freshly activated chip."""
     match image.chip:
         case Chip.ISO_DEP:
             return Applet(image.serial).answer
         case Chip.NTAG424:
             chip: Ntag424 | PagedChip = Ntag424()
-        case small:
-            chip = PagedChip(timing.LAYOUTS[small])
-    return lambda command, memory: ChipResponse(*chip.answer(command, memory))
+        case ntag21x:
+            chip = PagedChip(timing.LAYOUTS[ntag21x])
+    return lambda command, memory: EmulatorResponse(*chip.answer(command, memory))
 
 
 @dataclass(slots=True)
 class BlockLink:
-    """The card's side of ISO/IEC 14443-4 blocks for one activation: chaining, and repeats of what got lost."""
+    """The chip's side of the ISO/IEC 14443-4 block protocol for one activation: chaining and retransmission."""
 
     payload: int = FRAME_PAYLOAD_BYTES
     _received: bytes = b""
@@ -143,7 +140,7 @@ class BlockLink:
     _number: int = 1
 
     def receive(self, block: bytes) -> tuple[bytes | None, bytes | None]:
-        """Take one block; return (block to answer with, whole command to be answered), either or both `None`."""
+        """Process one block and return (block to send, reassembled command). Either may be None."""
         control = block[0] if block else 0
         if control & 0xE2 == 0x02:
             self._number = control & 1
@@ -152,7 +149,7 @@ class BlockLink:
                 return self._remember(bytes([0xA2 | self._number])), None
             command, self._received = self._received, b""
             return None, command
-        if control & 0xF6 == 0xB2:  # R(NAK): the last answer got lost, or the last command did
+        if control & 0xF6 == 0xB2:  # R(NAK): the last command or its response was lost
             return (self._last if control & 1 == self._number else bytes([0xA2 | self._number])), None
         if control & 0xF6 == 0xA2 and self._to_send:
             self._number = control & 1
@@ -162,7 +159,7 @@ class BlockLink:
         return None, None
 
     def answer(self, data: bytes) -> bytes:
-        """The first block of an answer to the whole command."""
+        """Start sending a response and return its first block."""
         self._to_send = data
         return self._next_block()
 
@@ -177,17 +174,17 @@ class BlockLink:
 
 @dataclass(slots=True)
 class Emulator:
-    """One wristband at one port of 127.0.0.1. :meth:`run` blocks; `report` hears what happens, in the same thread."""
+    """An emulated wristband on a loopback port. :meth:`run` blocks and calls `report(event, byte_count)`."""
 
     path: Path
     port: int
     pace: ChipPace = REAL_CHIP
     tear_after_bytes: int | None = None
-    """Be pulled away once this many bytes of what is written next are programmed."""
+    """If set, leave the field after programming this many more bytes."""
     report: Callable[[str, int], None] = lambda name, count: None
     _image: CardImage = field(init=False)
     _before: bytes | None = field(init=False, default=None)
-    """The memory before the write that is under way."""
+    """Memory contents before the write in progress."""
     _frontend: Any = field(init=False)
     _stopped: bool = field(init=False, default=False)
 
@@ -221,8 +218,8 @@ class Emulator:
         self._stopped = True
 
     def _serve_iso_dep(self) -> None:
-        """Serve one reader from its RATS until its field is gone."""
-        chip, ask = self._image.chip, activate_chip(self._image)
+        """Serve one reader from its RATS (request for answer to select) until the field is switched off."""
+        chip, respond = self._image.chip, activate_chip(self._image)
         link = BlockLink(timing.FRAME_BYTES[chip] - timing.FRAME_HEAD_BYTES)
         self._wait(timing.activation(chip).air_us)
         reply: bytes | None = ANSWERS_TO_SELECT[chip]
@@ -232,28 +229,31 @@ class Emulator:
                 return
             reply, command = link.receive(received)
             if command is not None:
-                answer = ask(command, self._image.memory)
-                if answer.program:
-                    if not self._extend_waiting_time(answer.program):
+                response = respond(command, self._image.memory)
+                if response.program:
+                    if not self._extend_waiting_time(response.program):
                         return
-                    self._program(answer)
-                reply = link.answer(answer.data)
-                if answer.data[-2:] == STATUS_OK:
+                    self._program(response)
+                reply = link.answer(response.data)
+                if response.data[-2:] == STATUS_OK:
                     self._wait(timing.command(chip, command).air_us)
 
     def _serve_type_2(self, received: bytes | None) -> None:
-        """Serve one reader from its first command until its field is gone, or it was told no."""
-        layout, ask = timing.LAYOUTS[self._image.chip], activate_chip(self._image)
+        """Serve one reader from its first command until the field is switched off or it polls again."""
+        layout, respond = timing.LAYOUTS[self._image.chip], activate_chip(self._image)
         self._wait(timing.activation(self._image.chip).air_us)
         while received is not None and not self._stopped:
-            answer = ask(received, self._image.memory)
-            # A slot takes several writes; rolling back goes from one record to another.
-            is_last = answer.offset // PAGE_BYTES in {layout.first + SLOT_PAGES - 1, layout.first + 2 * SLOT_PAGES - 1}
-            if answer.program:
-                self._program(answer, is_whole=is_last)
-            if answer.data != NAK:
+            response = respond(received, self._image.memory)
+            # A slot spans several pages, but the rollback history keeps complete records only.
+            is_last = response.offset // PAGE_BYTES in {
+                layout.first + SLOT_PAGES - 1,
+                layout.first + 2 * SLOT_PAGES - 1,
+            }
+            if response.program:
+                self._program(response, completes_record=is_last)
+            if response.data != NAK:
                 self._wait(timing.command(self._image.chip, received).air_us)
-            received = self._exchange(answer.data)
+            received = self._exchange(response.data)
 
     def _exchange(self, reply: bytes | None) -> bytes | None:
         """Send a block (or stay silent) and return the next one; `None` when the field is gone."""
@@ -271,33 +271,33 @@ class Emulator:
         return None
 
     def _extend_waiting_time(self, program: bytes) -> bool:
-        """Ask the reader for time first if programming takes long; `False` when the field is gone."""
+        """Request a waiting time extension (WTX) if the write needs one. Return False if the field is gone."""
         needed_s = 1.5 * math.ceil(len(program) / timing.block_bytes(self._image.chip)) * self._block_us / 1e6
         if needed_s <= FRAME_WAITING_S:
             return True
         multiplier = min(math.ceil(needed_s / FRAME_WAITING_S), WAIT_MULTIPLIER_MAX)
         return self._exchange(bytes([0xF2, multiplier])) is not None
 
-    def _program(self, answer: ChipResponse, *, is_whole: bool = True) -> None:
-        """Program block by block, or raise :class:`PulledAway`. `is_whole`: with this, one record is written."""
+    def _program(self, response: EmulatorResponse, *, completes_record: bool = True) -> None:
+        """Write to memory block by block, or raise :class:`PulledAway`."""
         self._before = self._image.memory if self._before is None else self._before
-        self.report("programming", len(answer.program))
-        left, size = self.tear_after_bytes, timing.block_bytes(self._image.chip)
-        end = len(answer.program) if left is None else min(left, len(answer.program))
+        self.report("programming", len(response.program))
+        remaining, size = self.tear_after_bytes, timing.block_bytes(self._image.chip)
+        end = len(response.program) if remaining is None else min(remaining, len(response.program))
         for start in range(0, end, size):
             time.sleep(self._block_us / 1e6)
-            block = answer.program[start : min(start + size, end)]
-            self._image = self._image.programmed(answer.offset + start, block)
+            block = response.program[start : min(start + size, end)]
+            self._image = self._image.programmed(response.offset + start, block)
             save_image(self.path, self._image)
-        if left is not None and left <= len(answer.program):
+        if remaining is not None and remaining <= len(response.program):
             self.report("torn", end)
             raise PulledAway(f"pulled away after {end} bytes of a write")
-        if left is not None:
-            self.tear_after_bytes = left - len(answer.program)
-        if is_whole:
+        if remaining is not None:
+            self.tear_after_bytes = remaining - len(response.program)
+        if completes_record:
             self._image, self._before = self._image.remembering(self._before), None
             save_image(self.path, self._image)
-            self.report("programmed", len(answer.program))
+            self.report("programmed", len(response.program))
 
     @property
     def _block_us(self) -> float:

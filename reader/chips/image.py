@@ -1,8 +1,7 @@
-"""The file that holds an emulated wristband: who the chip is, what it remembers, and what it remembered before.
+"""Image files of emulated wristbands: chip identity, memory and earlier memory snapshots.
 
-Deterministic CBOR: ``[1, uid(7), serial, memory, [earlier memory, ...]]``, replaced as a whole, so that an image is
-always one state or the next. The size of the memory says which chip it is. Real chips forget their past; the history is
-what `rollback` attacks with.
+The format is deterministic CBOR, ``[1, uid(7), serial, memory, [earlier memory, ...]]``, replaced atomically. The
+memory size identifies the chip type. Real chips have no history; it exists to simulate rollback attacks.
 """
 
 from __future__ import annotations
@@ -32,52 +31,52 @@ from reader.chips.timing import LAYOUTS, Chip
 IMAGE_VERSION: Final = 1
 UID_BYTES: Final = 7
 UID_MANUFACTURER: Final = 0x02
-"""ISO/IEC 7816-6; not 0x04, at which nfcpy starts to probe for its maker's products."""
+"""ISO/IEC 7816-6 manufacturer code. Not NXP's 0x04, which makes nfcpy probe for NXP products."""
 
 
 NDEF_SIZES: Final = {Chip.NTAG213: 0x12, Chip.NTAG215: 0x3E, Chip.NTAG216: 0x6D}
-"""What the capability container says (NXP, NTAG213/215/216, rev. 3.2, 8.5.6), in units of 8 bytes."""
+"""NDEF size in the capability container, in units of 8 bytes (NXP, NTAG213/215/216, rev. 3.2, 8.5.6)."""
 NO_CARD: Final = bytes(8)
 NO_EVENT: Final = bytes(4)
 _CHIP_BY_MEMORY_SIZE: Final = {
     FILE_BYTES: Chip.ISO_DEP,
     NDEF_BYTES: Chip.NTAG424,
-    **{(of.last + 1) * PAGE_BYTES: chip for chip, of in LAYOUTS.items()},
+    **{(layout.last + 1) * PAGE_BYTES: chip for chip, layout in LAYOUTS.items()},
 }
-"""By the size of their memory; of an NTAG 424 DNA that is its NDEF file, the one that anybody may write."""
+"""An NTAG 424 DNA image contains only the NDEF file, the only file that is writable without a key."""
 
 
 class BadImage(LocalError):
-    """The file is not a wristband's image."""
+    """A wristband image is invalid, or cannot be read, written or changed as requested."""
 
 
 @dataclass(frozen=True, slots=True)
 class CardImage:
-    """One wristband."""
+    """The persistent state of an emulated wristband."""
 
     uid: bytes
     serial: bytes
     memory: bytes
     history: tuple[bytes, ...] = ()
-    """Earlier memories, oldest first, one for each finished write."""
+    """Memory snapshots from before each completed write, oldest first."""
 
     @property
     def chip(self) -> Chip:
         return _CHIP_BY_MEMORY_SIZE[len(self.memory)]
 
     def programmed(self, offset: int, data: bytes) -> CardImage:
-        """The image with some bytes programmed."""
+        """Return a copy with `data` written at byte `offset`."""
         memory = self.memory[:offset] + data + self.memory[offset + len(data) :]
         assert len(memory) == len(self.memory)
         return replace(self, memory=memory)
 
     def remembering(self, earlier: bytes) -> CardImage:
-        """The image with one more memory in its history."""
-        kept = min(CARD_IMAGE_HISTORY_MAX, (CARD_IMAGE_BYTES_MAX - 64) // (len(earlier) + 3) - 1)
-        return replace(self, history=(*self.history, earlier)[-kept:])
+        """Return a copy with the snapshot `earlier` appended to its bounded history."""
+        capacity = min(CARD_IMAGE_HISTORY_MAX, (CARD_IMAGE_BYTES_MAX - 64) // (len(earlier) + 3) - 1)
+        return replace(self, history=(*self.history, earlier)[-capacity:])
 
     def rolled_back(self, seq: int) -> CardImage:
-        """The image as it last was when its newest record had this seq, or :class:`BadImage`."""
+        """Return a copy restored to the latest snapshot with this sequence number, or raise :class:`BadImage`."""
         for memory in (self.memory, *reversed(self.history)):
             if newest_seq(memory) == seq:
                 return replace(self, memory=memory).remembering(self.memory)
@@ -86,7 +85,7 @@ class CardImage:
 
 
 def sealed_slots(memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT) -> tuple[bytes, ...]:
-    """Both slots as a reader sees them that knows card and event: small chips do not hold these."""
+    """Return both slots. Packed records omit the wristband and event ids, so `card` and `event` supply them."""
     layout = LAYOUTS.get(_CHIP_BY_MEMORY_SIZE[len(memory)])
     if layout is None:
         first = len(memory) - FILE_BYTES
@@ -95,7 +94,7 @@ def sealed_slots(memory: bytes, card: bytes = NO_CARD, event: bytes = NO_EVENT) 
 
 
 def slot_records(memory: bytes) -> tuple[WristbandRecord | None, ...]:
-    """The records in the slots, as far as they parse; their seals are not checked here."""
+    """Decode each slot's record without verifying it. Unparsable slots give None."""
     records: list[WristbandRecord | None] = []
     for slot in sealed_slots(memory):
         try:
@@ -111,7 +110,7 @@ def newest_seq(memory: bytes) -> int:
 
 
 def blank_image(serial: bytes | None = None, chip: Chip = Chip.ISO_DEP) -> CardImage:
-    """A new wristband; its uid and serial are random unless the serial is given, which then decides the uid too."""
+    """Create a factory-fresh image. The uid is derived from `serial`, which is random by default."""
     serial = secrets.token_bytes(SERIAL_BYTES) if serial is None else serial
     if len(serial) != SERIAL_BYTES:
         raise BadImage(f"a serial has {SERIAL_BYTES} bytes ({2 * SERIAL_BYTES} hexadecimal digits)")
@@ -136,7 +135,7 @@ def load_image(path: Path) -> CardImage:
         raise BadImage(f"{path} is not a wristband's image: {error}") from error
     match fields:
         case [version, bytes(uid), bytes(serial), bytes(memory), list(history)] if version == IMAGE_VERSION:
-            earlier = [one for one in history if isinstance(one, bytes) and len(one) == len(memory)]
+            earlier = [snapshot for snapshot in history if isinstance(snapshot, bytes) and len(snapshot) == len(memory)]
         case _:
             raise BadImage(f"{path} is not a wristband's image of this version")
     serial_bytes = SERIAL_BYTES if _CHIP_BY_MEMORY_SIZE.get(len(memory)) is Chip.ISO_DEP else 0
@@ -150,11 +149,11 @@ def load_image(path: Path) -> CardImage:
 
 
 def save_image(path: Path, image: CardImage) -> None:
-    """Replace the file as a whole, or raise :class:`BadImage`. Not fsynced: chips are the power cut here, not disks."""
+    """Replace the file atomically, or raise :class:`BadImage`. No fsync: host power loss is not emulated."""
     data = encode([IMAGE_VERSION, image.uid, image.serial, image.memory, list(image.history)])
-    beside = path.with_name(f".{path.name}.{os.getpid()}")
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
-        beside.write_bytes(data)
-        beside.replace(path)
+        temporary.write_bytes(data)
+        temporary.replace(path)
     except OSError as error:
         raise BadImage(f"cannot write the wristband's image {path}: {error.strerror}") from error

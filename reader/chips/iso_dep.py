@@ -1,16 +1,16 @@
 """Profile of ISO-DEP chips (Type 4A, ISO/IEC 14443-4): two slots of 106 bytes in one file.
 
-| command | bytes | answer |
+| command | bytes | response |
 |---|---|---|
-| SELECT by name | ``00 A4 04 00 <length> <name> 00`` | ``9000``, before it what the application says |
+| SELECT by name | ``00 A4 04 00 <length> <name> 00`` | application data, ``9000`` |
 | SELECT of a file | ``00 A4 00 0C 02 <identifier>`` | ``9000`` |
 | READ BINARY | ``00 B0 <offset, 2> <length>`` | data, ``9000`` |
 | UPDATE BINARY | ``00 D6 <offset, 2> <length> <data>`` | ``9000`` once all blocks are programmed |
 
-Two applications can hold the file. One is our own: its name is proprietary (``F0``, ISO 7816-5), ends in "TAPMESH", and
-it answers a serial number of 8 bytes. It exists in the emulator only. The other is that of every NFC Forum Type 4 tag;
-an NTAG 424 DNA has it as delivered, with an NDEF file of 256 bytes that anybody may read and write. The slots are its
-last 212 bytes, so that a short link for phones fits in before them, and the uid says which wristband it is.
+The reader first selects the tapmesh application, which has a proprietary AID (``F0``, ISO 7816-5), returns an 8-byte
+serial number and exists only in the emulator. It falls back to the standard NFC Forum Type 4 application, where a
+factory-fresh NTAG 424 DNA has an unprotected 256-byte NDEF file. The slots occupy the last 212 bytes of that file,
+leaving room for a short URL, and the uid alone identifies the wristband.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Final
 
 from mesh.entries.wristband_record import SIGNED_RECORD_BYTES
+from mesh.messages import _
 from reader.chips.profile import ChipIdentity, ChipRefused, SealKind, WristbandContext
 
 AID: Final = b"\xf0TAPMESH"
@@ -37,17 +38,16 @@ SELECT_TYPE_4: Final = bytes([0x00, INS_SELECT, 0x04, 0x00, len(TYPE_4_NAME)]) +
 SELECT_NDEF: Final = bytes.fromhex("00a4000c02e104")
 NDEF_BYTES: Final = 256
 NDEF_FIRST: Final = NDEF_BYTES - FILE_BYTES
-"""Where slot 0 is in the NDEF file."""
+"""Offset of slot 0 in the NDEF file."""
 
 
 class IsoDepChip:
-    """An activated ISO-DEP chip; `transceive` sends one command and returns its answer with the status word."""
+    """`ChipProfile` for ISO-DEP. `transceive` sends one APDU and returns the response, including the status word."""
 
     def __init__(self, uid: bytes, transceive: Callable[[bytes], bytes]) -> None:
         self._uid = uid
         self._transceive = transceive
-        self._first = 0
-        """Where slot 0 is in the file."""
+        self._slots_offset = 0
 
     @property
     def capacity(self) -> int:
@@ -58,18 +58,18 @@ class IsoDepChip:
         return SealKind.ED25519
 
     def select(self) -> ChipIdentity:
-        answer = self._transceive(SELECT_COMMAND)
-        if answer[-2:] != STATUS_OK:
+        response = self._transceive(SELECT_COMMAND)
+        if response[-2:] != STATUS_OK:
             self._command(SELECT_TYPE_4)
             self._command(SELECT_NDEF)
-            self._first = NDEF_FIRST
+            self._slots_offset = NDEF_FIRST
             return ChipIdentity(self._uid, b"")
-        if len(answer) != SERIAL_BYTES + len(STATUS_OK):
-            raise ChipRefused("this chip answers to our name but not as a wristband does")
-        return ChipIdentity(self._uid, answer[:SERIAL_BYTES])
+        if len(response) != SERIAL_BYTES + len(STATUS_OK):
+            raise ChipRefused(_("this chip answers to our name but not as a wristband does"))
+        return ChipIdentity(self._uid, response[:SERIAL_BYTES])
 
     def enter(self, card: WristbandContext | None) -> None:
-        """Nothing to be told: the record says whose it is, and its seal who wrote it."""
+        """Do nothing: signed records are self-contained."""
 
     def read_slots(self) -> tuple[bytes, bytes]:
         data = self._read(0, FILE_BYTES)
@@ -80,26 +80,28 @@ class IsoDepChip:
 
     def write_slot(self, index: int, data: bytes) -> None:
         assert index in {0, 1} and len(data) == SIGNED_RECORD_BYTES
-        offset = (self._first + index * SIGNED_RECORD_BYTES).to_bytes(2, "big")
+        offset = (self._slots_offset + index * SIGNED_RECORD_BYTES).to_bytes(2, "big")
         self._command(bytes([0x00, INS_UPDATE_BINARY]) + offset + bytes([len(data)]) + data)
 
     def _read(self, offset: int, length: int) -> bytes:
-        place = (self._first + offset).to_bytes(2, "big")
-        data = self._command(bytes([0x00, INS_READ_BINARY]) + place + bytes([length]))
+        address = (self._slots_offset + offset).to_bytes(2, "big")
+        data = self._command(bytes([0x00, INS_READ_BINARY]) + address + bytes([length]))
         if len(data) != length:
             raise ChipRefused(f"the wristband answered {len(data)} bytes where {length} were asked for")
         return data
 
     def _command(self, command: bytes) -> bytes:
-        answer = self._transceive(command)
-        if answer[-2:] != STATUS_OK:
-            status = answer[-2:].hex() or "nothing"
-            raise ChipRefused(f"this is not a wristband of ours, or it is out of order (status {status})")
-        return answer[:-2]
+        response = self._transceive(command)
+        if response[-2:] != STATUS_OK:
+            status = response[-2:].hex() or "nothing"
+            raise ChipRefused(
+                _("this is not a wristband of ours, or it is out of order (status {status})").format(status=status)
+            )
+        return response[:-2]
 
 
 def tap_commands(*, is_type_4: bool) -> list[tuple[str, bytes]]:
-    """What a tap that charges sends, by stage; `is_type_4` is a chip without our own application."""
+    """Return (stage, APDU) for each command of an approved tap. `is_type_4` selects the NDEF fallback."""
     write = bytes([0x00, INS_UPDATE_BINARY, 0, 0, SIGNED_RECORD_BYTES]) + bytes(SIGNED_RECORD_BYTES)
     return [
         ("read", SELECT_COMMAND),

@@ -1,11 +1,8 @@
-"""Exchanges with an activated chip through nfcpy, without what its driver does again before each of them.
+"""Frame exchange that skips nfcpy's redundant setup on PN531, PN532 and PN533 readers.
 
-For every exchange nfcpy's driver of the PN531, PN532 and PN533 reads three registers, writes them back, and sets the
-time limit: four commands over USB or a serial line where one is enough, and a tap of a chip with pages has ten
-exchanges. Here the first exchange of an activation goes through nfcpy as it is; those after it with the same time limit
-go straight to the command that does the work. Other drivers are used as they are.
-`tests/unit/reader/chips/test_nfc_hardware.py`
-counts.
+Before every exchange, nfcpy's driver reads three registers, writes them back and sets the timeout. That makes four
+USB or serial commands instead of one, and an NTAG21x tap has ten exchanges. Here only the first exchange goes through
+nfcpy; later ones with the same timeout call the chipset directly. Other drivers are unaffected.
 """
 
 from __future__ import annotations
@@ -17,13 +14,13 @@ import nfc.clf
 import nfc.clf.pn53x
 
 HOST_S: Final = 0.1
-"""What nfcpy adds to a chip's time limit for the way between computer and device."""
+"""The margin that nfcpy adds to a chip timeout for the link between host and reader, in seconds."""
 LONGEST_LIMIT: Final = 15
 _NO_ANSWER: Final = 0x01
 
 
 class ChipChannel:
-    """One activation of one chip; the same exceptions as `ContactlessFrontend.exchange`."""
+    """The connection to a chip for one activation. Raises the same exceptions as `ContactlessFrontend.exchange`."""
 
     def __init__(self, frontend: Any, *, is_type_2: bool) -> None:
         self._frontend = frontend
@@ -31,19 +28,19 @@ class ChipChannel:
         self._configured_timeout_s: float | None = None
 
     def exchange(self, data: bytearray, timeout: float) -> Any:
-        """Send a frame and return the chip's, both without CRC; `timeout` in seconds."""
+        """Send a frame and return the response, both without CRC. `timeout` is in seconds."""
         if timeout == self._configured_timeout_s:
             with self._frontend.lock:
                 device = self._frontend.device
                 if device is not None:
                     return self._exchange_directly(device, data, timeout)
-        answer = self._frontend.exchange(data, timeout)
+        response = self._frontend.exchange(data, timeout)
         if isinstance(self._frontend.device, nfc.clf.pn53x.Device):
             self._configured_timeout_s = timeout
-        return answer
+        return response
 
     def _exchange_directly(self, device: Any, data: bytearray, timeout: float) -> Any:
-        """As the end of nfcpy's `pn53x.Device.send_cmd_recv_rsp`."""
+        """Perform only the final step of nfcpy's `pn53x.Device.send_cmd_recv_rsp`."""
         send = device._tt2_send_cmd_recv_rsp if self._is_type_2 else device.chipset.in_communicate_thru  # noqa: SLF001
         try:
             return send(data, device_limit_s(timeout) + HOST_S)
@@ -58,10 +55,10 @@ class ChipChannel:
 
 
 def device_limit_s(timeout: float) -> float:
-    """How long the device waits for the chip: nfcpy rounds up to 100 us * 2**n, and gives it that limit.
+    """Return the reader's effective timeout in seconds: nfcpy rounds `timeout` up to 100 us * 2**n.
 
-    A host that stopped waiting before would take the late answer for that of its next command: an ACR122U cannot give a
-    command up.
+    The host must wait at least this long. An ACR122U cannot abort a command, so a late response would be mistaken for
+    the response to the next command.
     """
-    wanted_us = int(timeout * 1e6)
-    return (100 << next((n for n in range(LONGEST_LIMIT) if wanted_us >> n <= 100), LONGEST_LIMIT)) / 1e6
+    timeout_us = int(timeout * 1e6)
+    return (100 << next((n for n in range(LONGEST_LIMIT) if timeout_us >> n <= 100), LONGEST_LIMIT)) / 1e6

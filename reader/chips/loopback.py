@@ -1,16 +1,14 @@
-"""nfcpy's `udp:` device, kept on this machine: the one place where its sockets are bound.
+"""Loopback-only variants of nfcpy's `udp:` device, which connects readers to emulated wristbands.
 
-nfcpy 1.0.4 binds its listener to 0.0.0.0 and leaves the reader's socket unbound, so that anybody on the network could
-play wristband or reader. Both are bound to 127.0.0.1 here. Six more things differ from the original:
+nfcpy 1.0.4 listens on 0.0.0.0 and leaves the reader's socket unbound, so anyone on the network could impersonate
+either side. These classes bind both to 127.0.0.1. They also differ from nfcpy as follows:
 
-* A wristband keeps its socket across activations; the original closes and binds it again, and polls in between are
-  lost (docs/adr/0010-nfcpy.md).
-* A reader gives a poll :data:`POLL_S` instead of one second, so that a wristband that has just come is seen at once.
-* A reader that sends a frame no longer listens for the answer to the one before, which a busy machine may bring late.
-* Any port will do; the original looks its number up in the table of services and fails on those that have a name.
-* A wristband that is polled in the middle of an exchange starts over, as one does whose reader lost power.
-* A missed radio deadline counts only once the emulator has caught up or exited. A real chip responds in time or is
-  gone, but an emulator is a process that a busy machine can delay.
+* The wristband keeps its socket between activations. nfcpy rebinds it and loses polls (docs/adr/0010-nfcpy.md).
+* A poll times out after :data:`POLL_S` instead of one second, so a new wristband is detected promptly.
+* The reader discards late responses to earlier frames before it sends.
+* Any port works. nfcpy fails on ports that have a name in the services database.
+* A poll during an exchange resets the wristband, as a loss of reader power would.
+* A timeout is reported only once the emulator has caught up or exited. Unlike a real chip, it can be descheduled.
 """
 
 from __future__ import annotations
@@ -27,9 +25,9 @@ import nfc.clf.udp
 
 LOOPBACK: Final = "127.0.0.1"
 POLL_S: Final = 0.05
-"""How long a wristband has to answer a poll."""
+"""Poll timeout in seconds."""
 STALL_S_MAX: Final = 5.0
-"""How long a reader waits past a deadline for an emulator that has neither caught up nor exited."""
+"""Seconds to wait past a deadline for an emulator that has neither caught up nor exited."""
 PING: Final = "PING"
 """A frame type that the emulator echoes. It takes the place of the bit rate, so plain nfcpy ignores it."""
 FRAME_BYTES_MAX: Final = 1024
@@ -40,7 +38,7 @@ _Frame: TypeAlias = "tuple[str, bytearray, tuple[str, int]]"
 
 
 class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships no types
-    """The reader's side: an unused port of 127.0.0.1, polling the wristband's port."""
+    """The reader's side: polls the wristband's port from an ephemeral loopback port."""
 
     socket: socket.socket | None
 
@@ -53,7 +51,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
         try:
             return super().sense_tta(target)
         except (ValueError, IndexError):
-            return None  # whatever answered does not speak nfcpy's frames
+            return None  # The response is not an nfcpy frame.
         finally:
             self._wait_s_max = math.inf
 
@@ -93,7 +91,7 @@ class LoopbackReader(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships n
 
 
 class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ships no types
-    """The wristband's side: bound to its port of 127.0.0.1 once, for as long as it lives."""
+    """The wristband's side: stays bound to its loopback port until closed."""
 
     socket: socket.socket | None
 
@@ -145,7 +143,7 @@ class LoopbackWristband(nfc.clf.udp.Device):  # type: ignore[misc]  # nfcpy ship
 
 
 def _init_device(device: Any, port: int) -> None:
-    """What nfcpy's own constructor sets, without its lookup of host and port."""
+    """Initialise the device like nfcpy's constructor, but without its host and service lookup."""
     device.addr = (LOOPBACK, port)
     device._path = f"{LOOPBACK}:{port}"  # noqa: SLF001 - as the base class does
     device.socket = None

@@ -1,21 +1,20 @@
-"""Profile of NTAG213, NTAG215 and NTAG216 (Type 2): two slots of 24 bytes in the last pages of user memory.
+"""Profile of NTAG213, NTAG215 and NTAG216 (Type 2): two 24-byte slots in the last pages of user memory.
 
-A page has 4 bytes and is what a write programs. Addresses are those of the data sheet (NXP, NTAG213/215/216, rev. 3.2):
+The unit of writing is a 4-byte page. Page addresses follow the data sheet (NXP, NTAG213/215/216, rev. 3.2):
 
-| NTAG213 | 215 | 216 | |
+| NTAG213 | 215 | 216 | contents |
 |---|---|---|---|
 | 00-03 | 00-03 | 00-03 | serial number, lock bits, capability container: never written, so phones see a valid tag |
-| 04-1B | 04-75 | 04-D5 | free for an NDEF message, a link for phones: never written |
+| 04-1B | 04-75 | 04-D5 | free for an NDEF message such as a URL: never written |
 | 1C-27 | 76-81 | D6-E1 | slot 0 and slot 1: one packed record each (mesh.entries.packed_record) |
-| 29 | 83 | E3 | CFG0 with AUTH0, the first page that needs the password: slot 0, from the first record on |
-| 2B-2C | 85-86 | E5-E6 | the password, and the word that the chip answers to it: can be written, never read |
+| 29 | 83 | E3 | CFG0, whose AUTH0 byte is the first write-protected page: set to slot 0 with the first record |
+| 2B-2C | 85-86 | E5-E6 | password and password acknowledge (PACK): write-only |
 
-A phone writes its messages from page 04 on and would have to write 96 bytes or more to reach a slot; from the first
-record on the chip refuses it there. Reading stays free. The password travels in clear, so it keeps out phones and
-accidents, not somebody with a radio tool: docs/CHIPS.md.
+Phones write from page 04 and reach a slot only after 96 bytes, where the password stops them. Reads are unprotected.
+The password is sent in clear, so it prevents accidents but does not stop an attacker with a sniffer (docs/CHIPS.md).
 
-AUTHLIM stays 0. With a limit anybody could lock a stranger's wristband for ever with a few wrong passwords; without
-one, trying half of all 2**32 takes about three months in the field.
+AUTHLIM stays 0, because an attempt limit would let anyone lock a stranger's wristband permanently. Without a limit,
+trying half of the 2**32 passwords takes about three months of continuous contact.
 """
 
 from __future__ import annotations
@@ -25,6 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.entries.packed_record import MAC_RECORD_BYTES, PACKED_SLOT_BYTES, derive_chip_password, expand, pack
+from mesh.messages import _
 from reader.chips.profile import ChipIdentity, ChipLost, ChipRefused, SealKind, WristbandContext
 
 PAGE_BYTES: Final = 4
@@ -39,17 +39,17 @@ WRITE: Final = 0xA2
 PWD_AUTH: Final = 0x1B
 ACK: Final = b"\x0a"
 AUTH0: Final = 3
-"""The byte of CFG0 that says from which page on the password is needed."""
+"""Index in CFG0 of the byte that gives the first protected page."""
 STRONG_MODULATION: Final = 0x04
-"""Of CFG0, byte 0; on from the factory, and what makes a small antenna heard."""
+"""Flag in byte 0 of CFG0. Set at the factory and needed by small antennas."""
 PASSWORD_AT: Final = 2
 ANSWER_AT: Final = 3
-"""Pages above CFG0."""
+"""Page offsets from CFG0 of the password and its acknowledge (PACK)."""
 
 
 @dataclass(frozen=True, slots=True)
 class NtagLayout:
-    """Where one chip of the family has what; page addresses."""
+    """Page addresses of one NTAG21x model."""
 
     name: str
     config: int
@@ -62,7 +62,7 @@ class NtagLayout:
 
     @property
     def last(self) -> int:
-        """The last page of all."""
+        """The last page of the chip."""
         return self.config + ANSWER_AT
 
 
@@ -74,20 +74,20 @@ VERSIONS: Final = {
     bytes.fromhex("0004040201001103"): NTAG215,
     bytes.fromhex("0004040201001303"): NTAG216,
 }
-"""What GET_VERSION answers: maker, family, type, major and minor version, size, protocol."""
+"""Layouts by GET_VERSION response: vendor, type, subtype, major and minor version, size, protocol."""
 MINOR_VERSION: Final = 5
-"""The byte that a new production run may change: it is taken as 0."""
+"""Index of the minor version byte, which is ignored because it can change between production runs."""
 UNSUPPORTED_CHIPS: Final = {
-    bytes.fromhex("0004030101000b03"): "a MIFARE Ultralight EV1, which this version cannot write",
-    bytes.fromhex("0004030101000e03"): "a MIFARE Ultralight EV1, which this version cannot write",
-    bytes.fromhex("0004030401000f03"): "a MIFARE Ultralight AES, which this version cannot write",
+    bytes.fromhex("0004030101000b03"): _("a MIFARE Ultralight EV1, which this version cannot write"),
+    bytes.fromhex("0004030101000e03"): _("a MIFARE Ultralight EV1, which this version cannot write"),
+    bytes.fromhex("0004030401000f03"): _("a MIFARE Ultralight AES, which this version cannot write"),
 }
 
 
 class Ntag21xChip:
-    """An activated chip. `transceive` sends one command, without CRC, and returns the answer: one byte is ACK or NAK.
+    """`ChipProfile` for NTAG21x. `transceive` exchanges one frame without CRC; a one-byte response is ACK or NAK.
 
-    `is_there` says whether the chip can still be found: one that does not know a command may just be silent.
+    `is_there` polls for the chip again, to distinguish a removed chip from one that ignores an unsupported command.
     """
 
     def __init__(self, uid: bytes, transceive: Callable[[bytes], bytes], is_there: Callable[[], bool]) -> None:
@@ -98,7 +98,7 @@ class Ntag21xChip:
         self._card = b""
         self._event = b""
         self._password = b""
-        self._answer = b""
+        self._password_ack = b""
         self._config = b""
         self._is_authenticated = False
 
@@ -111,7 +111,7 @@ class Ntag21xChip:
         return SealKind.MAC
 
     def select(self) -> ChipIdentity:
-        """Find out which chip it is, or raise :class:`ChipRefused` with its name."""
+        """Identify the chip model, or raise :class:`ChipRefused` if it is unsupported."""
         try:
             version = self._transceive(bytes([GET_VERSION]))
         except ChipLost:
@@ -121,26 +121,28 @@ class Ntag21xChip:
         version = version[:MINOR_VERSION] + bytes(1) + version[MINOR_VERSION + 1 :]
         layout = VERSIONS.get(version)
         if layout is None:
-            what = UNSUPPORTED_CHIPS.get(
-                version, "of a kind that is not known here, perhaps an imitation of an NTAG213"
+            description = UNSUPPORTED_CHIPS.get(
+                version, _("of a kind that is not known here, perhaps an imitation of an NTAG213")
             )
-            raise ChipRefused(f"this wristband cannot be used: its chip is {what}")
+            raise ChipRefused(_("this wristband cannot be used: its chip is {chip}").format(chip=description))
         self._layout = layout
         return ChipIdentity(self._uid, b"")
 
     def enter(self, card: WristbandContext | None) -> None:
         if card is None:
-            raise ChipRefused("this device has no venue document yet, and cannot read this wristband without it")
+            raise ChipRefused(_("this device has no venue document yet, and cannot read this wristband without it"))
         if card.mac_key is None:
             raise ChipRefused(
-                f"this event was made before {self._layout.name} wristbands could be used: a manager allows them with "
-                "'tapmesh venue edit --allow-ntag'"
+                _(
+                    "this event was made before {chip} wristbands could be used: a manager allows them with 'tapmesh "
+                    "venue edit --allow-ntag'"
+                ).format(chip=self._layout.name)
             )
         self._card, self._event = card.card, card.event
-        self._password, self._answer = derive_chip_password(card.mac_key, card.card)
+        self._password, self._password_ack = derive_chip_password(card.mac_key, card.card)
 
     def read_slots(self) -> tuple[bytes, bytes]:
-        """Both slots, and with the same command whether there is a password; then the chip is asked to be written."""
+        """Read both slots and CFG0 in one command, then authenticate if the chip is password-protected."""
         data = self._read(self._layout.first, self._layout.config)
         self._config = data[-PAGE_BYTES:]
         if self._config[AUTH0] <= self._layout.last:
@@ -159,27 +161,30 @@ class Ntag21xChip:
             self._write(first + number, slot[number * PAGE_BYTES :][:PAGE_BYTES])
 
     def _expand(self, slot: bytes) -> bytes:
-        assert self._card, "whose card it is comes first"
+        assert self._card, "enter() must be called first"
         return expand(slot, self._card, self._event)
 
     def _protect(self) -> None:
-        """Set the password, then that it is needed: torn anywhere, the chip is open or has this very password."""
-        # Whole, because a torn write may have left anything in it, such as a counter mirrored into the records.
-        wanted = bytes([STRONG_MODULATION, 0, 0, self._layout.first])
-        if self._config == wanted:
+        """Write the password before enabling it, so that a torn write cannot lock the chip with an unknown password."""
+        # Compare the whole page: a torn write can leave any bits set, such as a counter mirror over the records.
+        protected = bytes([STRONG_MODULATION, 0, 0, self._layout.first])
+        if self._config == protected:
             return
         if not self._is_authenticated:
             self._write(self._layout.config + PASSWORD_AT, self._password)
-            self._write(self._layout.config + ANSWER_AT, self._answer + bytes(2))
-        self._write(self._layout.config, wanted)
-        self._config = wanted
+            self._write(self._layout.config + ANSWER_AT, self._password_ack + bytes(2))
+        self._write(self._layout.config, protected)
+        self._config = protected
         if not self._is_authenticated:
             self._authenticate()
 
     def _authenticate(self) -> None:
-        if self._transceive(bytes([PWD_AUTH]) + self._password) != self._answer:
+        if self._transceive(bytes([PWD_AUTH]) + self._password) != self._password_ack:
             raise ChipRefused(
-                "this wristband is locked with a password that is not this event's: it is from another event, or a copy"
+                _(
+                    "this wristband is locked with a password that is not this event's: it is from another event, or "
+                    "a copy"
+                )
             )
         self._is_authenticated = True
 
@@ -191,17 +196,25 @@ class Ntag21xChip:
 
     def _write(self, page: int, data: bytes) -> None:
         if self._transceive(bytes([WRITE, page]) + data) != ACK:
-            raise ChipRefused("the wristband refuses to be written: it is locked, or worn out")
+            raise ChipRefused(_("the wristband refuses to be written: it is locked, or worn out"))
 
 
 def tap_commands(layout: NtagLayout, *, is_first: bool) -> list[tuple[str, bytes]]:
-    """What a tap that charges sends, by stage; `is_first` is a blank wristband's, which also gets its password."""
+    """Return (stage, bytes) for each command of an approved tap. The first tap (`is_first`) also sets the password."""
     page, password = bytes(PAGE_BYTES), bytes([PWD_AUTH]) + bytes(PAGE_BYTES)
     read = [bytes([GET_VERSION]), bytes([FAST_READ, layout.first, layout.config])]
     write = [bytes([WRITE, layout.first + number]) + page for number in range(SLOT_PAGES)]
     if is_first:
-        write = [*(bytes([WRITE, layout.config + at]) + page for at in (PASSWORD_AT, ANSWER_AT, 0)), password, *write]
+        write = [
+            *(bytes([WRITE, layout.config + offset]) + page for offset in (PASSWORD_AT, ANSWER_AT, 0)),
+            password,
+            *write,
+        ]
     else:
         read.append(password)
-    back = bytes([FAST_READ, layout.first, layout.first + SLOT_PAGES - 1])
-    return [*(("read", one) for one in read), *(("write", one) for one in write), ("read_back", back)]
+    read_back = bytes([FAST_READ, layout.first, layout.first + SLOT_PAGES - 1])
+    return [
+        *(("read", command) for command in read),
+        *(("write", command) for command in write),
+        ("read_back", read_back),
+    ]

@@ -1,6 +1,6 @@
-"""An NTAG 424 DNA as delivered, as a reader sees it: its files, and its answer to each command. Pure; for the emulator.
+"""Model of a factory-fresh NTAG 424 DNA's files and commands, for the emulator. No I/O.
 
-After the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9):
+Based on the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9):
 
 | file | | bytes | may be read | may be written |
 |---|---|---|---|---|
@@ -8,7 +8,7 @@ After the data sheet (NXP, NT4H2421Gx, rev. 3.0, 10.9):
 | E104 | NDEF | 256 | by anybody | by anybody |
 | E105 | proprietary | 128 | with a key | with a key |
 
-Not there: keys and what needs them, the chip's own commands (class 90), mirrored data, short file identifiers.
+Not modelled: keys and authenticated access, native commands (class 90), mirrored data, short file identifiers.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ UPDATE: Final = 0xD6
 
 
 class File(Enum):
-    """By its identifier."""
+    """ISO file identifiers."""
 
     CAPABILITIES = bytes.fromhex("e103")
     NDEF = bytes.fromhex("e104")
@@ -47,14 +47,14 @@ class File(Enum):
 
 
 class Level(Enum):
-    """What is selected above the files."""
+    """The selected directory: the card's master file or the NDEF application."""
 
     CARD = auto()
     APPLICATION = auto()
 
 
 class Ntag424Response(NamedTuple):
-    """The answer, and where which bytes of the NDEF file are programmed before it is given."""
+    """The response `data`, to be sent after the bytes `program` have been written to the NDEF file at `offset`."""
 
     data: bytes
     offset: int = 0
@@ -62,21 +62,21 @@ class Ntag424Response(NamedTuple):
 
 
 class Ntag424:
-    """One activation: nothing but the card itself is selected at first."""
+    """Chip state during one activation, starting with no application or file selected."""
 
     def __init__(self) -> None:
         self._level = Level.CARD
         self._file: File | None = None
 
     def answer(self, command: bytes, ndef: bytes) -> Ntag424Response:
-        """Judge one command against the NDEF file as it is; whatever the bytes are, there is an answer."""
+        """Return the response to one APDU without modifying `ndef`. Never raises."""
         match [*command]:
             case [] | [_] | [_, _] | [_, _, _]:
                 return Ntag424Response(WRONG_LENGTH)
-            case [other, *_] if other != 0:
+            case [class_byte, *_] if class_byte != 0:
                 return Ntag424Response(WRONG_CLASS)
-            case [_, code, how, option, *body] if code == SELECT:
-                return Ntag424Response(self._select(how, option, bytes(body)))
+            case [_, code, mode, option, *body] if code == SELECT:
+                return Ntag424Response(self._select(mode, option, bytes(body)))
             case [_, code, high, low, *body] if code == READ:
                 return Ntag424Response(self._read(high << 8 | low, body, ndef))
             case [_, code, high, low, *body] if code == UPDATE:
@@ -84,18 +84,18 @@ class Ntag424:
             case _:
                 return Ntag424Response(NO_SUCH_COMMAND)
 
-    def _select(self, how: int, option: int, body: bytes) -> bytes:
+    def _select(self, mode: int, option: int, body: bytes) -> bytes:
         size = body[0] if body else 0
         name = body[1 : 1 + size]
         if len(name) != size or len(body) > size + 2:
             return WRONG_LENGTH
-        if how not in {0x00, 0x02, 0x04} or option not in {0x00, 0x0C}:
+        if mode not in {0x00, 0x02, 0x04} or option not in {0x00, 0x0C}:
             return WRONG_PARAMETER
-        if how == 0x04:
-            return self._by_name(name)
+        if mode == 0x04:
+            return self._select_by_name(name)
         if size not in {0, 2}:
             return WRONG_DATA_LENGTH
-        if how == 0x00 and name in {b"", CARD_FILE}:
+        if mode == 0x00 and name in {b"", CARD_FILE}:
             self._level, self._file = Level.CARD, None
             return OK
         if self._level is Level.CARD or name not in {file.value for file in File}:
@@ -103,10 +103,10 @@ class Ntag424:
         self._file = File(name)
         return OK
 
-    def _by_name(self, name: bytes) -> bytes:
+    def _select_by_name(self, name: bytes) -> bytes:
         levels = {CARD_NAME: Level.CARD, APPLICATION_NAME: Level.APPLICATION}
         if name not in levels:
-            return NOT_FOUND  # what was selected stays so
+            return NOT_FOUND  # The previous selection is kept.
         self._level, self._file = levels[name], None
         return OK
 

@@ -1,7 +1,6 @@
-"""An NTAG213, 215 or 216 as a reader sees it: its memory, and its answer to each command. Pure; for the emulator.
+"""Model of NTAG213, 215 and 216 memory and commands, for the emulator. No I/O.
 
-After the data sheet (NXP, NTAG213/215/216, rev. 3.2). Not there: lock bits that lock, the counter, the mirror, the
-originality signature.
+Follows NXP's data sheet, rev. 3.2. Not modelled: lock bit enforcement, the counter, mirror and originality signature.
 """
 
 from __future__ import annotations
@@ -11,17 +10,17 @@ from typing import Final
 from reader.chips import ntag21x
 
 NAK: Final = b"\x00"
-"""Invalid argument. A chip that says it listens no more until it is polled again."""
+"""Invalid argument. After sending it, a real chip ignores commands until it is polled again."""
 CASCADE_TAG: Final = 0x88
 FIRST_WRITABLE: Final = 2
 ONE_WAY: Final = range(2, 4)
-"""Pages of lock bits and capability container: bits that are set stay set."""
+"""One-time programmable pages (lock bits and capability container), whose bits cannot be cleared."""
 
 
 def factory_memory(layout: ntag21x.NtagLayout, uid: bytes, ndef_size: int) -> bytes:
-    """What is on a new chip: its serial number, an empty NDEF message (`ndef_size` units of 8 bytes), no password."""
-    check, check_again = CASCADE_TAG ^ uid[0] ^ uid[1] ^ uid[2], uid[3] ^ uid[4] ^ uid[5] ^ uid[6]
-    head = uid[:3] + bytes([check]) + uid[3:] + bytes([check_again, 0x48, 0, 0, 0xE1, 0x10, ndef_size, 0])
+    """Return a new chip's memory: uid, an empty NDEF area of `ndef_size` * 8 bytes, and no password protection."""
+    bcc0, bcc1 = CASCADE_TAG ^ uid[0] ^ uid[1] ^ uid[2], uid[3] ^ uid[4] ^ uid[5] ^ uid[6]
+    head = uid[:3] + bytes([bcc0]) + uid[3:] + bytes([bcc1, 0x48, 0, 0, 0xE1, 0x10, ndef_size, 0])
     head += bytes.fromhex("0300fe00")
     config = bytes([0x04, 0, 0, 0xFF, 0, 0x05, 0, 0]) + b"\xff" * 4 + bytes(4)
     return head.ljust(layout.config * ntag21x.PAGE_BYTES, b"\x00") + config
@@ -30,11 +29,11 @@ def factory_memory(layout: ntag21x.NtagLayout, uid: bytes, ndef_size: int) -> by
 def slots_of(layout: ntag21x.NtagLayout, memory: bytes) -> tuple[bytes, ...]:
     """Both slots, 24 bytes each."""
     first = layout.first * ntag21x.PAGE_BYTES
-    return tuple(memory[first + at * ntag21x.SLOT_BYTES :][: ntag21x.SLOT_BYTES] for at in range(ntag21x.SLOTS))
+    return tuple(memory[first + index * ntag21x.SLOT_BYTES :][: ntag21x.SLOT_BYTES] for index in range(ntag21x.SLOTS))
 
 
 class PagedChip:
-    """One activation. :meth:`answer` gives what is said, and where which bytes are programmed before that is said."""
+    """NTAG21x state during one activation."""
 
     def __init__(self, layout: ntag21x.NtagLayout) -> None:
         self._layout = layout
@@ -42,7 +41,7 @@ class PagedChip:
         self._is_authenticated = False
 
     def answer(self, command: bytes, memory: bytes) -> tuple[bytes, int, bytes]:
-        """Judge one command against the memory as it is; whatever the bytes are, there is an answer."""
+        """Return (response, offset, bytes to program before responding) without modifying `memory`. Never raises."""
         last = self._layout.last
         match [*command]:
             case [code] if code == ntag21x.GET_VERSION:
@@ -54,9 +53,13 @@ class PagedChip:
             case [code, page, *data] if (
                 code == ntag21x.WRITE and len(data) == ntag21x.PAGE_BYTES and self._may_write(page, memory)
             ):
-                at = page * ntag21x.PAGE_BYTES
-                old = memory[at : at + ntag21x.PAGE_BYTES] if page in ONE_WAY else bytes(ntag21x.PAGE_BYTES)
-                return ntag21x.ACK, at, bytes(one | other for one, other in zip(old, data, strict=True))
+                offset = page * ntag21x.PAGE_BYTES
+                old = memory[offset : offset + ntag21x.PAGE_BYTES] if page in ONE_WAY else bytes(ntag21x.PAGE_BYTES)
+                return (
+                    ntag21x.ACK,
+                    offset,
+                    bytes(old_byte | new_byte for old_byte, new_byte in zip(old, data, strict=True)),
+                )
             case [code, *password] if code == ntag21x.PWD_AUTH and bytes(password) == self._page(
                 ntag21x.PASSWORD_AT, memory
             ):
@@ -74,7 +77,7 @@ class PagedChip:
         return memory[(self._layout.config + above_config) * ntag21x.PAGE_BYTES :][: ntag21x.PAGE_BYTES]
 
     def _readable(self, memory: bytes) -> bytes:
-        """Password and answer read as zeros."""
+        """Return the memory with the write-only password and acknowledge pages zeroed."""
         return memory[: (self._layout.config + ntag21x.PASSWORD_AT) * ntag21x.PAGE_BYTES] + bytes(
             2 * ntag21x.PAGE_BYTES
         )

@@ -1,8 +1,8 @@
-"""Opening the reader's NFC device, which nfcpy drives; and one sentence for each way in which that fails.
+"""Open an NFC reader through nfcpy, and turn each failure into an actionable message.
 
-A serial line can be opened twice, and its speed belongs to the line, not to a program. nfcpy begins at 115200 baud,
-sets the board to the fastest speed that the line has, and back when it is closed. So a line is opened here for one
-program only, and a board that a killed program left at another speed is set back first.
+Two programs can open one serial port, and they share its baud rate, so ports are opened exclusively. nfcpy starts at
+115200 baud, switches the board to the fastest rate available and restores it on close. A killed process leaves the
+board at the faster rate, so it may have to be reset first.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ from reader.chips.profile import NoReaderDevice
 
 FIRST_BAUD: Final = 115_200
 LEFT_AT_BAUD: Final = (921_600, 460_800, 230_400)
-"""What nfcpy sets a PN532 to, the likeliest first."""
+"""Baud rates at which nfcpy may have left a PN532, most likely first."""
 ABORT_WAIT_S: Final = 0.01
-"""For the board to give up the command that it was killed in."""
+"""Time for the board to abort a command left over from a killed process."""
 SERIAL_TIMEOUT_S: Final = 0.05
-"""As nfcpy has it; each read sets its own."""
+"""nfcpy's initial timeout; each read overrides it."""
 EXAMPLE_SERIAL_PATH: Final = "tty:USB0:pn532"
 DRIVER_ERRORS: Final = (
     OSError,
@@ -41,38 +41,38 @@ DRIVER_ERRORS: Final = (
     nfc.clf.rcs380.StatusError,
     nfc.clf.rcs380.CommunicationError,
     usb1.USBError,
-    # What its drivers run into where a device gave no answer, or a short one.
+    # nfcpy's drivers raise these on a missing or truncated response.
     AttributeError,
     LookupError,
     TypeError,
     ValueError,
 )
-"""What nfcpy raises where the device, not the chip, is in trouble."""
+"""Exceptions from nfcpy that indicate a fault in the reader rather than in the chip."""
 _BUSY: Final = frozenset({errno.EBUSY, errno.EAGAIN})
 _FORBIDDEN: Final = frozenset({errno.EACCES, errno.EPERM})
 
 
 def open_frontend(path: str) -> Any:
-    """nfcpy's frontend with the device at `path`: ``usb``, ``usb:072f:2200``, ``tty:USB0:pn532``.
+    """Return an nfcpy frontend for `path`, such as ``usb``, ``usb:072f:2200`` or ``tty:USB0:pn532``.
 
-    Raises :class:`NoReaderDevice`, with what happened and the command that mends it.
+    Raises :class:`NoReaderDevice` with the cause and a suggested fix.
     """
     kind = path.split(":", maxsplit=1)[0]
     if kind not in {"usb", "tty"}:
         raise NoReaderDevice(
-            f"'{path}' names no NFC reader: say 'usb', or '{EXAMPLE_SERIAL_PATH}' for one on a serial line. Nothing "
+            f"'{path}' names no NFC reader: use 'usb', or '{EXAMPLE_SERIAL_PATH}' for one on a serial line. Nothing "
             "was charged"
         )
     try:
         return _open_usb(path) if kind == "usb" else _open_serial(path)
     except DRIVER_ERRORS as error:
-        number = error.errno if isinstance(error, OSError) else None
-        said = _explain_usb_error(number, error) if kind == "usb" else _explain_serial_error(path, number, error)
-        raise NoReaderDevice(f"{said}. Nothing was charged") from error
+        code = error.errno if isinstance(error, OSError) else None
+        explanation = _explain_usb_error(code, error) if kind == "usb" else _explain_serial_error(path, code, error)
+        raise NoReaderDevice(f"{explanation}. Nothing was charged") from error
 
 
 def _open_usb(path: str) -> Any:
-    """What nfcpy finds. It is silent about why a device could not be opened, unless that very one was asked for."""
+    """Open a USB reader. On failure, retry by bus address: only then does nfcpy raise the underlying error."""
     frontend = nfc.clf.ContactlessFrontend()
     if frontend.open(path):
         return frontend
@@ -89,17 +89,17 @@ def _open_serial(path: str) -> Any:
     ports, driver, _ = found
     if driver and driver not in nfc.clf.device.tty_driver_list:
         raise OSError(errno.EINVAL, "no such driver")
-    failed: Exception = OSError(errno.ENODEV, "nothing found")
+    last_error: Exception = OSError(errno.ENODEV, "nothing found")
     for name in [driver] if driver else nfc.clf.device.tty_driver_list:
         for port in ports:
             frontend = nfc.clf.ContactlessFrontend()
             try:
                 frontend.device = _init_driver(name, port)
             except DRIVER_ERRORS as error:
-                failed = error
+                last_error = error
             else:
                 return frontend
-    raise failed
+    raise last_error
 
 
 def _init_driver(name: str, port: str) -> Any:
@@ -118,12 +118,12 @@ def _init_driver(name: str, port: str) -> Any:
 
 
 def open_exclusive_tty(port: str) -> Any:
-    """nfcpy's serial line, for this program only. nfcpy closes it to change its speed; here it stays open."""
+    """Return an nfcpy serial transport that keeps an exclusive lock on `port`, even across baud rate changes."""
     line = nfc.clf.transport.TTY()
     line.tty = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
 
     def change_speed(port: str, baudrate: int) -> None:
-        line.tty.flush()  # the board changes its speed when it has heard the last byte at the old one
+        line.tty.flush()  # The board switches only after it has received the last byte at the old rate.
         line.tty.baudrate = baudrate
 
     line.open = change_speed
@@ -131,7 +131,7 @@ def open_exclusive_tty(port: str) -> Any:
 
 
 def _reset_baud_rate(line: Any) -> bool:
-    """Make a PN532 listen at :data:`FIRST_BAUD` again; whether one was found at another speed."""
+    """Reset a PN532 to :data:`FIRST_BAUD`. Return True if it responded at one of the other rates."""
     board = nfc.clf.pn532.Chipset(line, logging.getLogger("nfc.clf.pn532"))
     for baudrate in LEFT_AT_BAUD:
         line.baudrate = baudrate
@@ -143,48 +143,48 @@ def _reset_baud_rate(line: Any) -> bool:
     return False
 
 
-def _explain_usb_error(number: int | None, error: Exception) -> str:
-    match number:
+def _explain_usb_error(code: int | None, error: Exception) -> str:
+    match code:
         case errno.ENOENT:
             return "no NFC reader on USB can be used, because libusb is missing: 'apt-get install libusb-1.0-0'"
-        case _ if number in _BUSY:
+        case _ if code in _BUSY:
             return (
                 "the NFC reader is there, but a driver of the kernel or another program has it: "
                 f"'{_setup_command()}' takes it from the kernel, 'systemctl stop pcscd.socket pcscd' from pcscd"
             )
-        case _ if number in _FORBIDDEN:
+        case _ if code in _FORBIDDEN:
             return (
                 "the NFC reader is there, but this user may not open it: "
                 f"'{_setup_command()}' makes a udev rule and puts the user into its group; then log in again"
             )
         case _:
-            why = "" if number == errno.ENODEV else f" ({error})"
+            detail = "" if code == errno.ENODEV else f" ({error})"
             return (
-                f"no NFC reader answers on USB{why}: plug it in. One on a serial line is not found by itself: "
-                f"'--device {EXAMPLE_SERIAL_PATH}'"
+                f"no NFC reader answers on USB{detail}: plug it in. One on a serial line is not detected "
+                f"automatically: '--device {EXAMPLE_SERIAL_PATH}'"
             )
 
 
-def _explain_serial_error(path: str, number: int | None, error: Exception) -> str:
+def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
     line = f"/dev/tty{path.removeprefix('tty').removeprefix(':').split(':', maxsplit=1)[0]}"
-    match number:
+    match code:
         case errno.ENOENT:
-            return f"no NFC reader: there is no {line}. Plug it in; 'ls /dev/tty[AU]*' shows the lines that there are"
+            return f"no NFC reader: there is no {line}. Plug it in; 'ls /dev/tty[AU]*' lists the serial ports"
         case errno.EINVAL:
             return (
-                f"'{path}' names no kind of NFC reader that is known on serial lines: say it like "
+                f"'{path}' names no kind of NFC reader that is known on serial lines: use a path like "
                 f"'{EXAMPLE_SERIAL_PATH}'"
             )
-        case _ if number in _BUSY:
+        case _ if code in _BUSY:
             return f"another program uses the NFC reader at {line}: 'fuser -v {line}' names it; stop that one first"
-        case _ if number in _FORBIDDEN:
+        case _ if code in _FORBIDDEN:
             return (
                 f"this user may not open {line}, where the NFC reader is: "
                 f"'{_setup_command()}' puts the user into its group; then log in again"
             )
         case _:
             return (
-                f"nothing at {line} answers as an NFC reader does ({error}): plug it in again, and look whether its "
+                f"nothing at {line} answers as an NFC reader does ({error}): plug it in again, and check that its "
                 "switches say UART (HSU)"
             )
 

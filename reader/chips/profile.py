@@ -1,4 +1,4 @@
-"""What every kind of chip can do for a tap: one module per chip implements :class:`ChipProfile`."""
+"""Hardware interfaces of the tap loop: :class:`Antenna` for NFC readers and :class:`ChipProfile` for chip families."""
 
 from __future__ import annotations
 
@@ -7,114 +7,104 @@ from enum import Enum
 from typing import Any, Protocol
 
 from mesh.errors import LocalError, PeerError
+from mesh.messages import _
 
 
 class NoReaderDevice(LocalError):
-    """No NFC device there, or not one we may use."""
+    """The NFC reader is missing, inaccessible or no longer responding."""
 
 
 class ChipLost(PeerError):
-    """The wristband stopped answering: it was pulled away. What it holds is known only when it is back."""
+    """The wristband left the field. Its contents are unknown until it is presented again."""
 
 
 class ChipRefused(PeerError):
-    """The chip answered, and the answer was no: not one of our wristbands, or out of order."""
+    """The chip responded, but it is unsupported, locked or faulty."""
 
 
 class SealKind(Enum):
-    """How a record on this chip proves who wrote it."""
+    """The mechanism that authenticates a chip's records."""
 
     ED25519 = "ed25519"
-    """By a signature: anybody can check it, and it says which device wrote the record."""
+    """A signature, which anyone can verify and which identifies the writing device."""
     MAC = "mac"
-    """By a key that every reader of the event holds: it says that one of them wrote it."""
+    """A MAC under a key shared by all readers of the event. Does not identify the writer."""
 
 
 @dataclass(frozen=True, slots=True)
 class ChipIdentity:
-    """Which chip this is; both go into the card id and neither leaves the reader."""
+    """The hardware identifiers from which the wristband id is derived. They never leave the reader."""
 
     uid: bytes
-    """From anticollision, 4, 7 or 10 bytes; empty where the chip makes up a new one each time."""
+    """Anticollision identifier of 4, 7 or 10 bytes; empty if the chip randomises it."""
     serial: bytes
-    """From the applet, empty where there is none."""
+    """The applet's serial number; empty if the chip has no applet."""
 
     def __post_init__(self) -> None:
         if not self.uid and not self.serial:
-            raise ChipRefused("this wristband cannot be used: its chip gives itself another number at each tap")
+            raise ChipRefused(_("this wristband cannot be used: its chip gives itself another number at each tap"))
 
 
 @dataclass(frozen=True, slots=True)
 class WristbandContext:
-    """What the reader knows of a wristband besides what is on it."""
+    """Values that are needed to read a wristband but are not stored on every chip."""
 
     card: bytes
-    """Its card id, 8 bytes."""
+    """The 8-byte wristband id."""
     event: bytes
     mac_key: bytes | None
-    """The event's, from the venue document; None where that has none."""
+    """The event's MAC key, or None if the event does not accept NTAG21x chips."""
 
 
 class ChipProfile(Protocol):
-    """One activated chip. Every call blocks, and raises :class:`ChipLost` or :class:`ChipRefused`."""
+    """An activated chip. Calls block and may raise :class:`ChipLost` or :class:`ChipRefused`."""
 
     @property
     def capacity(self) -> int:
-        """Bytes of one slot as it is read and written here: a record and its seal."""
-        ...
+        """Size in bytes of a slot in this interface: a record plus its signature or MAC."""
 
     @property
     def seal_kind(self) -> SealKind: ...
 
     def select(self) -> ChipIdentity:
-        """Make the two slots accessible; must come first."""
-        ...
+        """Make the slots accessible and identify the chip. Must be called first."""
 
     def enter(self, card: WristbandContext | None) -> None:
-        """Say whose it is, before the slots are read; None where this device has no venue document.
+        """Supply the context before reading, or None if this device has no venue configuration yet.
 
-        Raises :class:`ChipRefused` where the chip cannot be used without more.
+        Raises :class:`ChipRefused` if the chip needs a value that is missing.
         """
-        ...
 
     def read_slots(self) -> tuple[bytes, bytes]:
-        """Both slots, `capacity` bytes each, in as few exchanges as the chip allows."""
-        ...
+        """Read both slots, `capacity` bytes each, in as few exchanges as possible."""
 
     def read_slot(self, index: int) -> bytes:
-        """One slot: the read back."""
-        ...
+        """Read one slot, to verify a write."""
 
     def write_slot(self, index: int, data: bytes) -> None:
-        """Write one slot. Torn at any byte it leaves the other slot as it was."""
-        ...
+        """Write one slot. An interrupted write must leave the other slot intact."""
 
 
 @dataclass(frozen=True, slots=True)
 class DetectedChip:
-    """A chip that answered a poll."""
-
     uid: bytes
     target: Any
-    """What the antenna knows it by."""
+    """Opaque handle for :meth:`Antenna.activate`."""
     began_us: int
-    """Monotonic microseconds when the poll that it answered was sent: the beginning of its tap."""
+    """Monotonic time of the successful poll in microseconds. Tap latency is measured from here."""
 
 
 class Antenna(Protocol):
-    """One NFC device. Every call blocks, and raises :class:`NoReaderDevice` once the device is gone.
+    """An NFC reader. Calls block, and raise :class:`NoReaderDevice` once the hardware is gone.
 
-    Used by one thread at a time, but that :meth:`close` may come from another.
+    Not thread-safe, except that :meth:`close` may be called from another thread.
     """
 
     def poll(self) -> DetectedChip | None:
-        """Look for a wristband once."""
-        ...
+        """Poll once and return the chip in the field, if any."""
 
     def activate(self, found: DetectedChip) -> ChipProfile:
-        """Open the chip of the last poll, or raise :class:`ChipLost`."""
-        ...
+        """Activate the chip found by the last poll, or raise :class:`ChipLost`."""
 
     def close(self) -> None:
-        """Let the device go; waits for an exchange under way, which has a time limit."""
-        ...
+        """Release the hardware after any exchange in progress has finished or timed out."""

@@ -1,4 +1,4 @@
-"""A reader: the device, its mesh, its antenna and its staff, wired together. Nothing is decided here."""
+"""Reader startup, wiring and shutdown. Payment decisions are made in :mod:`reader.tap`, not here."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final
 
 import trio
 
@@ -24,12 +24,11 @@ from reader.chips.profile import Antenna
 from reader.display.panel_parts import Choice
 from reader.display.translation import ENGLISH, Translator
 from reader.program.disk_check import monitor_disk
-from reader.program.equipment import open_equipment
-from reader.program.journal import open_journal
-from reader.program.shutdown import announce_closing, announce_opening
+from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
+from reader.program.journal import DeviceJournal, open_journal
 from reader.program.stale_orders import report_stale_orders
 from reader.program.tap_loop import TapLoop
-from reader.program.telemetry import publish_latency
+from reader.program.telemetry import announce_closing, announce_opening, publish_latency
 from reader.program.warm_up import WarmUpResult, warm
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.screen.command_parser import help_rows, normalise_command
@@ -50,138 +49,167 @@ from reader.tap.venue_views import VenueViews
 COMMANDS_WAITING_MAX: Final = 16
 ACKNOWLEDGEMENT_POLL_S: Final = 0.25
 SHUTDOWN_SYNC_S_MAX: Final = 5.0
-"""A reader that is closed waits at most so long for a linked device that keeps what it said last."""
 SHUTDOWN_POLL_S: Final = 0.05
 
 
-class NotReadyToSell(LocalError):
-    """The device was looked through before doors, and something stands in its way."""
+class NotReadyToSell(LocalError): ...
 
 
 def identity_of(device: Device) -> ReaderIdentity:
-    """What its counter seals with, and what it may sell."""
     return ReaderIdentity(device.certificate, device.identity.signer, device.trust)
 
 
 @dataclass(frozen=True, slots=True)
 class ScreenOptions:
-    """What shows the taps, besides the lines on standard output."""
+    """Displays to run in addition to the line output on standard output."""
 
     page_port: int | None = None
-    """Of 127.0.0.1; 0 for any that is free."""
+    """Loopback port of the web page. 0 picks a free port, and None disables the page."""
     tablets: Endpoint | None = None
-    """An address of this machine at which tablets may sell too."""
+    """Local address on which to serve tablets."""
     fills_terminal: bool = False
     opened: Callable[[str], None] = lambda address: None
-    """Told the page's address once it can be opened."""
+    """Called with the page's URL once the server is listening."""
     texts: Translator = ENGLISH
-    """What pages, receipts and reports say; standard output is English."""
-
-
-@dataclass(frozen=True, slots=True)
-class EquipmentOptions:
-    """What stands beside the reader at a counter."""
-
-    card_terminal: Endpoint | Literal["by hand"] | None = None
-    """Where it is, or that staff type amounts into it."""
-    printer: str | None = None
-    """HOST:PORT or a device file."""
-    takes_wristbands: bool = True
+    """Translates pages, receipts and reports. Standard output is always English."""
 
 
 async def serve(
     program: Program,
     radio: Antenna,
     screens: ScreenOptions = ScreenOptions(),
-    beside: EquipmentOptions = EquipmentOptions(),
+    equipment: EquipmentOptions = EquipmentOptions(),
     stale_orders: Sequence[str] = (),
 ) -> None:
-    """The body of `tapmesh reader run`: serve staff and wristbands until `quit`, and sign what is left open then."""
-    device = program.device
-    now_us, pauses, is_online = device.surroundings.monotonic_us, GcPauseTimer(), partial(_is_online, program)
-    venue = VenueViews(device.views, partial(author_name, device), now_us, is_online)
+    """Process orders and taps until the reader is told to quit, then log the shutdown."""
+    device, is_online = program.device, partial(_is_online, program)
+    venue = VenueViews(device.views, partial(author_name, device), device.surroundings.monotonic_us, is_online)
     device.heard = venue.on_batch_received
-    identity, lines = identity_of(device), LineDisplay(program, venue)
     await announce_rules_version(device)
     await announce_opening(device)
     journal = await open_journal(device)
     fiscal = FiscalDeadline(device, lambda: journal.receipt)
     await fiscal.open()
     device.fiscal = fiscal.status
-    recorder = LatencyRecorder(now_us, lambda: pauses.total_us)
-
-    def painted(tap_id: bytes, at_us: int) -> None:
-        recorder.mark_painted(tap_id, at_us)
-        lines.on_painted(tap_id, at_us)
-
     send, receive = trio.open_memory_channel[Command](COMMANDS_WAITING_MAX)
-    counter = await open_equipment(device, lambda: venue.currency, send, beside.card_terminal, beside.printer)
-    counter.register.translate = screens.texts.translate
-    live = LiveScreen(
-        machine=lambda: terminal.machine,
-        currency=lambda: venue.currency,
-        sells=lambda: (*allowed_choices(identity.roles), *counter.payment_choices()),
-        now_us=now_us,
-        painted=painted,
-        obstacle=lambda: journal.storage.obstacle() or journal.quota.order_obstacle() or fiscal.obstacle(),
-        takes_wristbands=beside.takes_wristbands,
-    )
-    lines.takes_wristbands = beside.takes_wristbands
-    dates = StatementTimes(device, live)
-    displays = DisplayGroup(lines, live, dates, *([] if counter.printing is None else [counter.printing]))
-    if counter.printing is not None:
-        counter.printing.on_error = displays.show_rejection
-    terminal = TapLoop(
-        radio, journal, venue, identity, displays, device.surroundings, recorder=recorder, precedence=device.precedence
-    )
-    terminal.until_painted, terminal.ask_card_terminal = live.wait_painted, counter.ask_card_terminal
-    touches, orders = (
-        TouchQueue(displays),
-        StaffInput(device, counter.register, lines, displays, send, counter.payment_choices, fiscal),
-    )
-    with pauses:
+    attached = await open_equipment(device, lambda: venue.currency, send, equipment)
+    attached.register.translate = screens.texts.translate
+    app = _ReaderApp(program, radio, venue, journal, fiscal, attached, send)
+    with app.gc_pauses:
         async with trio.open_nursery() as nursery:
-            if screens.page_port is not None:
-                besides = PageInfo(
-                    device,
-                    counter.register,
-                    is_online,
-                    allowed_choices(identity.roles),
-                    counter.payment_choices,
-                    prints=beside.printer is not None,
-                    courier_by=fiscal.courier_by,
-                )
-                for server in await _pages(program, screens, live, touches, besides):
-                    nursery.start_soon(server.run)
-                nursery.start_soon(besides.run)
-                nursery.start_soon(touches.run, orders.handle_line)
-            if screens.fills_terminal:
-                view = TerminalView(live)
-                program.output.use_stderr = True
-                nursery.start_soon(view.run)
-            for task in (dates.run, *counter.tasks):
-                nursery.start_soon(task)
-            nursery.start_soon(journal.quota.watch, displays.show_rejection)
-            nursery.start_soon(publish_latency, recorder, device)
-            nursery.start_soon(verify_acknowledgements, device)
-            nursery.start_soon(monitor_disk, journal.storage, device, displays.show_rejection)
-            nursery.start_soon(fiscal.run, displays.show_reply)
-            nursery.start_soon(terminal.run, receive)
-            report_stale_orders(stale_orders, displays.show_rejection, device.alerts)
-            await _take_lines(program, lines, live if screens.fills_terminal else None, terminal, orders, identity)
+            await app.start_screens(nursery, screens)
+            app.start_background_tasks(nursery)
+            nursery.start_soon(app.tap_loop.run, receive)
+            report_stale_orders(stale_orders, app.displays.show_rejection, device.alerts)
+            await app.read_console(is_full_screen=screens.fills_terminal)
             nursery.cancel_scope.cancel()
-    await _shut_down(program, terminal.machine)
+    await _shut_down(program, app.tap_loop.machine)
+
+
+class _ReaderApp:
+    """Connects the tap loop to the displays, staff input and equipment."""
+
+    def __init__(
+        self,
+        program: Program,
+        radio: Antenna,
+        venue: VenueViews,
+        journal: DeviceJournal,
+        fiscal: FiscalDeadline,
+        equipment: Equipment,
+        commands: trio.MemorySendChannel[Command],
+    ) -> None:
+        self._program, self._journal, self._fiscal, self._equipment = program, journal, fiscal, equipment
+        device, runtime, identity = program.device, program.device.surroundings, identity_of(program.device)
+        self._choices = allowed_choices(identity.roles)
+        self.gc_pauses = GcPauseTimer()
+        recorder = LatencyRecorder(runtime.monotonic_us, lambda: self.gc_pauses.total_us)
+        self._console = LineDisplay(program, venue)
+        self._console.takes_wristbands = equipment.takes_wristbands
+        self._live = LiveScreen(
+            machine=lambda: self.tap_loop.machine,
+            currency=lambda: venue.currency,
+            sells=lambda: (*self._choices, *equipment.payment_choices()),
+            now_us=runtime.monotonic_us,
+            painted=self._on_painted,
+            obstacle=lambda: journal.storage.obstacle() or journal.quota.order_obstacle() or fiscal.obstacle(),
+            takes_wristbands=equipment.takes_wristbands,
+        )
+        self._statement_times = StatementTimes(device, self._live)
+        printers = [] if equipment.printing is None else [equipment.printing]
+        self.displays = DisplayGroup(self._console, self._live, self._statement_times, *printers)
+        for printer in printers:
+            printer.on_error = self.displays.show_rejection
+        self.tap_loop: TapLoop = TapLoop(
+            radio, journal, venue, identity, self.displays, runtime, recorder=recorder, precedence=device.precedence
+        )
+        self.tap_loop.until_painted = self._live.wait_painted
+        self.tap_loop.ask_card_terminal = equipment.ask_card_terminal
+        self._input = StaffInput(
+            device, equipment.register, self._console, self.displays, commands, equipment.payment_choices, fiscal
+        )
+
+    def _on_painted(self, tap_id: bytes, at_us: int) -> None:
+        self.tap_loop.recorder.mark_painted(tap_id, at_us)
+        self._console.on_painted(tap_id, at_us)
+
+    async def start_screens(self, nursery: trio.Nursery, screens: ScreenOptions) -> None:
+        if screens.page_port is not None:
+            touches = TouchQueue(self.displays)
+            info = PageInfo(
+                self._program.device,
+                self._equipment.register,
+                partial(_is_online, self._program),
+                self._choices,
+                self._equipment.payment_choices,
+                prints=self._equipment.printing is not None,
+                courier_by=self._fiscal.courier_by,
+            )
+            for server in await _open_page_servers(self._program, screens, self._live, touches, info):
+                nursery.start_soon(server.run)
+            nursery.start_soon(info.run)
+            nursery.start_soon(touches.run, self._input.handle_line)
+        if screens.fills_terminal:
+            nursery.start_soon(TerminalView(self._live).run)
+            self._program.output.use_stderr = True
+
+    def start_background_tasks(self, nursery: trio.Nursery) -> None:
+        device = self._program.device
+        for task in (self._statement_times.run, *self._equipment.tasks):
+            nursery.start_soon(task)
+        nursery.start_soon(self._journal.quota.watch, self.displays.show_rejection)
+        nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
+        nursery.start_soon(verify_acknowledgements, device)
+        nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)
+        nursery.start_soon(self._fiscal.run, self.displays.show_reply)
+
+    async def read_console(self, *, is_full_screen: bool) -> None:
+        """Handle typed commands until `quit` or shutdown. The full-screen view has room for short replies only."""
+        async for line in self._program.typed:
+            match normalise_command(line):
+                case "quit":
+                    return
+                case "status" if is_full_screen:
+                    self._live.show_rejection("Ask in another terminal: tapmesh status")
+                case "status":
+                    self._console.show_status(self.tap_loop.machine)
+                case "help" | "?" if is_full_screen:
+                    self._live.show_rejection(", ".join(help_rows(self._choices)))
+                case "help" | "?":
+                    self._console.show_help(self._choices, self.tap_loop.machine)
+                case _:
+                    await self._input.handle_line(line)
 
 
 def _is_online(program: Program) -> bool:
-    """Whether the reader is linked to a peer, or reaches a settlement service itself."""
+    """Return True if the reader is connected to a peer or directly to a settlement service."""
     return bool(program.network.links) or any(uplink.reached for uplink in program.device.uplinks)
 
 
-async def _pages(
+async def _open_page_servers(
     program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, besides: PageInfo
 ) -> list[PageServer]:
-    """For the bar's own screen, and for tablets where the operator asked for it."""
+    """Create the server for the local screen and, if enabled, the server for tablets."""
     assert screens.page_port is not None, "without a page there is nothing to serve"
     directory, servers = program.device.identity.directory, list[PageServer]()
     tablets = None
@@ -191,86 +219,61 @@ async def _pages(
         )
         servers.append(PageServer(live, touches.put, tablets, besides, texts=screens.texts))
         tablets.on_unpaired = servers[0].disconnect_tablet
-    place = await open_loopback_endpoint(directory, screens.page_port)
+    endpoint = await open_loopback_endpoint(directory, screens.page_port)
     await besides.rank_products()
-    program.emit("screen", f"SCREEN {place.address}", address=place.address, port=place.port)
-    screens.opened(place.address)
-    return [*servers, PageServer(live, touches.put, place, besides, tablets, screens.texts)]
-
-
-async def _take_lines(
-    program: Program,
-    lines: LineDisplay,
-    screen: LiveScreen | None,
-    terminal: TapLoop,
-    orders: StaffInput,
-    identity: ReaderIdentity,
-) -> None:
-    """What staff type, until `quit` or the end. A `screen` that fills the terminal has no room for long answers."""
-    async for line in program.typed:
-        match normalise_command(line):
-            case "quit":
-                return
-            case "status" if screen is not None:
-                screen.show_rejection("Ask in another terminal: tapmesh status")
-            case "status":
-                lines.show_status(terminal.machine)
-            case "help" | "?" if screen is not None:
-                screen.show_rejection(", ".join(help_rows(allowed_choices(identity.roles))))
-            case "help" | "?":
-                lines.show_help(allowed_choices(identity.roles), terminal.machine)
-            case _:
-                await orders.handle_line(line)
+    program.emit("screen", f"SCREEN {endpoint.address}", address=endpoint.address, port=endpoint.port)
+    screens.opened(endpoint.address)
+    return [*servers, PageServer(live, touches.put, endpoint, besides, tablets, screens.texts)]
 
 
 async def _shut_down(program: Program, machine: TapState) -> None:
-    """Say what is left open, and stay until somebody else keeps all that this reader signed."""
+    """Log the shutdown, then wait briefly for this reader's last entries to be replicated and forwarded."""
     await announce_closing(program.device, machine.open_intents)
     node = program.device.node
     with trio.move_on_after(SHUTDOWN_SYNC_S_MAX):
         while True:
-            is_kept = all(log.kept_by_one == log.head_seq for log in node.status(trio.current_time()).own_logs)
+            is_replicated = all(log.kept_by_one == log.head_seq for log in node.status(trio.current_time()).own_logs)
             is_forwarding = any(uplink.reached and uplink.remaining() for uplink in program.device.uplinks)
-            if (is_kept or not program.network.links) and not is_forwarding:
+            if (is_replicated or not program.network.links) and not is_forwarding:
                 return
             await trio.sleep(SHUTDOWN_POLL_S)
 
 
 async def check_readiness(directory: Path, radio: Antenna, output: Output) -> None:
-    """`tapmesh reader warm`: say whether the device could sell now, or raise :class:`NotReadyToSell`."""
+    """Run the warm-up for `tapmesh reader warm`. Raises :class:`NotReadyToSell` if it finds a problem."""
     try:
         async with open_device(directory) as device:
-            warmth = await warm_up(device, output, radio=radio)
+            result = await warm_up(device, output, radio=radio)
     finally:
         radio.close()
-    if warmth.obstacle is not None:
-        raise NotReadyToSell(f"{warmth.obstacle}. Nothing was charged: this was a trial")
+    if result.obstacle is not None:
+        raise NotReadyToSell(f"{result.obstacle}. Nothing was charged: this was a trial")
 
 
 async def warm_up(device: Device, output: Output, *, radio: Antenna) -> WarmUpResult:
-    """Look a reader through before doors, and say so; raises `LocalError` for a device whose sales would not count."""
+    """Run the warm-up and report its result. Raises `LocalError` if the device has no selling role."""
     if not device.certificate.roles & SELLING:
         raise LocalError(
             f"{device.certificate.name} is enrolled neither as reader nor as till, so nothing it charges would count; "
             f"nothing was started. Use a device that was enrolled for selling"
         )
-    # Views of its own: what the dry taps leave in them is gone with them.
+    # Use a throwaway VenueViews so that the dry-run taps leave no state behind.
     venue = VenueViews(device.views, partial(author_name, device))
-    warmth = await warm(device, venue, identity_of(device), radio)
-    verdict = "WARM" if warmth.obstacle is None else f"NOT READY TO SELL, {warmth.obstacle}"
-    steps = "".join(f"\n  {step.name}: {step.found} [{step.ms:.0f} ms]" for step in warmth.steps)
+    result = await warm(device, venue, identity_of(device), radio)
+    verdict = "WARM" if result.obstacle is None else f"NOT READY TO SELL, {result.obstacle}"
+    steps = "".join(f"\n  {step.name}: {step.found} [{step.ms:.0f} ms]" for step in result.steps)
     output.emit(
         "warm",
         f"{verdict}{steps}",
-        ms=round(warmth.ms, 3),
-        steps=[{"name": step.name, "found": step.found, "ms": round(step.ms, 3)} for step in warmth.steps],
-        obstacle=warmth.obstacle,
+        ms=round(result.ms, 3),
+        steps=[{"name": step.name, "found": step.found, "ms": round(step.ms, 3)} for step in result.steps],
+        obstacle=result.obstacle,
     )
-    return warmth
+    return result
 
 
 async def verify_acknowledgements(device: Device) -> None:
-    """Between taps: what a receipt covers must be known before a wristband comes. One signature at a time."""
+    """Verify settlement acknowledgements between taps, one signature at a time, so that no tap has to wait for it."""
     while True:
         await device.precedence.yield_to_tap()
         with device.views.changing:
@@ -290,5 +293,5 @@ OPERATION_BY_CHOICE: Final[Mapping[Choice, Operation]] = {
 
 
 def allowed_choices(roles: frozenset[Role]) -> tuple[Choice, ...]:
-    """What a device with these roles may ring up."""
+    """Return the operations that staff may select on a device with these roles."""
     return tuple(choice for choice, operation in OPERATION_BY_CHOICE.items() if REQUIRED_ROLE[operation] in roles)

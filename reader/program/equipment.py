@@ -1,4 +1,4 @@
-"""What stands on a counter besides the reader: the register with its drawer, a card terminal, a printer."""
+"""Point-of-sale equipment: the cash register and its drawer, the bank card terminal and the receipt printer."""
 
 from __future__ import annotations
 
@@ -21,19 +21,27 @@ from reader.tap.commands import Command
 from reader.tap.events import RequestCardPayment
 
 
+@dataclass(frozen=True, slots=True)
+class EquipmentOptions:
+    card_terminal: Endpoint | Literal["by hand"] | None = None
+    """The terminal's address, or "by hand" if staff key amounts into a standalone terminal."""
+    printer: str | None = None
+    """HOST:PORT or a device file."""
+    takes_wristbands: bool = True
+
+
 @dataclass(slots=True)
 class Equipment:
-    """All of it, wired."""
-
     register: Register
     printing: PrintQueue | None = None
+    takes_wristbands: bool = True
     takes_cards: bool = False
-    ask_card_terminal: Callable[[RequestCardPayment], None] = lambda asked: None
+    ask_card_terminal: Callable[[RequestCardPayment], None] = lambda request: None
     tasks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
-    """What is to run while the reader sells."""
+    """Background tasks that the caller must run."""
 
     def payment_choices(self) -> tuple[Choice, ...]:
-        """What may pay besides wristbands: cash once the drawer was counted."""
+        """Return the payment methods to offer besides wristbands. Cash requires an opening drawer count."""
         cash = (Choice.CASH,) if self.register.drawer.state.is_open else ()
         return (*cash, Choice.CARD) if self.takes_cards else cash
 
@@ -41,17 +49,18 @@ class Equipment:
 async def open_equipment(
     device: Device,
     currency: Callable[[], Currency],
-    orders: trio.MemorySendChannel[Command],
-    card_terminal: Endpoint | Literal["by hand"] | None,
-    printer_at: str | None,
+    commands: trio.MemorySendChannel[Command],
+    options: EquipmentOptions,
 ) -> Equipment:
-    """As earlier runs of this device left the register; raises `LocalError` where the printer cannot be meant."""
-    printing = None if printer_at is None else PrintQueue(Printer(printer_at))
-    counter = Equipment(Register(device, await load_drawer(device), currency, printing), printing)
+    """Restore the register from disk and attach its peripherals. Raises `LocalError` for a bad printer address."""
+    printing = None if options.printer is None else PrintQueue(Printer(options.printer))
+    register = Register(device, await load_drawer(device), currency, printing)
+    equipment = Equipment(register, printing, options.takes_wristbands)
     if printing is not None:
-        counter.tasks.append(printing.run)
-    if card_terminal is not None:
-        desk = CardTerminalWorker(card_terminal if isinstance(card_terminal, Endpoint) else None, currency, orders)
-        counter.takes_cards, counter.ask_card_terminal = True, desk.submit
-        counter.tasks.append(desk.run)
-    return counter
+        equipment.tasks.append(printing.run)
+    if options.card_terminal is not None:
+        address = options.card_terminal if isinstance(options.card_terminal, Endpoint) else None
+        worker = CardTerminalWorker(address, currency, commands)
+        equipment.takes_cards, equipment.ask_card_terminal = True, worker.submit
+        equipment.tasks.append(worker.run)
+    return equipment

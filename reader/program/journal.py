@@ -1,4 +1,4 @@
-"""The tap journal over a device's own store: every step of a tap is one durable transaction."""
+"""The write-ahead journal for taps, in the device's own store. Each step of a tap is one durable transaction."""
 
 from __future__ import annotations
 
@@ -17,38 +17,41 @@ from reader.tap.ports import JournalTransaction
 
 
 class DeviceJournal:
-    """Implements `TapJournal`; made by :func:`open_journal`."""
+    """Implements `TapJournal`. Create it with :func:`open_journal`."""
 
-    def __init__(self, device: Device, open_intents: Sequence[OpenIntent], sold: SalesState) -> None:
-        self._device, self.open_intents, self.sales_state = device, open_intents, sold
+    def __init__(self, device: Device, open_intents: Sequence[OpenIntent], sales_state: SalesState) -> None:
+        self._device, self.open_intents, self.sales_state = device, open_intents, sales_state
         self.storage = DiskHealth(device.surroundings.monotonic_us)
         self.quota = SalesQuota(device)
-        self.receipt = sold.receipt
+        self.receipt = sales_state.receipt
         """The number of this register's last sale."""
 
     def storage_obstacle(self) -> str | None:
         return self.storage.obstacle() or self.quota.payment_obstacle()
 
-    def commit(self, work: JournalTransaction) -> None:
-        timed = self.storage.timed() if isinstance(work.on_durable, IntentDurable) else nullcontext()
-        with timed, self._device.pen() as pen:
-            if work.entries:
-                pen.append_all(work.entries, also=work.write_intents)
-                self.receipt += sum(draft.kind == Kind.SALE for draft in work.entries)
+    def commit(self, transaction: JournalTransaction) -> None:
+        timed = self.storage.timed() if isinstance(transaction.on_durable, IntentDurable) else nullcontext()
+        with timed, self._device.pen() as writer:
+            if transaction.entries:
+                writer.append_all(transaction.entries, also=transaction.write_intents)
+                self.receipt += sum(draft.kind == Kind.SALE for draft in transaction.entries)
             else:
-                pen.write(work.write_intents)
+                writer.write(transaction.write_intents)
 
     def publish(self) -> None:
         self._device.tell_of_own()
 
 
 async def open_journal(device: Device) -> DeviceJournal:
-    """Read what earlier taps left open, or raise :class:`BadIntent`."""
-    bodies, half = split_intent_rows(await device.read_own(lambda store: store.intents()))
-    logs, sold = [device.node.frontier.logs[log_id] for log_id in device.own_logs], SalesState(partial=half)
-    # A till alone sells nothing: it would look through all that it wrote.
+    """Restore unfinished taps and the last sale from disk. Raises `BadIntent` if a stored intent is corrupt."""
+    bodies, partial_order = split_intent_rows(await device.read_own(lambda store: store.intents()))
+    logs, sales_state = (
+        [device.node.frontier.logs[log_id] for log_id in device.own_logs],
+        SalesState(partial=partial_order),
+    )
+    # Skip top-up-only devices: they have no sales, so the search would scan all of their logs.
     if logs and Role.READER in device.certificate.roles:
-        sold = await device.read_store(
-            logs[0].log_id, lambda store: restore_sales_state(newest_first(logs, store.read_entries), half)
+        sales_state = await device.read_store(
+            logs[0].log_id, lambda store: restore_sales_state(newest_first(logs, store.read_entries), partial_order)
         )
-    return DeviceJournal(device, decode_open_intents(bodies), sold)
+    return DeviceJournal(device, decode_open_intents(bodies), sales_state)

@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from mesh.core.text import printable
+from mesh.messages import _
 from mesh.shell.service.status_text import truncate
 from mesh.shell.system.alerts import Alert, Alerts
 
@@ -27,10 +28,10 @@ def report_stale_orders(orders: Sequence[str], show: Callable[[str], None], aler
     listed = "; ".join(truncate(printable(order), _ORDER_CHARS) for order in orders[:_ORDERS_SHOWN])
     if len(orders) > _ORDERS_SHOWN:
         listed += f" (+{len(orders) - _ORDERS_SHOWN})"
-    notice = (
-        f"orders from before this reader started were discarded: {listed}. Nothing was charged. If the guest is "
-        f"still here, enter the order again"
-    )
+    notice = _(
+        "orders from before this reader started were discarded: {orders}. Nothing was charged. If the guest is still "
+        "here, enter the order again"
+    ).format(orders=listed)
     show(notice)
     until = trio.current_time() + _WARNING_S
     alerts.add_source(lambda: [Alert("orders", notice)] if trio.current_time() < until else [])

@@ -1,12 +1,12 @@
-"""A stall: one register with an office of its own inside its directory, so that nobody has to hear of either.
+"""Storage for a stall: a single-register venue that keeps its administration data inside the device directory.
 
 ::
 
-    STALL/                 the register, a device like any other: `tapmesh report STALL`, `tapmesh status STALL`
-    STALL/device.toml      what it was opened with, which holds tomorrow too
-    STALL/office/          authority and manager of a venue with this one device, for `--venue`
+    STALL/                 an ordinary device directory, usable with `tapmesh report` and `tapmesh status`
+    STALL/device.toml      saved options
+    STALL/office/          the venue's certificate authority and manager device, usable with `--venue`
 
-It is made beside its place and gets its name when it is whole: a power cut leaves a stall, or none.
+Creation is atomic: the stall is built in a staging directory and then renamed into place.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from reader.screen.page_server import LAUNCH_FILE
 OFFICE: Final = "office"
 ZONE: Final = "stall"
 _MANAGER_NAMES: Final = ("Office", "Manager")
-"""What the office's own device is called: the first that is not the stall's name."""
+"""Candidate names for the manager device, which must differ from the stall's name."""
 _INITIAL_SETTINGS: Final = b"""\
 # What this stall is set to; 'tapmesh device settings' shows everything that can stand here.
 network = false
@@ -61,62 +61,58 @@ class NoStall(LocalError):
 
 
 class StallNotCreated(LocalError):
-    """A stall cannot be made there, or not like that; nothing was left behind."""
+    """The name or location is unusable; nothing was left on disk."""
 
 
 class StallInUse(LocalError):
-    """The stall is open already, in another program."""
+    """Another process is running or creating this stall."""
 
 
 def is_stall(directory: Path) -> bool:
-    """Whether a stall was made here; :class:`NoStall` for a directory or file that is something else."""
+    """Return True for a stall and False for a missing path. Raises :class:`NoStall` for anything else."""
     if (directory / OFFICE / AUTHORITY_DIRECTORY).exists() and (directory / CERTIFICATE_FILE).exists():
         return True
     if directory.exists() or directory.is_symlink():
         raise NoStall(
-            f"{directory} is there already, and it is no stall; nothing in it was touched. A new stall makes its own "
-            f"directory: give a name that is not there yet"
+            f"{directory} is there already, and it is not a stall; nothing in it was touched. A new stall makes its "
+            "own directory: give a name that is not there yet"
         )
     return False
 
 
 def require_stall(directory: Path) -> None:
-    """Raise :class:`NoStall` unless there is one."""
     if not is_stall(directory):
         raise NoStall(f"there is no stall in {directory}; is that its name? Nothing was changed")
 
 
-# -- The first time ----------------------------------------------------------------------------------------------------
-
-
 async def make_stall(directory: Path, name: str, currency: Currency, prices: Sequence[PriceRow]) -> None:
-    """Make a stall, or raise an error and leave nothing behind. Without `prices` it sells amounts that are typed."""
+    """Create a stall atomically. Without `prices`, staff enter amounts manually."""
     if (problem := check_device_name(name)) is not None:
         raise StallNotCreated(
             f"{name!r} cannot be the stall's name: {problem.replace('a device', 'a stall')}. Nothing was made"
         )
-    with _staging_directory(directory) as place:
-        register, office = place / "stall", place / "stall" / OFFICE
-        asked = make_device(register, name)
-        manager = next(one for one in _MANAGER_NAMES if not same_device_name(one, name))
-        # One device hears of every tap, so a wristband can be spent nowhere else: no limit would protect anything.
+    with _staging_directory(directory) as staging:
+        register, office = staging / "stall", staging / "stall" / OFFICE
+        request = make_device(register, name)
+        manager = next(candidate for candidate in _MANAGER_NAMES if not same_device_name(candidate, name))
+        # A single device sees every tap, so double spending is impossible and no cap is needed.
         fields = ConfigFields(name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"")
         await create_venue(office, manager, fields)
         if prices:
             await record_prices(office, prices)
-        _, answer = await enrol(office, asked, frozenset({Role.READER, Role.TILL}))
-        accept_response(register, answer)
+        _, response = await enrol(office, request, frozenset({Role.READER, Role.TILL}))
+        accept_response(register, response)
         write_new_file(register / SETTINGS_FILE, _INITIAL_SETTINGS)
         rename_into_place(register, directory)
 
 
 @contextmanager
 def _staging_directory(directory: Path) -> Iterator[Path]:
-    """A directory beside the stall's, for this process alone. What a power cut left in it is cleared away."""
-    place = directory.with_name(f".{directory.name}.partial")
+    """Yield a locked, empty sibling of `directory`, first clearing any leftovers from a crash."""
+    staging = directory.with_name(f".{directory.name}.partial")
     try:
-        place.mkdir(mode=0o700, exist_ok=True)
-        descriptor = os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        staging.mkdir(mode=0o700, exist_ok=True)
+        descriptor = os.open(staging, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
         raise StallNotCreated(f"{directory} cannot be made: {error.strerror}. Nothing was changed") from error
     try:
@@ -125,25 +121,22 @@ def _staging_directory(directory: Path) -> Iterator[Path]:
         except BlockingIOError as error:
             raise StallInUse(f"another program is making {directory} just now; this one did nothing") from error
         try:
-            for left in place.iterdir():
-                shutil.rmtree(left)
-            yield place
+            for leftover in staging.iterdir():
+                shutil.rmtree(leftover)
+            yield staging
         except StorageError as error:
             raise StorageError(
-                f"the disk takes no more, so {directory} was not made, and nothing of it was left behind: free some "
-                f"space, and type the same again. ({error})"
+                f"writing to the disk failed, so {directory} was not made, and nothing of it was left behind: free "
+                f"some space, and try again. ({error})"
             ) from error
         finally:
-            shutil.rmtree(place, ignore_errors=True)
+            shutil.rmtree(staging, ignore_errors=True)
     finally:
         os.close(descriptor)
 
 
-# -- Every day ---------------------------------------------------------------------------------------------------------
-
-
 def require_closed(directory: Path) -> None:
-    """Raise :class:`StallInUse`, with where its page is, while a program runs with the stall."""
+    """Raise :class:`StallInUse` if another process is running the stall."""
     try:
         with lock_directory(directory):
             return
@@ -160,30 +153,30 @@ def require_closed(directory: Path) -> None:
 
 
 def drawer_is_open(directory: Path) -> bool:
-    """Whether the drawer was counted at the beginning, and not at the end."""
+    """Return True if the drawer has had an opening count but no closing count."""
     if not (directory / OWN_FILE).exists():
         return False
     try:
         with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
             return read_register_state(store.intents()).is_open
     except StorageError:
-        return False  # The register says it itself when it opens, on its page too.
+        return False  # The register reports this error at startup, on its web page too.
 
 
 def updated_settings(directory: Path, settings: Mapping[str, str | bool]) -> str:
-    """The stall's settings file as it should be tomorrow; whatever else a person wrote there stays."""
+    """Return the text of the stall's settings file with `settings` applied."""
     return set_toml_values(decode_text(_read_settings_file(directory)), settings)
 
 
 def save_settings(directory: Path, text: str) -> None:
-    """Write the settings file, if there is anything new in it."""
+    """Atomically replace the settings file if its text has changed."""
     path, data = directory / SETTINGS_FILE, text.encode("utf-8")
     if data == _read_settings_file(directory):
         return
-    aside = path.with_name(f".{path.name}.partial")
-    aside.unlink(missing_ok=True)
-    write_new_file(aside, data)
-    aside.replace(path)
+    temporary = path.with_name(f".{path.name}.partial")
+    temporary.unlink(missing_ok=True)
+    write_new_file(temporary, data)
+    temporary.replace(path)
     sync_directory(directory)
 
 
@@ -193,25 +186,25 @@ def _read_settings_file(directory: Path) -> bytes:
 
 
 def set_toml_values(text: str, settings: Mapping[str, str | bool]) -> str:
-    """A settings file with these values, each in its line or in a new one.
+    """Set top-level keys in TOML text, preserving all other lines. Raises `BadSettings` if that fails.
 
     >>> with_settings('zone = "stall"  # ours\\n', {"zone": "stall", "printer": "/dev/usb/lp0"})
     'zone = "stall"  # ours\\nprinter = "/dev/usb/lp0"\\n'
     """
-    known = tomllib.loads(text)
+    existing = tomllib.loads(text)
     for key, value in settings.items():
-        if known.get(key) == value:
+        if existing.get(key) == value:
             continue
-        # JSON's escapes of other letters are no TOML.
+        # ensure_ascii would emit surrogate pairs, which TOML rejects.
         line = f"{key} = {json.dumps(value, ensure_ascii=False)}\n"
-        if key in known:
-            written, kept = rf"^[ \t]*{key}[ \t]*=.*(?:\n|\Z)", line.replace("\\", r"\\")
-            text = re.sub(written, kept, text, count=1, flags=re.MULTILINE)
+        if key in existing:
+            pattern, replacement = rf"^[ \t]*{key}[ \t]*=.*(?:\n|\Z)", line.replace("\\", r"\\")
+            text = re.sub(pattern, replacement, text, count=1, flags=re.MULTILINE)
         else:
             text = f"{text}\n{line}" if text and not text.endswith("\n") else text + line
     if not _has_values(text, settings):
-        stated = ", ".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in settings.items())
-        raise BadSettings(f"{SETTINGS_FILE} is written in a way that is not changed here: write {stated} into it")
+        assignments = ", ".join(f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in settings.items())
+        raise BadSettings(f"{SETTINGS_FILE} cannot be updated automatically: write {assignments} into it")
     return text
 
 
@@ -223,33 +216,32 @@ def _has_values(text: str, settings: Mapping[str, str | bool]) -> bool:
 
 
 async def change_prices(directory: Path, prices: Sequence[PriceRow]) -> Catalogue:
-    """Sell by this list from now on, also while the register runs. Giving it again finishes what was broken off."""
+    """Replace the price list, even while the register runs. Idempotent: repeat it after an interruption."""
     office = directory / OFFICE
-    sold = await record_prices(office, prices)
+    catalogue = await record_prices(office, prices)
     data = encode_bootstrap_bundle(await build_bootstrap(office))
     try:
         import_bootstrap(load_identity(directory), parse_bootstrap_bundle(data))
     except StoreInUse:
         submit_bootstrap(directory, data)
-    return sold
+    return catalogue
 
 
 async def current_prices(directory: Path) -> tuple[Currency, Catalogue | None]:
-    """The stall's currency, and what it sells by."""
-    known = await known_prices(directory / OFFICE)
-    return known.currency, next(iter(known.lists), None)
+    existing = await known_prices(directory / OFFICE)
+    return existing.currency, next(iter(existing.lists), None)
 
 
 def price_changes(before: Catalogue | None, after: Catalogue, currency: Currency) -> Iterator[str]:
-    """What another price list changes, a line for each product."""
-    known = {} if before is None else {product.number: product for product in before.products}
+    """Yield one line for each added, changed or removed product."""
+    existing = {} if before is None else {product.number: product for product in before.products}
     for product in after.products:
-        was, price = known.pop(product.number, None), currency.format(product.price_minor)
-        if was is None:
+        previous, price = existing.pop(product.number, None), currency.format(product.price_minor)
+        if previous is None:
             yield f"new: {product.name}, {price}"
-        elif was.price_minor != product.price_minor:
-            yield f"{product.name}: {price}, was {currency.format(was.price_minor)}"
-        elif was != product:
+        elif previous.price_minor != product.price_minor:
+            yield f"{product.name}: {price}, was {currency.format(previous.price_minor)}"
+        elif previous != product:
             yield f"{product.name}: {price} as before, with another name, VAT, category, deposit or price by the hour"
-    for product in known.values():
+    for product in existing.values():
         yield f"not sold any more: {product.name}"

@@ -1,9 +1,8 @@
-"""The thin shell around a tap: turns what the antenna and staff do into events, and carries the effects out.
+"""I/O driver for the tap state machine: feeds it NFC and staff events and executes its effects.
 
-One task owns the machine, so that events never overlap. It has a thread do all that blocks in one go: look for a
-wristband, read, judge, write and book it. So a tap never waits for the event loop until its light can go green; each
-handover between the two costs as much as a signature. What a power cut leaves behind is a durable intent, resolved at
-the next start.
+A single task owns the machine, so events never overlap. All blocking steps of a tap (poll, read, authorise, write,
+commit) run in one worker-thread call. A tap therefore never waits for the event loop before it is approved, and avoids
+thread handoffs that each cost as much as a signature. A crash leaves a durable intent, resolved at the next start.
 """
 
 from __future__ import annotations
@@ -18,6 +17,7 @@ import trio
 from mesh.entries.latency_body import Measure
 from mesh.entries.sale import NONCE_BYTES
 from mesh.entries.tap_body import TAP_ID_BYTES
+from mesh.messages import message_of
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.shell.system.tap_delays import TAP_DELAYS, timed_lock
@@ -35,9 +35,9 @@ from reader.tap.state import order_notice
 from reader.wristbands.terms import VenueTerms
 
 IDLE_POLL_S: Final = 0.05
-"""Between two looks at a wristband that has been dealt with and still lies there."""
+"""Poll interval while an already handled wristband stays on the reader."""
 MISSES_TO_BE_GONE: Final = 2
-"""Polls without an answer until a wristband counts as taken away; one may be lost on air."""
+"""Consecutive empty polls before a wristband is considered removed. A single poll can be lost."""
 UNFINISHED_NOTICES: Final = frozenset(
     {
         events.TapNotice.HOLD_AGAIN,
@@ -49,13 +49,13 @@ UNFINISHED_NOTICES: Final = frozenset(
         events.TapNotice.CHECK_NEEDED,
     }
 )
-"""What is said where a wristband was there and the order is neither paid nor declined: its tap is unfinished."""
+"""Notices that end a tap with the order neither paid nor declined. Their latency is recorded separately."""
 
 _Result = TypeVar("_Result")
 
 
 class TapLoop:
-    """One antenna, one machine. :meth:`run` until cancelled."""
+    """Drives one checkout with one NFC reader."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class TapLoop:
         venue: TapVenue,
         identity: ReaderIdentity,
         display: Display,
-        surroundings: Runtime = SYSTEM_RUNTIME,
+        runtime: Runtime = SYSTEM_RUNTIME,
         *,
         recorder: LatencyRecorder | None = None,
         precedence: TapPriority | None = None,
@@ -73,36 +73,34 @@ class TapLoop:
         self._journal = journal
         self._venue = venue
         self._display = display
-        self._surroundings = surroundings
-        self._now_us = surroundings.monotonic_us
+        self._runtime = runtime
+        self._now_us = runtime.monotonic_us
         self._checkout = Checkout(
             venue, identity, self._now_us, journal.open_intents, journal.sales_state, journal.storage_obstacle
         )
         self.recorder = LatencyRecorder(self._now_us) if recorder is None else recorder
-        self._precedence = precedence or TapPriority()
+        self._priority = precedence or TapPriority()
         self.until_painted: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
-        """Returns when what was shown last can be seen: a tap is not over before, and all else gives way to it."""
+        """Waits until the latest screen is visible. Background work stays paused until then."""
         self.ask_card_terminal: Callable[[events.RequestCardPayment], None] = lambda asked: None
-        """Begins to have a card charged, and sends a :class:`BankCardResult` when it is over."""
+        """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
         self._antenna = trio.CapacityLimiter(1)
         self._handled_uid: bytes | None = None
-        """The uid of the wristband that lies there and needs nothing more; None once there is something for it."""
+        """The wristband to ignore while it stays on the reader. Cleared when there is new work for it."""
         self._misses = 0
-        self._lost = False
+        self._chip_lost = False
         self._paid_uid: bytes | None = None
-        """The uid of the wristband that lies there since its light went green. It leaves the reader once before it pays
-        again: the next order may be another guest's."""
+        """The wristband that just paid. It must leave before paying again: the next order may be another guest's."""
         self._prompt_due = False
 
     @property
     def machine(self) -> TapState:
-        """The state, for looking at."""
         return self._checkout.machine
 
     async def run(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
-        """Serve staff and wristbands. Raises `NoReaderDevice` when the antenna goes, `StorageError` when the disk does.
+        """Process commands and taps until cancelled. Taps are still served after `commands` is closed.
 
-        When the commands end (standard input closed), wristbands are still served.
+        Raises `NoReaderDevice` if the NFC reader fails and `StorageError` if the disk does.
         """
         try:
             await self._run_effects(None)
@@ -114,7 +112,7 @@ class TapLoop:
                 await self._poll(commands)
         finally:
             with trio.CancelScope(shield=True):
-                await self._surroundings.in_thread(self._radio.close)
+                await self._runtime.in_thread(self._radio.close)
 
     # -- Staff -----------------------------------------------------------------------------------------------------
 
@@ -134,33 +132,33 @@ class TapLoop:
                 await self._dispatch(events.Arm(self._new_order(command)))
             case Barrier(reached=reached):
                 reached.set()
-            case BankCardResult(result=said, request=request):
-                self._checkout.on_terminal_result(said, request)
+            case BankCardResult(result=result, request=request):
+                self._checkout.on_terminal_result(result, request)
                 await self._run_effects(None)
             case events.PayWristband():
                 self._handled_uid = self._paid_uid
                 await self._dispatch(command)
-            case RefundOrder(order=rung):
+            case RefundOrder(order=order):
                 self._handled_uid = None
-                await self._dispatch(events.Arm(next_basket(rung)))
+                await self._dispatch(events.Arm(next_basket(order)))
             case VoidLastSale():
                 self._handled_uid = None
-                await self._dispatch(events.VoidLast(self._surroundings.random_bytes(TAP_ID_BYTES)))
+                await self._dispatch(events.VoidLast(self._runtime.random_bytes(TAP_ID_BYTES)))
             case _:
                 await self._dispatch(command)
 
-    def _new_order(self, asked: NewOrder) -> Basket:
+    def _new_order(self, command: NewOrder) -> Basket:
         order = new_basket(
-            asked.operation,
-            asked.amount_minor,
-            self._surroundings.random_bytes(NONCE_BYTES),
-            self._surroundings.unix_ms(),
-            about=asked.about,
-            card=asked.card,
-            products=asked.products,
-            cashier=asked.cashier,
+            command.operation,
+            command.amount_minor,
+            self._runtime.random_bytes(NONCE_BYTES),
+            self._runtime.unix_ms(),
+            about=command.about,
+            card=command.card,
+            products=command.products,
+            cashier=command.cashier,
         )
-        return replace(order, note=asked.note)
+        return replace(order, note=command.note)
 
     async def _idle(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
         command: Command | None = None
@@ -173,7 +171,7 @@ class TapLoop:
             await self._handle_command(command)
 
     def _prompt_removal(self) -> None:
-        """An order waits, and the wristband that paid the one before still lies there: say so once."""
+        """Prompt once to remove the wristband that paid the previous order, if a new order is waiting."""
         phase = self.machine.phase
         if self._prompt_due and isinstance(phase, Armed):
             self._display.show(order_notice(events.TapNotice.TAKE_AWAY, phase.basket), {})
@@ -185,51 +183,51 @@ class TapLoop:
         try:
             await self._serve_wristband(commands)
         finally:
-            self._precedence.end()
+            self._priority.end()
 
     async def _serve_wristband(self, commands: trio.MemoryReceiveChannel[Command]) -> None:
-        terms = self._venue.terms()  # a changed venue document is worked out here, not in a tap
+        terms = self._venue.terms()  # Apply configuration changes now, outside the tap.
         try:
-            seen = await self._in_thread(partial(self._poll_and_process, terms))
+            polled = await self._in_thread(partial(self._poll_and_process, terms))
         except ChipLost:
             return
         except ChipRefused as error:
-            self._precedence.end()
-            self._display.show_foreign_tag(str(error))
+            self._priority.end()
+            self._display.show_foreign_tag(message_of(error))
             await self._idle(commands)
             return
-        if seen is None:
+        if polled is None:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
                 self._handled_uid = self._paid_uid = None
             return
         self._misses = 0
-        if isinstance(seen, bytes):
+        if isinstance(polled, bytes):
             self._prompt_removal()
             await self._idle(commands)
             return
         try:
-            await self._run_effects(seen)
+            await self._run_effects(polled)
         finally:
             self.recorder.end()
-        if self._lost:
+        if self._chip_lost:
             self._handled_uid = None
         await self.until_painted()
 
     def _poll_and_process(self, terms: VenueTerms | None) -> ChipProfile | bytes | None:
-        """In the thread: look once, and do all that a wristband sets off until there is something to be shown.
+        """Poll once and process a new wristband up to the first screen update. Runs in the worker thread.
 
-        None where nothing is there; the uid of one that has been dealt with.
+        Returns the activated chip, the uid of an already handled wristband, or None if the field is empty.
         """
         found = self._radio.poll()
         if found is None:
             return None
         if found.uid == self._handled_uid:
             return found.uid
-        self._precedence.begin()
+        self._priority.begin()
         sensed_us = self._now_us()
-        # A chip that is not ours is named once and then counts as dealt with, like any other.
-        self._handled_uid, self._lost = found.uid, False
+        # Mark the chip as handled first, so that an unsupported chip is reported only once.
+        self._handled_uid, self._chip_lost = found.uid, False
         if found.uid != self._paid_uid:
             self._paid_uid = None
         try:
@@ -253,13 +251,13 @@ class TapLoop:
         return chip
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:
-        """Not abandoned on cancellation: each exchange with a chip has a time limit, and so has a tap."""
+        """Run `work` in the worker thread. Cancellation waits for it, which is safe because all chip I/O times out."""
 
         def timed() -> tuple[_Result, int]:
             TAP_DELAYS.set(self.recorder.stalls)
             return work(), self._now_us()
 
-        result, done_us = await self._surroundings.in_thread(timed, limiter=self._antenna)
+        result, done_us = await self._runtime.in_thread(timed, limiter=self._antenna)
         if self.recorder.stalls is not None:
             self.recorder.stalls.loop_us += self._now_us() - done_us
         return result
@@ -271,19 +269,16 @@ class TapLoop:
         await self._run_effects(None)
 
     async def _run_effects(self, chip: ChipProfile | None) -> None:
-        """Do all that is pending, and what follows from it.
-
-        What is to be seen is shown before others hear of what was written: whoever stands at the bar comes first.
-        """
+        """Execute effects until none are pending. The guest sees the result before new entries are sent to peers."""
         try:
             while self._checkout.pending:
                 if self._next_needs_event_loop():
-                    todo = self._checkout.next_action()
-                    if isinstance(todo, events.Show):
-                        self._show(todo.screen)
+                    action = self._checkout.next_action()
+                    if isinstance(action, events.Show):
+                        self._show(action.screen)
                     else:
-                        assert isinstance(todo, events.RequestCardPayment)
-                        self.ask_card_terminal(todo)
+                        assert isinstance(action, events.RequestCardPayment)
+                        self.ask_card_terminal(action)
                     self._checkout.complete_action()
                 else:
                     self._journal.publish()
@@ -292,30 +287,29 @@ class TapLoop:
             self._journal.publish()
 
     def _run_blocking_effects(self, chip: ChipProfile | None) -> None:
-        """In the thread: all up to what is to be shown. Nobody but disk and wristband has a say until then."""
+        """Execute disk and chip effects in the worker thread, until an effect needs the event loop."""
         while self._checkout.pending and not self._next_needs_event_loop():
-            answer = self._perform(self._checkout.next_action(), chip)
+            response = self._perform(self._checkout.next_action(), chip)
             with timed_lock(self._venue.locked(), "views_us"):
-                self._checkout.complete_action(answer)
+                self._checkout.complete_action(response)
 
     def _next_needs_event_loop(self) -> bool:
-        """What is to be shown, and what a card terminal is asked."""
         return isinstance(self._checkout.pending[0], events.Show | events.RequestCardPayment)
 
-    def _perform(self, todo: CheckoutAction, chip: ChipProfile | None) -> ChipResponse | None:
-        match todo:
+    def _perform(self, action: CheckoutAction, chip: ChipProfile | None) -> ChipResponse | None:
+        match action:
             case JournalTransaction(on_durable=events.IntentDurable()):
                 self.recorder.mark(Measure.SEAL)
-                self._journal.commit(todo)
+                self._journal.commit(action)
                 self.recorder.mark(Measure.INTENT)
             case JournalTransaction(on_durable=events.CommitDurable()):
-                self._journal.commit(todo)
+                self._journal.commit(action)
                 self.recorder.mark(Measure.COMMIT)
             case JournalTransaction():
-                self._journal.commit(todo)
+                self._journal.commit(action)
             case events.WriteSlot() | events.ReadBack():
                 assert chip is not None, "only a wristband that was just read is written"
-                return self._perform_on_chip(todo, chip)
+                return self._perform_on_chip(action, chip)
             case events.Show() | events.RequestCardPayment():
                 raise AssertionError("done in the event loop")
         return None
@@ -326,17 +320,17 @@ class TapLoop:
             match effect:
                 case events.WriteSlot(slot=slot, data=data, erases=erases):
                     if erases:
-                        # It costs milliseconds, and only where a wristband was torn.
+                        # Erasing costs milliseconds, but is needed only after a torn write.
                         chip.write_slot(slot, BLANK_SLOT)
                     chip.write_slot(slot, data)
                     self.recorder.mark(Measure.WRITE)
                     return events.SlotWritten()
                 case events.ReadBack(slot=slot):
-                    held = chip.read_slot(slot)
+                    read_back = chip.read_slot(slot)
                     self.recorder.mark(Measure.READ_BACK)
-                    return events.SlotRead(held)
+                    return events.SlotRead(read_back)
         except (ChipLost, ChipRefused):
-            self._lost = True
+            self._chip_lost = True
             return events.WristbandLost()
         finally:
             self.recorder.add_radio_time(self._now_us() - began_us)
@@ -344,7 +338,7 @@ class TapLoop:
     # -- Screens ---------------------------------------------------------------------------------------------------
 
     def _show(self, screen: events.Screen) -> None:
-        """Returns when it has been seen."""
+        """Display a screen, and record the tap's outcome for the latency statistics."""
         stages_ms = self.recorder.stages_ms()
         match screen:
             case events.Green(intent=intent, already_paid=False):
@@ -365,5 +359,4 @@ class TapLoop:
 
 
 def wristband_context(terms: VenueTerms, chip: ChipIdentity) -> WristbandContext:
-    """Whose wristband this chip is, at this event."""
     return WristbandContext(card_id(terms.card_id_key, chip.uid, chip.serial), terms.event, terms.card_mac_key)

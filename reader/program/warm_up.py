@@ -1,7 +1,7 @@
-"""Before doors all that a tap will need is loaded and used, so that the first tap is no slower than the thousandth.
+"""Startup self-test that warms every cache on the tap path, so that the first tap is as fast as later ones.
 
-The last step are dry taps: the real terminal with the real keys, views, limits and disk, and wristbands that exist only
-in memory. None of it is money: intents are stored and dropped in one transaction, and no TAP entry is signed.
+The last step is a dry run: the real tap loop, keys, views, limits and disk, with in-memory wristbands. No money moves,
+because each intent is inserted and deleted in one transaction and no TAP entry is signed.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.wristbands.terms import VenueTerms
 
 DRY_TAPS: Final = 16
-"""Python, the disk's cache and the processor's have seen the way by then: more makes nothing faster."""
+"""Enough to warm the interpreter, disk and CPU caches. More taps bring no further gain."""
 AMOUNT_MINOR: Final = 1
 BALANCE_MINOR: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
 class WarmUpStep:
-    """One thing that was checked, in words, and how long it took."""
+    """A completed step, with a description of its result (`found`) and its duration."""
 
     name: str
     found: str
@@ -43,7 +43,7 @@ class WarmUpStep:
 
 @dataclass(frozen=True, slots=True)
 class WarmUpResult:
-    """What was checked; `obstacle` says why this device would not sell now, if it would not."""
+    """The completed steps and, if the device cannot sell, the reason (`obstacle`)."""
 
     steps: Sequence[WarmUpStep]
     obstacle: str | None
@@ -54,7 +54,7 @@ class WarmUpResult:
 
 
 async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenna: Antenna | None) -> WarmUpResult:
-    """Check and use everything once; `antenna` is looked through for a wristband, if there is one."""
+    """Run and time all warm-up steps. The NFC poll is skipped if `antenna` is None."""
     now_us = device.surroundings.monotonic_us
     steps: list[WarmUpStep] = []
 
@@ -65,12 +65,12 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
 
     async def views() -> str:
         terms = venue.terms()
-        document = "no venue document yet" if terms is None else f"venue document {terms.document.hex()[:8]}"
-        cards = sum(1 for _ in device.cards.cards())
-        return f"{document}, {len(device.devices.all())} devices' keys, {cards} wristbands"
+        config = "no venue document yet" if terms is None else f"venue document {terms.document.hex()[:8]}"
+        wristbands = sum(1 for _ in device.cards.cards())
+        return f"{config}, {len(device.devices.all())} devices' keys, {wristbands} wristbands"
 
     async def store() -> str:
-        await device.with_pen(lambda pen: pen.prepare(Lane.MONEY))
+        await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
         return "the log for this start is signed, and will be stored with the first sale"
 
     async def look() -> str:
@@ -85,21 +85,21 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
     terms = venue.terms()
     obstacle: str | None = "there is no venue document yet: let this device meet another one first"
     if terms is not None:
-        counter = _DryRunRig()
+        rig = _DryRunRig()
 
         async def dry_taps() -> str:
-            return await _dry_taps(counter, device, venue, identity, terms)
+            return await _dry_taps(rig, device, venue, identity, terms)
 
         await step("dry taps", dry_taps)
-        obstacle = counter.refused
+        obstacle = rig.decline_reason
     freeze_loaded_objects()
     return WarmUpResult(steps, obstacle)
 
 
 async def _dry_taps(
-    counter: _DryRunRig, device: Device, venue: TapVenue, identity: ReaderIdentity, terms: VenueTerms
+    rig: _DryRunRig, device: Device, venue: TapVenue, identity: ReaderIdentity, terms: VenueTerms
 ) -> str:
-    terminal = TapLoop(counter, _DryJournal(device), venue, identity, counter, device.surroundings)
+    terminal = TapLoop(rig, _DryJournal(device), venue, identity, rig, device.surroundings)
     operation = Operation.SALE if Role.READER in identity.roles else Operation.TOP_UP
     random_bytes = device.surroundings.random_bytes
     orders, receive = trio.open_memory_channel[Command](1)
@@ -107,31 +107,33 @@ async def _dry_taps(
         nursery.start_soon(terminal.run, receive)
         for _ in range(DRY_TAPS):
             await orders.send(NewOrder(operation, AMOUNT_MINOR))
-            await counter.next_screen()  # the order waits for a wristband
-            counter.chip = _MemoryChip(random_bytes(8), terms, identity, device.surroundings.monotonic_us())
-            match await counter.next_screen():
+            await rig.next_screen()  # The prompt to present a wristband.
+            rig.chip = _MemoryChip(random_bytes(8), terms, identity, device.surroundings.monotonic_us())
+            match await rig.next_screen():
                 case Green():
                     continue
                 case Red(refusal=refusal):
-                    counter.refused = refusal.staff
+                    rig.decline_reason = refusal.staff
                 case _:
-                    counter.refused = "its limits let no wristband pay the least amount without the settlement service"
+                    rig.decline_reason = (
+                        "its limits let no wristband pay the least amount without the settlement service"
+                    )
             break
         nursery.cancel_scope.cancel()
-    own_ms = [tap.total_us / 1000 for tap in terminal.recorder.take() if tap.total_us]
-    if not own_ms:
+    durations_ms = [tap.total_us / 1000 for tap in terminal.recorder.take() if tap.total_us]
+    if not durations_ms:
         return "the first did not go green"
-    return f"{len(own_ms)}, the first in {own_ms[0]:.1f} ms, the last in {own_ms[-1]:.1f} ms"
+    return f"{len(durations_ms)}, the first in {durations_ms[0]:.1f} ms, the last in {durations_ms[-1]:.1f} ms"
 
 
 class _MemoryChip:
-    """A wristband in memory, with a balance that this device sealed; implements `ChipProfile`."""
+    """An in-memory `ChipProfile` with a balance signed by this device."""
 
     capacity = SIGNED_RECORD_BYTES
     seal_kind = SealKind.ED25519
 
-    def __init__(self, serial: bytes, terms: VenueTerms, identity: ReaderIdentity, held_us: int) -> None:
-        self.serial, self.held_us = serial, held_us
+    def __init__(self, serial: bytes, terms: VenueTerms, identity: ReaderIdentity, presented_us: int) -> None:
+        self.serial, self.presented_us = serial, presented_us
         card, reader = card_id(terms.card_id_key, serial, serial), key_id(identity.signer.public_key)
         period = terms.limits.period
         record = WristbandRecord(card, terms.event, FIRST_SEQ, BALANCE_MINOR, 0, FIRST_SEQ, period, reader, NO_PARENT)
@@ -158,13 +160,11 @@ class _DryRunRig:
     """Implements `Antenna` and `Display` for wristbands in memory."""
 
     chip: _MemoryChip | None = None
-    refused: str | None = None
-    """What staff would read instead of a green light."""
+    decline_reason: str | None = None
     _screen: Screen | None = None
     _shown: trio.Event = field(default_factory=trio.Event)
 
     async def next_screen(self) -> Screen:
-        """Wait until something was shown."""
         while self._screen is None:
             await self._shown.wait()
         screen, self._screen = self._screen, None
@@ -176,10 +176,10 @@ class _DryRunRig:
         self._shown = trio.Event()
 
     def show_foreign_tag(self, reason: str) -> None:
-        raise AssertionError(f"a wristband in memory is always ours: {reason}")
+        raise AssertionError(f"an in-memory wristband was rejected: {reason}")
 
     def poll(self) -> DetectedChip | None:
-        return None if self.chip is None else DetectedChip(self.chip.serial, self.chip, self.chip.held_us)
+        return None if self.chip is None else DetectedChip(self.chip.serial, self.chip, self.chip.presented_us)
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         chip = found.target
@@ -191,7 +191,7 @@ class _DryRunRig:
 
 
 class _DryJournal:
-    """Implements `TapJournal`: the same writes to the same disk, and nothing is left of them."""
+    """A `TapJournal` that performs real disk writes but leaves no data behind."""
 
     open_intents: Sequence[OpenIntent] = ()
     sales_state = NO_SALES
@@ -202,14 +202,14 @@ class _DryJournal:
     def storage_obstacle(self) -> None:
         return None
 
-    def commit(self, work: JournalTransaction) -> None:
+    def commit(self, transaction: JournalTransaction) -> None:
         def write(store: BatchStore) -> None:
-            work.write_intents(store)
-            for tap_id, _ in work.intents:
+            transaction.write_intents(store)
+            for tap_id, _ in transaction.intents:
                 store.drop_intent(tap_id)
 
-        with self._device.pen() as pen:
-            pen.write(write)
+        with self._device.pen() as writer:
+            writer.write(write)
 
     def publish(self) -> None:
         pass

@@ -20,7 +20,7 @@ class _Slow:
         self.asked: list[int] = []
         self.done = trio.Event()
 
-    async def take(self, amount_minor: int, currency: Currency, *, gives_back: bool = False) -> TerminalResponse:
+    async def take(self, amount_minor: int, currency: Currency, *, is_refund: bool = False) -> TerminalResponse:
         self.asked.append(amount_minor)
         await self.done.wait()
         return TerminalResponse(TerminalOutcome.PAID, b"1")
