@@ -507,7 +507,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Unreadable": "UnreadableWristband",
         "check_room": "check_capacity",
     },
-    "reader.chips.emulator": {"Answer": "ChipResponse", "Pace": "ChipPace", "activated": "activate_chip"},
+    "reader.chips.emulator": {"Answer": "EmulatorResponse", "Pace": "ChipPace", "activated": "activate_chip"},
     "reader.chips.line": {"Line": "ChipChannel"},
     "reader.chips.ntag21x": {"Layout": "NtagLayout", "OTHERS": "UNSUPPORTED_CHIPS"},
     "reader.chips.ntag424_memory": {"Said": "Ntag424Response"},

@@ -102,6 +102,7 @@ def print_texts() -> None:
     """Print a translation template with all texts for staff and guests.
 
     \b
+    Examples:
       tapmesh reader texts > german.toml
       tapmesh reader run --texts german.toml ...
 

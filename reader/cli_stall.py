@@ -92,6 +92,7 @@ def open_command(
     The register is reachable only from this machine. Hardware, port and translation options are saved for next time.
 
     \b
+    Examples:
       tapmesh stall open ./crepes --name "Crêpes Marie" --prices prices.csv
       tapmesh stall open ./crepes
     """
@@ -194,6 +195,7 @@ def prices_command(prices: Path, directory: Path) -> None:
     is running. Open orders keep their prices.
 
     \b
+    Example:
       tapmesh stall prices new.csv ./crepes
     """
     from reader.program.stall import require_stall  # noqa: PLC0415

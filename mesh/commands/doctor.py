@@ -47,6 +47,7 @@ def doctor(context: click.Context, directory: Path, device_path: str | None, no_
     Read-only; safe while the device is running. Exit code: 0 if READY, 4 for a disk or file fault, otherwise 2.
 
     \b
+    Examples:
       tapmesh doctor --dir /var/lib/tapmesh/bar-a
       tapmesh doctor --dir ./bar-a --device tty:USB0:pn532
       tapmesh doctor --dir ./courier --no-network --json

@@ -44,6 +44,7 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
     records. 'Missing' entries are known to have existed. Read-only; safe while the device is running.
 
     \b
+    Examples:
       tapmesh device history --dir /var/lib/tapmesh/bar-b
       tapmesh device history --dir ./event/manager --of "Bar B"
     """

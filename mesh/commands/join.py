@@ -76,6 +76,7 @@ def join(
     and never leave it. If enrolment is interrupted, run the same command again to resume.
 
     \b
+    Examples:
       tapmesh join 6APD5-JFDCC-90NR6-D7GJ1-358BN
       tapmesh join 6apd5jfdcc90nr6d7gj1358bn --dir /var/lib/tapmesh/bar-a --at 192.0.2.10:7401
     """

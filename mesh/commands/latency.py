@@ -65,6 +65,7 @@ def latency(query: str | None, place: Path | None, directory: Path | None, follo
     the reader had to wait for staff or the settlement service.
 
     \b
+    Examples:
       tapmesh latency /var/lib/tapmesh/bar-a
       tapmesh latency /var/lib/tapmesh/bar-a --reader "Bar B"
       tapmesh latency ./gateway --follow

@@ -75,6 +75,7 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
     stations) apply online too, and a device that exceeds them is reported.
 
     \b
+    Examples:
       tapmesh venue limits --venue ./event
       tapmesh venue limits --suggest --spend 45 --sale 9 --offline 45m
       tapmesh venue limits --venue ./event --ceiling 120 --velocity 10/5m

@@ -103,6 +103,7 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
     Exit code: 0 if everything is valid, 3 if a device signed invalid entries, 4 if a file is damaged.
 
     \b
+    Examples:
       tapmesh log verify ./bar-a --root venue.pem
       tapmesh log verify /media/stick/replica.db --root venue.pem --all
     """

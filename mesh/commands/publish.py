@@ -102,6 +102,7 @@ def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, 
     conflict with another office.
 
     \b
+    Examples:
       tapmesh venue publish --venue ./event
       tapmesh venue publish --venue ./event --peer 192.0.2.31:7400
     """

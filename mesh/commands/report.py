@@ -66,6 +66,7 @@ def report(
     Z report that the register signed at closing. Safe while the register is running.
 
     \b
+    Examples:
       tapmesh report ./crepes
       tapmesh report ./crepes --z 12
       tapmesh report ./crepes --csv july.csv

@@ -86,6 +86,7 @@ def revoke_command(name: str, venue: Path, cuts: tuple[CutoffPreset | CutoffPosi
     give a --cut from before the theft. Otherwise the thief's entries stay valid and vouch for forged balances.
 
     \b
+    Examples:
       tapmesh venue revoke "Bar A" --venue ./event --out bar-a-is-out.starter
       tapmesh venue revoke "Bar A" --venue ./event --cut 5e1fa0c2:118
     """
@@ -114,6 +115,7 @@ def retire_command(name: str, venue: Path) -> None:
     name.
 
     \b
+    Example:
       tapmesh venue retire "Bar B" --venue ./event
     """
     with exit_on_error():

@@ -37,6 +37,7 @@ def publish(people: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
     security measure.
 
     \b
+    Example:
       tapmesh staff publish staff.csv --venue ./event
     """
     with exit_on_error():

@@ -33,6 +33,7 @@ def status(context: click.Context, place: Path | None, directory: Path | None, f
     Exit code: 0 if the device is running, 5 if it is stopped, 2 to 4 on error.
 
     \b
+    Examples:
       tapmesh status /var/lib/tapmesh/bar-a
       tapmesh status --dir ./bar-a --follow
       tapmesh status ./courier --json

@@ -41,6 +41,7 @@ def deliver(
     removes stock. Importing the same list twice records it once, unless --again is given.
 
     \b
+    Examples:
       tapmesh stock deliver stock.csv --venue ./event
       tapmesh stock deliver stock.csv --venue ./event --again
     """

@@ -141,6 +141,7 @@ def enrol_command(
     For a list, use --from, start 'tapmesh venue welcome', and run 'tapmesh join CODE' on each device.
 
     \b
+    Examples:
       tapmesh venue enrol --from readers.csv --page codes.html --venue ./event
       tapmesh venue enrol "Bar A" --role reader --venue ./event --request a.cbor --out a.answer
     """

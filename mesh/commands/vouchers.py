@@ -30,6 +30,7 @@ def vouchers(count: int, worth: str, venue: Path, out: Path) -> None:
     scanners.
 
     \b
+    Example:
       tapmesh venue vouchers 200 10.00 --venue ./event --out vouchers.csv
     """
     with exit_on_error():

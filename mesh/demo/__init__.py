@@ -1,1 +1,1 @@
-"""`tapmesh demo`: the main job on one machine, with the real programs as real processes on loopback."""
+"""`tapmesh demo`: scripted end-to-end scenarios with real processes on loopback. Start with :mod:`.acts`."""

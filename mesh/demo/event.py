@@ -1,4 +1,4 @@
-"""The event that the demo plays at: its devices, wristbands, prices and zones."""
+"""The clone demo's venue: its devices, wristbands, prices and zones."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ PER_TAP_CAP: Final = "50.00"
 PRICES_MINOR: Final = (350, 450, 650, 800)
 TOP_UPS_MINOR: Final = (3000, 4000, 5000)
 CLONE_PRICE_MINOR: Final = (650, 500, 700, 800)
-"""What is bought with original and clone; the default seed takes the first."""
+"""Prices for the double spend. The default seed selects the first."""
 
 
 @dataclass(frozen=True, slots=True)
 class DemoReader:
-    """A reader's place: its name, its zone, and the UDP port that stands for its antenna."""
+    """A reader in the demo. It polls for emulated wristbands on the UDP `port`."""
 
     name: str
     zone: str
@@ -45,8 +45,6 @@ class DemoReader:
 
 @dataclass(frozen=True, slots=True)
 class DemoWristband:
-    """A wristband: its image file, and how much is put on it."""
-
     name: str
     image: Path
     serial: str
@@ -55,8 +53,6 @@ class DemoWristband:
 
 @dataclass(frozen=True, slots=True)
 class DemoEvent:
-    """Everything there is before doors."""
-
     directory: Path
     readers: dict[str, DemoReader]
     wristbands: list[DemoWristband]
@@ -69,8 +65,8 @@ class DemoEvent:
 
 
 def plan_event(directory: Path, seed: int) -> DemoEvent:
-    """Choose cards, amounts and ports; the same seed gives the same cards and amounts."""
-    rng = random.Random(seed)  # a story that can be told again, no secret
+    """Choose free ports, and derive wristband serial numbers and amounts from `seed`."""
+    rng = random.Random(seed)
     names = {"Till": NORTH, "Bar A": NORTH, "Bar B": NORTH, "Bar C": SOUTH, "Bar D": SOUTH}
     ports = free_udp_ports(len(names))
     posts = {
@@ -97,43 +93,41 @@ def plan_event(directory: Path, seed: int) -> DemoEvent:
 
 
 async def set_up(event: DemoEvent) -> None:
-    """Make the venue, enrol every device, and give each the others' certificates before doors."""
+    """Create the venue and the wristbands, enrol every device and distribute the certificates."""
     venue = str(event.directory / "venue")
     zones = ("--zone", NORTH, "--zone", SOUTH)
     await run(
         "venue", "init", venue, "--name", "Riverside", "--currency", CURRENCY, *zones, "--per-tap-cap", PER_TAP_CAP
     )
     async with trio.open_nursery() as nursery:
-        for band in event.wristbands:
-            nursery.start_soon(run, "wristband", "new", str(band.image), "--serial", band.serial)
+        for wristband in event.wristbands:
+            nursery.start_soon(run, "wristband", "new", str(wristband.image), "--serial", wristband.serial)
         await _enrol_devices(event, Path(venue))
 
 
 async def _enrol_devices(event: DemoEvent, venue: Path) -> None:
     """Do the work of `venue enrol` and `device load` in this process, which saves two process starts per device."""
-    devices = {post.name: (post.directory, {Role.READER}) for post in event.readers.values()} | {
+    devices = {reader.name: (reader.directory, {Role.READER}) for reader in event.readers.values()} | {
         "Till": (event.readers["Till"].directory, {Role.READER, Role.TILL}),
         "Courier": (event.courier, {Role.COURIER}),
         "Gateway": (event.gateway, {Role.GATEWAY}),
         "Settlement": (event.settlement, {Role.SETTLEMENT}),
     }
     for name, (directory, roles) in devices.items():
-        _, answer = await enrol(venue, make_device(directory, name), frozenset(roles))
-        accept_response(directory, answer)
-    runs = await build_bootstrap(venue)
+        _, response = await enrol(venue, make_device(directory, name), frozenset(roles))
+        accept_response(directory, response)
+    batches = await build_bootstrap(venue)
     for directory, _ in devices.values():
-        import_bootstrap(load_identity(directory), runs)
+        import_bootstrap(load_identity(directory), batches)
 
 
 def free_udp_ports(count: int) -> list[int]:
-    """UDP ports of the loopback that nobody uses now."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) for _ in range(count)]
-        for one in sockets:
-            one.bind((LOOPBACK, 0))
-        return [int(one.getsockname()[1]) for one in sockets]
+        for sock in sockets:
+            sock.bind((LOOPBACK, 0))
+        return [int(sock.getsockname()[1]) for sock in sockets]
 
 
 def format_money(minor: int) -> str:
-    """An amount of the demo's currency, for people."""
     return f"{CURRENCY} {minor // 100}.{minor % 100:02}"

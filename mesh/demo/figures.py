@@ -1,4 +1,4 @@
-"""What the demo reports, read back from the devices' and the settlement service's databases after they stopped."""
+"""The clone demo's results, read from the devices' databases after all processes have stopped."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from mesh.views.wristbands.evidence import verify_proof
 
 @dataclass(frozen=True, slots=True)
 class ReaderLogs:
-    """Money entries that the readers themselves wrote: tap id to operation and amount, and each log's head."""
+    """The readers' own money logs: (operation, amount) by tap id, and the head (seq, entry id) by log id."""
 
     taps: dict[bytes, tuple[Operation, int]]
     heads: dict[str, tuple[int, str]]
@@ -31,12 +31,11 @@ class ReaderLogs:
         return sum(amount for operation, amount in self.taps.values() if operation is Operation.SALE)
 
     def taps_by_id(self) -> dict[str, int]:
-        """Amounts by tap id, as screens say them."""
+        """Return amounts by hexadecimal tap id, the form used in readers' JSON output."""
         return {tap_id.hex(): amount for tap_id, (_, amount) in self.taps.items()}
 
 
 def read_reader_logs(event: DemoEvent) -> ReaderLogs:
-    """Every money log in every reader's own.db."""
     taps: dict[bytes, tuple[Operation, int]] = {}
     heads: dict[str, tuple[int, str]] = {}
     for name in READERS:
@@ -57,37 +56,36 @@ def read_reader_logs(event: DemoEvent) -> ReaderLogs:
 
 
 def read_proofs(directory: Path) -> list[bytes]:
-    """The proofs of double spends that a device keeps in own.db."""
+    """Return the double-spend proofs in a device's own.db."""
     with closing(BatchStore(directory / OWN_FILE, Durability.POWER_CUT, read_only=True)) as store:
         return [body for _, body in store.evidence()]
 
 
-def double_spends(event: DemoEvent, told: DemoObservations) -> list[dict[str, Any]]:
-    """Each case as Bar A and Bar C have it on disk, and how long after the courier's contact it surfaced there."""
-    found: dict[bytes, dict[str, Any]] = {}
+def double_spends(event: DemoEvent, observed: DemoObservations) -> list[dict[str, Any]]:
+    """Verify the proofs at Bar A and Bar C, and report each bar's delay from courier contact to detection."""
+    by_wristband: dict[bytes, dict[str, Any]] = {}
     for bar in ("Bar A", "Bar C"):
         root = load_identity(event.readers[bar].directory).root
         for body in read_proofs(event.readers[bar].directory):
-            case = verify_proof(body, root)
-            spend = found.setdefault(
-                case.card,
-                {"card": case.card.hex(), "readers": [tap.device.name for tap in case.taps], "surfaced_ms": {}},
+            proof = verify_proof(body, root)
+            spend = by_wristband.setdefault(
+                proof.card,
+                {"card": proof.card.hex(), "readers": [tap.device.name for tap in proof.taps], "surfaced_ms": {}},
             )
-            if bar in told.detected_at:
-                spend["surfaced_ms"][bar] = round((told.detected_at[bar] - told.contact_at[bar]) * 1000, 1)
-    return list(found.values())
+            if bar in observed.detected_at:
+                spend["surfaced_ms"][bar] = round((observed.detected_at[bar] - observed.contact_at[bar]) * 1000, 1)
+    return list(by_wristband.values())
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaDigest:
-    """What one device holds of the money: the heads of every money log, and a digest of every card's account."""
+    """A device's money log heads and a hash of all wristband accounts, for checking convergence."""
 
     heads: dict[str, list[str]]
     accounts: str
 
 
 async def read_replica_digest(directory: Path) -> ReplicaDigest:
-    """Open a stopped device and fold its views again."""
     async with open_device(directory) as device:
         logs = device.node.frontier.logs.values()
         heads = {
@@ -101,12 +99,12 @@ async def read_replica_digest(directory: Path) -> ReplicaDigest:
         return ReplicaDigest(heads, digest.hexdigest())
 
 
-def count_lost_entries(written: ReaderLogs, books: dict[str, Any]) -> int:
-    """Money entries that a reader wrote and the service does not hold."""
-    upstream = {head["log"]: {(at["seq"], at["id"]) for at in head["heads"]} for head in books["heads"]}
+def count_lost_entries(logs: ReaderLogs, ledger: dict[str, Any]) -> int:
+    """Count the money entries that a reader wrote but the settlement service lacks."""
+    upstream = {head["log"]: {(tip["seq"], tip["id"]) for tip in head["heads"]} for head in ledger["heads"]}
     missing = 0
-    for log, (seq, identifier) in written.heads.items():
-        held = upstream.get(log, set())
-        if (seq, identifier) not in held:
-            missing += seq + 1 - max((at + 1 for at, _ in held), default=0)
+    for log, (seq, identifier) in logs.heads.items():
+        settled = upstream.get(log, set())
+        if (seq, identifier) not in settled:
+            missing += seq + 1 - max((head_seq + 1 for head_seq, _ in settled), default=0)
     return missing

@@ -1,4 +1,4 @@
-"""The event of `tapmesh demo --fiscal`, made with our own commands: three registers in France, and their company."""
+"""The fiscal demo's venue: three registers in France and the company that runs them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIELD: Final = "field"
 VILLAGE: Final = "village"
 REGISTERS: Final = ("Bar A", "Bar B", "Bar C")
 _OTHER_ROLES: Final = {"Courier": "courier", "Gateway": "gateway", "Village": "gateway", "Settlement": "settlement"}
-"""Name and role of the other devices. Village is a second gateway, beyond the hill."""
+"""Roles by device name. Village is a second gateway, out of the bars' range."""
 _PRODUCTS: Final = ("Beer", "Cider", "Lemonade", "Crepe")
 _PRICES: Final = "product,price,vat\nBeer,6.50,20\nCider,5,20\nLemonade,3.50,10\nCrepe,4.50,10\nBar,0,20\n"
 _COMPANY: Final = f"""
@@ -34,24 +34,20 @@ registers = [{", ".join(f'"{name}"' for name in REGISTERS)}]
 
 @dataclass(frozen=True, slots=True)
 class FiscalEvent:
-    """Where everything is, and what guests order."""
-
     directory: Path
     rng: random.Random
 
     def device_directory(self, name: str) -> Path:
-        """A device's directory."""
         return self.directory / name.lower().replace(" ", "-")
 
     @property
     def clock_file(self) -> Path:
-        """How much later it is; see :mod:`mesh.demo.shifted_clock`."""
+        """The clock offset file for :mod:`mesh.demo.shifted_clock`."""
         return self.directory / "hours"
 
     def random_order(self) -> str:
-        """What the next guest wants, as staff types it."""
-        wanted = self.rng.sample(_PRODUCTS, self.rng.randint(1, 2))
-        return "order " + ", ".join(f"{self.rng.randint(1, 3)} {product}" for product in wanted)
+        products = self.rng.sample(_PRODUCTS, self.rng.randint(1, 2))
+        return "order " + ", ".join(f"{self.rng.randint(1, 3)} {product}" for product in products)
 
 
 async def set_up(event: FiscalEvent) -> None:
@@ -71,10 +67,10 @@ async def set_up(event: FiscalEvent) -> None:
 
 
 async def set_up_company(event: FiscalEvent, api: str, key: str, secret: str) -> None:
-    """What `tapmesh fiscal setup` makes at the API: the company, and a system for each register."""
+    """Register the company and its cash registers with the fiscal API."""
     company, account = event.directory / "company.toml", event.directory / "account.key"
     company.write_text(_COMPANY, encoding="utf-8")
     account.touch(mode=0o600)
     account.write_text(f"{key}\n{secret}\n", encoding="ascii")
-    where = ("--dir", str(event.device_directory("Settlement")), "--api", api, "--key", str(account))
-    await run("fiscal", "setup", str(company), *where)
+    options = ("--dir", str(event.device_directory("Settlement")), "--api", api, "--key", str(account))
+    await run("fiscal", "setup", str(company), *options)

@@ -1,4 +1,4 @@
-"""All of `tapmesh demo --fiscal`: play the day, then compare what the API's journal has with what registers sold."""
+"""Run the fiscal demo, then compare the API's journal with the registers' sales."""
 
 from __future__ import annotations
 
@@ -21,19 +21,18 @@ from mesh.demo.stage import Stage, open_stage
 PANELS: Final = (*REGISTERS, "Courier", "Agent", API)
 _COLOURS: Final = {"paid": "green", "fiscal": "yellow", "trouble": "red"}
 SalesByRegister = Mapping[str, list[tuple[int, int]]]
-"""Of each register its receipts with their amounts, in order."""
+"""(receipt number, amount) pairs in order of sale, by register name."""
 
 
 @dataclass(frozen=True, slots=True)
 class FiscalDemoResult:
-    """`figures` is what `--json` prints; `checks` says of each promise whether it held."""
+    """The `--json` output (`figures`) and the result of each named check."""
 
     figures: dict[str, Any]
     checks: dict[str, bool]
 
     @property
     def last_line(self) -> str:
-        """The one sentence at the end."""
         sold, declared = self.figures["sold"], self.figures["declared"]
         equal = "=" if sold == declared else "IS NOT"
         return (
@@ -43,59 +42,61 @@ class FiscalDemoResult:
 
 
 async def play_day(seed: int, stage: Stage) -> FiscalDemoResult:
-    """Play the day once; raises :class:`DemoFailed` where an act cannot go on."""
+    """Run the demo in a temporary directory. Raises :class:`DemoFailed` if an act cannot complete."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
-        event = FiscalEvent(Path(scratch), random.Random(seed))  # a story that can be told again, no secret
+        event = FiscalEvent(Path(scratch), random.Random(seed))
         async with trio.open_nursery() as nursery:
-            children = ProcessGroup(nursery, lambda child, said: _show(stage, child, said))
-            day = FiscalDemo(event, stage, children)
+            children = ProcessGroup(nursery, lambda child, line: _show(stage, child, line))
+            demo = FiscalDemo(event, stage, children)
             try:
                 for act in (
-                    day.before_doors,
-                    day.sell_online,
-                    day.lose_the_internet,
-                    day.burn,
-                    day.courier_comes,
-                    day.kill_the_agent,
-                    day.internet_is_back,
+                    demo.before_doors,
+                    demo.sell_online,
+                    demo.lose_the_internet,
+                    demo.burn,
+                    demo.courier_comes,
+                    demo.kill_the_agent,
+                    demo.internet_is_back,
                 ):
                     await act()
                     await trio.sleep(stage.pause_s)
-                outcome = compare(day, await day.journal(), await day.systems())
+                result = compare(demo, await demo.journal(), await demo.systems())
             finally:
                 await children.stop_all()
             nursery.cancel_scope.cancel()
-        return outcome
+        return result
 
 
-def compare(day: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> FiscalDemoResult:
-    """What stands in the API's journal, beside what was on the registers' screens."""
-    sold = {name: day.sold(name) for name in REGISTERS}
-    declared = {systems[one["system"]]: _receipts(one["records"]) for one in journal}
-    left = {name for name in REGISTERS if name != BURNT_BAR}
+def compare(demo: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str, str]) -> FiscalDemoResult:
+    """Check the API's journal against the sales that the registers displayed."""
+    sold = {name: demo.sold(name) for name in REGISTERS}
+    declared = {systems[system["system"]]: _receipts(system["records"]) for system in journal}
+    survivors = {name for name in REGISTERS if name != BURNT_BAR}
     checks = {
         "every sale is in the server's journal, and none is there twice": _sorted(declared) == _sorted(sold),
         "the sales of each register are there in the order in which it made them": declared == sold,
-        "every chain of signatures is unbroken, by the server's own check": all(one["is_unbroken"] for one in journal),
+        "every chain of signatures is unbroken, by the server's own check": all(
+            system["is_unbroken"] for system in journal
+        ),
         "nothing is left open or still to be replayed": not any(
-            one["open_intentions"] or one["still_to_replay"] for one in journal
+            system["open_intentions"] or system["still_to_replay"] for system in journal
         ),
         f"the sales of {BURNT_BAR} are there, although its board burnt": declared.get(BURNT_BAR) == sold[BURNT_BAR]
-        and day.replicated == len(sold[BURNT_BAR]),
-        "the agent was killed while sales were still to be replayed": day.pending_at_kill > 0,
-        "the other registers asked for a courier in time, and never stopped selling": day.warned
-        == day.reopened
-        == left,
+        and demo.replicated == len(sold[BURNT_BAR]),
+        "the agent was killed while sales were still to be replayed": demo.pending_at_kill > 0,
+        "the other registers asked for a courier in time, and never stopped selling": demo.warned
+        == demo.reopened
+        == survivors,
     }
     figures = {
         "sold": _sum(sold),
         "declared": _sum(declared),
         "registers": {name: {"sold": len(sold[name]), "declared": len(declared.get(name, []))} for name in REGISTERS},
         "replayed": sum(
-            one["is_replayed"] and one["operation"] == "RECEIPT" for system in journal for one in system["records"]
+            row["is_replayed"] and row["operation"] == "RECEIPT" for system in journal for row in system["records"]
         ),
-        "saved_from_burnt_board": day.undeclared,
-        "to_come_when_agent_was_killed": day.pending_at_kill,
+        "saved_from_burnt_board": demo.undeclared,
+        "to_come_when_agent_was_killed": demo.pending_at_kill,
         "checks": checks,
         "ok": all(checks.values()),
     }
@@ -103,34 +104,34 @@ def compare(day: FiscalDemo, journal: list[dict[str, Any]], systems: Mapping[str
 
 
 def _receipts(records: list[dict[str, Any]]) -> list[tuple[int, int]]:
-    """Receipt numbers stand at the end of document numbers."""
+    """Return (receipt number, amount) per sale. The receipt number is the document number's suffix."""
     return [
-        (int(one["number"].rpartition("-")[2]), int(Decimal(one["total"]) * 100))
-        for one in records
-        if one["operation"] == "RECEIPT"
+        (int(record["number"].rpartition("-")[2]), int(Decimal(record["total"]) * 100))
+        for record in records
+        if record["operation"] == "RECEIPT"
     ]
 
 
 def _sorted(sales: SalesByRegister) -> dict[str, list[tuple[int, int]]]:
-    return {name: sorted(one) for name, one in sales.items()}
+    return {name: sorted(receipts) for name, receipts in sales.items()}
 
 
 def _sum(sales: SalesByRegister) -> dict[str, int]:
-    amounts = [minor for one in sales.values() for _, minor in one]
+    amounts = [minor for receipts in sales.values() for _, minor in receipts]
     return {"sales": len(amounts), "amount_minor": sum(amounts)}
 
 
-def _show(stage: Stage, child: ChildProcess, said: OutputLine) -> None:
-    """Put what a program says into its panel."""
-    text = _panel_line(said) if child.name in PANELS else None
-    is_reminder = said.event == "fiscal" and any(one.fields == said.fields for one in child.output[:-1])
+def _show(stage: Stage, child: ChildProcess, line: OutputLine) -> None:
+    """Show a process's event in its panel, skipping repeated reminders."""
+    text = _panel_line(line) if child.name in PANELS else None
+    is_reminder = line.event == "fiscal" and any(earlier.fields == line.fields for earlier in child.output[:-1])
     if text is not None and not is_reminder:
-        stage.screen(child.name, text, _COLOURS.get(said.event, "cyan"))
+        stage.screen(child.name, text, _COLOURS.get(line.event, "cyan"))
 
 
-def _panel_line(said: OutputLine) -> str | None:
-    fields = said.fields
-    match said.event:
+def _panel_line(line: OutputLine) -> str | None:
+    fields = line.fields
+    match line.event:
         case "paid":
             return f"receipt {fields['receipt']}: {format_money(fields['amount_minor'])} in cash"
         case "fiscal":
@@ -138,8 +139,8 @@ def _panel_line(said: OutputLine) -> str | None:
         case "trouble":
             return str(fields["text"])
         case "declared":
-            waits = f", {fields['waiting']} to go" if fields["waiting"] else ""
-            return f"{fields['register']}, receipt {fields['receipt']}: in the journal{waits}"
+            backlog = f", {fields['waiting']} to go" if fields["waiting"] else ""
+            return f"{fields['register']}, receipt {fields['receipt']}: in the journal{backlog}"
         case "clock":
             return f"it is {fields['now'].replace('T', ' ')[:16]} UTC"
         case "walked":

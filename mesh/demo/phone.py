@@ -1,6 +1,6 @@
-"""A phone for the demo: one address, behind which stands first one zone and then the next, as if somebody walked.
+"""A phone courier for the demo. A TCP proxy switches between zones to simulate walking.
 
-Two addresses would be two stores in the phone's browser. Where no phone is at hand, a browser of this machine walks.
+Browser storage is per origin, so all zones must share one address. Headless Chromium stands in for a missing phone.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from mesh.demo.processes import DemoFailed
 
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "microsoft-edge")
 PHONE_S_MAX: Final = 60.0
-"""How long a person has to scan the code before the browser of this machine is taken instead."""
+"""Time to scan the QR code before the demo falls back to a local browser."""
 _ROUTE_PROBE: Final = ("192.0.2.1", 9)
-"""Nothing is sent there: the system only says which of its addresses it would use."""
+"""Connecting a UDP socket to this address selects the local address without sending anything."""
 _COPY_BYTES: Final = 64 * 1024
 
 
 def local_address() -> str:
-    """The address at which phones on the same network find this machine; loopback where it has none."""
+    """Return this machine's LAN address, or loopback if it has none."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(_ROUTE_PROBE)
@@ -42,14 +42,13 @@ def local_address() -> str:
 
 
 def render_qr_code(address: str) -> str:
-    """A QR code for a terminal, two rows of it in each line."""
-    drawn = io.StringIO()
-    segno.make(address, error="m", micro=False).terminal(drawn, compact=True)
-    return drawn.getvalue()
+    buffer = io.StringIO()
+    segno.make(address, error="m", micro=False).terminal(buffer, compact=True)
+    return buffer.getvalue()
 
 
 class ZoneProxy:
-    """Listens in one place and passes each connection on to the zone that stands behind it now."""
+    """A TCP proxy with a fixed address and a switchable loopback target."""
 
     def __init__(self, listeners: list[trio.SocketListener]) -> None:
         self._listeners = listeners
@@ -59,29 +58,28 @@ class ZoneProxy:
         self.address = f"http://{host}:{port}/"
 
     def switch_to(self, port: int | None) -> None:
-        """From now on this port of the loopback is behind the door; whoever was inside is outside."""
+        """Forward new connections to `port` and drop the existing ones."""
         self._port = port
         for scope in tuple(self._connections):
             scope.cancel()
 
     async def run(self) -> None:
-        """Pass connections on until cancelled."""
         await trio.serve_listeners(self._forward, self._listeners)
 
-    async def _forward(self, outside: trio.SocketStream) -> None:
+    async def _forward(self, client: trio.SocketStream) -> None:
         with trio.CancelScope() as scope, suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
             self._connections.add(scope)
             try:
-                async with outside:
+                async with client:
                     if self._port is not None:
-                        await self._connect(outside, self._port, scope)
+                        await self._connect(client, self._port, scope)
             finally:
                 self._connections.remove(scope)
 
-    async def _connect(self, outside: trio.SocketStream, port: int, scope: trio.CancelScope) -> None:
-        async with await trio.open_tcp_stream(LOOPBACK, port) as inside, trio.open_nursery() as nursery:
-            nursery.start_soon(_copy, outside, inside, scope)
-            nursery.start_soon(_copy, inside, outside, scope)
+    async def _connect(self, client: trio.SocketStream, port: int, scope: trio.CancelScope) -> None:
+        async with await trio.open_tcp_stream(LOOPBACK, port) as upstream, trio.open_nursery() as nursery:
+            nursery.start_soon(_copy, client, upstream, scope)
+            nursery.start_soon(_copy, upstream, client, scope)
 
 
 async def _copy(source: trio.SocketStream, sink: trio.SocketStream, scope: trio.CancelScope) -> None:
@@ -93,31 +91,31 @@ async def _copy(source: trio.SocketStream, sink: trio.SocketStream, scope: trio.
 
 @asynccontextmanager
 async def open_proxy(host: str) -> AsyncIterator[ZoneProxy]:
-    """A door at any free port of this address, for as long as the block lasts."""
-    made = ZoneProxy(await trio.open_tcp_listeners(0, host=host))
+    """Run a proxy on a free port of `host` for the duration of the block."""
+    proxy = ZoneProxy(await trio.open_tcp_listeners(0, host=host))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(made.run)
-        yield made
+        nursery.start_soon(proxy.run)
+        yield proxy
         nursery.cancel_scope.cancel()
 
 
 def find_browser() -> str:
-    """A browser that can walk where no phone is at hand, or :class:`DemoFailed`."""
+    """Return the path of a Chromium-based browser, or raise :class:`DemoFailed`."""
     found = next((path for name in BROWSERS if (path := shutil.which(name))), None)
     if found is None:
         raise DemoFailed(
-            "no phone came, and this machine has no Chromium that could walk in its place. Scan the code with a phone "
-            "that is on the same network, or install Chromium"
+            "no phone connected, and Chromium is not installed to stand in for one. Scan the code with a phone on "
+            "the same network, or install Chromium"
         )
     return found
 
 
 async def browse(program: str, address: str, profile: Path) -> None:
-    """A browser without a window, on the page until cancelled."""
+    """Keep the page open in a headless browser until cancelled."""
     options = ["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-sync"]
     if os.geteuid() == 0:
-        options.append("--no-sandbox")  # It refuses to run as root with one.
+        options.append("--no-sandbox")  # Chromium's sandbox does not run as root.
     command = [program, *options, f"--user-data-dir={profile}", "--window-size=390,844", address]
     run = partial(trio.run_process, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
     await run(command)
-    raise DemoFailed(f"{program} ended by itself")
+    raise DemoFailed(f"{program} exited unexpectedly")

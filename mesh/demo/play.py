@@ -1,4 +1,4 @@
-"""The whole demo: set up, play, read back, check. The result is what `--json` prints."""
+"""Run the clone demo: set up the venue, play the acts, then check the resulting databases."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PANELS = (*READERS, "Courier", "Gateway", "Settlement")
 
 @dataclass(frozen=True, slots=True)
 class DemoResult:
-    """`figures` come from databases, `failed` names the checks that did not hold, `case` is the proof if any."""
+    """The `--json` output (`figures`), the names of failed checks, and the double-spend proof if there is one."""
 
     figures: dict[str, Any]
     failed: list[str]
@@ -32,9 +32,9 @@ class DemoResult:
 
 
 async def play_demo(seed: int, stage: Stage, *, with_courier: bool, phone_at: str | None = None) -> DemoResult:
-    """Play the story once; raises :class:`DemoFailed` where an act cannot go on.
+    """Run the demo in a temporary directory. Raises :class:`DemoFailed` if an act cannot complete.
 
-    `phone_at` is this machine's address for a phone that walks instead of a courier device; on loopback nobody has one.
+    With `phone_at`, a phone connects to that local address and replaces the courier. On loopback, a browser stands in.
     """
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as scratch, open_stage(stage):
         event = plan_event(Path(scratch), seed)
@@ -42,61 +42,60 @@ async def play_demo(seed: int, stage: Stage, *, with_courier: bool, phone_at: st
         await set_up(event)
         stage.narrate("Each device generates its own keys and receives a certificate.")
         async with trio.open_nursery() as nursery:
-            children = ProcessGroup(nursery, lambda child, said: _show(stage, child, said))
-            play = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK)
+            children = ProcessGroup(nursery, lambda child, line: _show(stage, child, line))
+            demo = CloneDemo(event, stage, children, with_courier, waits_for_phone=phone_at != LOOPBACK)
             try:
-                async with open_proxy(phone_at) if phone_at else nullcontext() as play.proxy:
-                    await _run_acts(play)
+                async with open_proxy(phone_at) if phone_at else nullcontext() as demo.proxy:
+                    await _run_acts(demo)
             finally:
                 await children.stop_all()
             nursery.cancel_scope.cancel()
-        return await _evaluate(play)
+        return await _evaluate(demo)
 
 
-async def _run_acts(play: CloneDemo) -> None:
-    acts = [play.open_bars, play.clone_spends, play.third_bar, play.kill_and_settle]
-    if play.with_courier:
-        acts.insert(2, play.courier_walks if play.proxy is None else play.phone_walks)
+async def _run_acts(demo: CloneDemo) -> None:
+    acts = [demo.open_bars, demo.clone_spends, demo.third_bar, demo.kill_and_settle]
+    if demo.with_courier:
+        acts.insert(2, demo.courier_walks if demo.proxy is None else demo.phone_walks)
     for act in acts:
         await act()
-        await trio.sleep(play.stage.pause_s)
+        await trio.sleep(demo.stage.pause_s)
 
 
-def _show(stage: Stage, child: ChildProcess, said: OutputLine) -> None:
-    """Put what a program says into its panel."""
+def _show(stage: Stage, child: ChildProcess, line: OutputLine) -> None:
+    """Show a process's event in its panel."""
     if child.name in READERS:
-        text = _reader_line(said)
+        text = _reader_line(line)
     elif child.name in PANELS:
-        text = _other_line(said)
+        text = _other_line(line)
     else:
         text = None
     if text is not None:
-        stage.screen(child.name, text, _COLOURS.get(said.event, "cyan"))
+        stage.screen(child.name, text, _COLOURS.get(line.event, "cyan"))
 
 
-def _reader_line(said: OutputLine) -> str | None:
-    """What a bar's screen shows."""
-    fields = said.fields
-    match said.event:
+def _reader_line(line: OutputLine) -> str | None:
+    fields = line.fields
+    match line.event:
         case "green":
             return f"GREEN {fields['operation']} {format_money(fields['amount_minor'])}  {fields['ms']:.0f} ms"
         case "red":
             return f"RED {fields['reason']}: {fields['staff']}"
         case "conflict":
-            places = ", ".join(
+            taps = ", ".join(
                 f"{tap['reader']} #{tap['seq']} {format_money(tap['amount_minor'])}" for tap in fields["taps"]
             )
-            return f"DOUBLE SPEND {fields['card'][:8]}: {places}"
+            return f"DOUBLE SPEND {fields['card'][:8]}: {taps}"
         case "amber" if fields["notice"] != "armed":
             return f"... {fields['notice'].replace('_', ' ')}"
         case _:
             return None
 
 
-def _other_line(said: OutputLine) -> str | None:
-    """What couriers, gateways and the service say of their work."""
-    fields = said.fields
-    match said.event:
+def _other_line(line: OutputLine) -> str | None:
+    """Format an event from the courier, the gateway or the settlement service."""
+    fields = line.fields
+    match line.event:
         case "carrying" | "walked":
             return f"in zone {fields['zone']}, carrying {fields['entries']} entries"
         case "in_step":
@@ -111,70 +110,67 @@ def _other_line(said: OutputLine) -> str | None:
             return None
 
 
-async def _evaluate(play: CloneDemo) -> DemoResult:
-    """Every figure from the databases, and every check by name."""
-    event, told = play.event, play.observed
-    written, books = read_reader_logs(event), await read_ledger(event)
-    held = [await read_replica_digest(event.readers[name].directory) for name in READERS]
-    held.append(await read_replica_digest(event.gateway))
-    cases = read_proofs(event.readers["Bar A"].directory)
-    before = told.ledger_before_resend
-    spends = double_spends(event, told)
+async def _evaluate(demo: CloneDemo) -> DemoResult:
+    event, observed = demo.event, demo.observed
+    logs, ledger = read_reader_logs(event), await read_ledger(event)
+    replicas = [await read_replica_digest(event.readers[name].directory) for name in READERS]
+    replicas.append(await read_replica_digest(event.gateway))
+    proofs = read_proofs(event.readers["Bar A"].directory)
+    before = observed.ledger_before_resend
+    spends = double_spends(event, observed)
     figures: dict[str, Any] = {
-        "taps": len(written.taps),
-        "greens_minor": written.sales_minor,
+        "taps": len(logs.taps),
+        "greens_minor": logs.sales_minor,
         "double_spends": spends,
-        "declined_after_proof": told.declined_after_proof,
-        "settled": {"entries": books["entries"], "amount_minor": books["sales_minor"]},
-        "resent": told.resent,
-        "replayed_new": told.changed,
-        "lost": count_lost_entries(written, books),
-        "clone_cost_minor": sum(conflict["at_risk_minor"] for conflict in books["conflicts"]),
+        "declined_after_proof": observed.declined_after_proof,
+        "settled": {"entries": ledger["entries"], "amount_minor": ledger["sales_minor"]},
+        "resent": observed.resent,
+        "replayed_new": observed.changed,
+        "lost": count_lost_entries(logs, ledger),
+        "clone_cost_minor": sum(conflict["at_risk_minor"] for conflict in ledger["conflicts"]),
     }
     checks = {
-        "what screens showed green is what the readers wrote": _approved_amounts(play.children.history)
-        == written.taps_by_id(),
-        "greens equal the ledger to the cent": books["sales_minor"] == written.sales_minor and books["balanced"],
+        "the approvals shown match the readers' logs": _approved_amounts(demo.children.history) == logs.taps_by_id(),
+        "approved sales equal the ledger to the cent": ledger["sales_minor"] == logs.sales_minor and ledger["balanced"],
         "nothing is lost": figures["lost"] == 0,
-        "sending everything again changes nothing": told.resent > 0
-        and told.changed == 0
-        and (books["taps"], books["sales_minor"]) == (before["taps"], before["sales_minor"]),
-        "every node holds byte-identical money logs": all(each.heads == held[0].heads for each in held),
-        "every node has equal views": all(each.accounts == held[0].accounts for each in held),
-        "nothing was set aside": not books["set_aside"] and not books["contested"],
+        "sending everything again changes nothing": observed.resent > 0
+        and observed.changed == 0
+        and (ledger["taps"], ledger["sales_minor"]) == (before["taps"], before["sales_minor"]),
+        "every node holds byte-identical money logs": all(replica.heads == replicas[0].heads for replica in replicas),
+        "every node has equal views": all(replica.accounts == replicas[0].accounts for replica in replicas),
+        "nothing was quarantined": not ledger["set_aside"] and not ledger["contested"],
     }
-    checks |= _courier_checks(figures, play) if play.with_courier else _control_checks(play)
-    failed = [name for name, holds in checks.items() if not holds]
+    checks |= _courier_checks(figures, demo) if demo.with_courier else _control_checks(demo)
+    failed = [name for name, passed in checks.items() if not passed]
     figures["ok"] = not failed
-    case = cases[0] if play.with_courier and len(cases) == 1 else None
+    case = proofs[0] if demo.with_courier and len(proofs) == 1 else None
     return DemoResult(figures, failed, case, event.root.read_bytes())
 
 
-def _courier_checks(figures: dict[str, Any], play: CloneDemo) -> dict[str, bool]:
-    spends, clone_price = figures["double_spends"], play.event.clone_price_minor
+def _courier_checks(figures: dict[str, Any], demo: CloneDemo) -> dict[str, bool]:
+    spends, clone_price = figures["double_spends"], demo.event.clone_price_minor
     return {
-        "the double spend surfaced at both bars": len(spends) == 1
+        "the double spend was detected at both bars": len(spends) == 1
         and set(spends[0]["surfaced_ms"]) == {"Bar A", "Bar C"},
         "the proof names both bars": len(spends) == 1 and sorted(spends[0]["readers"]) == ["Bar A", "Bar C"],
-        "the third tap was declined": play.observed.declined_after_proof,
+        "the third tap was declined": demo.observed.declined_after_proof,
         "the clone cost one tap": figures["clone_cost_minor"] == clone_price,
     }
 
 
-def _control_checks(play: CloneDemo) -> dict[str, bool]:
+def _control_checks(demo: CloneDemo) -> dict[str, bool]:
     return {
-        "without a courier the third tap went green": play.observed.third_tap_green,
-        "without a courier nothing surfaced before the gateway": not play.observed.detected_at,
+        "without a courier the third tap was approved": demo.observed.third_tap_green,
+        "without a courier nothing was detected before the gateway": not demo.observed.detected_at,
     }
 
 
-def _approved_amounts(heard: list[OutputLine]) -> dict[str, int]:
-    """What was shown green, by tap id: a tap that was shown twice was shown for one charge."""
-    return {said.fields["tap_id"]: said.fields["amount_minor"] for said in heard if said.event == "green"}
+def _approved_amounts(output: list[OutputLine]) -> dict[str, int]:
+    """Return displayed approvals by tap id, so that a tap shown twice counts as one charge."""
+    return {line.fields["tap_id"]: line.fields["amount_minor"] for line in output if line.event == "green"}
 
 
 def last_line(figures: dict[str, Any]) -> str:
-    """The one sentence at the end."""
     settled = figures["settled"]["amount_minor"]
     equal = "=" if figures["greens_minor"] == settled else "IS NOT"
     return (
@@ -184,7 +180,6 @@ def last_line(figures: dict[str, Any]) -> str:
     )
 
 
-def raise_for_failures(outcome: DemoResult) -> None:
-    """Raise :class:`DemoFailed` with every check that did not hold."""
-    if outcome.failed:
-        raise DemoFailed("these did not hold: " + "; ".join(outcome.failed))
+def raise_for_failures(result: DemoResult) -> None:
+    if result.failed:
+        raise DemoFailed("these checks failed: " + "; ".join(result.failed))

@@ -1,4 +1,4 @@
-"""Our own commands as child processes that speak JSON lines: started, listened to, spoken to, and always stopped."""
+"""Run tapmesh commands as child processes and script them through standard input and their JSON-lines output."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ import trio
 from mesh.errors import TapmeshError
 
 WAIT_S_MAX: Final = 30.0
-"""Longer than anything here takes, also on a busy machine; a demo that waits this long has failed."""
+"""Timeout for any expected event, generous enough for a busy machine."""
 STOP_S_MAX: Final = 10.0
 _LINE_BYTES_MAX: Final = 1024 * 1024
 
 
 class DemoFailed(TapmeshError):
-    """Something that the demo promises did not happen."""
+    """A step or a final check of the demo failed."""
 
 
 @dataclass(frozen=True, slots=True)
 class OutputLine:
-    """One JSON line of a program, and when it was heard (seconds, monotonic)."""
+    """A parsed line of output and its arrival time, in seconds on trio's clock."""
 
     at: float
     fields: dict[str, Any]
@@ -41,13 +41,13 @@ LineMatcher = Callable[[OutputLine], bool]
 
 
 def event(name: str, **fields: object) -> LineMatcher:
-    """What to wait for: an event of this name with these fields."""
-    return lambda said: said.event == name and all(said.fields.get(key) == value for key, value in fields.items())
+    """Return a matcher for events with this name and these field values."""
+    return lambda line: line.event == name and all(line.fields.get(key) == value for key, value in fields.items())
 
 
 @dataclass(slots=True)
 class ChildProcess:
-    """A running command of ours. `heard` keeps everything it said, in order."""
+    """A running command. `output` collects its lines in order."""
 
     name: str
     process: trio.Process
@@ -58,7 +58,6 @@ class ChildProcess:
     _ended: bool = False
 
     async def read_output(self) -> None:
-        """Take in what the program says until it ends."""
         assert self.process.stdout is not None and self.process.stderr is not None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._collect_stderr, self.process.stderr)
@@ -68,7 +67,7 @@ class ChildProcess:
                 for line in lines:
                     self._record_line(line)
                 if len(rest) > _LINE_BYTES_MAX:
-                    raise DemoFailed(f"{self.name} says a line without end")
+                    raise DemoFailed(f"{self.name} printed an overlong line")
         self._ended = True
         self._wake()
 
@@ -81,42 +80,42 @@ class ChildProcess:
             fields = json.loads(line)
         except ValueError:
             fields = {"event": "text", "text": line.decode("utf-8", "replace")}
-        said = OutputLine(trio.current_time(), fields)
-        self.output.append(said)
-        self.listener(self, said)
+        parsed = OutputLine(trio.current_time(), fields)
+        self.output.append(parsed)
+        self.listener(self, parsed)
         self._wake()
 
     def _wake(self) -> None:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def expect(self, wanted: LineMatcher, what: str, *, since: int = 0) -> OutputLine:
-        """The first wanted thing said from number `since` on, now or later; :class:`DemoFailed` if it never comes."""
-        found = await self.wait_for(WAIT_S_MAX, wanted, since=since)
+    async def expect(self, matches: LineMatcher, description: str, *, since: int = 0) -> OutputLine:
+        """Wait for the first matching line at or after index `since`, or raise :class:`DemoFailed`."""
+        found = await self.wait_for(WAIT_S_MAX, matches, since=since)
         if found is not None:
             return found
-        complaint = self.errors.decode("utf-8", "replace").strip()
-        raise DemoFailed(f"{self.name} never said that {what}" + (f"; it complained: {complaint}" if complaint else ""))
+        stderr = self.errors.decode("utf-8", "replace").strip()
+        raise DemoFailed(f"{self.name} never reported that {description}" + (f"; stderr: {stderr}" if stderr else ""))
 
-    async def wait_for(self, seconds: float, wanted: LineMatcher, *, since: int = 0) -> OutputLine | None:
-        """The same, or None if it does not come in time."""
+    async def wait_for(self, seconds: float, matches: LineMatcher, *, since: int = 0) -> OutputLine | None:
+        """Like :meth:`expect`, but return None on timeout or process exit."""
         with trio.move_on_after(seconds):
             while True:
-                found = next((said for said in self.output[since:] if wanted(said)), None)
+                found = next((line for line in self.output[since:] if matches(line)), None)
                 if found is not None or self._ended:
                     return found
                 await self._changed.wait()
         return None
 
     async def send_line(self, line: str) -> int:
-        """Type a line at the program; returns how much it had said by then."""
+        """Write a line to standard input. Returns the current output index, for use as `since`."""
         assert self.process.stdin is not None
         mark = len(self.output)
         await self.process.stdin.send_all(line.encode() + b"\n")
         return mark
 
     async def stop(self) -> None:
-        """Ask it to end, and wait."""
+        """Terminate the process, and kill it if it does not exit in time."""
         if self.process.returncode is None:
             self.process.terminate()
             with trio.move_on_after(STOP_S_MAX):
@@ -126,27 +125,27 @@ class ChildProcess:
                 await self.process.wait()
 
     async def kill(self) -> None:
-        """As a power cut would: no goodbye, nothing flushed."""
+        """Send SIGKILL, to simulate a power cut."""
         self.process.send_signal(signal.SIGKILL)
         await self.process.wait()
 
 
 @dataclass(slots=True)
 class ProcessGroup:
-    """Every process of one demo; `stop_all` leaves none behind."""
+    """All child processes of one demo."""
 
     nursery: trio.Nursery
     listener: Callable[[ChildProcess, OutputLine], None]
     running: list[ChildProcess] = field(default_factory=list)
     history: list[OutputLine] = field(default_factory=list)
-    """Everything that any of them said."""
+    """The combined output of all processes, including those that have exited."""
 
-    def _on_line(self, child: ChildProcess, said: OutputLine) -> None:
-        self.history.append(said)
-        self.listener(child, said)
+    def _on_line(self, child: ChildProcess, line: OutputLine) -> None:
+        self.history.append(line)
+        self.listener(child, line)
 
     async def start(self, name: str, *arguments: str, module: str = "mesh") -> ChildProcess:
-        """Start one of our commands, or another program of ours; `name` is what the demo calls it."""
+        """Start `python -m module` with these arguments. `name` labels the process in the demo's output."""
         process = await trio.lowlevel.open_process(
             command_line(*arguments, module=module),
             stdin=subprocess.PIPE,
@@ -167,16 +166,15 @@ class ProcessGroup:
 
 
 def command_line(*arguments: str, module: str = "mesh") -> list[str]:
-    """Our command by the interpreter that runs this, wherever it is installed."""
     return [sys.executable, "-m", module, *arguments]
 
 
 async def run(*arguments: str) -> str:
-    """Run one of our commands to its end; its output, or :class:`DemoFailed` with what it complained."""
-    done = await trio.run_process(
+    """Run a tapmesh command to completion and return its output, or raise :class:`DemoFailed` with its error."""
+    result = await trio.run_process(
         command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=dict(os.environ)
     )
-    if done.returncode != 0:
-        complaint = done.stderr.decode("utf-8", "replace").strip()
-        raise DemoFailed(f"'tapmesh {' '.join(arguments[:2])}' failed: {complaint}")
-    return done.stdout.decode("utf-8", "replace")
+    if result.returncode != 0:
+        stderr = result.stderr.decode("utf-8", "replace").strip()
+        raise DemoFailed(f"'tapmesh {' '.join(arguments[:2])}' failed: {stderr}")
+    return result.stdout.decode("utf-8", "replace")

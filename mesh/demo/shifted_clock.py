@@ -1,12 +1,8 @@
-"""Our command on a machine whose clocks somebody moves on: how a day passes in a minute, in the demo and in tests.
+"""Run `tapmesh` with an adjustable clock, so that demos and tests can pass a day in a minute::
 
-::
+    python -m mesh.demo.shifted_clock CLOCK_FILE reader run --dir ./bar-a
 
-    python -m mesh.demo.shifted_clock HOURS reader run --dir ./bar-a
-
-HOURS is a file that says how many hours later it is; :func:`set_clock_offset` writes it, also while programs run. The
-programs
-themselves know nothing of it: their surroundings show another time.
+CLOCK_FILE contains an offset in hours, which is added to the wall clock and the uptime on every reading.
 """
 
 from __future__ import annotations
@@ -21,27 +17,26 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 _HOUR_MS: Final = 3_600_000
 
 
-def set_clock_offset(hours: Path, now: int) -> None:
-    """It is so many hours after the beginning, for every program that goes by this file."""
-    beside = hours.with_name(f".{hours.name}.partial")
-    beside.write_text(str(now), encoding="ascii")
-    beside.replace(hours)
+def set_clock_offset(clock_file: Path, hours: int) -> None:
+    """Atomically set the offset for every process that uses `clock_file`, including running ones."""
+    temporary = clock_file.with_name(f".{clock_file.name}.partial")
+    temporary.write_text(str(hours), encoding="ascii")
+    temporary.replace(clock_file)
 
 
 def main() -> None:
-    """Like `mesh.cli:main`; the first argument is the file."""
-    hours = Path(sys.argv.pop(1))
+    clock_file = Path(sys.argv.pop(1))
     since_start, unix_ms = SYSTEM_RUNTIME.since_start, SYSTEM_RUNTIME.unix_ms
 
-    def moved_ms() -> int:
-        return int(hours.read_text(encoding="ascii")) * _HOUR_MS
+    def offset_ms() -> int:
+        return int(clock_file.read_text(encoding="ascii")) * _HOUR_MS
 
-    def moved_start() -> tuple[str, int]:
-        start, on_ms = since_start()
-        return start, on_ms + moved_ms()
+    def shifted_uptime() -> tuple[str, int]:
+        boot_id, uptime_ms = since_start()
+        return boot_id, uptime_ms + offset_ms()
 
-    object.__setattr__(SYSTEM_RUNTIME, "since_start", moved_start)
-    object.__setattr__(SYSTEM_RUNTIME, "unix_ms", lambda: unix_ms() + moved_ms())
+    object.__setattr__(SYSTEM_RUNTIME, "since_start", shifted_uptime)
+    object.__setattr__(SYSTEM_RUNTIME, "unix_ms", lambda: unix_ms() + offset_ms())
     tapmesh()
 
 

@@ -17,7 +17,7 @@ from rich.panel import Panel
 from rich.text import Text
 
 PAUSE_S: Final = 1.2
-"""Between acts on a terminal, so that a person can read; nowhere else."""
+"""Reading time between acts when live panels are shown."""
 _NARRATION_LINES: Final = 14
 _PANEL_LINES: Final = 5
 _PANEL_COLUMNS: Final = 36
@@ -25,7 +25,7 @@ _PANEL_TEXTS: Final = 4
 
 
 class Stage(Protocol):
-    """Where the story is told."""
+    """Output interface for act titles, narration, device output (`screen`) and QR codes (`code`)."""
 
     pause_s: float
 
@@ -35,27 +35,23 @@ class Stage(Protocol):
 
     def screen(self, device: str, text: str, colour: str) -> None: ...
 
-    def code(self, drawn: str) -> None: ...
+    def code(self, qr_code: str) -> None: ...
 
     def showing(self) -> Iterator[None]: ...
 
 
 class SilentStage:
-    """For programs: only the result is printed."""
+    """Discards all output, for `--json`."""
 
     pause_s = 0.0
 
-    def act(self, title: str) -> None:
-        """Programs see the result only."""
+    def act(self, title: str) -> None: ...
 
-    def narrate(self, text: str) -> None:
-        """Programs see the result only."""
+    def narrate(self, text: str) -> None: ...
 
-    def screen(self, device: str, text: str, colour: str) -> None:
-        """Programs see the result only."""
+    def screen(self, device: str, text: str, colour: str) -> None: ...
 
-    def code(self, drawn: str) -> None:
-        """Programs see the result only."""
+    def code(self, qr_code: str) -> None: ...
 
     def showing(self) -> Iterator[None]:
         yield
@@ -78,8 +74,8 @@ class LineStage:
         if self.verbose:
             click.echo(f"   [{device}] {text}")
 
-    def code(self, drawn: str) -> None:
-        click.echo(drawn)
+    def code(self, qr_code: str) -> None:
+        click.echo(qr_code)
 
     def showing(self) -> Iterator[None]:
         yield
@@ -87,7 +83,7 @@ class LineStage:
 
 @dataclass(slots=True)
 class PanelStage:
-    """For a terminal: a panel a device, and the story underneath."""
+    """A live terminal view with one panel per device and the narration below."""
 
     devices: Sequence[str]
     pause_s: float = PAUSE_S
@@ -96,9 +92,9 @@ class PanelStage:
     _live: Live | None = None
     _code: str = ""
 
-    def code(self, drawn: str) -> None:
-        """Show a QR code instead of the panels, until it is empty: both together are too high for most terminals."""
-        self._code = drawn
+    def code(self, qr_code: str) -> None:
+        """Replace the panels with a QR code, or restore them if it is empty. Most terminals cannot fit both."""
+        self._code = qr_code
         self._refresh()
 
     def act(self, title: str) -> None:
@@ -130,17 +126,16 @@ class PanelStage:
         return Group(Columns(panels, width=_PANEL_COLUMNS), Panel(Group(*self._story), title="what happens"))
 
     def _panel(self, device: str) -> Panel:
-        shown = self._screens.get(device, deque())
+        recent = self._screens.get(device, deque())
         lines = [
             Text(line, style=colour)
-            for text, colour in shown
+            for text, colour in recent
             for line in wrap(text, _PANEL_COLUMNS - 4, subsequent_indent="  ")
         ][-_PANEL_LINES:]
-        border = shown[-1][1] if shown else "dim"
+        border = recent[-1][1] if recent else "dim"
         return Panel(Group(*lines), title=device, border_style=border, height=_PANEL_LINES + 2)
 
 
 @contextmanager
 def open_stage(stage: Stage) -> Iterator[None]:
-    """Show the stage for as long as the block lasts."""
     yield from stage.showing()

@@ -41,13 +41,13 @@ def terminal() -> Iterator[Terminal]:
         yield started
 
 
-async def take(terminal: Terminal, amount_minor: int = 650, *, gives_back: bool = False) -> TerminalResponse:
-    return await CardTerminal(terminal.address).charge(amount_minor, EUR, gives_back=gives_back)
+async def take(terminal: Terminal, amount_minor: int = 650, *, is_refund: bool = False) -> TerminalResponse:
+    return await CardTerminal(terminal.address).charge(amount_minor, EUR, is_refund=is_refund)
 
 
 async def test_card_pays_and_gets_money_back(terminal: Terminal) -> None:
     assert await take(terminal) == TerminalResponse(TerminalOutcome.PAID, b"************1234 123456")
-    assert (await take(terminal, 200, gives_back=True)).outcome is TerminalOutcome.PAID
+    assert (await take(terminal, 200, is_refund=True)).outcome is TerminalOutcome.PAID
     assert terminal.taken() == [650, -200]
 
 
