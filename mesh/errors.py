@@ -1,19 +1,13 @@
-"""Who is to blame: the three kinds of error, and what each one costs.
+"""The exception hierarchy. Errors are classified by who is at fault, because that determines the recovery.
 
-Every error this project raises on purpose says whose fault it is, because the answer decides what happens next:
-
-* :class:`PeerError`: what arrived from outside is wrong. The peer, file or card is dropped; nothing of ours is lost.
-* :class:`LocalError`: our own caller (an operator, a command line, a program) asked for something that cannot be done.
-* :class:`StorageError`: the disk did not do what it promised. The process ends and the store is checked when reopened.
-
-The text is for people: what happened, what it means for the money, what to do.
+A message tells the operator what failed, what that means for the money, and what to do next.
 """
 
 from mesh.redaction import redact
 
 
 class TapmeshError(Exception):
-    """Base of every error raised on purpose."""
+    """Base class of all tapmesh errors."""
 
     def __str__(self) -> str:
         """Return the message, without the credentials of any address that it quotes."""
@@ -21,12 +15,12 @@ class TapmeshError(Exception):
 
 
 class PeerError(TapmeshError):
-    """Bytes from outside break a rule: drop whoever sent them and keep everything else."""
+    """External input is invalid. Reject the peer, file or wristband that supplied it; local state is unaffected."""
 
 
 class LocalError(TapmeshError):
-    """The caller on this device asked for something that cannot be done; nothing was changed."""
+    """The operator or calling program made an invalid request. Nothing was changed."""
 
 
 class StorageError(TapmeshError):
-    """The disk failed or holds something unexpected: end the process, reopen with checks."""
+    """The disk failed or its contents are corrupt. End the process; the store is checked when it is reopened."""

@@ -1,4 +1,4 @@
-"""What the outside must provide: small Protocols that the shell implements and tests can implement too."""
+"""Interfaces to keys, storage and the network. `mesh.shell` implements them, and so do the simulator and tests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesh.replication.frontier import Segment
 
 
 class StatementSigner(Protocol):
-    """What seals cards and vouches for receipts and requests with a device's log key; it signs no entries."""
+    """Signs wristband records, acknowledgements and requests with a device's log key, but never entries."""
 
     @property
     def public_key(self) -> bytes:
@@ -27,34 +27,26 @@ class StatementSigner(Protocol):
 
 
 class EntrySigner(Protocol):
-    """What signs a device's entries: a structured operation of its own, because it remembers what it signed.
-
-    Whatever a caller does, no two entries at one seq come out (:class:`mesh.core.signing.EquivocationGuard` gives the
-    rules,
-    and the errors).
-    """
+    """Signs entries without ever equivocating. See :class:`mesh.core.signing.EquivocationGuard` for the rules."""
 
     def sign_entry(self, *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
-        """Return the bytes of the next entry of a log this signer opened (seq 0 opens one), or `RefusedToSign`."""
+        """Sign and return the next entry of a log, or raise `RefusedToSign`. Seq 0 opens a new log."""
         ...
 
     def next_seq(self, log_id: bytes) -> int | None:
-        """The only seq that :meth:`sign_entry` would sign in this log; `None` if it never will again."""
+        """Return the only seq that can be signed next, or None if the log is unknown or closed."""
         ...
 
 
 class Signer(StatementSigner, EntrySigner, Protocol):
-    """Holds a device's log key: a key file, or a key inside a PKCS#11 token. The key never leaves it.
-
-    Safe to call from several threads.
-    """
+    """A thread-safe holder of a device's log key, in a file or a PKCS#11 token. Never exposes the private key."""
 
 
 @dataclass(frozen=True, slots=True)
 class Chunk:
-    """Consecutive entries as they are stored and sent: `count` of them, and the seq after the last.
+    """An encoded batch of `count` entries that ends just before `next_seq`.
 
-    `cut` says that the piece ends inside a stored run, so that nobody has verified its last signature yet.
+    `cut` is True if it ends inside a stored batch, so that its last signature may be unverified.
     """
 
     count: int
@@ -64,77 +56,77 @@ class Chunk:
 
 
 class BatchSource(Protocol):
-    """Reading a store: what answering a want and comparing branches need. It speaks runs, never rows of entries."""
+    """Read access to stored logs, for serving peers and comparing branches."""
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
-        """As many whole stored runs from the segment's start on as fit one frame; None where nothing is left."""
+        """Read as many stored batches from the start of `segment` as fit in one chunk. Return None if none are left."""
         ...
 
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
-        """The raw entries of one segment, which is held; raises `StorageError` where it is not."""
+        """Return the raw entries of a segment. Raises `StorageError` if any are missing."""
         ...
 
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
-        """The first position of `locator` that lies on the chain of `segments`."""
+        """Return the first position of `locator` that lies on `segments`, or None."""
         ...
 
     def measure(self, log_id: bytes, segments: Sequence[Segment]) -> int:
-        """About how many bytes the entries of these segments have."""
+        """Estimate the size of the segments in bytes."""
         ...
 
 
 class Store(BatchSource, Protocol):
-    """A store that takes runs too, inside one transaction: what the node's `Accepted` and its like ask for."""
+    """Write access to stored logs within a transaction, for carrying out the node's effects."""
 
     def add_log(self, log_id: bytes, genesis: bytes) -> None:
-        """Begin a log; nothing happens where it is held."""
+        """Create a log unless it exists."""
         ...
 
     def add_branch(
         self, log_id: bytes, number: int, from_seq: int, prev: bytes, *, parent: int | None, attached: bool
     ) -> None:
-        """Begin a branch of a log; nothing happens where it is held."""
+        """Create a branch unless it exists."""
         ...
 
-    def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
-        """Store a run that follows what the branch holds. `verified` says that every signature in it was checked."""
+    def append_batch(self, batch: EntryBatch | PackedBatch, branch: int, /, *, verified: bool) -> None:
+        """Append a batch to a branch. `verified` is True if every signature in it was checked."""
         ...
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
-        """An island was joined to branch `into`."""
+        """Move the batches of a detached segment to branch `into`."""
         ...
 
     def attach(self, log_id: bytes, branch: int, parent: int) -> None:
-        """An island turned out to hang from `parent`."""
+        """Record that a detached segment is a fork of `parent`."""
         ...
 
 
 class Links(Protocol):
-    """What carries a node's bytes; absent in a device that is alone."""
+    """The network side of a node, which carries out its link effects. An offline device has none."""
 
     def send(self, link: int, data: bytes) -> None:
-        """Put bytes on a link, after everything sent before."""
+        """Queue bytes on a link, in order."""
         ...
 
     def serve(self, effect: Serve) -> None:
-        """Send pieces of a log on a link, when it can take them."""
+        """Queue a log transfer."""
         ...
 
     def close(self, link: int, reason: str, *, blame_peer: bool) -> None:
-        """End a link once it was told why."""
+        """Close a link after flushing its `Bye`."""
         ...
 
     def on_ready(self, link: int) -> None:
-        """The peer of a link was accepted."""
+        """Note that the peer's hello was accepted."""
         ...
 
     def on_in_sync(self, link: int) -> None:
-        """Both ends of a link hold the same."""
+        """Note that both ends of a link store the same entries."""
         ...
 
 
 class UpstreamHealth(Protocol):
-    """One upstream, as a status document shows it."""
+    """The forwarding state of one upstream, for status output. `trouble` is the last error."""
 
     @property
     def upstream(self) -> str: ...

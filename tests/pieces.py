@@ -10,6 +10,7 @@ from mesh.core.entry import Position
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Lane
 from mesh.replication.events import Effect
+from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Frontier
 from mesh.replication.ingest import Ingester
 from tests.factory import EnrolledDevice, LogWriter
@@ -59,6 +60,11 @@ def proof_of(one: LogWriter, other: LogWriter, seq: int) -> bytes:
     proof = prove_fork(one.entries[0], one.entries[seq], other.entries[seq], one.device.venue.root)
     assert proof is not None
     return proof.body
+
+
+def is_in_flight(fetches: FetchScheduler, link: int, log_id: bytes) -> bool:
+    pending = fetches._logs.get(log_id)
+    return pending is not None and pending.requested is not None and pending.requested[0] == link
 
 
 class Desk:

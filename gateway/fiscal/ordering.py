@@ -62,7 +62,7 @@ def order_sales(logs: Iterable[MoneyLog], abandoned: Collection[bytes] = (), las
     for log in _sort_logs(logs_by_id):
         missing = {head.log_id for head in log.genesis.known_heads if contiguous_seq.get(head.log_id, -1) < head.seq}
         unknown = {log_id for log_id in missing if log_id not in logs_by_id}
-        log_sales, last_seq = _contiguous_sales(log, is_given_up=log.log_id in abandoned)
+        log_sales, last_seq = _contiguous_sales(log, is_abandoned=log.log_id in abandoned)
         contiguous_seq[log.log_id] = last_seq
         fresh = [(entry, sale) for entry, sale in log_sales if sale.nonce not in seen]
         if fresh and fresh[0][1].number <= last_receipt + 1:

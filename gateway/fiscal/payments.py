@@ -11,10 +11,9 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
-
 from gateway.fiscal.formats import JsonObject, format_euros, sanitise_text
 from gateway.fiscal.settings import WristbandPayment
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.entries.sale import Tender
 
 PAYMENTS_MAX: Final = 10

@@ -132,11 +132,11 @@ class SalesQueue:
             first = next((record for record in remote_records if not record.is_event), None)
             while first is not None and not (self._sales and first.matches(self._first_records()[0])):
                 # These sales predate the system: they went to an earlier one or were left to the accountant.
-                self._require(is_here=bool(self._sales))
+                self._require(is_in_ledger=bool(self._sales))
                 processed.append(self.complete_first(takeover.transaction_id(self._sales[0]), now_ms))
             for record in remote_records:
                 due = self.due(chain, now_ms)
-                self._require(is_here=record.is_event or (due.first is not None and record.matches(due.first)))
+                self._require(is_in_ledger=record.is_event or (due.first is not None and record.matches(due.first)))
                 due = Due(now_ms, due.register_ms) if record.is_event else due
                 chain = apply_remote_record(chain, due, record, self._config)
                 if due.first is not None and due.first.source.step is RecordStep.TRANSACTION:

@@ -1,14 +1,13 @@
-"""A receipt: the settlement service's signed word for what of one log is safe (docs/spec/settlement.md).
+"""Settlement acknowledgements: the service's signed statement that it has stored a log (docs/spec/settlement.md).
 
 ::
 
     payload = deterministic CBOR of [1, log_id(16), head_seq, head_id(32), count, sum_minor, verified_up_to,
                                      set_aside_count, [entry ids], store_epoch(16), certificate]
-    receipt = payload || Ed25519 signature over "tapmesh/receipt/1" || payload      (64 bytes, RFC 8032)
+    signed  = payload || Ed25519 signature over "tapmesh/receipt/1" || payload      (64 bytes, RFC 8032)
 
-It is made after the service's database has committed, and says that every entry of the chain that ends in `head_id` is
-on its disk. Anybody can check it from the venue root alone, because the certificate of the signing device is inside.
-A forked log has one receipt per head. A receipt for an ancestor of a head already covered says nothing new.
+The service signs after its database has committed the whole chain that ends in `head_id`, so an acknowledgement covers
+all ancestors of its head. A forked log gets one per head. Formats and field names call it a `receipt`.
 """
 
 from __future__ import annotations
@@ -31,28 +30,29 @@ COUNT_MAX: Final = 2**53
 
 
 class BadReceipt(PeerError):
-    """The bytes are not a receipt of this version; nothing is safer by it."""
+    """The acknowledgement is malformed or has an unknown version."""
 
 
 @dataclass(frozen=True, slots=True)
 class Acknowledgement:
-    """What the service says about the chain of `log_id` that ends in `head_id`, genesis included."""
+    """The service's report on the chain of `log_id` from its genesis to `head_id`."""
 
     log_id: bytes
     head_seq: int
     head_id: bytes
     count: int
-    """Entries of this log that are stored, all branches: `head_seq + 1`, or more if the log is forked."""
+    """Stored entries on all branches: `head_seq + 1`, or more if the log is forked."""
     sum_minor: int
-    """Signed sales less signed voids along the chain, before the ledger judges them: for its author to compare."""
+    """Sales minus voids on the chain, in minor units and before validation. A control total for the author."""
     verified_up_to: int
-    """Signatures of the entries below this seq have been checked, each one; those that failed are set aside."""
+    """Every signature below this seq has been checked. Entries that failed are quarantined."""
     set_aside_count: int
     set_aside: tuple[bytes, ...]
-    """Ids of stored entries of the chain that are not in order (malformed body, missing role, bad signature), by seq;
-    the first `ACK_QUARANTINED_IDS_MAX` of `set_aside_count`."""
+    """Ids of quarantined entries (malformed body, missing role, bad signature), in seq order. Lists the first
+    `ACK_QUARANTINED_IDS_MAX` of `set_aside_count`.
+    """
     store_epoch: bytes
-    """Names one life of the service's database: after a backup was restored, earlier receipts may promise too much."""
+    """Identifies an incarnation of the service's database. A restore may lose what earlier epochs acknowledged."""
     certificate: bytes
 
     @property
@@ -62,7 +62,7 @@ class Acknowledgement:
 
 @dataclass(frozen=True, slots=True)
 class VerifiedAcknowledgement:
-    """A receipt whose certificate and signature were checked, and who signed it."""
+    """An acknowledgement with its verified signer and signed encoding."""
 
     receipt: Acknowledgement
     signer: DeviceCertificate
@@ -70,7 +70,7 @@ class VerifiedAcknowledgement:
 
 
 def sign_acknowledgement(sign: SignStatement, receipt: Acknowledgement) -> bytes:
-    """The bytes of a receipt. `sign` is the settlement device's log key, the one `receipt.certificate` binds."""
+    """Return the signed encoding. `sign` must use the log key of `receipt.certificate`."""
     _validate(receipt)
     fields = (
         ACKNOWLEDGEMENT_VERSION,
@@ -89,7 +89,7 @@ def sign_acknowledgement(sign: SignStatement, receipt: Acknowledgement) -> bytes
 
 
 def decode_acknowledgement(data: bytes) -> Acknowledgement:
-    """Parse a receipt strictly, or raise a `PeerError`. Signature and certificate are not checked."""
+    """Parse an acknowledgement without verifying its signature or certificate, or raise `PeerError`."""
     match decode_service_statement(data, bytes_max=ACK_BYTES_MAX):
         case [
             int(version),
@@ -100,49 +100,49 @@ def decode_acknowledgement(data: bytes) -> Acknowledgement:
             int(sum_minor),
             int(verified_up_to),
             int(set_aside_count),
-            list(set_aside),
+            list(quarantined),
             bytes(epoch),
             bytes(certificate),
         ]:
             pass
         case _:
-            raise BadReceipt("a receipt is an array of eleven fields (docs/spec/settlement.md)")
+            raise BadReceipt("an acknowledgement is an array of eleven fields (docs/spec/settlement.md)")
     integers = (version, head_seq, count, sum_minor, verified_up_to, set_aside_count)
     if any(isinstance(value, bool) for value in integers):
-        raise BadReceipt("a receipt's numbers are integers")
+        raise BadReceipt("an acknowledgement's numbers are integers")
     if version != ACKNOWLEDGEMENT_VERSION:
-        raise BadReceipt(f"receipt version {version} is not known here")
-    ids = tuple(identifier for identifier in set_aside if isinstance(identifier, bytes))
-    if len(ids) != len(set_aside):
-        raise BadReceipt("entries set aside are named by their ids")
-    receipt = Acknowledgement(
+        raise BadReceipt(f"acknowledgement version {version} is not known here")
+    ids = tuple(identifier for identifier in quarantined if isinstance(identifier, bytes))
+    if len(ids) != len(quarantined):
+        raise BadReceipt("quarantined entry ids must be byte strings")
+    ack = Acknowledgement(
         log_id, head_seq, head_id, count, sum_minor, verified_up_to, set_aside_count, ids, epoch, certificate
     )
-    _validate(receipt)
-    return receipt
+    _validate(ack)
+    return ack
 
 
 def verify_acknowledgement(data: bytes, root: VenueRoot) -> VerifiedAcknowledgement:
-    """Check everything about a receipt from the venue root alone, or raise a `PeerError`."""
-    receipt = decode_acknowledgement(data)
-    signer = verify_service_statement(data, receipt.certificate, Domain.RECEIPT, root)
-    return VerifiedAcknowledgement(receipt, signer, data)
+    """Parse an acknowledgement and verify it against the venue root, or raise `PeerError`."""
+    ack = decode_acknowledgement(data)
+    signer = verify_service_statement(data, ack.certificate, Domain.RECEIPT, root)
+    return VerifiedAcknowledgement(ack, signer, data)
 
 
-def _validate(receipt: Acknowledgement) -> None:
-    lengths = (len(receipt.log_id), len(receipt.head_id), len(receipt.store_epoch))
+def _validate(ack: Acknowledgement) -> None:
+    lengths = (len(ack.log_id), len(ack.head_id), len(ack.store_epoch))
     if lengths != (LOG_ID_BYTES, ID_BYTES, STORE_EPOCH_BYTES):
         raise BadReceipt("log id, head id or store epoch has the wrong length")
-    if not (0 <= receipt.head_seq <= ENTRY_SEQ_MAX and receipt.head_seq < receipt.count <= COUNT_MAX):
+    if not (0 <= ack.head_seq <= ENTRY_SEQ_MAX and ack.head_seq < ack.count <= COUNT_MAX):
         raise BadReceipt("head seq or count is out of range")
-    if not 0 <= receipt.verified_up_to <= receipt.head_seq + 1:
+    if not 0 <= ack.verified_up_to <= ack.head_seq + 1:
         raise BadReceipt("more signatures are said to be verified than the chain has")
-    if abs(receipt.sum_minor) > COUNT_MAX:
+    if abs(ack.sum_minor) > COUNT_MAX:
         raise BadReceipt("the sum is out of range")
-    ids = receipt.set_aside
+    ids = ack.set_aside
     if any(len(identifier) != ID_BYTES for identifier in ids) or len(set(ids)) != len(ids):
-        raise BadReceipt("entries set aside are named by different ids of 32 bytes")
-    if not len(ids) == min(receipt.set_aside_count, ACK_QUARANTINED_IDS_MAX):
-        raise BadReceipt(f"the first {ACK_QUARANTINED_IDS_MAX} entries set aside are named, no more and no fewer")
-    if receipt.set_aside_count > receipt.head_seq + 1:
-        raise BadReceipt("more entries are set aside than the chain has")
+        raise BadReceipt("quarantined entry ids must be distinct and 32 bytes long")
+    if not len(ids) == min(ack.set_aside_count, ACK_QUARANTINED_IDS_MAX):
+        raise BadReceipt(f"the first {ACK_QUARANTINED_IDS_MAX} quarantined entries must be listed exactly")
+    if ack.set_aside_count > ack.head_seq + 1:
+        raise BadReceipt("more entries are quarantined than the chain has")

@@ -1,7 +1,7 @@
-"""Keys that the venue gives to some of its devices, in a sealed box for each.
+"""Distribution of the venue's symmetric keys, in one libsodium sealed box per device.
 
-The *bundle key* is what courier bundles are encrypted under. The *card key* is what records on small chips are sealed
-under. Normative text: docs/spec/revocation.md, docs/spec/card.md.
+The *bundle key* encrypts the logs that couriers carry. The *card key* authenticates wristband records on small chips.
+See docs/spec/revocation.md, docs/spec/card.md.
 
 ::
 
@@ -9,7 +9,7 @@ under. Normative text: docs/spec/revocation.md, docs/spec/card.md.
     key_id = first 16 bytes of SHA-256("tapmesh/bundle-key/1" || key(32))
     box    = libsodium sealed box of the key, for the X25519 key that belongs to the device's Ed25519 link key
 
-A generation may take several entries, of one or several managers: their boxes are one set. `key_id` binds all boxes to
+A generation is the union of its boxes in any number of entries, by any managers. `key_id` binds all boxes to
 one key, so that no manager can give two devices different ones unnoticed. Courier devices get no box.
 """
 
@@ -41,20 +41,20 @@ _HOLDERS: Final = frozenset({Role.READER, Role.TILL, Role.MANAGER, Role.GATEWAY,
 
 
 class BadBundleKey(PeerError):
-    """The body of a BUNDLE_KEY entry breaks a rule; the entry counts for nothing."""
+    """The body of a BUNDLE_KEY entry is malformed."""
 
 
 class UnusableLinkKey(PeerError):
-    """A device's certificate has a link key for which nothing can be sealed."""
+    """A device's link key cannot be converted to an encryption key."""
 
 
 class BoxDoesNotOpen(PeerError):
-    """A sealed box is not for this device, or holds another key than its entry says."""
+    """A sealed box is for another device, or its contents do not match the key id."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class KeyName:
-    """A bundle key, without the key. Two managers may rotate to one generation at once: then the ids differ."""
+    """Identifies a key. Concurrent rotations by two managers share a generation but have different ids."""
 
     generation: int
     key_id: bytes
@@ -62,19 +62,19 @@ class KeyName:
 
 @dataclass(frozen=True, slots=True)
 class SealedKeys:
-    """The checked body of one entry: boxes by the serial number of the certificate they are for."""
+    """The parsed body of one entry: sealed boxes by the recipient's certificate serial."""
 
     name: KeyName
     boxes: Mapping[int, bytes]
 
 
 def may_hold_bundle_key(roles: frozenset[Role]) -> bool:
-    """Whether a live device with these roles gets a box: what a courier carries, it must not be able to read."""
+    """Return True if these roles receive the bundle key. Couriers must not be able to read what they carry."""
     return Role.COURIER not in roles and bool(roles & _HOLDERS)
 
 
 def may_hold_card_key(roles: frozenset[Role]) -> bool:
-    """Whoever sells writes such records; a manager hands the key on to devices that are enrolled later."""
+    """Return True for sellers, which write wristbands, and managers, which pass the key to new devices."""
     return bool(roles & (SELLING | {Role.MANAGER}))
 
 
@@ -83,20 +83,18 @@ def key_id(key: bytes) -> bytes:
 
 
 def seal_for(key: bytes, link_key: bytes, seed: bytes) -> bytes:
-    """libsodium's sealed box (`crypto_box_seal`) of `key`; `seed` are 32 fresh random bytes for its one-time key."""
+    """Encrypt `key` like `crypto_box_seal`, or raise `UnusableLinkKey`. `seed` must be 32 fresh random bytes."""
     try:
         public_key = nacl.bindings.crypto_sign_ed25519_pk_to_curve25519(link_key)
     except nacl.exceptions.RuntimeError as error:
-        raise UnusableLinkKey(
-            "nothing can be sealed for a link key that is no point of the curve's main subgroup"
-        ) from error
+        raise UnusableLinkKey("cannot encrypt to a link key outside the curve's main subgroup") from error
     one_time_public, one_time_secret = nacl.bindings.crypto_box_seed_keypair(seed)
     nonce = hashlib.blake2b(one_time_public + public_key, digest_size=nacl.bindings.crypto_box_NONCEBYTES).digest()
     return one_time_public + nacl.bindings.crypto_box(key, nonce, public_key, one_time_secret)
 
 
 def open_box(name: KeyName, box: bytes, link_seed: bytes) -> bytes:
-    """The bundle key in a box for the device whose link key has this private seed, or :class:`BoxDoesNotOpen`."""
+    """Decrypt a box with the private seed of this device's link key, or raise :class:`BoxDoesNotOpen`."""
     link_public, link_secret = nacl.bindings.crypto_sign_seed_keypair(link_seed)
     public_key = nacl.bindings.crypto_sign_ed25519_pk_to_curve25519(link_public)
     secret_key = nacl.bindings.crypto_sign_ed25519_sk_to_curve25519(link_secret)
@@ -105,7 +103,7 @@ def open_box(name: KeyName, box: bytes, link_seed: bytes) -> bytes:
     except nacl.exceptions.CryptoError as error:
         raise BoxDoesNotOpen("the box was not sealed for this device") from error
     if key_id(key) != name.key_id:
-        raise BoxDoesNotOpen("the box holds another key than the others of its generation")
+        raise BoxDoesNotOpen("the key in the box does not match its key id")
     return key
 
 
@@ -119,7 +117,7 @@ def open_boxes(boxes: Iterable[tuple[KeyName, bytes]], link_seed: bytes) -> dict
 
 
 def encode_sealed_keys(name: KeyName, boxes: Mapping[int, bytes]) -> bytes:
-    """The body of one entry; at most `BUNDLE_BOXES_PER_ENTRY_MAX` boxes."""
+    """Encode an entry body. The caller must pass at most `BUNDLE_BOXES_PER_ENTRY_MAX` boxes."""
     return encode(
         [
             BUNDLE_KEY_VERSION,

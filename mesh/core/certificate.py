@@ -1,20 +1,18 @@
-"""Who a device is: the venue's root certificate and the device certificates it issues (docs/spec/certificate.md).
+"""Parsing and validation of the venue's root certificate and of device certificates (docs/spec/certificate.md).
 
-A device certificate is X.509 (RFC 5280) with Ed25519 (RFC 8410). It binds two keys: the *link key* is the subject
-public key, used by TLS; the *log key*, which signs entries, is in one private extension together with the roles. It is
-accepted when, in this order:
+A device certificate is X.509 (RFC 5280) with Ed25519 (RFC 8410), and binds two keys. The *link key* is the subject
+public key, used by TLS. The *log key* signs entries, and shares a private extension with the device's roles.
 
-* it is no longer than its bound and is one DER certificate,
-* its issuer is this venue's root and the root's Ed25519 signature over it verifies; nothing that a stranger wrote is
-  looked at any further than this,
-* it is version 3, its serial number is positive and has at most 159 bits,
-* its subject key is an Ed25519 key,
-* it is not an authority: basic constraints say so, and its key usage does not sign certificates,
-* it has no critical extension that is unknown here,
-* its subject is one common name that is allowed as a device name,
-* the binding extension is there, canonical, names a log key that is not the link key, and sorted roles.
+A device certificate must:
 
-Dates are never checked: boards boot without a clock. Who is out again is said by revocation statements.
+* be a single DER certificate within the size limit,
+* be signed and issued by this venue's root (verified before any other field is read),
+* be version 3, with a positive serial number of at most 159 bits and an Ed25519 subject key,
+* not be a CA, by basic constraints or key usage, and have no unknown critical extension,
+* have a canonical binding extension, with sorted roles and a log key that differs from the link key,
+* have a single common name as its subject, which is a valid device name.
+
+Validity dates are ignored, because devices boot without a clock. Trust ends only by revocation.
 """
 
 from __future__ import annotations
@@ -44,7 +42,7 @@ TEST_EVENT_OID: Final = x509.ObjectIdentifier("2.25.2678148371067469398920727097
 """UUID c97b42ed-4e6c-427d-aeb1-d3f82f9f968c. A root with this extension is that of a test event."""
 BINDING_VERSION: Final = 1
 _PARSED_MAX: Final = 512
-"""Certificates that are remembered once they passed; a venue has fewer devices."""
+"""Size of the cache of validated certificates; more than a venue has devices."""
 SERIAL_BITS_MAX: Final = 159
 """Twenty octets of DER integer with the sign bit clear (RFC 5280, 4.1.2.2)."""
 
@@ -62,16 +60,17 @@ _LIBRARY_ERRORS: Final = (
     x509.UnsupportedGeneralNameType,
     CryptographyDeprecationWarning,
 )
-"""Everything `cryptography` raises for bytes it dislikes, some of it only when an attribute is first read; the warning
-is here for programs that turn warnings into errors."""
+"""Errors that `cryptography` raises for malformed input, some lazily on attribute access. The warning is included
+for programs that turn warnings into errors.
+"""
 
 
 class BadCertificate(PeerError):
-    """The bytes are not a certificate of the shape this venue issues; the device that showed them is not let in."""
+    """The certificate is malformed or does not follow the venue's profile."""
 
 
 class CertificateTooLarge(BadCertificate):
-    """Longer than any certificate this system issues; nothing of it was parsed."""
+    """The certificate exceeds the size limit and was not parsed."""
 
 
 class ForeignVenue(PeerError):
@@ -83,7 +82,7 @@ class BadSerial(BadCertificate):
 
 
 class NotEd25519(BadCertificate):
-    """A key or a signature uses another algorithm than Ed25519."""
+    """A key or signature uses an algorithm other than Ed25519."""
 
 
 class IsAuthority(BadCertificate):
@@ -95,23 +94,23 @@ class BadSubject(BadCertificate):
 
 
 class BadBinding(BadCertificate):
-    """The extension that binds log key and roles is missing or breaks a rule."""
+    """The extension with the log key and roles is missing or malformed."""
 
 
 class NotRoot(BadCertificate):
-    """What should be a venue's root certificate is not one."""
+    """The certificate is not a self-signed CA certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class VenueRoot:
-    """The root of one event. `venue_id` is SHA-256 of its DER; the authority's private key is never on the mesh."""
+    """The trust anchor of one event. `venue_id` is the SHA-256 of its DER. Its private key is never replicated."""
 
     der: bytes
     subject: bytes
     public_key: bytes
     venue_id: bytes
     is_test: bool = False
-    """Whether this is a test event, where nothing is sold for real. An event is one from its first moment or never."""
+    """True for a test event, without real sales. Fixed when the event is created."""
 
     @property
     def fingerprint(self) -> str:
@@ -121,7 +120,7 @@ class VenueRoot:
 
 @dataclass(frozen=True, slots=True)
 class DeviceCertificate:
-    """A certificate that passed every rule above. `link_key` and `log_key` are raw 32-byte Ed25519 public keys."""
+    """A validated device certificate. `link_key` and `log_key` are raw 32-byte Ed25519 public keys."""
 
     der: bytes
     serial: int
@@ -137,7 +136,7 @@ class DeviceCertificate:
 
     @property
     def fingerprint(self) -> str:
-        """What people compare on two screens; see :func:`keys_fingerprint`."""
+        """The :func:`keys_fingerprint` that operators compare during enrolment."""
         return keys_fingerprint(self.link_key, self.log_key)
 
 
@@ -147,9 +146,9 @@ def keys_fingerprint(link_key: bytes, log_key: bytes) -> str:
 
 
 def parse_venue_root(der: bytes) -> VenueRoot:
-    """Check that `der` is a self-signed Ed25519 authority, or raise :class:`BadCertificate`.
+    """Parse a self-signed Ed25519 CA certificate, or raise `PeerError`.
 
-    Whether it is the *right* venue cannot be seen from it: people compare its fingerprint.
+    This cannot tell whether it is the intended venue. The operator must compare its fingerprint.
     """
     certificate = _load(der)
     try:
@@ -173,10 +172,9 @@ def parse_venue_root(der: bytes) -> VenueRoot:
 
 @lru_cache(maxsize=_PARSED_MAX)
 def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
-    """Apply every rule of this module to `der`; raises one :class:`PeerError` for each rule broken.
+    """Validate a device certificate against `root`, or raise the `PeerError` for the first rule it breaks.
 
-    Costs an X.509 parse and one signature check, more than verifying an entry. What passed is remembered: every link,
-    log and proof of a device brings the same certificate again.
+    Results are cached, because validation is slow and every link, log and proof of a device repeats its certificate.
     """
     certificate = _load(der)
     _require_signed_by(certificate, root.public_key)
@@ -203,12 +201,12 @@ def parse_device_certificate(der: bytes, root: VenueRoot) -> DeviceCertificate:
 
 
 def encode_binding(log_key: bytes, roles: frozenset[Role]) -> bytes:
-    """The value of the binding extension: CBOR `[1, log_key(32), [role names, sorted]]`."""
+    """Encode the binding extension as CBOR `[1, log_key(32), [sorted role names]]`."""
     return encode([BINDING_VERSION, log_key, sorted(role.value for role in roles)])
 
 
 def decode_binding(data: bytes) -> tuple[bytes, frozenset[Role]]:
-    """Return log key and roles. Role names of a later version are allowed and grant nothing here."""
+    """Return the log key and roles, or raise `PeerError`. Unknown roles are ignored for forward compatibility."""
     match decode(data, bytes_max=CERTIFICATE_BYTES_MAX):
         case [int(version), bytes(log_key), list(names)] if len(log_key) == 32 and version is not True:
             pass
@@ -250,7 +248,7 @@ def _require_signed_by(certificate: x509.Certificate, public_key: bytes) -> None
     except _LIBRARY_ERRORS as error:
         raise BadCertificate(f"the certificate's signature cannot be read: {error}") from error
     if algorithm != SignatureAlgorithmOID.ED25519:
-        raise NotEd25519("the certificate's signature does not say Ed25519")
+        raise NotEd25519("the certificate's signature algorithm is not Ed25519")
 
 
 def _require_no_authority(extensions: x509.Extensions) -> None:
@@ -258,7 +256,7 @@ def _require_no_authority(extensions: x509.Extensions) -> None:
         constraints = extensions.get_extension_for_class(x509.BasicConstraints).value
         usage = extensions.get_extension_for_class(x509.KeyUsage).value
     except x509.ExtensionNotFound as error:
-        raise IsAuthority("the certificate does not say that it is no authority") from error
+        raise IsAuthority("the certificate lacks basic constraints or key usage") from error
     if constraints.ca or usage.key_cert_sign or usage.crl_sign:
         raise IsAuthority("a device's certificate must not be able to issue certificates")
     if any(extension.critical and extension.oid not in _CRITICAL_EXTENSIONS for extension in extensions):
@@ -289,4 +287,4 @@ def _device_name(subject: x509.Name) -> str:
 
 
 def _grouped(digits: str) -> str:
-    return " ".join(digits[at : at + 4] for at in range(0, len(digits), 4))
+    return " ".join(digits[start : start + 4] for start in range(0, len(digits), 4))

@@ -1,19 +1,15 @@
-"""The rules of a log, one validator and one error each. A run that passes them may be stored.
+"""Validation of hash-chained logs. Entries are transferred and stored in batches, which must pass these rules:
 
-Rules, in the order in which they are checked:
-
-1. A run has 1 to `BATCH_ENTRIES_MAX` entries and at most `BATCH_BYTES_MAX` bytes (or is one entry), canonically
-encoded.
+1. A batch has 1 to `BATCH_ENTRIES_MAX` canonically encoded entries, within `BATCH_BYTES_MAX` unless it has only one.
 2. Each entry is the deterministic encoding of seven fields in range (:mod:`mesh.core.entry`).
-3. Entry 0 is a genesis: kind GENESIS, prev zero, a body that names a certificate of this venue; it names its log.
-4. Every entry names this log (:class:`WrongLog`).
-5. Seqs rise by one (:class:`SeqNotNext`).
-6. Each prev is the id of the entry before it (:class:`BrokenLink`).
-7. The last entry's signature verifies under the log's key (:class:`~mesh.core.entry.BadSignature`). Because each
-   entry's id covers the one before it, signature included, the author has vouched for the whole run by that.
+3. Entry 0 is the *genesis*: kind GENESIS, prev zero, and a certificate of this venue. Its hash gives the log id.
+4. Every entry belongs to this log (:class:`WrongLog`).
+5. Sequence numbers increase by one (:class:`SeqNotNext`).
+6. Each `prev` is the id of the preceding entry (:class:`BrokenLink`).
+7. The signature of the last entry, the *tip*, is valid (:class:`~mesh.core.entry.BadSignature`). Ids cover signatures
+   and `prev`, so this authenticates the whole batch.
 
-Nothing here looks at a clock: time in an entry is its device's claim and refuses nothing (rule 5 of
-docs/ARCHITECTURE.md).
+Timestamps are only the author's claim, and are never compared with a clock.
 """
 
 from __future__ import annotations
@@ -49,7 +45,7 @@ from mesh.limits import (
 )
 
 Fields: TypeAlias = tuple[int, bytes, int, bytes, int, int, bytes]
-"""version, log_id, seq, prev, time_ms, kind, body of one checked entry; a list at run time, as it was decoded."""
+"""An entry's (version, log_id, seq, prev, time_ms, kind, body). At run time this is the decoder's list."""
 
 NONCE_BYTES: Final = 16
 _PAYLOAD_HEADER: Final = 0x87
@@ -57,11 +53,11 @@ _PAYLOAD_HEADER: Final = 0x87
 
 
 class WrongLog(PeerError):
-    """An entry belongs to another log than the run it came in."""
+    """An entry's log id differs from its batch's."""
 
 
 class SeqNotNext(PeerError):
-    """An entry's seq is not the one after the entry before it."""
+    """The sequence numbers of a batch are not consecutive."""
 
 
 class BrokenLink(PeerError):
@@ -74,32 +70,32 @@ class BadGenesis(PeerError):
 
 @dataclass(frozen=True, slots=True)
 class KnownHead:
-    """An earlier log of the same device key, as the genesis names it."""
+    """The last entry of a log. A genesis lists these for its device's earlier logs."""
 
     log_id: bytes
     seq: int
     id: bytes
 
     def as_value(self) -> codec.Value:
-        """``[log_id(16), seq, id(32)]``; :func:`parse_known_head` reads it."""
+        """Return ``[log_id(16), seq, id(32)]``, the inverse of :func:`parse_known_head`."""
         return [self.log_id, self.seq, self.id]
 
 
 @dataclass(frozen=True, slots=True)
 class Genesis:
-    """What entry 0 of a log says: who writes it, and in which lane."""
+    """The parsed entry 0 of a log, which identifies its author and lane."""
 
     certificate: DeviceCertificate
     nonce: bytes
     lane: Lane
     known_heads: tuple[KnownHead, ...]
     entry: bytes
-    """The genesis entry itself, which every proof about the log begins with."""
+    """The raw entry. Proofs about the log include it to identify the author."""
 
 
 @dataclass(frozen=True, slots=True)
 class PackedBatch:
-    """What is kept of a run while it waits for the disk: its place and its bytes, nothing decoded."""
+    """A batch without its decoded fields, to save memory while it waits to be written."""
 
     log_id: bytes
     first_seq: int
@@ -111,22 +107,21 @@ class PackedBatch:
 
 @dataclass(frozen=True, slots=True)
 class EntryBatch:
-    """A contiguous piece of one log whose links are checked. `entries`, `fields` and `ids` have equal length."""
+    """Consecutive entries of one log, with validated hash links. `entries`, `fields` and `ids` are parallel."""
 
     log_id: bytes
     entries: Sequence[bytes]
     fields: Sequence[Fields]
     ids: Sequence[bytes]
     received: bytes | None = field(default=None, compare=False, repr=False)
-    """The encoding that the whole run was split from, so that it need not be made again."""
+    """The encoding in which the batch arrived, cached to avoid encoding it again."""
 
     @property
     def blob(self) -> bytes:
-        """The run as it travels and is stored; see :func:`encode_batch`."""
+        """The wire and storage encoding; see :func:`encode_batch`."""
         return encode_batch(self.entries) if self.received is None else self.received
 
     def packed(self) -> PackedBatch:
-        """The run without what was decoded of it."""
         return PackedBatch(self.log_id, self.first_seq, self.last_seq, self.prev, self.tip_id, self.blob)
 
     @property
@@ -146,22 +141,22 @@ class EntryBatch:
         return self.ids[-1]
 
     def tail(self, count: int) -> EntryBatch:
-        """The same run without its first `count` entries."""
+        """Return the batch without its first `count` entries."""
         return EntryBatch(self.log_id, self.entries[count:], self.fields[count:], self.ids[count:])
 
     def front(self, count: int) -> EntryBatch:
-        """The first `count` entries."""
+        """Return the first `count` entries."""
         return EntryBatch(self.log_id, self.entries[:count], self.fields[:count], self.ids[:count])
 
 
 def encode_genesis(certificate_der: bytes, nonce: bytes, lane: Lane, known_heads: Sequence[KnownHead]) -> bytes:
-    """The body of entry 0: [certificate, nonce(16), lane, [[log_id, seq, id], ...]]."""
+    """Encode the body of entry 0: [certificate, nonce(16), lane, [[log_id, seq, id], ...]]."""
     heads: codec.Value = [head.as_value() for head in known_heads[-KNOWN_HEADS_MAX:]]
     return codec.encode([certificate_der, nonce, int(lane), heads])
 
 
 def parse_genesis(entry: bytes, root: VenueRoot) -> Genesis:
-    """Rule 3: read and check entry 0, certificate included, or raise a `PeerError`. Does not check its signature."""
+    """Validate entry 0 and its certificate (rule 3), or raise `PeerError`. The entry's signature is not verified."""
     decoded = decode_entry(entry)
     if decoded.seq != 0 or decoded.kind != Kind.GENESIS or decoded.prev != NO_PREV:
         raise BadGenesis("a log begins with a genesis at seq 0 that follows nothing")
@@ -178,7 +173,7 @@ def parse_genesis(entry: bytes, root: VenueRoot) -> Genesis:
 
 
 def parse_known_head(value: object) -> KnownHead:
-    """Where an earlier log ends, or :class:`BadGenesis`."""
+    """Parse ``[log_id(16), seq, id(32)]``, or raise :class:`BadGenesis`."""
     match value:
         case [bytes(log_id), int(seq), bytes(head_id)] if (
             len(log_id) == LOG_ID_BYTES and len(head_id) == ID_BYTES and type(seq) is int and 0 <= seq <= ENTRY_SEQ_MAX
@@ -189,27 +184,27 @@ def parse_known_head(value: object) -> KnownHead:
 
 
 def encode_batch(entries: Sequence[bytes]) -> bytes:
-    """A CBOR sequence (RFC 8742) of byte strings: two runs that follow each other join by joining their bytes."""
+    """Encode entries as a CBOR sequence (RFC 8742), so that consecutive batches can be concatenated."""
     return cbor2.dumps(list(entries))[len(codec.array_header(len(entries))) :]
 
 
 def split_batch(count: int, blob: bytes) -> list[bytes]:
-    """Rule 1: the entries of an encoded run, or a `PeerError`."""
+    """Split an encoded batch into raw entries (rule 1), or raise `PeerError`."""
     if not 1 <= count <= BATCH_ENTRIES_MAX:
-        raise BadField(f"a run has 1 to {BATCH_ENTRIES_MAX} entries, not {count}")
+        raise BadField(f"a batch has 1 to {BATCH_ENTRIES_MAX} entries, not {count}")
     if len(blob) > (BATCH_BYTES_MAX if count > 1 else ENTRY_BYTES_MAX + 8):
-        raise codec.TooLarge(f"a run of {len(blob)} bytes where at most {BATCH_BYTES_MAX} are allowed")
+        raise codec.TooLarge(f"a batch of {len(blob)} bytes where at most {BATCH_BYTES_MAX} are allowed")
     data = codec.array_header(count) + blob
     entries = codec.decode_unchecked(data)
     if type(entries) is not list or set(map(type, entries)) != {bytes} or cbor2.dumps(entries) != data:
-        raise codec.NotCanonical("a run is a sequence of canonical byte strings")
+        raise codec.NotCanonical("a batch is a sequence of canonical byte strings")
     return entries
 
 
 def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> EntryBatch:
-    """Rules 2, 4, 5 and 6 over one run, or a `PeerError`. Signatures and what it follows are the caller's to check.
+    """Apply rules 2, 4, 5 and 6, or raise `PeerError`. The caller must verify signatures and the first `prev`.
 
-    `received` is what :func:`split_batch` made the entries of, if it did.
+    Pass the input of :func:`split_batch` as `received` to cache it.
     """
     payloads = [entry[:-SIGNATURE_BYTES] for entry in entries]
     decoded = codec.decode_all_unchecked(payloads)
@@ -223,7 +218,7 @@ def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | No
     seq, prev = fields[0][2], fields[0][3]
     for entry_fields, identifier in zip(fields, ids, strict=True):
         if entry_fields[1] != log_id and (seq != 0 or identifier[:LOG_ID_BYTES] != log_id):
-            raise WrongLog("an entry names another log than the run it came in")
+            raise WrongLog("an entry belongs to another log than its batch")
         if entry_fields[2] != seq:
             raise SeqNotNext(f"seq {entry_fields[2]} where {seq} comes next")
         if entry_fields[3] != prev:
@@ -234,12 +229,12 @@ def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | No
 
 
 def verify_tip(run: EntryBatch, log_key: bytes) -> None:
-    """Rule 7: the signature of the last entry; it vouches for every entry that its links reach."""
+    """Verify the signature of the batch's last entry (rule 7), or raise `BadSignature`."""
     verify_signature(run.entries[-1], log_key)
 
 
 def first_bad_signature(run: EntryBatch, log_key: bytes) -> int | None:
-    """Verify every signature of a run; the seq of the first that fails, or None. For the background and for islands."""
+    """Verify every signature in a batch. Return the seq of the first invalid one, or None."""
     for seq, entry in enumerate(run.entries, run.first_seq):
         try:
             verify_signature(entry, log_key)

@@ -23,11 +23,11 @@ _SCALARS: Final = frozenset({int, bytes, str, bool, type(None)})
 
 
 class NotCanonical(PeerError):
-    """The bytes are not the one deterministic encoding of an allowed value."""
+    """The input is not the deterministic encoding of an allowed value."""
 
 
 class TooLarge(PeerError):
-    """The bytes are longer than their bound; nothing of them was decoded."""
+    """The input exceeds its size limit and was not decoded."""
 
 
 def encode(value: Value) -> bytes:
@@ -50,7 +50,7 @@ def decode(data: bytes, *, bytes_max: int) -> Value:
 
 
 def decode_array(data: bytes, *, bytes_max: int) -> list[Value]:
-    """Like :func:`decode`, for the many places where only an array will do."""
+    """Like :func:`decode`, but require an array."""
     value = decode(data, bytes_max=bytes_max)
     if type(value) is not list:
         raise NotCanonical("an array is required here")
@@ -63,10 +63,10 @@ def decode_unchecked(data: bytes) -> object:
 
 
 def decode_all_unchecked(items: Sequence[bytes]) -> list[object]:
-    """Like :func:`decode_unchecked`, for many items that stand or fall together."""
+    """Apply :func:`decode_unchecked` to each item. Raises `NotCanonical` if any of them fails."""
     loads = cbor2.loads
     try:
-        # Maps are refused later, by type; until then their keys must not be ones whose hashes can be made to collide.
+        # Maps are rejected later by type. Until then, strict key types prevent hash flooding.
         return [
             loads(data, max_depth=CBOR_DEPTH_MAX + 2, semantic_decoders=_TAGS, strict_hashable_types=True)
             for data in items
@@ -80,7 +80,7 @@ def _refuse_tag(*_: object) -> NoReturn:
 
 
 class _EveryTag(dict[int, Callable[..., NoReturn]]):
-    """Decoders that cbor2 asks before its own: one for each tag there is. (A dict, because it asks a dict fastest.)"""
+    """A decoder table that rejects every tag. Subclasses dict, for which cbor2 has a fast path."""
 
     def __missing__(self, tag: int) -> Callable[..., NoReturn]:
         return _refuse_tag
@@ -90,11 +90,11 @@ _TAGS: Final = _EveryTag()
 
 
 def are_canonical(values: Sequence[Sequence[object]], encoded: Sequence[bytes], header: int) -> bool:
-    """Whether each of `encoded` is the deterministic encoding of the array in `values` at its place.
+    """Return True if each item of `encoded` is the deterministic encoding of the corresponding array in `values`.
 
-    Every array has the one-byte `header`, and holds only plain integers and byte strings (the caller has checked the
-    types). One encoding call for all: because each value's deterministic encoding is its shortest, equal bytes in sum
-    mean that every item, one by one, is canonical and has nothing behind it.
+    The caller guarantees that the arrays match the one-byte `header` and contain only integers and byte strings.
+    A single encoder call suffices: deterministic encodings are the shortest, so the concatenations match only if every
+    item is canonical and has no trailing bytes.
     """
     flat = [item for value in values for item in value]
     if any(data[0] != header for data in encoded):
@@ -103,12 +103,12 @@ def are_canonical(values: Sequence[Sequence[object]], encoded: Sequence[bytes], 
 
 
 def array_header(count: int) -> bytes:
-    """The CBOR head of an array of `count` items, so that sequences of items can be encoded and decoded in one call."""
+    """Return the CBOR header for an array of `count` items."""
     if count < 24:
         return bytes([0x80 + count])
     if count < 256:
         return bytes([0x98, count])
-    assert count < 65_536, "no array of ours is that long"
+    assert count < 65_536, "array is too long"
     return b"\x99" + count.to_bytes(2, "big")
 
 

@@ -1,6 +1,6 @@
-"""The currencies that ISO 4217 has, so that an event is not made for good in one that was mistyped.
+"""The ISO 4217 currency list, used to catch typing errors when an event is created.
 
-A venue document may hold any three capital letters: events that were made before this table open as they did.
+A stored venue configuration may have any three capital letters, so that older events still open.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from typing import Final
 from mesh.core.currency import BadAmount, Currency, currency_of
 
 NUMBERS: Final[Mapping[str, str]] = {
-    written[:3]: written[3:]
-    for written in """
+    item[:3]: item[3:]
+    for item in """
     AED784 AFN971 ALL008 AMD051 ANG532 AOA973 ARS032 AUD036 AWG533 AZN944 BAM977 BBD052 BDT050 BGN975 BHD048 BIF108
     BMD060 BND096 BOB068 BRL986 BSD044 BTN064 BWP072 BYN933 BZD084 CAD124 CDF976 CHF756 CLP152 CNY156 COP170 CRC188
     CUP192 CVE132 CZK203 DJF262 DKK208 DOP214 DZD012 EGP818 ERN232 ETB230 EUR978 FJD242 FKP238 GBP826 GEL981 GHS936
@@ -25,17 +25,18 @@ NUMBERS: Final[Mapping[str, str]] = {
     VES928 VND704 VUV548 WST882 XAF950 XCD951 XCG532 XOF952 XPF953 YER886 ZAR710 ZMW967 ZWG924
     """.split()
 }
-"""Codes, and the numbers by which card terminals know them. List one of ISO 4217, from Debian's `iso-codes` 4.15,
-without metals, funds and codes for tests; XCG and ZWG are newer, and HRK, SLL, CUC and ZWL are no money any more."""
+"""Alphabetic code -> numeric code, which bank card terminals use. ISO 4217 list one from Debian's `iso-codes` 4.15,
+without metals, funds, test codes and the withdrawn HRK, SLL, CUC and ZWL, and with the newer XCG and ZWG.
+"""
 CODES: Final = frozenset(NUMBERS)
 
 
 _SUGGESTION_SCORE_MIN: Final = 4
-"""Two letters of three in their place."""
+"""The score of two letters in the right position."""
 
 
 def known_currency(text: str) -> Currency:
-    """The currency that a person typed, in any letter case, or :class:`BadAmount` with the nearest that there is.
+    """Look up a currency code in any letter case, or raise :class:`BadAmount` with a suggestion.
 
     >>> known_currency("eur")
     Currency(code='EUR', exponent=2)
@@ -51,8 +52,8 @@ def known_currency(text: str) -> Currency:
 
 
 def _similarity(code: str, known: str) -> int:
-    """Counts letters that stand in their place, the first one more, and takes swapped letters for the same word."""
+    """Score the letters that match by position, with bonuses for the first letter and for anagrams."""
     if len(code) != len(known):
         return 0
-    in_place = sum(2 for one, other in zip(code, known, strict=True) if one == other)
+    in_place = sum(2 for letter, other in zip(code, known, strict=True) if letter == other)
     return in_place + (code[0] == known[0]) + 4 * (sorted(code) == sorted(known))

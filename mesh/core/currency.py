@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.messages import _
 
 CURRENCY_EXPONENT_MAX: Final = 4
 _CODE: Final = re.compile(r"[A-Z]{3}")
@@ -26,13 +27,13 @@ _SIGNS: Final = {
     "INR": ("₹",),
     "KRW": ("₩",),
 }
-"""What people write beside an amount instead of the code, in any letter case."""
+"""Currency symbols that are accepted in place of the code, in any letter case."""
 _HALF_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)} | {
     0xFFE1: 0x00A3,
     0xFFE5: 0x00A5,
     0xFFE6: 0x20A9,
 }
-"""Letters, digits and signs as East Asian keyboards type them."""
+"""Translation table for the full-width characters of East Asian keyboards."""
 _EXPONENTS: Final = {
     **dict.fromkeys("BIF CLP DJF GNF ISK JPY KMF KRW PYG RWF UGX UYI VND VUV XAF XOF XPF".split(), 0),
     **dict.fromkeys("BHD IQD JOD KWD LYD OMR TND".split(), 3),
@@ -42,18 +43,18 @@ _EXPONENTS: Final = {
 
 
 class BadAmount(LocalError):
-    """A currency or an amount was given that cannot be meant."""
+    """An amount or currency code is invalid or ambiguous."""
 
 
 @dataclass(frozen=True, slots=True)
 class Currency:
-    """An ISO 4217 code and its exponent: how many decimal digits the minor unit is below the major one."""
+    """An ISO 4217 code and the number of decimal places of its minor unit."""
 
     code: str
     exponent: int
 
     def format(self, amount_minor: int) -> str:
-        """Write an amount for people.
+        """Format an amount of minor units for display.
 
         >>> Currency("EUR", 2).format(-650)
         'EUR -6.50'
@@ -64,10 +65,10 @@ class Currency:
         return f"{self.code} {sign}{digits[: -self.exponent]}.{digits[-self.exponent :]}"
 
     def parse(self, text: str) -> int:
-        """Read what a person typed, exactly, or raise :class:`BadAmount`.
+        """Parse a typed amount into minor units, or raise :class:`BadAmount`.
 
-        The venue's own sign or code may stand before or after it. A comma is a decimal point where one or two digits
-        follow. What may be meant as thousands is refused: an amount is never guessed.
+        The currency's symbol or code may precede or follow it. A comma before one or two digits is a decimal point.
+        Thousands separators are rejected as ambiguous.
 
         >>> Currency("EUR", 2).parse("6,50 €")
         650
@@ -78,23 +79,29 @@ class Currency:
         match = re.fullmatch(_AMOUNT, bare)
         decimals_max = {".": self.exponent, ",": min(2, self.exponent)}
         if not bare or match is None or len(match["decimals"] or "") > decimals_max.get(match["point"], 0):
-            raise BadAmount(self._unclear(text, bare))
+            raise BadAmount(self._syntax_error(text, bare))
         amount_minor = int((match["whole"] or "0") + (match["decimals"] or "").ljust(self.exponent, "0"))
         if amount_minor > AMOUNT_MINOR_MAX:
-            raise BadAmount(f"{text} is more than any amount allowed here, {self.format(AMOUNT_MINOR_MAX)}")
+            limit = self.format(AMOUNT_MINOR_MAX)
+            raise BadAmount(_("{text} is more than any amount allowed here, {limit}").format(text=text, limit=limit))
         return amount_minor
 
-    def _unclear(self, text: str, bare: str) -> str:
-        example = self.format(1250)[4:]
+    def _syntax_error(self, text: str, bare: str) -> str:
         if _THOUSANDS.fullmatch(bare) is None:
-            return f"{text!r} is not an amount of {self.code}: write it like {example}"
-        thousands = self.format(1250 * 10**self.exponent)[4:]
-        decimals = f", and decimals like {example}" if self.exponent else ""
-        return f"{text!r} may be thousands or decimals: write thousands without a separator, like {thousands}{decimals}"
+            message = _("{text} is not an amount of {code}: write it like {example}")
+        elif self.exponent:
+            message = _(
+                "{text} may be thousands or decimals: write thousands without a separator, like {thousands}, "
+                "and decimals like {example}"
+            )
+        else:
+            message = _("{text} may be thousands or decimals: write thousands without a separator, like {thousands}")
+        example, thousands = self.format(1250)[4:], self.format(1250 * 10**self.exponent)[4:]
+        return message.format(text=repr(text), code=self.code, example=example, thousands=thousands)
 
 
 def half_width(text: str) -> str:
-    """The same text with ASCII letters, digits and signs where a keyboard typed full-width ones.
+    """Replace full-width letters, digits and symbols with their ordinary forms.
 
     >>> half_width("\uff16\uff0e\uff15")
     '6.5'
@@ -103,13 +110,14 @@ def half_width(text: str) -> str:
 
 
 def currency_of(code: str) -> Currency:
-    """The currency with its ISO 4217 exponent, or :class:`BadAmount` where `code` is not three capital letters.
+    """Return the currency with its ISO 4217 exponent. Raises `BadAmount` unless `code` is three capital letters.
 
     >>> currency_of("JPY")
     Currency(code='JPY', exponent=0)
     """
     if not is_currency_code(code):
-        raise BadAmount(f"{code!r} is not a currency: give three capital letters (ISO 4217), for example EUR")
+        message = _("{code} is not a currency: give three capital letters (ISO 4217), for example EUR")
+        raise BadAmount(message.format(code=repr(code)))
     return Currency(code, _EXPONENTS.get(code, 2))
 
 

@@ -1,4 +1,4 @@
-"""What a device may be called: a name that a person can read aloud and that fits a certificate's common name."""
+"""Validation and normalisation of device names, which must be printable and fit a certificate's common name."""
 
 from __future__ import annotations
 
@@ -27,21 +27,20 @@ def check_device_name(name: str) -> str | None:
 
 
 def plain_name(text: str) -> str:
-    """What a person means by a name that was typed or pasted: one spelling, plain spaces, and nothing invisible.
+    """Normalise a typed or pasted name to NFC, with ordinary spaces and no invisible characters.
 
-    Names from a Mac have accents as letters of their own, spreadsheets put in spaces that do not break, and emoji of
-    several people are held together by characters that nobody sees.
+    macOS decomposes accents, spreadsheets insert non-breaking spaces, and emoji contain zero-width joiners.
 
     >>> plain_name("Ka\u0308sebar\u00a03 ") == "K\u00e4sebar 3"
     True
     """
-    kinds = [(char, unicodedata.category(char)) for char in text]
-    seen = "".join(" " if kind == "Zs" else char for char, kind in kinds if kind != "Cf")
-    return unicodedata.normalize("NFC", seen).strip()
+    categories = [(char, unicodedata.category(char)) for char in text]
+    visible = "".join(" " if category == "Zs" else char for char, category in categories if category != "Cf")
+    return unicodedata.normalize("NFC", visible).strip()
 
 
 def same_device_name(left: str, right: str) -> bool:
-    """True where two names would be confused by a person: equal without case and compatibility forms.
+    """Return True if two names differ at most in case and Unicode compatibility forms.
 
     >>> same_device_name("Bar A", "bar a")
     True
@@ -51,5 +50,5 @@ def same_device_name(left: str, right: str) -> bool:
 
 @lru_cache(maxsize=4096)
 def folded_name(name: str) -> str:
-    """The same text for all names that :func:`same_device_name` finds equal."""
+    """Return the comparison key of :func:`same_device_name`."""
     return unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", name).casefold())

@@ -1,13 +1,13 @@
-"""How a device gets its certificate without any private key moving: a request goes out, an answer comes back.
+"""Enrolment messages, by which a device obtains its certificate without moving a private key.
 
 ::
 
-    request = [1, name, link_key(32), log_key(32), link_proof(64), log_proof(64)]
-    answer  = [1, root certificate, device certificate, [starter runs]]
+    request  = [1, name, link_key(32), log_key(32), link_proof(64), log_proof(64)]
+    response = [1, root certificate, device certificate, [bootstrap batches]]
 
-Both proofs are Ed25519 over ``"tapmesh/request/1" || CBOR [1, name, link_key, log_key]``, one by each key: who asks
-holds both. A request carries no secret and no trust: a person compares the keys' fingerprint on the two screens. The
-starter is what a device must hold before doors: the venue document and the certificates of the devices known so far.
+Each key signs ``"tapmesh/request/1" || CBOR [1, name, link_key, log_key]`` as proof of possession. A request is neither
+secret nor trusted: the operator compares its fingerprint on both screens. The bootstrap bundle (`starter`) has what a
+device needs before it can sell: the venue configuration and the certificates issued so far.
 """
 
 from __future__ import annotations
@@ -37,24 +37,24 @@ REQUEST_DOMAIN: Final = Domain.REQUEST.value
 
 
 class BadRequest(PeerError):
-    """The file is not a request of a shape that is known here; nothing was signed."""
+    """The enrolment request is malformed or has an unknown version."""
 
 
 class NoPossession(PeerError):
-    """Whoever made the request does not hold a key it names; nothing was signed."""
+    """A proof of possession in the request is invalid."""
 
 
 class BadEnrolmentResponse(PeerError):
-    """The file is not an authority's answer of a shape that is known here; the device stays as it was."""
+    """The enrolment response or bootstrap bundle is malformed or has an unknown version."""
 
 
 class ResponseForAnotherDevice(PeerError):
-    """The answer's certificate binds other keys than this device's; the device stays as it was."""
+    """The response certifies keys other than this device's."""
 
 
 @dataclass(frozen=True, slots=True)
 class EnrolmentRequest:
-    """A checked request: both keys signed it."""
+    """A request whose proofs of possession are verified."""
 
     name: str
     link_key: bytes
@@ -67,7 +67,7 @@ class EnrolmentRequest:
 
 @dataclass(frozen=True, slots=True)
 class EnrolmentResponse:
-    """A checked answer. `starter` holds runs as opaque bytes; the store checks them like any other run."""
+    """A verified response. The encoded batches in `starter` are validated later, when they are stored."""
 
     root: VenueRoot
     certificate: DeviceCertificate
@@ -82,9 +82,9 @@ def make_request(
     sign_link: SignStatement,
     sign_log: SignStatement,
 ) -> bytes:
-    """The bytes of a request, signed by both keys. `name` has passed :func:`check_device_name`."""
-    asked = _request_payload(name, link_key, log_key)
-    proofs = [sign_link(Domain.REQUEST, asked), sign_log(Domain.REQUEST, asked)]
+    """Encode a request and sign it with both keys. `name` must have passed :func:`check_device_name`."""
+    payload = _request_payload(name, link_key, log_key)
+    proofs = [sign_link(Domain.REQUEST, payload), sign_log(Domain.REQUEST, payload)]
     return encode([REQUEST_VERSION, name, link_key, log_key, *proofs])
 
 
@@ -115,20 +115,20 @@ def make_response(root: VenueRoot, certificate: DeviceCertificate, starter: tupl
 
 
 def parse_response(data: bytes, link_key: bytes, log_key: bytes) -> EnrolmentResponse:
-    """Check an answer for the device that holds these two keys, or raise a :class:`PeerError`.
+    """Validate a response for the device with these public keys, or raise :class:`PeerError`.
 
-    That the root is the right venue's cannot be checked here: a person compares its fingerprint.
+    This cannot tell whether the root is the intended venue's. The operator must compare its fingerprint.
     """
     match decode_array(data, bytes_max=ENROLMENT_BYTES_MAX):
         case [int(version), bytes(root_der), bytes(device_der), list(starter)]:
             pass
         case _:
-            raise BadEnrolmentResponse("an answer is [1, root certificate, device certificate, [starter runs]]")
+            raise BadEnrolmentResponse("an enrolment response is [1, root certificate, device certificate, [batches]]")
     if version is True or version != RESPONSE_VERSION:
-        raise BadEnrolmentResponse(f"an answer of version {version} is not known here: update this program")
-    runs = tuple(run for run in starter if isinstance(run, bytes))
-    if len(runs) != len(starter):
-        raise BadEnrolmentResponse("starter runs are byte strings")
+        raise BadEnrolmentResponse(f"an enrolment response of version {version} is not known here: update this program")
+    batches = tuple(batch for batch in starter if isinstance(batch, bytes))
+    if len(batches) != len(starter):
+        raise BadEnrolmentResponse("bootstrap batches must be byte strings")
     root = parse_venue_root(root_der)
     certificate = parse_device_certificate(device_der, root)
     if (certificate.link_key, certificate.log_key) != (link_key, log_key):
@@ -136,33 +136,33 @@ def parse_response(data: bytes, link_key: bytes, log_key: bytes) -> EnrolmentRes
             f"this answer is for {certificate.name!r} ({certificate.fingerprint}), "
             f"a device with other keys than this one"
         )
-    return EnrolmentResponse(root, certificate, runs)
+    return EnrolmentResponse(root, certificate, batches)
 
 
 def encode_bootstrap_bundle(runs: tuple[bytes, ...]) -> bytes:
-    """Newer starter runs for devices that were enrolled earlier: CBOR `[1, [runs]]`."""
+    """Encode an update for devices that are already enrolled, as CBOR `[1, [batches]]`."""
     return encode([RESPONSE_VERSION, list(runs)])
 
 
 def parse_bootstrap_bundle(data: bytes) -> tuple[bytes, ...]:
     match decode_array(data, bytes_max=ENROLMENT_BYTES_MAX):
         case [int(version), list(starter)] if version is not True and version == RESPONSE_VERSION:
-            runs = tuple(run for run in starter if isinstance(run, bytes))
+            batches = tuple(batch for batch in starter if isinstance(batch, bytes))
         case _:
-            raise BadEnrolmentResponse("a starter file is [1, [runs]]")
-    if len(runs) != len(starter):
-        raise BadEnrolmentResponse("starter runs are byte strings")
-    return runs
+            raise BadEnrolmentResponse("a starter file is [1, [batches]]")
+    if len(batches) != len(starter):
+        raise BadEnrolmentResponse("bootstrap batches must be byte strings")
+    return batches
 
 
 def _request_payload(name: str, link_key: bytes, log_key: bytes) -> bytes:
     return encode([REQUEST_VERSION, name, link_key, log_key])
 
 
-def _require_proof(proof: bytes, message: bytes, public_key: bytes, which: str) -> None:
+def _require_proof(proof: bytes, message: bytes, public_key: bytes, key_name: str) -> None:
     try:
         nacl.bindings.crypto_sign_open(proof + message, public_key)
     except nacl.exceptions.BadSignatureError as error:
         raise NoPossession(
-            f"the request is not signed by the {which} key it names; make a new one on the device"
+            f"the request is not signed by the {key_name} key it names; make a new one on the device"
         ) from error

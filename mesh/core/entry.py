@@ -1,4 +1,4 @@
-"""One entry: what a device signs, and how it is named.
+"""The encoding, signature and id of a log entry.
 
 ::
 
@@ -8,8 +8,8 @@
     log_id  = first 16 bytes of the id of the log's entry 0; empty inside that entry itself
     prev    = id of the entry before it; 32 zero bytes in entry 0
 
-The body is a byte string: replication never looks inside, so an entry of an unknown kind, or one whose body is
-malformed, travels and is kept like any other and merely counts for nothing. Normative text: docs/spec/entry.md.
+The body is opaque here. An entry with an unknown kind or a malformed body is stored and replicated like any other, but
+has no effect. See docs/spec/entry.md.
 """
 
 from __future__ import annotations
@@ -64,12 +64,11 @@ class Entry:
 
 
 def entry_id(data: bytes) -> bytes:
-    """The 32-byte id of an entry's bytes."""
     return hashlib.sha256(data).digest()
 
 
 def encode_payload(*, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
-    """The bytes of an entry without its signature, or :class:`BadField`."""
+    """Encode an entry without its signature, or raise :class:`BadField`."""
     fields: list[Value] = [ENTRY_VERSION, log_id, seq, prev, time_ms, kind, body]
     check_fields(fields)
     return encode(fields)
@@ -78,9 +77,9 @@ def encode_payload(*, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: 
 def sign_entry(
     sign: Callable[[bytes], bytes], *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes
 ) -> bytes:
-    """Return the bytes of an entry by a bare key, which signs any seq twice: for tests and generated workloads.
+    """Sign an entry with a raw key. For tests and benchmarks only: nothing prevents signing a seq twice.
 
-    A device signs by its Signer, which remembers (:mod:`mesh.core.signing`).
+    Devices sign through :class:`mesh.core.signing.EquivocationGuard`.
     """
     payload = encode_payload(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body)
     return payload + sign(SIGNATURE_DOMAIN + payload)
@@ -108,7 +107,7 @@ def check_fields(fields: object) -> None:
 
 
 def decode_entry(data: bytes) -> Entry:
-    """Decode one entry strictly, without its signature; see :func:`verify_signature`."""
+    """Decode an entry, or raise `PeerError`. Call :func:`verify_signature` to authenticate it."""
     if len(data) > ENTRY_BYTES_MAX:
         raise TooLarge(f"an entry of {len(data)} bytes where at most {ENTRY_BYTES_MAX} are allowed")
     if len(data) <= SIGNATURE_BYTES:
@@ -132,7 +131,7 @@ def verify_signature(data: bytes, log_key: bytes) -> None:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Position:
-    """One entry of a log, by seq and id."""
+    """A reference to an entry within a log."""
 
     seq: int
     id: bytes

@@ -1,4 +1,4 @@
-"""A fiscal mark: the settlement service's signed word for which sales of one register the fiscal API has acknowledged.
+"""Fiscal acknowledgements ("marks"): signed checkpoints of the sales that the tax API has accepted from a register.
 
 ::
 
@@ -6,9 +6,9 @@
                                      acknowledged_ms, recorded_ms, begun, outage, certificate]
     mark    = payload || Ed25519 signature over "tapmesh/fiscal-mark/1" || payload      (64 bytes, RFC 8032)
 
-A register learns from it what was sent, and an agent on another machine how to go on without sending anything twice.
-Receipt numbers of a register have no gap, across restarts too: so the mark with the higher one reaches further,
-whatever logs the two name. Normative text: docs/spec/entry.md.
+The settlement service signs them. They tell a register what was submitted, and let a fiscal agent on another machine
+resume without duplicates. A register's receipt numbers are consecutive across restarts, so they order marks even
+across logs. See docs/spec/entry.md.
 """
 
 from __future__ import annotations
@@ -37,77 +37,77 @@ RECEIPT_MAX: Final = 2**32 - 1
 
 
 class BadMark(PeerError):
-    """The bytes are not a fiscal mark of this version; no sale counts as sent by it."""
+    """The fiscal acknowledgement is malformed or has an unknown version."""
 
 
 class FiscalState(IntEnum):
-    """How it stands with the API, for one register."""
+    """The submission state of one register."""
 
     LIVE = 0
-    """Each sale is sent as it comes."""
+    """Sales are submitted as they arrive."""
     OUTAGE = 1
-    """The API does not answer, or takes what was sold without it."""
+    """The API is unreachable, or offline sales are being replayed."""
     STOPPED = 2
-    """Nothing more is sent before people have done something: a new system, or a record that is corrected."""
+    """Submission waits for an operator to create a new fiscal system or correct a record."""
 
 
 @dataclass(frozen=True, slots=True)
 class Begun:
-    """A sale whose first record was acknowledged, and whose second one was not."""
+    """A partly submitted sale: the API has accepted the first of its two records."""
 
     record_id: str
     index: int | None
-    """Its place in the outage; None where it was made online."""
+    """The record's index in the outage, or None if it was submitted online."""
 
 
 @dataclass(frozen=True, slots=True)
 class OutageUnderWay:
-    """What must be known to go on with a replay. Places in it are never counted anew."""
+    """The state needed to resume replaying offline sales. Records are never renumbered."""
 
     anchor_id: str
-    """The last record that was made online before the outage, and its signature."""
+    """The last record submitted online before the outage."""
     anchor_signature: str
     seed: str
-    """Of the next record: the hash of the one before it, or the anchor's signature."""
+    """The next record's seed: the hash of its predecessor, or the anchor's signature."""
     index: int
-    """Of the next record."""
+    """The next record's index."""
     since_ms: int
-    """When the first record of the outage happened."""
+    """Unix time of the outage's first record."""
 
 
 @dataclass(frozen=True, slots=True)
 class FiscalMark:
-    """How far one register's sales have come. Ids, signatures and seeds are the API's own texts; empty: none yet."""
+    """A register's submission checkpoint. Ids, signatures and seeds come from the API, and are empty until known."""
 
     register: int
-    """The serial number of its certificate."""
+    """The serial number of the register's certificate."""
     receipt: int
     """Every sale up to this receipt number was acknowledged, or left to the accountant by a reset; 0 for none."""
     system: str
-    """The API's id of the system that stands for the register."""
+    """The API's id for the register."""
     log_id: bytes
     seq: int
-    """Where the SALE with this receipt number is; log id and seq are zeros where there is none."""
+    """With `log_id`, the position of that receipt's SALE entry. Both are zero if there is none."""
     record_id: str
     signature: str
-    """Of the last acknowledged record."""
+    """With `record_id`, identifies the last acknowledged record."""
     state: FiscalState
     acknowledged_ms: int
-    """When the API acknowledged it."""
+    """Unix time at which the API acknowledged that record."""
     recorded_ms: int = 0
-    """The time that this record has: those of later ones must not lie before it."""
+    """That record's own timestamp, a lower bound for later records."""
     begun: Begun | None = None
     outage: OutageUnderWay | None = None
     turn: int = 0
-    """Which mark about this receipt number it is. Whoever keeps marks counts it."""
+    """A revision counter among marks with the same receipt number, assigned when the mark is stored."""
 
     @property
     def place(self) -> tuple[int, int]:
-        """Of two marks about a register the one with the higher place is newer."""
+        """The sort key for marks of one register. Higher is newer."""
         return self.receipt, self.turn
 
     def encode(self) -> bytes:
-        """As it is kept on a disk, unsigned."""
+        """Return the unsigned encoding for local storage."""
         return encode(self.as_value())
 
     def as_value(self) -> list[Value]:
@@ -134,7 +134,7 @@ class FiscalMark:
 
 @dataclass(frozen=True, slots=True)
 class VerifiedMark:
-    """A mark whose certificate and signature were checked, and who signed it."""
+    """A mark with its verified signer and signed encoding."""
 
     mark: FiscalMark
     signer: DeviceCertificate
@@ -142,14 +142,14 @@ class VerifiedMark:
 
 
 def sign_mark(sign: SignStatement, mark: FiscalMark, certificate: bytes) -> bytes:
-    """The bytes of a mark. `sign` is the settlement device's log key, the one that `certificate` (DER) binds."""
+    """Return the signed encoding. `sign` must use the log key of the DER `certificate`."""
     fields = mark.as_value()
     read_mark(fields)
     return sign_service_statement(sign, Domain.FISCAL_MARK, [*fields, certificate])
 
 
 def decode_mark(data: bytes) -> tuple[FiscalMark, bytes]:
-    """Parse a signed mark strictly, or raise a `PeerError`; with the certificate that it shows. Neither is checked."""
+    """Return a signed mark and its DER certificate without verifying either, or raise `PeerError`."""
     match decode_service_statement(data, bytes_max=FISCAL_MARK_BYTES_MAX):
         case [*fields, bytes(certificate)]:
             return read_mark(fields), certificate
@@ -158,22 +158,36 @@ def decode_mark(data: bytes) -> tuple[FiscalMark, bytes]:
 
 
 def verify_mark(data: bytes, root: VenueRoot) -> VerifiedMark:
-    """Check everything about a mark from the venue root alone, or raise a `PeerError`."""
+    """Parse a signed mark and verify it against the venue root, or raise `PeerError`."""
     mark, certificate = decode_mark(data)
     return VerifiedMark(mark, verify_service_statement(data, certificate, Domain.FISCAL_MARK, root), data)
 
 
 def decode_stored_mark(data: bytes) -> FiscalMark:
-    """What :meth:`FiscalMark.encode` gave, or a `PeerError`."""
+    """Parse the output of :meth:`FiscalMark.encode`, or raise `PeerError`."""
     return read_mark(decode_array(data, bytes_max=FISCAL_MARK_BYTES_MAX))
 
 
 def read_mark(fields: list[Value]) -> FiscalMark:
-    """The fields of a mark without its certificate, each within its range, or :class:`BadMark`."""
+    """Build a mark from its decoded fields, excluding the certificate, or raise :class:`BadMark`."""
     match fields:
         case [version, _, *_] if type(version) is int and version != MARK_VERSION:
             raise BadMark(f"version {version} of a fiscal mark is not known here")
-        case [version, register, receipt, turn, system, log_id, seq, record_id, signature, state, at, recorded, *more]:
+        case [
+            version,
+            register,
+            receipt,
+            turn,
+            system,
+            log_id,
+            seq,
+            record_id,
+            signature,
+            state,
+            acknowledged,
+            recorded,
+            *rest,
+        ]:
             pass
         case _:
             raise BadMark("a fiscal mark is an array of fifteen fields (docs/spec/entry.md)")
@@ -189,9 +203,9 @@ def read_mark(fields: list[Value]) -> FiscalMark:
         and _is_text(record_id)
         and _is_text(signature)
         and _is_within(state, max(FiscalState))
-        and _is_within(at, TIME_MS_MAX)
+        and _is_within(acknowledged, TIME_MS_MAX)
         and _is_within(recorded, TIME_MS_MAX)
-        and len(more) == 2
+        and len(rest) == 2
     ):
         raise BadMark("a field of a fiscal mark is out of its range (docs/spec/entry.md)")
     return FiscalMark(
@@ -203,10 +217,10 @@ def read_mark(fields: list[Value]) -> FiscalMark:
         record_id=record_id,
         signature=signature,
         state=FiscalState(state),
-        acknowledged_ms=at,
+        acknowledged_ms=acknowledged,
         recorded_ms=recorded,
-        begun=_begun(more[0]),
-        outage=_outage(more[1]),
+        begun=_begun(rest[0]),
+        outage=_outage(rest[1]),
         turn=turn,
     )
 

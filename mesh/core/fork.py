@@ -1,8 +1,7 @@
-"""Fork proofs: two signed entries of one log at one seq. Whoever can sign a log has equivocated.
+"""Fork proofs: evidence that a log's author equivocated by signing two different entries with one seq.
 
-A proof's body is ``[genesis, entry, entry]``: with the venue root alone anyone can check it, because the genesis
-carries the certificate that binds the key under which both entries verify. The two entries are ordered by id, so that
-equal evidence has equal bytes wherever it is made.
+The body is ``[genesis, entry, entry]``. The genesis carries the author's certificate, so verification needs only the
+venue root. The entries are sorted by id, so that every node builds the same bytes from the same evidence.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from mesh.limits import ENTRY_BODY_BYTES_MAX
 
 
 class NotAFork(PeerError):
-    """The entries offered as proof do not convict anybody."""
+    """The entries do not prove equivocation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,12 +30,12 @@ class ForkProof:
 
 
 def prove_fork(genesis: bytes, one: bytes, other: bytes, root: VenueRoot) -> ForkProof | None:
-    """Build a proof from raw entries, or raise :class:`NotAFork`; None where it would not fit into one entry.
+    """Build a proof from raw entries, or raise `PeerError`. Return None if it would not fit in one entry.
 
-    The two branches themselves replicate, so a node that holds both knows of the fork without a proof entry.
+    Both branches replicate, so nodes also detect such a fork without a proof.
     """
     first, second = sorted((one, other), key=entry_id)
-    log_id, seq = _check(genesis, first, second, root)
+    log_id, seq = _verify(genesis, first, second, root)
     body = encode([genesis, first, second])
     return ForkProof(log_id, seq, body) if len(body) <= ENTRY_BODY_BYTES_MAX else None
 
@@ -50,18 +49,18 @@ def check_fork_proof(body: bytes, root: VenueRoot) -> ForkProof:
             raise NotAFork("a fork proof is [genesis, entry, entry]")
     if entry_id(first) >= entry_id(second):
         raise NotAFork("the two entries of a proof are different and ordered by id")
-    log_id, seq = _check(genesis, first, second, root)
+    log_id, seq = _verify(genesis, first, second, root)
     return ForkProof(log_id, seq, body)
 
 
-def _check(genesis: bytes, first: bytes, second: bytes, root: VenueRoot) -> tuple[bytes, int]:
+def _verify(genesis: bytes, first: bytes, second: bytes, root: VenueRoot) -> tuple[bytes, int]:
     author: Genesis = parse_genesis(genesis, root)
     log_id = entry_id(genesis)[:LOG_ID_BYTES]
-    one, other = decode_entry(first), decode_entry(second)
-    if one.log_id != log_id or other.log_id != log_id:
+    left, right = decode_entry(first), decode_entry(second)
+    if left.log_id != log_id or right.log_id != log_id:
         raise NotAFork("the entries are not both of the log whose genesis is given")
-    if one.seq != other.seq or first == second:
+    if left.seq != right.seq or first == second:
         raise NotAFork("the entries are not two different ones at one seq")
     for data in (genesis, first, second):
         verify_signature(data, author.certificate.log_key)
-    return log_id, one.seq
+    return log_id, left.seq

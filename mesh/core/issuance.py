@@ -1,4 +1,4 @@
-"""Making certificates: what the authority signs (docs/spec/certificate.md). Keys and serial numbers are arguments."""
+"""Certificate issuance (docs/spec/certificate.md). The caller supplies keys and random serial numbers."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ NOT_BEFORE: Final = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
 NOT_AFTER: Final = datetime.datetime(9999, 12, 31, 23, 59, 59, tzinfo=datetime.UTC)
 """RFC 5280, 4.1.2.5: no well-defined end. Dates are never checked; revocation statements end a device's trust."""
 _NULL: Final = b"\x05\x00"
-"""In DER: an extension that says all by being there."""
+"""DER NULL, the value of an extension that is only a flag."""
 
 
 def issue_root(key: Ed25519PrivateKey, *, venue: str, serial: int, is_test: bool = False) -> bytes:
-    """The DER of an event's self-signed root. `venue` has 1 to 64 characters; `serial` is random, 1 to 159 bits.
+    """Return an event's self-signed root as DER. `venue` has 1 to 64 characters; `serial` is random, 1 to 159 bits.
 
-    A name of more than 64 bytes is cut in the certificate, where it is a label: the venue document has all of it.
-    `is_test` marks a test event. The mark is not critical: earlier versions take such a root, and do not see it.
+    The name is truncated to 64 bytes here, and stored in full in the venue configuration. `is_test` adds a
+    non-critical extension, which earlier versions ignore.
     """
     name = _common_name(venue.encode("utf-8")[:NAME_BYTES_MAX].decode("utf-8", "ignore"))
     builder = _builder(name, name, key.public_key(), serial)
@@ -54,7 +54,7 @@ def issue_device(
     roles: frozenset[Role],
     serial: int,
 ) -> DeviceCertificate:
-    """Sign a certificate and read it back under every rule a reader applies, so that none is issued that breaks one."""
+    """Issue a device certificate and validate it as a peer would. Raises `PeerError` if peers would reject it."""
     issuer = x509.load_der_x509_certificate(root.der).subject
     builder = _builder(_common_name(name), issuer, Ed25519PublicKey.from_public_bytes(link_key), serial)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)

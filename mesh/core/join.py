@@ -1,20 +1,19 @@
-"""Joining by code: what the device and the office say to each other inside TLS (docs/spec/join.md).
+"""Enrolment by join code: the protocol between a new device and the office, which hosts the CA (docs/spec/join.md).
 
 ::
 
-    ask     = [1, secret(7)]                        device -> office, once the office's certificate fits the code's pin
-    place   = [1, name, [role, ...], zone or null]  office -> device: who it will be
-    request, answer                                 as in any enrolment (mesh.core.enrolment)
-    refusal = [0, sentence]                         office -> device, instead of a place or an answer
+    secret     = [1, secret(7)]                        device -> office, once the TLS certificate matches the code's pin
+    assignment = [1, name, [role, ...], zone or null]  office -> device
+    request, response                                  as in mesh.core.enrolment
+    refusal    = [0, reason]                           office -> device, in place of an assignment or response
 
-Each is deterministic CBOR after its length in 4 bytes. A place is given by these rules, in this order:
+Each message is deterministic CBOR with a 4-byte length prefix. Codes are issued in *sheets*. A code is accepted if:
 
-* the secret's digest is on a sheet, on the newest line for its name, and that line is not past its time,
-* no device has that name now, or the very keys that ask now are its: then they get the same answer again.
+* its digest is on the newest sheet line for its device name, and has not expired, and
+* the name is free, or belongs to the requesting keys, which makes a retry idempotent.
 
-A name is free again once its device was retired or revoked, and the code that it joined with is void before that. So
-"used" is no state of its own: the register of issued certificates is the truth, and a code cannot be lost by a crash
-between two files, nor be good for two devices.
+Retiring or revoking a device voids its code and then frees its name. "Used" is derived from the certificate registry
+rather than stored, so a crash between two writes can neither lose a code nor let it enrol two devices.
 """
 
 from __future__ import annotations
@@ -52,20 +51,20 @@ _ROLES: Final = {role.value: role for role in Role}
 
 
 class BadJoinMessage(PeerError):
-    """The other end says something that has no place in a joining; the connection is closed."""
+    """A message of the join protocol is malformed."""
 
 
 class JoinRefused(PeerError):
-    """The office did not take the device in; the text is the office's own."""
+    """The office refused the device. The message includes the office's reason."""
 
 
 class BadJoinSheet(PeerError):
-    """A sheet of join codes is not of a shape that is known here."""
+    """A stored sheet of join codes is malformed."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceAssignment:
-    """Who a device will be that joins with a certain code."""
+    """The name, roles and zone that a join code grants. Fields and arguments call it a `place`."""
 
     name: str
     roles: frozenset[Role]
@@ -74,16 +73,16 @@ class DeviceAssignment:
 
 @dataclass(frozen=True, slots=True)
 class JoinSheetLine:
-    """One line of a sheet: a place, and the digest of the secret that gives it; None once it was withdrawn."""
+    """An assignment and the digest of its code's secret. The digest is None if the code was withdrawn."""
 
     place: DeviceAssignment
     digest: bytes | None
     until_s: int | None
-    """Unix seconds by the office's clock after which the code is good no more; None for never."""
+    """Expiry in Unix seconds on the office's clock, or None for never."""
 
 
 class JoinCodeStatus(Enum):
-    """What has become of a code."""
+    """The state of a join code."""
 
     OPEN = "not used yet"
     JOINED = "joined"
@@ -99,24 +98,24 @@ def encode_secret(secret: bytes) -> bytes:
 
 
 def parse_secret(data: bytes) -> bytes:
-    """The secret, or a :class:`PeerError`."""
+    """Return the secret in a device's first message, or raise :class:`PeerError`."""
     match decode_array(data, bytes_max=JOIN_ASK_BYTES_MAX):
         case [int(version), bytes(secret)] if version is not True and len(secret) == SECRET_BYTES:
             if version == JOIN_VERSION:
                 return secret
         case _:
             pass
-    raise BadJoinMessage("a device that joins says [1, secret]: another version of this program, or none of it")
+    raise BadJoinMessage("expected [1, secret]: the client is another version or another program")
 
 
 def encode_assignment(place: DeviceAssignment) -> bytes:
-    """The zone travels under its plain name: devices of earlier versions say to others what they are told here."""
+    """Encode an assignment with the zone's ASCII name, because earlier versions advertise it verbatim."""
     zone = None if place.zone is None else plain_zone(place.zone)
     return encode([JOIN_VERSION, *_assignment_fields(replace(place, zone=zone))])
 
 
 def parse_assignment(data: bytes) -> DeviceAssignment:
-    """Who the office will make of this device; :class:`JoinRefused` if nobody."""
+    """Parse the office's reply. Raises :class:`JoinRefused` for a refusal, and another `PeerError` if malformed."""
     fields = decode_array(data, bytes_max=JOIN_REPLY_BYTES_MAX)
     raise_refusal(fields)
     if len(fields) != 4 or fields[0] is True or fields[0] != JOIN_VERSION:
@@ -132,8 +131,8 @@ def raise_refusal(fields: Sequence[object]) -> None:
     """Raise :class:`JoinRefused` if these are the fields of a refusal."""
     match fields:
         case [int(refused), str(sentence)] if refused is not False and refused == _REFUSED:
-            shown = printable(sentence[:_REASON_CHARS_MAX])
-            raise JoinRefused(f"the office says: {shown}")
+            reason = printable(sentence[:_REASON_CHARS_MAX])
+            raise JoinRefused(f"the office says: {reason}")
         case _:
             return
 
@@ -142,7 +141,7 @@ def raise_refusal(fields: Sequence[object]) -> None:
 
 
 def encode_sheet(lines: Sequence[JoinSheetLine]) -> bytes:
-    """One sheet: CBOR `[1, [[name, [role, ...], zone, digest or null, until or null], ...]]`."""
+    """Encode a sheet as CBOR `[1, [[name, [role, ...], zone, digest or null, until or null], ...]]`."""
     return encode([SHEET_VERSION, [[*_assignment_fields(line.place), line.digest, line.until_s] for line in lines]])
 
 
@@ -158,7 +157,7 @@ def parse_sheet(data: bytes) -> list[JoinSheetLine]:
 
 
 def newest_lines(sheets: Iterable[Sequence[JoinSheetLine]]) -> list[JoinSheetLine]:
-    """Of sheets in the order in which they were made: the line that holds for each name."""
+    """Return the newest line for each device name, given sheets from oldest to newest."""
     newest: dict[str, JoinSheetLine] = {}
     for sheet in sheets:
         for line in sheet:
@@ -167,7 +166,7 @@ def newest_lines(sheets: Iterable[Sequence[JoinSheetLine]]) -> list[JoinSheetLin
 
 
 def find_line(lines: Iterable[JoinSheetLine], venue_id: bytes, secret: bytes) -> JoinSheetLine | None:
-    """The line that this secret belongs to. Every line is compared, each in constant time."""
+    """Return the line that matches a secret, or None. Compares every line in constant time."""
     digest = secret_digest(venue_id, secret)
     found = None
     for line in lines:
@@ -176,16 +175,16 @@ def find_line(lines: Iterable[JoinSheetLine], venue_id: bytes, secret: bytes) ->
     return found
 
 
-# -- What the office decides -------------------------------------------------------------------------------------------
+# -- Admission ---------------------------------------------------------------------------------------------------------
 
 
 def find_name_holder(place: DeviceAssignment, issued: Iterable[DeviceCertificate]) -> DeviceCertificate | None:
-    """Who of the devices that have their names now has the place's, or one that people would confuse with it."""
-    return next((known for known in issued if same_device_name(known.name, place.name)), None)
+    """Return the enrolled device with this or a confusable name, or None if the name is free."""
+    return next((device for device in issued if same_device_name(device.name, place.name)), None)
 
 
 def code_status(line: JoinSheetLine, issued: Iterable[DeviceCertificate], now_s: float) -> JoinCodeStatus:
-    """What has become of a line's code at `now_s`, Unix seconds by the office's clock."""
+    """Return the state of a code at Unix time `now_s`."""
     if find_name_holder(line.place, issued) is not None:
         return JoinCodeStatus.JOINED
     if line.digest is None:
@@ -194,9 +193,9 @@ def code_status(line: JoinSheetLine, issued: Iterable[DeviceCertificate], now_s:
 
 
 def code_refusal(found: JoinSheetLine | None, issued: Iterable[DeviceCertificate], now_s: float) -> str | None:
-    """Why there is no place for whoever gave this code, in a sentence; None if there is one.
+    """Return the reason for refusing a code, or None to send its assignment.
 
-    A place that is taken is still named: only the device that took it gets any further (:func:`request_refusal`).
+    A used code passes, so that its device can retry. :func:`request_refusal` stops any other device.
     """
     if found is None:
         return "this code is not on any sheet, or a newer one replaced it. Print the device a new one"
@@ -206,7 +205,7 @@ def code_refusal(found: JoinSheetLine | None, issued: Iterable[DeviceCertificate
 
 
 def request_refusal(place: DeviceAssignment, request: EnrolmentRequest, holder: DeviceCertificate | None) -> str | None:
-    """Why a request for a place is not signed; None if it is, or was and may be answered again."""
+    """Return the reason for refusing an enrolment request, or None to sign it or repeat the earlier response."""
     if request.name != place.name:
         return f"that code is for {place.name!r}, not for {request.name!r}"
     if holder is None or (holder.link_key, holder.log_key) == (request.link_key, request.log_key):
@@ -218,27 +217,27 @@ def request_refusal(place: DeviceAssignment, request: EnrolmentRequest, holder: 
     )
 
 
-# -- Shapes ------------------------------------------------------------------------------------------------------------
+# -- Field encoding ----------------------------------------------------------------------------------------------------
 
 
 def _assignment_fields(place: DeviceAssignment) -> tuple[str, list[str], str | None]:
     return place.name, sorted(role.value for role in place.roles), place.zone
 
 
-def _parse_assignment(fields: Sequence[object], wrong: type[PeerError]) -> DeviceAssignment:
+def _parse_assignment(fields: Sequence[object], error_type: type[PeerError]) -> DeviceAssignment:
     match fields:
         case [str(name), list(roles), zone] if (
             check_device_name(name) is None and 0 < len(roles) <= CERTIFICATE_ROLES_MAX
         ):
             pass
         case _:
-            raise wrong("a place is a device's name, its roles, and its zone or null")
+            raise error_type("an assignment is a device's name, its roles, and its zone or null")
     if zone is not None and not (isinstance(zone, str) and 1 <= len(zone) <= ZONE_CHARS_MAX and zone.isprintable()):
-        raise wrong("a zone's name is short, printable text")
-    known = frozenset(_ROLES[role] for role in roles if isinstance(role, str) and role in _ROLES)
-    if sorted(role.value for role in known) != roles:
-        raise wrong("roles are names that are known here, sorted, each once")
-    return DeviceAssignment(name, known, zone)
+        raise error_type("a zone's name is short, printable text")
+    known_roles = frozenset(_ROLES[role] for role in roles if isinstance(role, str) and role in _ROLES)
+    if sorted(role.value for role in known_roles) != roles:
+        raise error_type("roles are names that are known here, sorted, each once")
+    return DeviceAssignment(name, known_roles, zone)
 
 
 def _parse_line(row: object) -> JoinSheetLine:
@@ -248,7 +247,7 @@ def _parse_line(row: object) -> JoinSheetLine:
         case _:
             raise BadJoinSheet("a line of a sheet is [name, roles, zone, digest, until]")
     if isinstance(until_s, bool) or (until_s is not None and until_s < 0):
-        raise BadJoinSheet("the end of a code's time is a Unix time in seconds")
+        raise BadJoinSheet("a code's expiry is a Unix time in seconds")
     if digest is not None and len(digest) != _DIGEST_BYTES:
         raise BadJoinSheet(f"a secret's digest has {_DIGEST_BYTES} bytes")
     return JoinSheetLine(_parse_assignment([name, roles, zone], BadJoinSheet), digest, until_s)

@@ -1,18 +1,17 @@
-"""Join codes: what is printed for one device and typed into it (docs/spec/join.md).
+"""Join codes: printed one-time credentials that authenticate a device and the office to each other.
 
 ::
 
-    code   = 25 characters, Crockford's base 32, in five groups: 24 carry pin(8) || secret(7), the last one checks them
-    pin    = scrypt(welcome certificate)[:8]      who answers must hold that certificate's key
-    secret = 7 random bytes, for one name         who asks must have been given the paper
-    digest = SHA-256("tapmesh/join/secret/1" || venue id || secret)      all that the office keeps of it
+    code   = 25 characters of Crockford's base 32: 24 for pin(8) || secret(7), and a check character
+    pin    = scrypt(welcome certificate)[:8]                           pins the office's TLS certificate
+    secret = 7 random bytes                                            authorises one device name
+    digest = SHA-256("tapmesh/join/secret/1" || venue id || secret)    stored by the office in place of the secret
 
-The welcome certificate names the venue id, so the pin stands for the venue as well: an answer with another venue's root
-is refused. scrypt makes each try at a second certificate with one pin cost 32 MB and a tenth of a second; the secret
-never leaves the device but inside TLS to whoever the pin names, so there is nothing to try it against but the office.
+The office's *welcome certificate* contains the venue id, so the pin also authenticates the venue. scrypt makes each
+second-preimage attempt cost 32 MB and 0.1 s. The secret is sent only over TLS to the pinned certificate, so an
+eavesdropper cannot guess it offline. See docs/spec/join.md.
 
-The check character is a Reed-Solomon symbol over GF(32): it catches every single wrong character and every two that
-were swapped, before anything is sent.
+The check character is a Reed-Solomon symbol over GF(32). It detects any single wrong character and any transposition.
 """
 
 from __future__ import annotations
@@ -48,16 +47,16 @@ _LIBRARY_ERRORS: Final = (ValueError, TypeError, UnsupportedAlgorithm, x509.Inva
 
 
 class BadCode(LocalError):
-    """What was typed is not a join code; nothing was sent."""
+    """The typed text is not a valid join code."""
 
 
 class BadWelcomeCertificate(PeerError):
-    """The certificate of whoever answered is not one that an office shows."""
+    """The server's certificate is not an office's welcome certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class JoinCode:
-    """The two halves of a code; `secret` is told to nobody but the holder of the certificate with this `pin`."""
+    """A parsed code. Send `secret` only to a server whose certificate matches `pin`."""
 
     pin: bytes
     secret: bytes
@@ -67,7 +66,7 @@ class JoinCode:
 
 
 def format_code(code: JoinCode) -> str:
-    """The code as it is printed.
+    """Format a code for printing.
 
     >>> format_code(JoinCode(bytes(8), bytes(6) + b"!"))
     '00000-00000-00000-00000-0011H'
@@ -75,18 +74,18 @@ def format_code(code: JoinCode) -> str:
     number = int.from_bytes(code.pin + code.secret, "big")
     symbols = [number >> shift & 31 for shift in range(115, -1, -5)]
     text = "".join(ALPHABET[symbol] for symbol in [*symbols, _check_symbol(symbols)])
-    return "-".join(text[at : at + _GROUP] for at in range(0, _CHARS, _GROUP))
+    return "-".join(text[start : start + _GROUP] for start in range(0, _CHARS, _GROUP))
 
 
 def parse_code(text: str) -> JoinCode:
-    """Read a code as people type it: any case, any spaces or dashes, I and L for 1, O for 0. Or :class:`BadCode`."""
-    plain = "".join(char for char in text.upper() if not char.isspace() and char not in "-–—_").translate(_MISREAD)
-    strange = sorted(set(plain) - set(ALPHABET))
-    if strange:
-        raise BadCode(f"a join code has no {' or '.join(strange)} in it: look at the paper again. Nothing was sent")
-    if len(plain) != _CHARS:
-        raise BadCode(f"a join code has {_CHARS} characters, this has {len(plain)}: look at the paper again")
-    symbols = [ALPHABET.index(char) for char in plain]
+    """Parse a typed code, or raise :class:`BadCode`. Ignores case, spaces and dashes; reads I and L as 1, O as 0."""
+    normalised = "".join(char for char in text.upper() if not char.isspace() and char not in "-–—_").translate(_MISREAD)
+    invalid = sorted(set(normalised) - set(ALPHABET))
+    if invalid:
+        raise BadCode(f"a join code has no {' or '.join(invalid)} in it: look at the paper again. Nothing was sent")
+    if len(normalised) != _CHARS:
+        raise BadCode(f"a join code has {_CHARS} characters, this has {len(normalised)}: look at the paper again")
+    symbols = [ALPHABET.index(char) for char in normalised]
     if _check_symbol(symbols[:-1]) != symbols[-1]:
         raise BadCode("one of the characters is wrong, or two are swapped: type the code again. Nothing was sent")
     number = 0
@@ -97,7 +96,7 @@ def parse_code(text: str) -> JoinCode:
 
 
 def welcome_pin(der: bytes) -> bytes:
-    """The pin of a welcome certificate; takes about a tenth of a second and 32 MB."""
+    """Derive the pin of a welcome certificate. Takes about 0.1 s and 32 MB."""
     derived = hashlib.scrypt(
         der, salt=_PIN_SALT, n=_SCRYPT_COST, r=_SCRYPT_BLOCKS, p=1, maxmem=_SCRYPT_MEMORY_BYTES_MAX, dklen=PIN_BYTES
     )
@@ -105,12 +104,11 @@ def welcome_pin(der: bytes) -> bytes:
 
 
 def secret_digest(venue_id: bytes, secret: bytes) -> bytes:
-    """What the office keeps of a secret."""
     return hashlib.sha256(SECRET_DOMAIN + venue_id + secret).digest()
 
 
 def issue_welcome(key: Ed25519PrivateKey, venue_id: bytes, *, serial: int) -> bytes:
-    """The DER of the certificate that the office shows to devices: self-signed, its common name is the venue id."""
+    """Return the office's self-signed TLS certificate as DER, with the venue id as its common name."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, venue_id.hex())])
     builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
     builder = builder.serial_number(serial).not_valid_before(NOT_BEFORE).not_valid_after(NOT_AFTER)
@@ -118,8 +116,7 @@ def issue_welcome(key: Ed25519PrivateKey, venue_id: bytes, *, serial: int) -> by
 
 
 def welcome_venue(der: bytes) -> bytes:
-    """The venue id that a welcome certificate names, or :class:`BadWelcomeCertificate`. Its pin is the caller's to
-    check."""
+    """Return a welcome certificate's venue id, or raise `BadWelcomeCertificate`. The caller must check the pin."""
     if len(der) > CERTIFICATE_BYTES_MAX:
         raise BadWelcomeCertificate(f"a certificate of {len(der)} bytes; at most {CERTIFICATE_BYTES_MAX} are allowed")
     try:
@@ -142,7 +139,6 @@ def _check_symbol(symbols: list[int]) -> int:
 
 
 def _gf32_multiply(left: int, right: int) -> int:
-    """Multiply in GF(32)."""
     product = 0
     while right:
         if right & 1:

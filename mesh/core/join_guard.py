@@ -1,8 +1,7 @@
-"""Against guessing: who may connect to the office, and what a wrong code costs. Pure counting, no clock.
+"""Brute-force protection for the server that accepts join codes.
 
-A wrong code is answered after a pause during which its connection stays counted, so the rate of guesses is bounded by
-the number of connections. Codes expire by this count: an address with too many wrong ones is not listened to again, and
-after `JOIN_WRONG_CODES_MAX` in all the office closes, long before a guess had a chance.
+The server delays its reply to a wrong code while the connection stays counted, so the connection limits also bound the
+guess rate. An address is blocked after too many wrong codes. After `JOIN_WRONG_CODES_MAX` in total the server stops.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from mesh.limits import (
 
 
 class GuardAction(Enum):
-    """What a wrong code led to."""
+    """The server's reaction to a wrong code."""
 
     GO_ON = "go on"
     SHUT_OUT = "this address is not listened to again"
@@ -30,7 +29,7 @@ class GuardAction(Enum):
 
 @dataclass(slots=True)
 class JoinGuard:
-    """One run of the office. `address` is the host part of a peer's address."""
+    """The counters of one server process. `address` is always the host part of a client's address."""
 
     wrong: int = 0
     _connected: Counter[str] = field(default_factory=Counter)
@@ -38,7 +37,7 @@ class JoinGuard:
     _answers: Counter[bytes] = field(default_factory=Counter)
 
     def admit(self, address: str) -> bool:
-        """Whether a connection from there is served; if so, :meth:`leave` must follow."""
+        """Return True if the connection may be served. The caller must then call :meth:`leave` when it ends."""
         if self._wrong_by[address] >= JOIN_WRONG_CODES_PER_ADDRESS_MAX:
             return False
         full = self._connected.total() >= JOIN_CONNECTIONS_MAX
@@ -48,14 +47,13 @@ class JoinGuard:
         return True
 
     def leave(self, address: str) -> None:
-        """A served connection ended."""
         assert self._connected[address] > 0, "only a connection that was admitted can end"
         self._connected[address] -= 1
         if not self._connected[address]:
             del self._connected[address]
 
     def wrong_code(self, address: str) -> GuardAction:
-        """Somebody there gave a code that is on no sheet."""
+        """Count a wrong code and return the action to take."""
         self.wrong += 1
         self._wrong_by[address] += 1
         if self.wrong >= JOIN_WRONG_CODES_MAX:
@@ -65,6 +63,6 @@ class JoinGuard:
         )
 
     def may_answer(self, log_key: bytes) -> bool:
-        """Whether this device is answered (once more)."""
+        """Count an enrolment response to this device. Return False if it has had too many."""
         self._answers[log_key] += 1
         return self._answers[log_key] <= JOIN_ANSWERS_PER_DEVICE_MAX

@@ -1,7 +1,7 @@
-"""The numbers that name kinds of entry, lanes of replication and roles of devices.
+"""Entry kinds, replication lanes, device roles and wristband operations.
 
-These numbers are on disk and on the wire for ever. An unknown kind is stored, forwarded and counts for nothing, so a
-new feature takes a new number and never changes what an old one means.
+These values are stored and sent on the wire, and never change meaning. An entry of an unknown kind is stored and
+forwarded but has no effect, so a new feature takes a new number.
 """
 
 from enum import Enum, IntEnum
@@ -9,54 +9,55 @@ from typing import Final
 
 
 class Kind(IntEnum):
-    """What an entry's body is. Who may write it is decided by the views, never by replication."""
+    """The type of an entry's body. The views, not replication, decide who may write each kind."""
 
     GENESIS = 0
     FORK_PROOF = 1
     REVOCATION = 2
-    """A statement of the venue's authority that a device is trusted no more; anybody may carry it."""
+    """The venue authority's signed revocation of a device. Any device may publish it."""
     VENUE_CHANGE = 3
     DEVICE = 4
-    """A device certificate, published by a manager so that every reader knows every seal before doors."""
+    """A device certificate, published by a manager so that readers can verify wristband signatures offline."""
     RECEIPT = 5
+    """A settlement acknowledgement (not a customer receipt)."""
     BUNDLE_KEY = 6
-    """A generation of the key that courier bundles are encrypted under, sealed for each live device."""
+    """The encryption key for courier bundles, encrypted for each eligible device."""
     CARD_KEY = 7
-    """The key under which records on small chips are sealed, in a box for each device that sells."""
+    """The MAC key for wristband records on small chips, encrypted for each selling device."""
     CARRIED = 8
-    """Which entries a phone took along, said by the device that it took them from; control log."""
+    """The entries that this device handed to a courier's phone; control lane."""
     CATALOGUE = 9
     """The price list."""
     STAFF = 10
-    """Who sells: names, and what their PINs are known by."""
+    """Cashiers' names and PIN hashes."""
     FISCAL_MARK = 11
-    """The settlement service's signed word for which sales of a register the fiscal API has; in a control log."""
+    """The settlement service's acknowledgement of sales submitted to the fiscal API; control lane."""
     SUCCESSION = 12
-    """The settlement service's signed statement that earlier epochs of its ledger have ended; in a control log."""
+    """The settlement service's signed statement that earlier epochs of its ledger have ended; control lane."""
     TAP = 16
     ABORT = 17
     CHECK_REQUEST = 18
-    """A reader asks the settlement service whether a wristband that reached a limit may go on; in a control log."""
+    """A reader's request for an online check of a wristband that reached an offline limit; control lane."""
     CHECK_ANSWER = 19
-    """The service's signed answer, published by a gateway; in a control log."""
+    """The settlement service's signed response to an online check, published by a gateway; control lane."""
     END = 20
-    """What a reader says last before it stops: where its money log ends, and taps whose end nobody saw; control log."""
+    """A reader's shutdown record: the head of its money log and its unresolved taps; control lane."""
     BORNE = 21
-    """What the venue bears of a copy's purchases, signed by the till that helps the wristband's owner; money log."""
+    """The venue's reimbursement of purchases made with a cloned wristband, signed by a till; money lane."""
     RULES = 22
-    """Which rules of money a selling device knows, said when it first runs them; control log."""
+    """The version of the payment rules that a selling device supports, published once; control lane."""
     SALE = 23
-    """What was sold, line by line, and how it was paid: behind the TAP that paid it, in one commit; money log."""
+    """An order's lines and payments, committed together with the TAP that precedes it; money lane."""
     TILL = 24
-    """What happened at a register besides sales: who sells now, cash in and out of its drawer, a count; money log."""
+    """A shift or cash drawer event: cashier change, cash in or out, or a count; money lane."""
     STOCK = 25
-    """What was delivered to which bar, or moved away from it; control log."""
+    """Stock delivered to or removed from bars; control lane."""
     LATENCY = 32
-    """How long the stages of a reader's taps took, as histograms; in the telemetry lane."""
+    """Histograms of a reader's tap latency by stage; telemetry lane."""
 
 
 class Lane(IntEnum):
-    """One log per lane and process start; lanes are replicated in this order."""
+    """A replication priority class, lowest value first. Each process writes its own log in each lane."""
 
     CONTROL = 0
     MONEY = 1
@@ -64,7 +65,7 @@ class Lane(IntEnum):
 
 
 class Role(Enum):
-    """What a device may do, as written in its certificate."""
+    """A permission in a device's certificate. A reader takes payments, and a till is a top-up station."""
 
     READER = "reader"
     TILL = "till"
@@ -75,11 +76,11 @@ class Role(Enum):
 
 
 SELLING: Final = frozenset({Role.READER, Role.TILL})
-"""Whose taps can count."""
+"""The roles that may sign taps."""
 
 
 class Operation(IntEnum):
-    """What a tap did to the card. Each one raises the card's seq by one."""
+    """The effect of a tap. Every operation increments the wristband's sequence number."""
 
     ISSUE = 0
     TOP_UP = 1

@@ -1,11 +1,10 @@
-"""What a wristband may do before the settlement service has heard of it: an event's limits, issued in advance. Pure.
+"""Risk limits on what a wristband may spend before the settlement service has seen its transactions.
 
-A wristband's *allowance* begins anew whenever a device writes it that knows the record it read to be settled (a receipt
-covers it), or that holds the service's answer about that very record. Until then each tap uses some of it up. What is
-used up is on the wristband, under the seal of whoever wrote it: counters are signed, never trusted.
+Each tap advances usage counters on the wristband, which the writing device signs. A device resets them when it knows
+that the wristband's current record is settled, or has an online check response for that exact record.
 
-The venue document states the limits; what it leaves out has the value that :meth:`ConfiguredLimits.with_cap` says. It
-states :class:`Caps` beside them, in the same way: they hold with a network too.
+The venue configuration sets these limits, and the :class:`Caps` that also apply online. Default amounts are multiples
+of the per-tap cap.
 """
 
 from __future__ import annotations
@@ -17,68 +16,67 @@ from typing import Final
 from mesh.limits import ALLOWANCE_PERIOD_MAX, ALLOWANCE_TAPS_MAX, AMOUNT_MINOR_MAX, VELOCITY_WINDOW_S_MAX
 
 DEFAULT_CEILING_TAPS: Final = 3
-"""A wristband spends three times the per-tap cap offline: the proportion (EUR 50 and 150) that European law has for
-contactless cards before they must prove who holds them (Delegated Regulation (EU) 2018/389, article 11)."""
+"""The offline ceiling, in per-tap caps. This is the ratio (EUR 150 to 50) at which contactless bank cards require
+authentication under Delegated Regulation (EU) 2018/389, article 11.
+"""
 DEFAULT_TAPS: Final = 30
 DEFAULT_VELOCITY_TAPS: Final = 12
 DEFAULT_VELOCITY_WINDOW_S: Final = 600
 DEFAULT_PERIODS: Final = 1
 DEFAULT_TOP_UP_TAPS: Final = 10
-"""A till tops up, and pays out, ten times the per-tap cap in one tap: the money of a guest who pays for his friends."""
+"""The largest top-up or payout, in per-tap caps: enough for a guest who pays for a group."""
 DEFAULT_TILL_TOP_UPS: Final = 2000
-"""Top-ups of the per-tap cap that a till takes in one period: one every 20 seconds for eleven hours."""
+"""A till's top-ups per period, in per-tap caps: one every 20 seconds for eleven hours."""
 DEFAULT_TILL_PAYOUTS: Final = 500
-"""Payouts of the per-tap cap. They come in the last hours, and most are of small change."""
+"""A till's payouts per period, in per-tap caps. Most payouts are small and come in the last hours."""
 DEFAULT_REIMBURSEMENT_TAPS: Final = 3
-"""The venue bears three times the per-tap cap of a copy's purchases: what a copy spends offline before it must ask."""
+"""The largest reimbursement, in per-tap caps: as much as a clone can spend offline."""
 
 
 class Limit(IntEnum):
-    """What a tap would exceed. The numbers are in entries."""
+    """The offline limit that a tap would exceed. The values are stored in entries."""
 
     CEILING = 0
-    """Spent since the allowance was renewed."""
+    """Amount spent since the counters were reset."""
     TAPS = 1
-    """Taps since then, by the wristband's own count."""
+    """Number of taps since the counters were reset."""
     PERIOD = 2
-    """The allowance is of too early a venue period."""
+    """Venue periods since the counters were reset."""
     VELOCITY = 3
-    """Taps in a short time."""
+    """Number of taps within a time window."""
 
 
 @dataclass(frozen=True, slots=True)
 class OfflineLimits:
-    """What a wristband may do without the settlement service; amounts in the currency's minor unit."""
+    """The offline limits in force. Amounts are in minor units."""
 
     ceiling_minor: int
     taps_max: int
     velocity_taps_max: int
     velocity_window_s: int
     periods: int
-    """An allowance of period p is good up to period p + this."""
+    """Counters that were reset in period p are valid through period p + `periods`."""
     period: int
-    """The venue's period now, 0 to 63. Managers begin the next one; no clock does."""
+    """The current venue period, 0 to 63. A manager advances it, never a clock."""
 
 
 @dataclass(frozen=True, slots=True)
 class Caps:
-    """Amounts that hold with and without a network, in the currency's minor unit."""
+    """Maximum amounts that apply both online and offline, in minor units."""
 
     top_up_minor: int
-    """The most that a till puts on a wristband in one tap."""
+    """Per tap, like `payout_minor`."""
     payout_minor: int
-    """The most that it pays out in one tap."""
     till_top_ups_minor: int
-    """The most that one till puts on wristbands in one venue period."""
+    """Per till and venue period, like `till_payouts_minor`."""
     till_payouts_minor: int
-    """The most that one till pays out in one venue period."""
     copy_minor: int
-    """The most that the venue bears, for each wristband, of what a copy of it bought."""
+    """Reimbursement per wristband for purchases made with its clones."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredLimits:
-    """What a venue document says about limits and caps, by the names of its fields; None is left out."""
+    """The limit fields of the venue configuration. None selects the default."""
 
     offline_ceiling_minor: int | None = None
     offline_taps_max: int | None = None
@@ -93,10 +91,10 @@ class ConfiguredLimits:
     copy_cap_minor: int | None = None
 
     def with_cap(self, per_tap_cap_minor: int) -> OfflineLimits:
-        """The limits that hold, with the usual value for what is left out."""
-        usual_ceiling = min(DEFAULT_CEILING_TAPS * per_tap_cap_minor, AMOUNT_MINOR_MAX)
+        """Return the offline limits, with defaults filled in."""
+        default_ceiling = min(DEFAULT_CEILING_TAPS * per_tap_cap_minor, AMOUNT_MINOR_MAX)
         return OfflineLimits(
-            ceiling_minor=_or(self.offline_ceiling_minor, usual_ceiling),
+            ceiling_minor=_or(self.offline_ceiling_minor, default_ceiling),
             taps_max=_or(self.offline_taps_max, DEFAULT_TAPS),
             velocity_taps_max=_or(self.velocity_taps_max, DEFAULT_VELOCITY_TAPS),
             velocity_window_s=_or(self.velocity_window_s, DEFAULT_VELOCITY_WINDOW_S),
@@ -105,10 +103,10 @@ class ConfiguredLimits:
         )
 
     def caps(self, per_tap_cap_minor: int) -> Caps:
-        """The caps that hold, with the usual value for what is left out."""
+        """Return the caps, with defaults filled in."""
 
-        def cap(stated: int | None, usual_taps: int) -> int:
-            return _or(stated, min(usual_taps * per_tap_cap_minor, AMOUNT_MINOR_MAX))
+        def cap(configured: int | None, default_multiple: int) -> int:
+            return _or(configured, min(default_multiple * per_tap_cap_minor, AMOUNT_MINOR_MAX))
 
         return Caps(
             top_up_minor=cap(self.top_up_cap_minor, DEFAULT_TOP_UP_TAPS),
@@ -120,7 +118,6 @@ class ConfiguredLimits:
 
 
 DEFAULT_LIMITS: Final = ConfiguredLimits()
-"""What a document says that says nothing of limits."""
 BOUNDS: Final[dict[str, tuple[int, int]]] = {
     "offline_ceiling_minor": (0, AMOUNT_MINOR_MAX),
     "offline_taps_max": (0, ALLOWANCE_TAPS_MAX),
@@ -134,8 +131,8 @@ BOUNDS: Final[dict[str, tuple[int, int]]] = {
     "till_payouts_cap_minor": (0, AMOUNT_MINOR_MAX),
     "copy_cap_minor": (0, AMOUNT_MINOR_MAX),
 }
-"""Least and most of each field of :class:`ConfiguredLimits`. A ceiling of nothing sends every sale to the service."""
+"""Inclusive range of each :class:`ConfiguredLimits` field. A ceiling of 0 requires an online check for every sale."""
 
 
-def _or(stated: int | None, usual: int) -> int:
-    return usual if stated is None else stated
+def _or(configured: int | None, default: int) -> int:
+    return default if configured is None else configured

@@ -1,4 +1,4 @@
-"""A check: a reader asks the settlement service about one wristband, and gets its signed answer (docs/spec/check.md).
+"""Online checks: the settlement service authorises a wristband that reached an offline limit (docs/spec/check.md).
 
 ::
 
@@ -6,9 +6,8 @@
     payload            = same of [1, card(8), record_hash(32), verdict, allowed_minor, entries, certificate]
     CHECK_ANSWER body  = payload || Ed25519 signature over "tapmesh/check/1" || payload      (64 bytes, RFC 8032)
 
-Question and answer travel as entries of control logs, which replicate before money. An answer is about one record of
-one card: once the wristband was written again, or for another one, it is worth nothing. Anybody can check it from the
-venue root alone, because the certificate of the signing device is inside.
+Requests and responses are entries in control logs, which replicate first. A response is bound to one wristband
+(`card`) and the hash of its current record, so the next write to the wristband invalidates it.
 """
 
 from __future__ import annotations
@@ -32,54 +31,54 @@ ENTRIES_MAX: Final = 2**53
 
 
 class BadCheck(PeerError):
-    """The bytes are no question or answer of this version; nothing is allowed by them."""
+    """An online check request or response is malformed or has an unknown version."""
 
 
 class CheckVerdict(IntEnum):
-    """What the venue's ledger says about a record. The numbers are in entries."""
+    """The ledger's verdict on a wristband record. The values are stored in entries."""
 
     ALLOWED = 0
-    """The wristband may spend `allowed_minor`, and its allowance begins anew."""
+    """The wristband may spend `allowed_minor`, and its offline counters are reset."""
     HELD = 1
-    """One state of the card was spent twice."""
+    """The wristband is blocked after a double spend."""
     SPENT = 2
-    """A later tap is known: the record is an older state, or a copy's."""
+    """A later tap is known, so the wristband was rolled back or cloned."""
     OVERDRAWN = 3
-    """More was spent than was ever put on it."""
+    """Spending exceeds top-ups."""
     NOT_COUNTED = 4
-    """The record was written by a tap that does not count: its device is revoked or signed two ways, or gave it up."""
+    """The tap that wrote the record is invalid: it was aborted, or its device was revoked or equivocated."""
 
 
 @dataclass(frozen=True, slots=True)
 class CheckRequest:
-    """The question of one reader: may this card go on from this record? `limit` is what made it ask."""
+    """A reader's request to authorise a wristband record that has reached `limit`."""
 
     card: bytes
     record_hash: bytes
     limit: Limit
 
     def encode(self) -> bytes:
-        """The body of a CHECK_REQUEST entry."""
+        """Return the body of a CHECK_REQUEST entry."""
         return encode([self.card, self.record_hash, int(self.limit)])
 
 
 @dataclass(frozen=True, slots=True)
 class CheckResponse:
-    """What the service says about one record of one card."""
+    """The service's decision on one wristband record."""
 
     card: bytes
     record_hash: bytes
     verdict: CheckVerdict
     allowed_minor: int
-    """The venue's recorded balance of the card; 0 unless it is allowed."""
+    """The wristband's ledger balance in minor units if the verdict is ALLOWED, otherwise 0."""
     entries: int
-    """How many entries the ledger held when it came to this: of two answers about a record the later one counts."""
+    """The ledger's size at the decision. Among responses about one record, the highest value wins."""
     certificate: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class VerifiedCheckResponse:
-    """An answer whose certificate and signature were checked, and who signed it."""
+    """A response with its verified signer and signed encoding."""
 
     answer: CheckResponse
     signer: DeviceCertificate
@@ -92,7 +91,7 @@ def decode_check_request(body: bytes) -> CheckRequest:
         case [bytes(card), bytes(record_hash), int(limit)] if limit is not True and limit is not False:
             pass
         case _:
-            raise BadCheck("a question is [card(8), record_hash(32), limit]")
+            raise BadCheck("a check request is [card(8), record_hash(32), limit]")
     _validate_subject(card, record_hash)
     if limit not in Limit.__members__.values():
         raise BadCheck(f"limit {limit} is not known here")
@@ -100,7 +99,7 @@ def decode_check_request(body: bytes) -> CheckRequest:
 
 
 def sign_check_response(sign: SignStatement, answer: CheckResponse) -> bytes:
-    """The bytes of an answer. `sign` is the settlement device's log key, the one `answer.certificate` binds."""
+    """Return the signed encoding. `sign` must use the log key of `answer.certificate`."""
     _validate(answer)
     verdict, allowed, entries = int(answer.verdict), answer.allowed_minor, answer.entries
     fields = (CHECK_VERSION, answer.card, answer.record_hash, verdict, allowed, entries, answer.certificate)
@@ -108,7 +107,7 @@ def sign_check_response(sign: SignStatement, answer: CheckResponse) -> bytes:
 
 
 def decode_check_response(data: bytes) -> CheckResponse:
-    """Parse an answer strictly, or raise a `PeerError`. Signature and certificate are not checked."""
+    """Parse a response without verifying its signature or certificate, or raise `PeerError`."""
     match decode_service_statement(data, bytes_max=CHECK_ANSWER_BYTES_MAX):
         case [
             int(version),
@@ -121,33 +120,33 @@ def decode_check_response(data: bytes) -> CheckResponse:
         ]:
             pass
         case _:
-            raise BadCheck("an answer is an array of seven fields (docs/spec/check.md)")
+            raise BadCheck("a check response is an array of seven fields (docs/spec/check.md)")
     if any(isinstance(value, bool) for value in (version, verdict, allowed, entries)):
-        raise BadCheck("an answer's numbers are integers")
+        raise BadCheck("a check response's numbers are integers")
     if version != CHECK_VERSION:
-        raise BadCheck(f"version {version} of an answer is not known here")
+        raise BadCheck(f"version {version} of a check response is not known here")
     if verdict not in CheckVerdict.__members__.values():
         raise BadCheck(f"verdict {verdict} is not known here")
-    answer = CheckResponse(card, record_hash, CheckVerdict(verdict), allowed, entries, certificate)
-    _validate(answer)
-    return answer
+    response = CheckResponse(card, record_hash, CheckVerdict(verdict), allowed, entries, certificate)
+    _validate(response)
+    return response
 
 
 def verify_check_response(data: bytes, root: VenueRoot) -> VerifiedCheckResponse:
-    """Check everything about an answer from the venue root alone, or raise a `PeerError`."""
-    answer = decode_check_response(data)
-    signer = verify_service_statement(data, answer.certificate, Domain.CHECK, root)
-    return VerifiedCheckResponse(answer, signer, data)
+    """Parse a response and verify it against the venue root, or raise `PeerError`."""
+    response = decode_check_response(data)
+    signer = verify_service_statement(data, response.certificate, Domain.CHECK, root)
+    return VerifiedCheckResponse(response, signer, data)
 
 
-def _validate(answer: CheckResponse) -> None:
-    _validate_subject(answer.card, answer.record_hash)
-    if not 0 <= answer.allowed_minor <= (AMOUNT_MINOR_MAX if answer.verdict is CheckVerdict.ALLOWED else 0):
+def _validate(response: CheckResponse) -> None:
+    _validate_subject(response.card, response.record_hash)
+    if not 0 <= response.allowed_minor <= (AMOUNT_MINOR_MAX if response.verdict is CheckVerdict.ALLOWED else 0):
         raise BadCheck("the amount allowed is out of range, or there is one where nothing is allowed")
-    if not 0 <= answer.entries <= ENTRIES_MAX:
+    if not 0 <= response.entries <= ENTRIES_MAX:
         raise BadCheck("the number of entries is out of range")
 
 
 def _validate_subject(card: bytes, record_hash: bytes) -> None:
     if (len(card), len(record_hash)) != (CARD_BYTES, RECORD_HASH_BYTES):
-        raise BadCheck("a check names a card by 8 bytes and a record by 32")
+        raise BadCheck("a check has a wristband id of 8 bytes and a record hash of 32")

@@ -1,9 +1,7 @@
-"""Per-device storage quotas: the admission rule that nodes and the ledger share. Pure.
+"""Per-device storage quotas: the admission rule that nodes and the ledger share. See docs/spec/quota.md.
 
-Normative text: docs/spec/quota.md.
-
-Each device has a quota of logs and bytes in each lane. A replica admits a run unless what it already stores of that
-device and lane exceeds the quota. So it stores one log or run too many, and that surplus is the evidence: it survives
+Each device has a quota of logs and bytes in each lane. A replica admits a batch unless what it already stores of that
+device and lane exceeds the quota. So it stores one log or batch too many, and that surplus is the evidence: it survives
 restarts, and leads every replica that receives it to the same verdict.
 
 * A device within its quota is admitted whole, in any order, whatever other devices write.
@@ -32,14 +30,13 @@ DEFERRED_PER_LANE_MAX: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Quota:
-    """What one device may write in one lane during an event."""
+    """The storage that one device may use in one lane during an event."""
 
     logs: int
     size_bytes: int
 
 
 def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
-    """Return the quota of a device with these roles."""
     if lane is Lane.MONEY:
         return Quota(limits.QUOTA_MONEY_LOGS_MAX, limits.QUOTA_MONEY_BYTES_MAX)
     if lane is Lane.TELEMETRY:
@@ -52,7 +49,7 @@ def quota_of(roles: frozenset[Role], lane: Lane) -> Quota:
 
 @dataclass(slots=True)
 class Usage:
-    """What a replica stores of one device in one lane. The counts only grow."""
+    """The storage that one device uses in one lane at this replica. The counts only grow."""
 
     device: DeviceCertificate
     lane: Lane
@@ -70,16 +67,16 @@ class Usage:
 
     @property
     def is_exceeded(self) -> bool:
-        """Whether entries are refused."""
+        """True if entries are refused."""
         return self.share > 1
 
     @property
     def is_limited(self) -> bool:
-        """Whether anything is refused, if only empty logs."""
+        """True if anything is refused, even if only empty logs."""
         return len(self.logs) > self.quota.logs or self.size_bytes > self.quota.size_bytes
 
     def has_room(self, log_id: bytes, last_seq: int) -> bool:
-        """Whether the quota allows a run that ends at `last_seq`."""
+        """Return True if the quota allows a batch that ends at `last_seq`."""
         if last_seq == 0:
             return log_id in self.logs or len(self.logs) <= self.quota.logs
         has_slot = log_id in self.used_logs or len(self.used_logs) <= self.quota.logs
@@ -110,7 +107,7 @@ class Usage:
 
 
 class Quotas:
-    """The usage of every device at one replica. `revocations` is watched, not copied."""
+    """The usage of every device at one replica. Keeps a live reference to `revocations`."""
 
     def __init__(self, revocations: Revocations) -> None:
         self._revocations = revocations
@@ -134,22 +131,22 @@ class Quotas:
             usage.size_bytes += size_bytes
         return usage
 
-    def admit(self, genesis: Genesis, run: EntryBatch) -> bool:
-        """Decide whether a verified run may be stored. A refused genesis is remembered for :meth:`deferred`."""
-        if self.usage(genesis.certificate, genesis.lane).has_room(run.log_id, run.last_seq):
+    def admit(self, genesis: Genesis, batch: EntryBatch) -> bool:
+        """Return True if a verified batch may be stored. A refused genesis is remembered for :meth:`deferred`."""
+        if self.usage(genesis.certificate, genesis.lane).has_room(batch.log_id, batch.last_seq):
             return True
-        if any(run.first_seq <= cutoff.seq for cutoff in self.cutoffs(genesis.certificate, run.log_id)):
+        if any(batch.first_seq <= cutoff.seq for cutoff in self.cutoffs(genesis.certificate, batch.log_id)):
             return True
-        if run.last_seq == 0 and run.log_id not in self._deferred:
+        if batch.last_seq == 0 and batch.log_id not in self._deferred:
             ids = self._deferred_ids.setdefault((genesis.certificate.serial, genesis.lane), [])
-            ids.append(run.log_id)
-            self._deferred[run.log_id] = genesis
+            ids.append(batch.log_id)
+            self._deferred[batch.log_id] = genesis
             if len(ids) > DEFERRED_PER_LANE_MAX:
                 del self._deferred[ids.pop(0)]
         return False
 
     def deferred(self, log_id: bytes) -> Genesis | None:
-        """Return the genesis of a log that was recently refused as empty: its entries may come in the next run."""
+        """Return the genesis of a log that was recently refused as empty: its entries may come in the next batch."""
         return self._deferred.get(log_id)
 
     def cutoffs(self, device: DeviceCertificate, log_id: bytes) -> list[Position]:
@@ -165,21 +162,21 @@ class Quotas:
         return [usage for usage in self.all() if usage.is_limited]
 
 
-def charged_bytes(run: EntryBatch) -> int:
-    """Return the size of a run's entries, without a genesis."""
-    return sum(map(len, run.entries)) - (0 if run.first_seq else len(run.entries[0]))
+def charged_bytes(batch: EntryBatch) -> int:
+    """Return the size of a batch's entries, without a genesis."""
+    return sum(map(len, batch.entries)) - (0 if batch.first_seq else len(batch.entries[0]))
 
 
-def branches_allowed(run: EntryBatch, branches: int, missing_cutoffs: Iterable[Position]) -> int:
-    """Return how many branches a log may have once `run` adds one to its `branches`.
+def branches_allowed(batch: EntryBatch, branches: int, missing_cutoffs: Iterable[Position]) -> int:
+    """Return how many branches a log may have once `batch` adds one to its `branches`.
 
-    A stolen key must not crowd out the branch that a revocation names. A run that contains the cutoff always gets a
-    branch. A run that ends below it may or may not lead there, so those share a second set of branches.
+    A stolen key must not crowd out the branch that a revocation names. A batch that contains the cutoff always gets a
+    branch. A batch that ends below it may or may not lead there, so those share a second set of branches.
     """
     allowed = limits.BRANCHES_PER_LOG_MAX
     for cutoff in missing_cutoffs:
-        if cutoff.id in run.ids:
+        if cutoff.id in batch.ids:
             return branches + 1
-        if run.last_seq < cutoff.seq:
+        if batch.last_seq < cutoff.seq:
             allowed = 2 * limits.BRANCHES_PER_LOG_MAX
     return allowed

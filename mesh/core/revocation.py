@@ -1,23 +1,19 @@
-"""Revocation statements: the authority ends a device's trust and says which of its entries count.
-
-Normative text: docs/spec/revocation.md.
+"""Revocations: the venue authority ends a device's trust and fixes which of its entries remain valid.
 
 ::
 
     statement = [1, serial, number, [[log_id(16), seq, id(32)], ...], signature(64)]      strict CBOR
 
-* `serial` names the certificate: its serial number, big-endian, without leading zeros.
-* The list is the *cut*, at most one place in each log of the device, in order of log ids. An entry counts if it is the
-  cut's entry or an ancestor of it; the device's other logs count nothing.
-* The signature is the venue root's, over ``"tapmesh/revocation/1" || CBOR [1, serial, number, cut]``. So it does not
-  matter who carries a statement: it is an entry in anyone's control log, or a row in own.db.
+* `serial` is the certificate's serial number, big-endian, without leading zeros.
+* The list is the *cutoff* (`cut`): the last trusted entry of each log, sorted by log id. Only those entries and their
+  ancestors are valid. Unlisted logs of the device are untrusted.
+* The venue root signs ``"tapmesh/revocation/1" || CBOR [1, serial, number, cut]``, so any device may relay it.
 
-Rules of the fold, a pure function of the set of statements:
+Statements merge independently of their order (docs/spec/revocation.md):
 
-* A serial that was named once is revoked for good.
-* Of several statements about one serial the one with the highest number holds; whether it raises or lowers the cut.
-* Two different statements with one number are the authority contradicting itself. Then an entry counts only where each
-  of them lets it count: nothing that either of them excludes can count, and a higher number settles it.
+* Revocation is permanent.
+* The statement with the highest `number` for a serial is in force, whether it raises or lowers the cutoff.
+* If several share that number, an entry must be valid under all of them, until a higher number resolves the conflict.
 """
 
 from __future__ import annotations
@@ -40,16 +36,16 @@ STATEMENT_DOMAIN: Final = b"tapmesh/revocation/1"
 
 
 class BadStatement(PeerError):
-    """The bytes are not a revocation statement of a shape that is known here; nobody is revoked by them."""
+    """The revocation is malformed or has an unknown version."""
 
 
 class NotTheAuthority(PeerError):
-    """A statement that the venue's root did not sign; nobody is revoked by it."""
+    """The revocation was not signed by the venue root."""
 
 
 @dataclass(frozen=True, slots=True)
 class RevocationStatement:
-    """One checked statement. `cut` is by log id; `body` is the exact bytes, as they travel and are stored."""
+    """A verified revocation. `cut` maps log id to the last trusted entry, and `body` is the signed encoding."""
 
     serial: int
     number: int
@@ -60,21 +56,21 @@ class RevocationStatement:
 def sign_revocation(
     sign: Callable[[bytes], bytes], *, serial: int, number: int, cut: Mapping[bytes, Position]
 ) -> bytes:
-    """The bytes of a new statement; `sign` is Ed25519 by the venue's root key. Its limits are the caller's to keep."""
+    """Return the signed encoding. `sign` must use the venue's root key. Field limits are not checked."""
     fields = _fields(serial, number, cut)
     return encode([*fields, sign(STATEMENT_DOMAIN + encode(fields))])
 
 
 def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
-    """Check shape, ranges and the root's signature, or raise a `PeerError`."""
+    """Parse a revocation and verify the root's signature, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [int(version), bytes(serial), int(number), list(places), bytes(signature)] if version is not True:
+        case [int(version), bytes(serial), int(number), list(positions), bytes(signature)] if version is not True:
             pass
         case _:
             raise BadStatement("a revocation is [1, serial, number, cut, signature]")
     if version != STATEMENT_VERSION:
         raise BadStatement(f"a revocation of version {version} is not known here: update this program")
-    cut = _parse_cutoff(places)
+    cut = _parse_cutoff(positions)
     statement = RevocationStatement(_serial(serial), _number(number), cut, body)
     message = STATEMENT_DOMAIN + encode(_fields(statement.serial, statement.number, cut))
     if len(signature) != SIGNATURE_BYTES:
@@ -87,13 +83,13 @@ def parse_revocation(body: bytes, root: VenueRoot) -> RevocationStatement:
 
 
 def encode_serial(serial: int) -> bytes:
-    """A certificate's serial number as it stands in statements: big-endian, without leading zeros."""
+    """Encode a certificate's serial number big-endian, without leading zeros."""
     return serial.to_bytes((serial.bit_length() + 7) // 8, "big")
 
 
 def _fields(serial: int, number: int, cut: Mapping[bytes, Position]) -> list[Value]:
-    places: list[Value] = [[log_id, cut[log_id].seq, cut[log_id].id] for log_id in sorted(cut)]
-    return [STATEMENT_VERSION, encode_serial(serial), number, places]
+    positions: list[Value] = [[log_id, cut[log_id].seq, cut[log_id].id] for log_id in sorted(cut)]
+    return [STATEMENT_VERSION, encode_serial(serial), number, positions]
 
 
 def _serial(data: bytes) -> int:
@@ -109,27 +105,27 @@ def _number(number: int) -> int:
     return number
 
 
-def _parse_cutoff(places: list[Value]) -> dict[bytes, Position]:
-    if len(places) > REVOCATION_CUT_LOGS_MAX:
-        raise BadStatement(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs")
+def _parse_cutoff(positions: list[Value]) -> dict[bytes, Position]:
+    if len(positions) > REVOCATION_CUT_LOGS_MAX:
+        raise BadStatement(f"a cutoff names at most {REVOCATION_CUT_LOGS_MAX} logs")
     cut: dict[bytes, Position] = {}
-    for place in places:
-        match place:
+    for position in positions:
+        match position:
             case [bytes(log_id), int(seq), bytes(entry_id)] if (
                 len(log_id) == LOG_ID_BYTES and len(entry_id) == ID_BYTES and seq is not True and seq is not False
             ):
                 cut[log_id] = Position(seq, entry_id)
             case _:
-                raise BadStatement("a place of a cut is [log_id(16), seq, id(32)]")
+                raise BadStatement("a cutoff position is [log_id(16), seq, id(32)]")
         if not 0 <= cut[log_id].seq <= ENTRY_SEQ_MAX:
-            raise BadStatement("the seq of a cut is an unsigned 32-bit integer")
-    if list(cut) != sorted(cut) or len(cut) != len(places):
-        raise BadStatement("a cut names each log once, in order of their ids")
+            raise BadStatement("the seq of a cutoff is an unsigned 32-bit integer")
+    if list(cut) != sorted(cut) or len(cut) != len(positions):
+        raise BadStatement("a cutoff names each log once, in order of their ids")
     return cut
 
 
 class Revocations:
-    """The fold: every serial that was ever revoked, and the statements that hold now. Order makes no difference."""
+    """The revocations in force. `serial in revocations` tests whether a certificate is revoked."""
 
     def __init__(self, statements: Iterable[RevocationStatement] = ()) -> None:
         self._in_force: dict[int, dict[bytes, RevocationStatement]] = {}
@@ -137,37 +133,35 @@ class Revocations:
             self.add(statement)
 
     def add(self, statement: RevocationStatement) -> bool:
-        """Take in a checked statement; True if it changes what holds."""
-        holding = self._in_force.get(statement.serial)
-        if holding is not None:
-            number = next(iter(holding.values())).number
-            if statement.number < number or statement.body in holding:
+        """Merge a verified statement. Return True if that changes the statements in force."""
+        in_force = self._in_force.get(statement.serial)
+        if in_force is not None:
+            number = next(iter(in_force.values())).number
+            if statement.number < number or statement.body in in_force:
                 return False
             if statement.number == number:
-                holding[statement.body] = statement
+                in_force[statement.body] = statement
                 return True
         self._in_force[statement.serial] = {statement.body: statement}
         return True
 
     def __bool__(self) -> bool:
-        """Whether anybody is revoked."""
         return bool(self._in_force)
 
     def __contains__(self, serial: object) -> bool:
-        """Whether the authority ever revoked the certificate with this serial number."""
         return serial in self._in_force
 
     def serials(self) -> list[int]:
         return sorted(self._in_force)
 
     def holding(self, serial: int) -> tuple[RevocationStatement, ...]:
-        """The statements with the highest number about a serial, by their bytes: none, one, or a contradiction."""
+        """Return the statements in force for a serial, sorted by encoding. More than one means that they conflict."""
         return tuple(statement for _, statement in sorted(self._in_force.get(serial, {}).items()))
 
     def number(self, serial: int) -> int:
-        """The highest number heard about a serial; 0 where it was not revoked."""
+        """Return the highest statement number for a serial, or 0 if it is not revoked."""
         return max((statement.number for statement in self._in_force.get(serial, {}).values()), default=0)
 
     def cuts(self, serial: int, log_id: bytes) -> tuple[Position | None, ...]:
-        """Where the holding statements cut a log of this device; None in it is a statement that excludes the log."""
+        """Return the log's cutoff under each statement in force, or None for a statement that omits the log."""
         return tuple(statement.cut.get(log_id) for statement in self.holding(serial))

@@ -1,13 +1,12 @@
-"""The settlement service's signed word: its receipts, its answers to checks, and its fiscal marks.
+"""The common envelope of statements that the settlement service signs.
 
 ::
 
-    payload = deterministic CBOR of an array whose last field is the certificate of the signing device
-    word    = payload || Ed25519 signature over the domain || payload      (64 bytes, RFC 8032)
+    payload   = deterministic CBOR of an array whose last field is the signer's certificate
+    statement = payload || Ed25519 signature over the domain || payload      (64 bytes, RFC 8032)
 
-Anybody can check it from the venue root alone. What the other fields mean say :mod:`mesh.core.acknowledgement`,
-:mod:`mesh.core.online_check` and :mod:`mesh.core.fiscal_mark`, each with a domain of its own: none can be taken for
-another.
+Verification needs only the venue root. Acknowledgements, online checks, fiscal acknowledgements and epoch successions
+each have their own signature domain, so that one cannot be passed off as another.
 """
 
 from __future__ import annotations
@@ -26,21 +25,21 @@ from mesh.errors import PeerError
 
 
 class NotSettlement(PeerError):
-    """Signed by a device of this venue that may not speak for the settlement service; no money is safer by it."""
+    """The signer's certificate lacks the settlement role."""
 
 
 class BadSettlementSignature(PeerError):
-    """The signature does not verify under the key that the certificate inside binds; no money is safer by it."""
+    """The signature does not match the embedded certificate."""
 
 
 def sign_service_statement(sign: SignStatement, domain: Domain, fields: Sequence[Value]) -> bytes:
-    """`sign` is the log key of the device whose certificate is the last of `fields`."""
+    """Encode and sign `fields`. `sign` must use the log key of the certificate in the last field."""
     payload = encode(list(fields))
     return payload + sign(domain, payload)
 
 
 def decode_service_statement(data: bytes, *, bytes_max: int) -> list[Value]:
-    """The payload's fields, or a `PeerError`. Signature and certificate are not checked."""
+    """Return the payload's fields without verifying the signature or certificate, or raise `PeerError`."""
     if len(data) > bytes_max:
         raise TooLarge(f"{len(data)} bytes from the settlement service where at most {bytes_max} are allowed")
     if len(data) <= SIGNATURE_BYTES:
@@ -49,10 +48,10 @@ def decode_service_statement(data: bytes, *, bytes_max: int) -> list[Value]:
 
 
 def verify_service_statement(data: bytes, certificate: bytes, domain: Domain, root: VenueRoot) -> DeviceCertificate:
-    """Who signed `data`, whose payload ends with `certificate`; a `PeerError` where that is not the service."""
+    """Verify `data` under its embedded `certificate` and return the signer, or raise `PeerError`."""
     signer = parse_device_certificate(certificate, root)
     if Role.SETTLEMENT not in signer.roles:
-        raise NotSettlement(f"{signer.name!r} speaks for the settlement service, and its certificate does not say so")
+        raise NotSettlement(f"{signer.name!r} signed as the settlement service, but does not have that role")
     message = data[-SIGNATURE_BYTES:] + domain.value + data[:-SIGNATURE_BYTES]
     try:
         nacl.bindings.crypto_sign_open(message, signer.log_key)

@@ -1,19 +1,15 @@
-"""What a device's log key may sign: the memory that makes a fork impossible, and the domains of everything else.
+"""Safe use of a device's log key: domain separation, and protection against accidental equivocation.
 
-One key signs entries, seals cards and vouches for receipts and requests, so every signed message begins with its
-domain, and no domain is the beginning of another. Entries are a distinct, structured operation, because only they can
-convict: two signatures by one key at one seq of one log are a *fork proof*, whoever's mistake it was.
+The key signs entries, wristband records, acknowledgements and requests. Every signed message starts with its domain,
+and no domain is a prefix of another. Entries have their own signing operation, because two signatures at one seq of a
+log prove a fork, even if a bug caused them. :class:`EquivocationGuard` enforces that:
 
-The rules of :class:`EquivocationGuard`, in the order in which they are applied:
+* seq 0 is a genesis, and opens a new log,
+* any other entry continues a log that this signer opened,
+* its seq and `prev` follow the last signed entry exactly,
+* a log is closed if signing fails, because a signature may have been produced anyway.
 
-* seq 0 opens a log: it is a genesis (kind, no log id, no prev), and its log is this signer's from then on,
-* any other entry continues a log that this signer opened itself, and no other,
-* its seq is the one after the last signed: not a lower or equal one, not one further on,
-* its prev is the id of the entry signed last, the very bytes,
-* a log whose signing failed halfway is closed: a signature may have been made, so nothing may follow at that seq.
-
-The memory lives as long as its process: every start opens new logs, so what is not in it was opened by somebody else
-(docs/adr/0080). Pure: the caller brings the key, and the lock.
+The guard's state need not be durable, because every process opens new logs (docs/adr/0080).
 """
 
 from __future__ import annotations
@@ -34,7 +30,7 @@ _ADVICE: Final = (
 
 
 class Domain(Enum):
-    """What a log key signs besides entries; the value goes in front of the message. Entries are not in here."""
+    """Signature prefixes for everything except entries. CARD is a wristband record, RECEIPT an acknowledgement."""
 
     CARD = b"tapmesh/card/1"
     RECEIPT = b"tapmesh/receipt/1"
@@ -45,78 +41,75 @@ class Domain(Enum):
 
 
 RawSign: TypeAlias = Callable[[bytes], bytes]
-"""The bare key: from any message to its 64-byte Ed25519 signature (RFC 8032). Never handed out by a signer."""
+"""Returns the 64-byte Ed25519 signature (RFC 8032) of any message. A signer never exposes this."""
 SignStatement: TypeAlias = Callable[[Domain, bytes], bytes]
-"""The port's `sign`: from a domain and a message to 64 bytes of signature over both."""
+"""Returns the 64-byte signature of a message under a domain, like `mesh.ports.StatementSigner.sign`."""
 
 
 class RefusedToSign(LocalError):
-    """The signer was asked for something that it must not sign; nothing was signed."""
+    """The signer refused an unsafe request. Nothing was signed."""
 
 
 class SeqAlreadySigned(RefusedToSign):
-    """A lower or equal seq of a log: a second signature there is proof against this device."""
+    """The seq was already signed, so signing again would fork the log."""
 
 
 class SeqSkipped(RefusedToSign):
-    """A seq further on than the next one: the entries between could never be signed any more."""
+    """The seq would leave a permanent gap in the log."""
 
 
 class NotOurLog(RefusedToSign):
-    """A log that this signer did not open: another process's, an earlier start's, or one closed by a failure."""
+    """The log was opened by another process, or closed after a signing failure."""
 
 
 class NotTheLastEntry(RefusedToSign):
-    """A prev that is not the entry signed last: the chain would break at this device's own hand."""
+    """The `prev` is not the id of the last signed entry."""
 
 
 class NoGenesis(RefusedToSign):
-    """An entry 0 that is no genesis, or a genesis that is not entry 0."""
+    """Entry 0 is not a genesis, or a genesis is not entry 0."""
 
 
 class TooManyOpenLogs(RefusedToSign):
-    """One process opened more logs than any program has a use for."""
+    """The process has opened `LOGS_PER_SIGNER_MAX` logs."""
 
 
 class NotAStatement(RefusedToSign):
-    """An entry, or something of no known domain, where a card seal, a receipt or a request is signed."""
+    """The signature domain is not a :class:`Domain`."""
 
 
 def encode_statement(domain: object, message: bytes) -> bytes:
-    """The bytes to sign for a message of a domain, or :class:`NotAStatement`; entries never pass here."""
+    """Prefix a message with its domain for signing, or raise :class:`NotAStatement`."""
     if type(domain) is not Domain:
         raise NotAStatement(
-            f"asked to sign something as {domain!r}, which is neither a card, a receipt nor a request; entries are "
+            f"asked to sign something as {domain!r}, which is not a known signature domain; entries are "
             f"signed by sign_entry alone, which knows what was signed before. {_ADVICE}"
         )
     return domain.value + message
 
 
 class EquivocationGuard:
-    """The logs that one signer opened, and the last entry it signed in each. Use under a lock: one entry at a time."""
+    """Tracks the last entry signed in each log. Not thread-safe: the caller must hold a lock."""
 
     __slots__ = ("_heads", "_opened")
 
     def __init__(self) -> None:
         self._heads: dict[bytes, Position] = {}
         self._opened: set[bytes] = set()
-        """Every log that was ever opened, also those that a failure closed."""
+        """All logs ever opened, including those closed after a failure."""
 
     def next_seq(self, log_id: bytes) -> int | None:
-        """The only seq that can be signed in this log; `None` where nothing can, ever."""
+        """Return the only seq that can be signed next, or None if the log is unknown or closed."""
         head = self._heads.get(log_id)
         return None if head is None else head.seq + 1
 
     def sign_next(
         self, sign: RawSign, *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes
     ) -> bytes:
-        """Sign one entry and return its bytes, or raise :class:`RefusedToSign` before `sign` is called.
+        """Sign and return the next entry, or raise :class:`RefusedToSign`.
 
-        (A genesis that was signed before is recognised by its id, which is only there after: those bytes are the same
-        once more, and are not handed out.)
-
-        Fields out of range raise as in :func:`mesh.core.entry.encode_payload`, and change nothing. Whatever `sign`
-        raises goes through, and closes the log.
+        Refusals happen before `sign` is called, except for a repeated genesis, whose id depends on the signature.
+        Invalid fields raise `BadField` and change nothing. An exception from `sign` propagates and closes the log.
         """
         payload = encode_payload(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body)
         if seq == 0:
@@ -132,7 +125,7 @@ class EquivocationGuard:
         return entry
 
     def _open(self, log_id: bytes) -> None:
-        """Never a log a second time: whoever asks with the same genesis would begin again at seq 1."""
+        """Register a new log. Reopening one would allow seq 1 to be signed again."""
         if log_id in self._opened:
             raise SeqAlreadySigned(
                 f"asked to open log {log_id.hex()} again with the same genesis: what was signed in it would be signed "
@@ -154,24 +147,24 @@ class EquivocationGuard:
             raise NotOurLog(
                 f"asked to continue log {log_id.hex()}, which this process did not open. Another process, an earlier "
                 f"start or a copy of this device may have gone on in it, and a second entry at one seq would be proof "
-                f"against this device: its sales from there on would be contested. {_ADVICE}"
+                f"against this device: its sales from there on would be untrusted. {_ADVICE}"
             )
         if seq <= head.seq:
             raise SeqAlreadySigned(
                 f"asked to sign seq {seq} of log {log_id.hex()} again, after seq {head.seq}. Two entries at one seq "
-                f"are proof against this device: its sales from there on would be contested. {_ADVICE}"
+                f"are proof against this device: its sales from there on would be untrusted. {_ADVICE}"
             )
         if seq > head.seq + 1:
             raise SeqSkipped(
                 f"asked to sign seq {seq} of log {log_id.hex()} right after seq {head.seq}: the entries between could "
-                f"never follow, and nobody would take in the rest. {_ADVICE}"
+                f"never follow, and peers would reject the rest. {_ADVICE}"
             )
         if prev != head.id:
             raise NotTheLastEntry(
                 f"asked to sign seq {seq} of log {log_id.hex()} after another entry than the one signed before it: "
-                f"the chain would break and nothing from there on would count. {_ADVICE}"
+                f"the chain would break and all later entries would be invalid. {_ADVICE}"
             )
         if kind == Kind.GENESIS:
             raise NoGenesis(f"asked to sign a genesis at seq {seq} of log {log_id.hex()}. {_ADVICE}")
-        # Until the signature is there, the log is nobody's: if the key fails now, no second try may sign this seq.
+        # Close the log until signing succeeds, so that a retry after a key failure cannot sign this seq twice.
         del self._heads[log_id]

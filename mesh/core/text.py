@@ -1,4 +1,4 @@
-"""Text files as editors save them: UTF-8, with or without a byte order mark, or UTF-16 with one. Pure."""
+"""Decoding of text files, and escaping of untrusted text for terminals and spreadsheets."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 def decode_text(data: bytes) -> str:
-    """The text without its mark; raises `UnicodeDecodeError` for anything else.
+    """Decode UTF-8 with an optional byte order mark, or UTF-16 with one. Raises `UnicodeDecodeError` otherwise.
 
     >>> decode_text(b'\\xef\\xbb\\xbfzone = "north"')
     'zone = "north"'
@@ -18,7 +18,7 @@ def decode_text(data: bytes) -> str:
 
 
 def printable(text: str) -> str:
-    """`text` with a space for everything that moves cursors, breaks lines or cannot be seen.
+    """Replace control characters and other unprintable characters with spaces.
 
     >>> printable("gone\\x1b[2J")
     'gone [2J'
@@ -26,14 +26,13 @@ def printable(text: str) -> str:
     return "".join(char if char.isprintable() else " " for char in text)
 
 
-_FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
-"""What a spreadsheet takes for the beginning of a formula."""
+_FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 def escape_formula(text: str) -> str:
-    """A text of people's own for a list that we write: no spreadsheet takes it for a formula.
+    """Escape user text for a CSV cell, so that spreadsheets do not evaluate it as a formula.
 
     >>> cell("=1+1"), cell("Beer")
     ("'=1+1", 'Beer')
     """
-    return f"'{text}" if text.startswith(_FORMULA) else text
+    return f"'{text}" if text.startswith(_FORMULA_PREFIXES) else text

@@ -1,11 +1,9 @@
-"""Which zones talk to each other: same zone always; another zone only through couriers and gateways.
+"""Zones: areas of a venue whose devices can reach each other directly, such as bars behind one access point.
 
-A zone is where devices can reach each other without help: a bar area behind its own access point. What lies between
-zones is carried by couriers and collected by gateways, so a link across zones needs one of those at an end. Zones are
-announced and can be claimed by anyone enrolled; they order traffic and protect nothing. Roles come from certificates.
+A link between zones needs a courier or gateway at one end. Roles come from certificates, but any enrolled device can
+claim any zone, so zones organise traffic and are not a security boundary.
 
-People name a zone in any script. Devices say its plain name to each other, which is ASCII: earlier versions refuse a
-venue document with any other.
+Zone names may use any script. Devices exchange an ASCII form, because earlier versions reject anything else.
 """
 
 from __future__ import annotations
@@ -23,12 +21,12 @@ ACROSS_ZONES: Final = frozenset({Role.COURIER, Role.GATEWAY})
 
 
 _DIGITS: Final = 6
-"""Hexadecimal digits that tell a plain name from others, where letters were left out of it."""
+"""Length of the hash suffix that keeps names distinct when non-ASCII letters are dropped."""
 
 
 @lru_cache(maxsize=1024)
 def plain_zone(name: str) -> str:
-    """The ASCII name of a zone; a name that is ASCII is its own.
+    """Return the ASCII form of a zone name. ASCII names are unchanged.
 
     >>> plain_zone("S\u00fcdb\u00fchne"), plain_zone("\u821e\u53f0 1")
     ('Sudbuhne', '1 5c55a3')
@@ -39,12 +37,12 @@ def plain_zone(name: str) -> str:
     plain = " ".join("".join(char for char in letters if char.isascii() and char.isprintable()).split())
     if all(map(str.isascii, letters)) and 1 <= len(plain) <= ZONE_CHARS_MAX:
         return plain
-    told_apart = hashlib.sha256(name.encode("utf-8", "replace")).hexdigest()[:_DIGITS]
-    return f"{plain[: ZONE_CHARS_MAX - _DIGITS - 1].strip() or 'zone'} {told_apart}"
+    suffix = hashlib.sha256(name.encode("utf-8", "replace")).hexdigest()[:_DIGITS]
+    return f"{plain[: ZONE_CHARS_MAX - _DIGITS - 1].strip() or 'zone'} {suffix}"
 
 
 def accepts_zone(own_zone: str, own_roles: frozenset[Role], peer_zone: str, peer_roles: frozenset[Role]) -> bool:
-    """True if a link between these two nodes is wanted. Symmetric: both ends come to the same answer.
+    """Return True if the two nodes may link. The result is the same at both ends.
 
     >>> accepts_zone("north", frozenset({Role.READER}), "south", frozenset({Role.READER}))
     False

@@ -1,8 +1,7 @@
-"""Cutting logs into pieces that can be sent: each within the bounds of a run, and each ending with a good signature.
+"""Cuts logs into chunks for sending. Each fits the batch limits and ends in a valid signature.
 
-Stored runs end where somebody verified the last signature. A fork may leave its parent inside one; the entries before
-it may then bear bad signatures, which only what follows vouches for, and a run that ended there would be refused and
-its blameless sender with it.
+Only the last signature of a stored batch is known to be valid. A fork can leave its parent in the middle of a batch,
+where signatures may be bad. If a chunk ended on one of those, the receiver would reject it and blame this relay.
 """
 
 from __future__ import annotations
@@ -19,58 +18,56 @@ from mesh.ports import BatchSource, Chunk
 from mesh.replication.frontier import Segment
 
 _ENTRY_HEAD_BYTES = 8
-"""More than the CBOR head of one entry in a run."""
+"""Upper bound for the CBOR header of an entry in a batch."""
 
 
 def read_chunk(store: BatchSource, log_id: bytes, segments: Sequence[Segment], log_key: bytes) -> Chunk | None:
-    """The first piece of a chain; None where nothing is left, or nothing of it could be proven to anybody."""
-    for at, segment in enumerate(segments):
-        piece = store.read_batch(log_id, segment)
-        if piece is not None:
-            return _end_at_valid_signature(store, log_id, segments[at + 1 :], piece, log_key) if piece.cut else piece
+    """Read the first chunk of `segments`. Return None if nothing is left or no valid signature is within reach."""
+    for index, segment in enumerate(segments):
+        chunk = store.read_batch(log_id, segment)
+        if chunk is not None:
+            return _end_at_valid_signature(store, log_id, segments[index + 1 :], chunk, log_key) if chunk.cut else chunk
     return None
 
 
-def split_chunk(piece: Chunk, bytes_max: int, log_key: bytes) -> list[Chunk]:
-    """Split a piece in two at the last valid signature within about `bytes_max`; return it whole if there is none."""
-    entries = split_batch(piece.count, piece.blob)
+def split_chunk(chunk: Chunk, bytes_max: int, log_key: bytes) -> list[Chunk]:
+    """Split a chunk in two at the last valid signature within about `bytes_max`; return it whole if there is none."""
+    entries = split_batch(chunk.count, chunk.blob)
     fitting = max(1, bisect_right(list(accumulate(map(len, entries))), bytes_max))
-    if fitting == piece.count or not (count := _signed_length(entries[:fitting], log_key)):
-        return [piece]
-    remaining = piece.count - count
+    if fitting == chunk.count or not (count := _signed_length(entries[:fitting], log_key)):
+        return [chunk]
+    remaining = chunk.count - count
     return [
-        Chunk(count, encode_batch(entries[:count]), piece.next_seq - remaining, cut=False),
-        Chunk(remaining, encode_batch(entries[count:]), piece.next_seq, cut=False),
+        Chunk(count, encode_batch(entries[:count]), chunk.next_seq - remaining, cut=False),
+        Chunk(remaining, encode_batch(entries[count:]), chunk.next_seq, cut=False),
     ]
 
 
 def _end_at_valid_signature(
-    store: BatchSource, log_id: bytes, following: Sequence[Segment], piece: Chunk, log_key: bytes
+    store: BatchSource, log_id: bytes, following: Sequence[Segment], chunk: Chunk, log_key: bytes
 ) -> Chunk | None:
-    """A piece that a fork cuts inside a stored run: ended earlier, or continued into the branch that goes on there."""
-    entries = split_batch(piece.count, piece.blob)
+    """Shorten a chunk to its last valid signature. If it has none, extend it into the following branch."""
+    entries = split_batch(chunk.count, chunk.blob)
     signed = _signed_length(entries, log_key)
     if signed == 0:
-        more = next((found for s in following if (found := store.read_batch(log_id, s)) is not None), None)
+        more = next((found for segment in following if (found := store.read_batch(log_id, segment)) is not None), None)
         if more is not None:
             entries += split_batch(more.count, more.blob)
-        while len(entries) > BATCH_ENTRIES_MAX or sum(map(len, entries)) > BATCH_BYTES_MAX - _ENTRY_HEAD_BYTES * len(
-            entries
-        ):
+        while len(entries) > BATCH_ENTRIES_MAX or _encoded_size(entries) > BATCH_BYTES_MAX:
             entries.pop()
         signed = _signed_length(entries, log_key)
     if signed == 0:
         return None
-    first_seq = piece.next_seq - piece.count
+    first_seq = chunk.next_seq - chunk.count
     return Chunk(signed, encode_batch(entries[:signed]), first_seq + signed, cut=False)
 
 
-def _run_bytes(entries: Sequence[bytes]) -> int:
+def _encoded_size(entries: Sequence[bytes]) -> int:
     return sum(len(entry) + _ENTRY_HEAD_BYTES for entry in entries)
 
 
 def _signed_length(entries: Sequence[bytes], log_key: bytes) -> int:
-    """How many entries there are up to the last one whose own signature is good."""
+    """Return the length of the longest prefix that ends in a valid signature."""
     for length in range(len(entries), 0, -1):
         try:
             verify_signature(entries[length - 1], log_key)

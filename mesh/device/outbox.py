@@ -1,9 +1,9 @@
-"""What a link sends next.
+"""The prioritised send queue of one link.
 
-Frames go first, then pieces of logs in the order of their lanes: control before money before telemetry. What is pushed
-brings its bytes along and leaves with the frames that wait: a lost packet then holds it up once, not once an entry. All
-else is read from the store only when the link can take it, so a slow peer costs no memory. Where still too much piles
-up the link ends, and the peer compares again when it is back.
+Protocol frames go first, then log transfers in lane order: control, money, telemetry. Small pushes carry their bytes
+and are coalesced with waiting frames, so a lost packet delays them once rather than once per entry. Other transfers are
+read from the store only when the link is ready, so they use no memory on a slow link. If the queue still overflows,
+the link is closed, and anti-entropy catches up after the reconnect.
 """
 
 from __future__ import annotations
@@ -21,41 +21,41 @@ from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, TransferPlan, encode_message
 
 COALESCE_BYTES: Final = 64 * 1024
-"""Pieces join what leaves already until it is this large."""
+"""Chunks are added to a write until it reaches this size."""
 
 LogChunk: TypeAlias = tuple[bytes, Chunk]
-"""A log id, and a piece of that log."""
+"""A log id and a chunk of that log."""
 
 
 @dataclass(slots=True, eq=False)
 class LogTransfer:
-    """A log, or part of one, that is being sent."""
+    """The progress of one `Serve` effect."""
 
     effect: Serve
     segments: list[Segment]
-    """What is still to be read of it; shrinks from the front."""
+    """The ranges that have not been read yet."""
     is_located: bool
-    """Whether it is known where it starts: what is pushed starts at its beginning."""
+    """True once the starting position is known. A push needs no lookup."""
     chunks: deque[Chunk] = field(default_factory=deque)
-    """What leaves next, in order."""
+    """Chunks that have been read but not sent."""
     plan: TransferPlan | None = None
-    """What the peer is told before the first piece of an answer."""
+    """Sent before the first chunk of a response."""
     covered_seq: int = -1
     """Entries up to this seq are left out, because an earlier response on the link carries them."""
 
     def read(self, store: BatchSource, log_key: bytes, pieces_max: int) -> Located | None:
-        """Fetch the next pieces from the store. Returns what the node is to hear where an answer to a want begins.
+        """Read ahead up to `pieces_max` chunks. `log_key` is the public key of the log's author.
 
-        `log_key` is the public key of the log's author.
+        The first read of a response returns a `Located` event, which the caller must pass to the node.
         """
         located = None if self.is_located else self._locate(store)
         while self.segments and len(self.chunks) < pieces_max:
-            piece = read_chunk(store, self.effect.log_id, self.segments, log_key)
-            if piece is None:
+            chunk = read_chunk(store, self.effect.log_id, self.segments, log_key)
+            if chunk is None:
                 self.segments = []
             else:
-                self.chunks.append(piece)
-                self.segments = segments_after(self.segments, piece.next_seq - 1)
+                self.chunks.append(chunk)
+                self.segments = segments_after(self.segments, chunk.next_seq - 1)
         return located
 
     def _locate(self, store: BatchSource) -> Located:
@@ -71,21 +71,21 @@ class LogTransfer:
 
 
 class Outbox:
-    """What waits for one link."""
+    """Queued frames and transfers. Write what :meth:`take` returns; when it is empty, read :meth:`to_read`."""
 
     def __init__(self) -> None:
         self.frames: list[bytes] = []
         self.frames_bytes = 0
         self.transfers: list[LogTransfer] = []
         self._pushes: dict[bytes, LogTransfer] = {}
-        """By log: what is pushed and has not begun yet, so that what follows joins it."""
+        """By log: a push that has not started, and that later pushes are merged into."""
         self._responses: dict[bytes, LogTransfer] = {}
         """By log: the newest unfinished response to a want."""
         self._is_closed = False
 
     @property
     def is_full(self) -> bool:
-        """The peer has taken too little for too long: the link is to end."""
+        """True if the peer has fallen so far behind that the link must be closed."""
         return self.frames_bytes > OUTBOX_BYTES_MAX or len(self.transfers) > 2 * WANTS_IN_FLIGHT_PER_LINK_MAX
 
     def send(self, data: bytes) -> None:
@@ -94,30 +94,30 @@ class Outbox:
         self.frames_bytes += len(data)
 
     def serve(self, effect: Serve) -> None:
-        """Queue a log, or part of one. What is pushed to a slow peer waits as one job a log."""
-        waiting = self._pushes.get(effect.log_id) if effect.pushed else None
+        """Queue a transfer. Waiting pushes of the same log are merged."""
+        queued = self._pushes.get(effect.log_id) if effect.pushed else None
         if self._is_closed:
             return
-        if waiting is not None:
-            waiting.segments = merge_segments(waiting.segments or waiting.effect.segments, effect.segments)
-            waiting.chunks.clear()
+        if queued is not None:
+            queued.segments = merge_segments(queued.segments or queued.effect.segments, effect.segments)
+            queued.chunks.clear()
             return
-        job = LogTransfer(effect, list(effect.segments), effect.pushed)
-        self.transfers.append(job)
+        transfer = LogTransfer(effect, list(effect.segments), effect.pushed)
+        self.transfers.append(transfer)
         if effect.pushed:
-            self._pushes[effect.log_id] = job
+            self._pushes[effect.log_id] = transfer
         else:
             # On a slow link the peer repeats its want before the response is through.
             if (earlier := self._responses.get(effect.log_id)) is not None:
-                job.covered_seq = _covered_seq(earlier.effect, effect)
-            self._responses[effect.log_id] = job
+                transfer.covered_seq = _covered_seq(earlier.effect, effect)
+            self._responses[effect.log_id] = transfer
         if effect.blob:
             first_seq, next_seq = effect.segments[0].first_seq, effect.segments[-1].last_seq + 1
-            job.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq, cut=False))
-            job.segments = []
+            transfer.chunks.append(Chunk(next_seq - first_seq, effect.blob, next_seq, cut=False))
+            transfer.segments = []
 
     def close(self) -> None:
-        """Only frames leave from now on: the link is about to end."""
+        """Cancel all transfers. Frames, such as the final `Bye`, can still be sent."""
         self._is_closed = True
         self.transfers.clear()
         self._pushes.clear()
@@ -126,50 +126,50 @@ class Outbox:
     def take(
         self, bytes_max: int = FRAME_BYTES_MAX, log_key: Callable[[bytes], bytes] | None = None
     ) -> tuple[bytes, list[LogChunk]]:
-        """Return the bytes to send now and the pieces of logs in them; nothing if a log has to be read first.
+        """Return the bytes to send now and the chunks in them; nothing if a log has to be read first.
 
-        Pieces are added until `bytes_max` is reached. Given `log_key`, which returns the public key of a log's author,
-        larger pieces are split, so that a slow link loses little when it breaks.
+        Chunks are added until `bytes_max` is reached. Given `log_key`, which returns the public key of a log's author,
+        larger chunks are split, so that a slow link loses little when it breaks.
         """
         frames, size = self.frames, self.frames_bytes
         self.frames, self.frames_bytes = [], 0
         parts: list[LogChunk] = []
-        while size < min(COALESCE_BYTES, bytes_max) and (job := self._next()) is not None and job.chunks:
-            self._begin(job)
-            piece, log_id = job.chunks.popleft(), job.effect.log_id
-            if log_key is not None and len(piece.blob) > bytes_max:
-                piece, *rest = split_chunk(piece, bytes_max, log_key(log_id))
-                job.chunks.extendleft(rest)
-            if job.plan is not None:
-                frames.append(encode_message(job.plan))
-                job.plan = None
-            frames.append(encode_message(BatchMessage(log_id, piece.count, piece.blob, job.effect.hops)))
+        while size < min(COALESCE_BYTES, bytes_max) and (transfer := self._next()) is not None and transfer.chunks:
+            self._begin(transfer)
+            chunk, log_id = transfer.chunks.popleft(), transfer.effect.log_id
+            if log_key is not None and len(chunk.blob) > bytes_max:
+                chunk, *rest = split_chunk(chunk, bytes_max, log_key(log_id))
+                transfer.chunks.extendleft(rest)
+            if transfer.plan is not None:
+                frames.append(encode_message(transfer.plan))
+                transfer.plan = None
+            frames.append(encode_message(BatchMessage(log_id, chunk.count, chunk.blob, transfer.effect.hops)))
             size += len(frames[-1])
-            parts.append((log_id, piece))
+            parts.append((log_id, chunk))
         return b"".join(frames), parts
 
     def to_read(self) -> LogTransfer | None:
-        """Whose :meth:`LogTransfer.read` is due, once :meth:`take` has nothing."""
-        job = self._next()
-        if job is None or job.chunks:
+        """Return the transfer that is waiting for :meth:`LogTransfer.read`, if any."""
+        transfer = self._next()
+        if transfer is None or transfer.chunks:
             return None
-        self._begin(job)
-        return job
+        self._begin(transfer)
+        return transfer
 
     def _next(self) -> LogTransfer | None:
-        """The first of the most urgent lane; jobs that are through are dropped on the way."""
+        """Return the oldest transfer of the most urgent lane, discarding finished ones."""
         while self.transfers:
-            job = min(self.transfers, key=_lane)
-            if job.chunks or job.segments or not job.is_located:
-                return job
-            self.transfers.remove(job)
-            if self._responses.get(job.effect.log_id) is job:
-                del self._responses[job.effect.log_id]
+            transfer = min(self.transfers, key=_lane)
+            if transfer.chunks or transfer.segments or not transfer.is_located:
+                return transfer
+            self.transfers.remove(transfer)
+            if self._responses.get(transfer.effect.log_id) is transfer:
+                del self._responses[transfer.effect.log_id]
         return None
 
-    def _begin(self, job: LogTransfer) -> None:
-        if self._pushes.get(job.effect.log_id) is job:
-            del self._pushes[job.effect.log_id]
+    def _begin(self, transfer: LogTransfer) -> None:
+        if self._pushes.get(transfer.effect.log_id) is transfer:
+            del self._pushes[transfer.effect.log_id]
 
 
 def _covered_seq(earlier: Serve, later: Serve) -> int:
@@ -181,19 +181,19 @@ def _covered_seq(earlier: Serve, later: Serve) -> int:
             return -1
 
 
-def _lane(job: LogTransfer) -> int:
-    return job.effect.lane
+def _lane(transfer: LogTransfer) -> int:
+    return transfer.effect.lane
 
 
 def segments_after(segments: Sequence[Segment], seq: int) -> list[Segment]:
-    """What is left of consecutive segments after `seq`."""
-    cut = [Segment(s.branch, max(s.first_seq, seq + 1), s.last_seq) for s in segments]
-    return [segment for segment in cut if segment.first_seq <= segment.last_seq]
+    """Return the parts of `segments` after `seq`."""
+    trimmed = [Segment(s.branch, max(s.first_seq, seq + 1), s.last_seq) for s in segments]
+    return [segment for segment in trimmed if segment.first_seq <= segment.last_seq]
 
 
-def merge_segments(waiting: Sequence[Segment], following: Sequence[Segment]) -> list[Segment]:
-    """Segments of one chain and what follows them; two neighbouring ones of one branch become one."""
-    segments = list(waiting)
+def merge_segments(queued: Sequence[Segment], following: Sequence[Segment]) -> list[Segment]:
+    """Concatenate two lists of segments, merging adjacent ranges of the same branch."""
+    segments = list(queued)
     for segment in following:
         last = segments[-1] if segments else None
         if last is not None and (last.branch, last.last_seq + 1) == (segment.branch, segment.first_seq):

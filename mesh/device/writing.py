@@ -1,4 +1,4 @@
-"""How runs are written down, in the transaction under way, whichever store holds their log."""
+"""Writes batches to any :class:`mesh.ports.Store`, within the caller's transaction."""
 
 from __future__ import annotations
 
@@ -11,30 +11,30 @@ from mesh.replication.events import Accepted
 from mesh.replication.frontier import Frontier
 
 
-def write_batches(store: Store, runs: Iterable[EntryBatch]) -> None:
-    """Write down runs of logs that have one branch and good signatures, in the transaction under way."""
-    for run in runs:
-        if run.first_seq == 0:
-            store.add_log(run.log_id, run.entries[0])
-            store.add_branch(run.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-        store.append_batch(run, 0, verified=True)
+def write_batches(store: Store, batches: Iterable[EntryBatch]) -> None:
+    """Write fully verified batches of unforked logs."""
+    for batch in batches:
+        if batch.first_seq == 0:
+            store.add_log(batch.log_id, batch.entries[0])
+            store.add_branch(batch.log_id, 0, 0, NO_PREV, parent=None, attached=True)
+        store.append_batch(batch, 0, verified=True)
 
 
-def deferred_write(accepted: Accepted, run: EntryBatch | PackedBatch) -> Callable[[Store], None]:
-    """What writes an accepted run down. It may wait for a while, so it holds on to nothing of it but `run`."""
+def deferred_write(accepted: Accepted, batch: EntryBatch | PackedBatch) -> Callable[[Store], None]:
+    """Return a function that stores an accepted batch. To save memory while queued, it does not retain `accepted`."""
     genesis, branch, parent = accepted.genesis.entry, accepted.branch, accepted.parent
     attached, verified = accepted.attached, accepted.signatures_verified
 
     def write(store: Store) -> None:
-        if run.first_seq == 0:
-            store.add_log(run.log_id, genesis)
-        store.add_branch(run.log_id, branch, run.first_seq, run.prev, parent=parent, attached=attached)
-        store.append_batch(run, branch, verified=verified)
+        if batch.first_seq == 0:
+            store.add_log(batch.log_id, genesis)
+        store.add_branch(batch.log_id, branch, batch.first_seq, batch.prev, parent=parent, attached=attached)
+        store.append_batch(batch, branch, verified=verified)
 
     return write
 
 
 def heights(frontier: Frontier, log_ids: Iterable[bytes]) -> dict[bytes, int]:
-    """How far these logs are held, each from its genesis. Those without a beginning are left out."""
+    """Return the stored height of each log, omitting logs whose genesis is not stored."""
     found = {log_id: frontier.logs[log_id].height for log_id in sorted(log_ids)}
     return {log_id: height for log_id, height in found.items() if height is not None}

@@ -1,7 +1,7 @@
-"""How a node applies the quotas of :mod:`mesh.core.quota` to replication. Pure.
+"""Applies the per-device quotas of :mod:`mesh.core.quota` to replication.
 
-Replicas may store different parts of what a device wrote beyond its quota. That device's logs are therefore set aside,
-so that the main digests still converge, and refusals are remembered, so that the surplus is not fetched again.
+Replicas may store different parts of what a device wrote beyond its quota. That device's logs are quarantined, so
+that the main digests still converge, and refusals are remembered, so that the surplus is not fetched again.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from mesh.replication.frontier import Frontier
 
 
 class Admission:
-    """The quota state of one node. Both arguments are watched, not copied."""
+    """The quota state of one node. Keeps live references to its arguments."""
 
     def __init__(self, frontier: Frontier, revocations: Revocations) -> None:
         self.quotas = Quotas(revocations)
@@ -33,31 +33,30 @@ class Admission:
 
     @property
     def has_surplus(self) -> bool:
-        """Whether the logs that are set aside may differ permanently between replicas."""
+        """True if quarantined logs may differ permanently between replicas."""
         return bool(self._limited or self._refused_tips)
 
-    def admit(self, genesis: Genesis, run: EntryBatch) -> bool:
-        """Decide whether a verified run may be stored, and remember a refusal."""
-        if self.quotas.admit(genesis, run):
+    def admit(self, genesis: Genesis, batch: EntryBatch) -> bool:
+        """Return True if a verified batch may be stored. Otherwise remember the refusal."""
+        if self.quotas.admit(genesis, batch):
             return True
-        self._refused_logs[run.log_id] = self.quotas.usage(genesis.certificate, genesis.lane)
+        self._refused_logs[batch.log_id] = self.quotas.usage(genesis.certificate, genesis.lane)
         if len(self._refused_logs) > REFUSALS_REMEMBERED_MAX:
             self._refused_logs.popitem(last=False)
-        self.refuse_tip(run)
+        self.refuse_tip(batch)
         return False
 
-    def refuse_tip(self, run: EntryBatch) -> None:
-        """Do not request the last entry of this run again until a revocation arrives."""
-        self._refused_tips[run.tip_id] = None
+    def refuse_tip(self, batch: EntryBatch) -> None:
+        """Stop requesting the batch's last entry until a revocation arrives."""
+        self._refused_tips[batch.tip_id] = None
         if len(self._refused_tips) > REFUSALS_REMEMBERED_MAX:
             self._refused_tips.popitem(last=False)
 
     def was_refused(self, log_id: bytes) -> bool:
-        """Whether a run of this log was refused."""
         return log_id in self._refused_logs
 
     def would_refuse(self, log_id: bytes, target: Position) -> bool:
-        """Whether requesting a log up to `target` is known to be pointless."""
+        """Return True if requesting the log up to `target` is known to be pointless."""
         if target.id in self._refused_tips:
             return True
         usage = self._refused_logs.get(log_id)
@@ -65,9 +64,9 @@ class Admission:
             return False
         return not self.quotas.cutoffs(usage.device, log_id)
 
-    def charge(self, genesis: Genesis, run: EntryBatch, effects: list[Effect]) -> None:
-        """Count a stored run. If its author is over quota, set its logs aside and report it once."""
-        usage = self.quotas.charge(genesis, run.log_id, charged_bytes(run))
+    def charge(self, genesis: Genesis, batch: EntryBatch, effects: list[Effect]) -> None:
+        """Charge a stored batch to its author. If that exceeds the quota, quarantine its logs and report it once."""
+        usage = self.quotas.charge(genesis, batch.log_id, charged_bytes(batch))
         device = usage.device
         if usage.is_limited and (report := (device.serial, usage.lane, usage.is_exceeded)) not in self._reported:
             self._reported.add(report)
@@ -78,7 +77,7 @@ class Admission:
                 for log_id in self.quotas.usage(device, lane).logs:
                     self._frontier.quarantine(log_id)
         elif device.serial in self._limited:
-            self._frontier.quarantine(run.log_id)
+            self._frontier.quarantine(batch.log_id)
 
     def reconsider(self) -> None:
         """Allow new requests after a revocation, whose cutoff may cover refused entries."""

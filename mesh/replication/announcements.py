@@ -1,8 +1,8 @@
-"""When neighbours hear of new heads that they are not sent: at once, or as a reminder a little later. Pure.
+"""Plumtree's lazy push: announce new log heads to peers that were not sent the entries themselves.
 
-Whoever may have nobody else to hear it from is told after `ANNOUNCE_PAUSE_S`. A neighbour that has some of a log, and
-is not fed it here, is fed it by somebody else: it is only reminded, after `REMIND_PAUSE_S`, of what it has not told us
-of by then. So what a lost link or a silent neighbour kept from it is found within a second.
+A peer that may have no other source gets an announcement after `ANNOUNCE_PAUSE_S`. A peer that knows the log but does
+not subscribe to it here has another tree parent. It only gets a *reminder* after `REMIND_PAUSE_S`, unless it has
+advertised the head by then. Reminders repair a broken tree in about a second.
 """
 
 from __future__ import annotations
@@ -20,17 +20,20 @@ from mesh.replication.messages import Announce
 from mesh.replication.peer import PeerState
 
 ANNOUNCE_PAUSE_S: Final = 0.01
-"""News is collected this long, so that many entries of one log cost one announcement."""
+"""Batching delay, so that a burst of entries in one log costs one announcement."""
 REMIND_PAUSE_S: Final = 0.4
-"""A head waits for one to two pauses: longer than a stalled packet takes, so that few entries come twice. Of two ends
-that might remind each other the one with the larger serial number pauses twice as long, so that mostly one does."""
+"""A reminder waits one to two pauses, which outlasts a stalled packet and so avoids most duplicate transfers. The
+end with the larger serial number waits twice as long, so that usually only one end sends it.
+"""
 QUARANTINE_LANE: Final = 3
-"""Behind control, money and telemetry."""
+"""Priority of quarantined logs: after control, money and telemetry."""
 
 
 class Announcer:
-    """The new heads of one node; `own` are its own logs, `serial` is its device's number, and `hops` tells how far
-    it is from the author of a log."""
+    """Schedules one node's announcements.
+
+    `own` are the ids of its own logs, `serial` is its certificate's, and `hops` gives its distance from a log's author.
+    """
 
     def __init__(self, frontier: Frontier, own: set[bytes], serial: int, hops: Callable[[bytes], int]) -> None:
         self._frontier = frontier
@@ -38,84 +41,83 @@ class Announcer:
         self._own = own
         self._serial = serial
         self.due_at = math.inf
-        """When :meth:`take_due` has something to tell; infinite where nothing waits."""
+        """Time of the next announcement or reminder; infinity if none is pending."""
         self._announce_at = math.inf
         self._remind_at = math.inf
-        """When the first neighbour is to be reminded of something."""
 
     def schedule(
         self,
         heads: Mapping[bytes, Position],
-        neighbours: Mapping[int, PeerState],
+        links: Mapping[int, PeerState],
         now: float,
-        at_once: AbstractSet[bytes] = frozenset(),
+        urgent: AbstractSet[bytes] = frozenset(),
     ) -> None:
-        """Note for each neighbour what of these new heads it should hear of, and when; of some logs `at_once`."""
-        for neighbour in neighbours.values():
-            if neighbour.live:
+        """Queue new heads for each peer that may lack them. Logs in `urgent` skip the reminder delay."""
+        for state in links.values():
+            if state.live:
                 for log_id, head in heads.items():
-                    if self._should_announce(neighbour, log_id, head):
-                        self._enqueue(neighbour, log_id, head, now, is_urgent=log_id in at_once)
+                    if self._should_announce(state, log_id, head):
+                        self._enqueue(state, log_id, head, now, is_urgent=log_id in urgent)
         self.due_at = min(self._announce_at, self._remind_at)
 
-    def take_due(self, neighbours: Mapping[int, PeerState], now: float) -> Iterator[tuple[int, Announce]]:
-        """What is to be announced now, by link."""
+    def take_due(self, links: Mapping[int, PeerState], now: float) -> Iterator[tuple[int, Announce]]:
+        """Dequeue the announcements that are due, as (link id, message)."""
         if now >= self._announce_at:
             self._announce_at = math.inf
-            for number, neighbour in neighbours.items():
-                if neighbour.announcements:
-                    news, neighbour.announcements = neighbour.announcements, {}
-                    yield from self._announce(number, neighbour, news)
+            for link_id, state in links.items():
+                if state.announcements:
+                    pending, state.announcements = state.announcements, {}
+                    yield from self._announce(link_id, state, pending)
         if now >= self._remind_at:
-            for number, neighbour in neighbours.items():
-                if now >= neighbour.remind_at:
-                    yield from self._announce(number, neighbour, self._take_reminders(neighbour, now))
-            self._remind_at = min((neighbour.remind_at for neighbour in neighbours.values()), default=math.inf)
+            for link_id, state in links.items():
+                if now >= state.remind_at:
+                    yield from self._announce(link_id, state, self._take_reminders(state, now))
+            self._remind_at = min((state.remind_at for state in links.values()), default=math.inf)
         self.due_at = min(self._announce_at, self._remind_at)
 
-    def _take_reminders(self, neighbour: PeerState, now: float) -> dict[bytes, Position]:
-        """Those that have waited for a whole pause; what has come since waits for the next."""
-        due, neighbour.due_reminders, neighbour.reminders = neighbour.due_reminders, neighbour.reminders, {}
-        is_waiting = bool(neighbour.due_reminders)
-        neighbour.remind_at = now + self._remind_pause_s(neighbour) if is_waiting else math.inf
+    def _take_reminders(self, state: PeerState, now: float) -> dict[bytes, Position]:
+        """Dequeue the reminders that have waited a full pause. Newer ones wait for the next round."""
+        due, state.due_reminders, state.reminders = state.due_reminders, state.reminders, {}
+        is_waiting = bool(state.due_reminders)
+        state.remind_at = now + self._remind_pause_s(state) if is_waiting else math.inf
         return due
 
     def lane_of(self, log: LogState) -> int:
-        """The order in which logs are served and told of, the lowest first."""
+        """Return the log's priority for transfers and announcements. Lower values go first."""
         return QUARANTINE_LANE if log.log_id in self._frontier.quarantined else int(log.genesis.lane)
 
-    def _enqueue(self, neighbour: PeerState, log_id: bytes, head: Position, now: float, *, is_urgent: bool) -> None:
-        is_fed_elsewhere = log_id in neighbour.has and log_id not in neighbour.eager and log_id not in self._own
-        if is_fed_elsewhere and not is_urgent and len(self._frontier.logs[log_id].branches) == 1:
-            if neighbour.remind_at == math.inf:
-                neighbour.remind_at = now + self._remind_pause_s(neighbour)
-                self._remind_at = min(self._remind_at, neighbour.remind_at)
-            neighbour.reminders[log_id] = head
+    def _enqueue(self, state: PeerState, log_id: bytes, head: Position, now: float, *, is_urgent: bool) -> None:
+        has_other_parent = log_id in state.has and log_id not in state.eager and log_id not in self._own
+        if has_other_parent and not is_urgent and len(self._frontier.logs[log_id].branches) == 1:
+            if state.remind_at == math.inf:
+                state.remind_at = now + self._remind_pause_s(state)
+                self._remind_at = min(self._remind_at, state.remind_at)
+            state.reminders[log_id] = head
         else:
-            neighbour.announcements[log_id] = head
+            state.announcements[log_id] = head
             self._announce_at = min(self._announce_at, now + ANNOUNCE_PAUSE_S)
 
-    def _remind_pause_s(self, neighbour: PeerState) -> float:
-        return REMIND_PAUSE_S if self._serial < neighbour.peer.serial else 2 * REMIND_PAUSE_S
+    def _remind_pause_s(self, state: PeerState) -> float:
+        return REMIND_PAUSE_S if self._serial < state.peer.serial else 2 * REMIND_PAUSE_S
 
-    def _should_announce(self, neighbour: PeerState, log_id: bytes, head: Position) -> bool:
-        """Whether a peer should hear of a head: not of one that it has, nor of one it is just bringing us past."""
-        known = neighbour.has.get(log_id)
+    def _should_announce(self, state: PeerState, log_id: bytes, head: Position) -> bool:
+        """Return False if the peer is known to have this head, or a later entry of an unforked log."""
+        known = state.has.get(log_id)
         if known is None or known == head:
             return known is None
         return head.seq >= known.seq or len(self._frontier.logs[log_id].branches) > 1
 
     def _announce(
-        self, number: int, neighbour: PeerState, news: Mapping[bytes, Position]
+        self, link_id: int, state: PeerState, pending: Mapping[bytes, Position]
     ) -> Iterator[tuple[int, Announce]]:
-        heads = [(log_id, head) for log_id, head in news.items() if self._should_announce(neighbour, log_id, head)]
+        heads = [(log_id, head) for log_id, head in pending.items() if self._should_announce(state, log_id, head)]
         for announce in self.build_announcements(heads):
-            yield number, announce
+            yield link_id, announce
 
     def build_announcements(self, heads: list[tuple[bytes, Position]]) -> Iterator[Announce]:
-        """Heads in frames, in the order of lanes, each frame with those of one distance."""
-        heads.sort(key=lambda each: (self.lane_of(self._frontier.logs[each[0]]), self._hops(each[0])))
-        for hops, group in groupby(heads, key=lambda each: self._hops(each[0])):
-            some = tuple(group)
-            for at in range(0, len(some), ANNOUNCE_LOGS_PER_FRAME_MAX):
-                yield Announce(some[at : at + ANNOUNCE_LOGS_PER_FRAME_MAX], hops)
+        """Pack heads into messages in priority order. All heads of a message share one hop count."""
+        heads.sort(key=lambda item: (self.lane_of(self._frontier.logs[item[0]]), self._hops(item[0])))
+        for hops, group in groupby(heads, key=lambda item: self._hops(item[0])):
+            same_distance = tuple(group)
+            for start in range(0, len(same_distance), ANNOUNCE_LOGS_PER_FRAME_MAX):
+                yield Announce(same_distance[start : start + ANNOUNCE_LOGS_PER_FRAME_MAX], hops)

@@ -1,8 +1,17 @@
-"""What two nodes say to find out where they differ. Pure.
+"""Anti-entropy: find the logs in which two nodes differ, by descending a three-level hash tree.
 
-Bucket digests name the buckets that differ; the digests of the logs in those name the logs; only these are summed up.
-So one new entry among thousands of logs costs two small messages, not a frontier. When it is time to say something is
-decided in :mod:`mesh.replication.digest_exchange`.
+::
+
+    leader                                follower
+           <---------- Digest ----------            the root digests differ
+           ----------- Buckets -------->            64 bucket digests
+           <-------- BucketLogs --------            log digests of the buckets that differ
+           -------- FrontierPart ------>            heads of the leader's differing logs
+           ------- SummaryRequest ----->            log digests that the leader does not know
+           <------- FrontierPart -------            heads of those logs
+
+Each end then fetches the heads that it lacks. One new entry among thousands of logs costs a few small messages.
+:mod:`.digest_exchange` decides when a comparison starts.
 """
 
 from __future__ import annotations
@@ -33,176 +42,182 @@ from mesh.replication.peer import PeerState
 from mesh.replication.progress import ProgressTracker
 
 QUARANTINE_PAUSE_S: Final = 5.0
-"""Logs that are set aside are compared at most this often on a link."""
+"""Minimum interval between comparisons of quarantined logs on a link."""
 QUARANTINE_PAUSE_S_MAX: Final = 600.0
-"""While a quota keeps replicas from holding the same logs, the pause doubles up to this. News is still announced."""
+"""While a quota prevents convergence, the interval doubles up to this. New heads are still announced."""
 CATCH_UP_PAUSE_S: Final = 0.25
-"""How often a link that is catching up is looked at, besides whenever something happens."""
+"""Polling interval for links that are catching up. They are also polled after every event."""
 LOGS_PER_FRAME: Final = 1024
-"""Digests or summaries in one frame of ours; a bucket that holds more takes a frame of its own."""
+"""Target number of digests or summaries per frame. A larger bucket gets its own frame."""
 
 
 class TooManyAdvertisedLogs(PeerError):
-    """A peer speaks of more logs than a venue can have."""
+    """The peer advertised more logs than a venue can have."""
 
 
 class AntiEntropy:
-    """For one node: tells its neighbours what it holds, and wants what they say they hold. `links` is watched."""
+    """Runs comparisons on all links of a node, and passes advertised heads to the fetch scheduler."""
 
     def __init__(
         self,
         frontier: Frontier,
         links: Mapping[int, PeerState],
-        intake: Ingester,
-        wants: FetchScheduler,
+        ingester: Ingester,
+        fetches: FetchScheduler,
         progress: ProgressTracker,
     ) -> None:
         self._frontier = frontier
         self._links = links
-        self._ingester = intake
-        self._fetches = wants
+        self._ingester = ingester
+        self._fetches = fetches
         self._progress = progress
         self._exchange = DigestExchange()
         self.link_up = self._exchange.link_up
         self.link_slow = self._exchange.link_slow
         self._quarantine_pauses: dict[int, tuple[int, float]] = {}
-        """By link: the admission version at the last comparison of logs that are set aside, and the next pause."""
+        """By link: the admission version at the last comparison of quarantined logs, and the next interval."""
         self.due_at = math.inf
-        """When links that are catching up are to be looked at again."""
+        """Time at which :meth:`advance` must next be called."""
 
-    def link_down(self, number: int) -> None:
-        self._exchange.link_down(number)
-        self._quarantine_pauses.pop(number, None)
+    def link_down(self, link_id: int) -> None:
+        self._exchange.link_down(link_id)
+        self._quarantine_pauses.pop(link_id, None)
 
     # -- Digests ---------------------------------------------------------------------------------------------------
 
-    def on_hello(self, number: int, digest: bytes, aside: bytes, now: float, effects: list[Effect]) -> None:
-        """The peer's hello was accepted."""
-        self._exchange.on_hello(number)
-        self.on_digest(number, digest, aside, now, effects)
+    def on_hello(
+        self, link_id: int, digest: bytes, quarantine_digest: bytes, now: float, effects: list[Effect]
+    ) -> None:
+        self._exchange.on_hello(link_id)
+        self.on_digest(link_id, digest, quarantine_digest, now, effects)
 
-    def on_digest(self, number: int, digest: bytes, aside: bytes, now: float, effects: list[Effect]) -> None:
-        """The peer told its digests: of most logs, and of those that are set aside."""
-        self._progress.on_digest(number, digest)
-        if self._exchange.on_received(number, digest, self._frontier.main_digest(), now):
-            self._send_buckets(number, effects)
-        if aside == self._frontier.quarantine_digest():
-            self._quarantine_pauses.pop(number, None)
+    def on_digest(
+        self, link_id: int, digest: bytes, quarantine_digest: bytes, now: float, effects: list[Effect]
+    ) -> None:
+        """Start a comparison of the main or the quarantined logs if their digests differ and one is due."""
+        self._progress.on_digest(link_id, digest)
+        if self._exchange.on_received(link_id, digest, self._frontier.main_digest(), now):
+            self._send_buckets(link_id, effects)
+        if quarantine_digest == self._frontier.quarantine_digest():
+            self._quarantine_pauses.pop(link_id, None)
         else:
-            self._compare_quarantined(number, now, effects)
+            self._compare_quarantined(link_id, now, effects)
 
-    def _compare_quarantined(self, number: int, now: float, effects: list[Effect]) -> None:
-        link, admission = self._links[number], self._ingester.admission
-        version, pause_s = self._quarantine_pauses.get(number, (admission.version, QUARANTINE_PAUSE_S))
+    def _compare_quarantined(self, link_id: int, now: float, effects: list[Effect]) -> None:
+        link, admission = self._links[link_id], self._ingester.admission
+        version, pause_s = self._quarantine_pauses.get(link_id, (admission.version, QUARANTINE_PAUSE_S))
         if version != admission.version or not admission.has_surplus:
             pause_s = QUARANTINE_PAUSE_S
         if now - link.quarantine_sent_at >= pause_s:
             link.quarantine_sent_at = now
-            self._quarantine_pauses[number] = admission.version, min(2 * pause_s, QUARANTINE_PAUSE_S_MAX)
-            self._send_frontier(number, self._frontier.quarantine_summaries(), effects)
+            self._quarantine_pauses[link_id] = admission.version, min(2 * pause_s, QUARANTINE_PAUSE_S_MAX)
+            self._send_frontier(link_id, self._frontier.quarantine_summaries(), effects)
 
-    def send_digest(self, number: int, now: float, effects: list[Effect]) -> None:
-        """Send our digests."""
+    def send_digest(self, link_id: int, now: float, effects: list[Effect]) -> None:
         digest = self._frontier.main_digest()
-        self._links[number].sent_at = now
-        self._exchange.on_sent(number, digest, now)
-        effects.append(Send(number, encode_message(Digest(digest, self._frontier.quarantine_digest()))))
+        self._links[link_id].sent_at = now
+        self._exchange.on_sent(link_id, digest, now)
+        effects.append(Send(link_id, encode_message(Digest(digest, self._frontier.quarantine_digest()))))
 
     def advance(self, now: float, effects: list[Effect], *, at_tick: bool) -> None:
-        """Do what is due on links that are catching up: at ticks even while a liar's offers keep something wanted."""
+        """Take the due actions on links that are catching up.
+
+        This normally waits for pending fetches. A tick does not, so that false advertisements cannot stall comparisons.
+        """
         if (at_tick or not self._fetches.pending_logs()) and self._exchange.is_due(now):
-            for number, step in self._exchange.take_actions(self._frontier.main_digest(), now):
-                match step:
+            for link_id, action in self._exchange.take_actions(self._frontier.main_digest(), now):
+                match action:
                     case DigestAction.SEND_DIGEST:
-                        self.send_digest(number, now, effects)
+                        self.send_digest(link_id, now, effects)
                     case DigestAction.COMPARE:
-                        self._send_buckets(number, effects)
+                        self._send_buckets(link_id, effects)
                     case DigestAction.IN_SYNC:
-                        effects.append(InSync(number))
+                        effects.append(InSync(link_id))
         if not self._exchange.is_catching_up:
             self.due_at = math.inf
         elif now >= self.due_at or self.due_at == math.inf:
             self.due_at = now + CATCH_UP_PAUSE_S
 
-    def _send_buckets(self, number: int, effects: list[Effect]) -> None:
-        effects.append(Send(number, encode_message(Buckets(tuple(self._frontier.bucket_digests())))))
+    def _send_buckets(self, link_id: int, effects: list[Effect]) -> None:
+        effects.append(Send(link_id, encode_message(Buckets(tuple(self._frontier.bucket_digests())))))
 
     # -- Logs ------------------------------------------------------------------------------------------------------
 
     def receive(
-        self, number: int, message: Buckets | BucketLogs | SummaryRequest | FrontierPart, effects: list[Effect]
+        self, link_id: int, message: Buckets | BucketLogs | SummaryRequest | FrontierPart, effects: list[Effect]
     ) -> None:
-        """Answer one message of a comparison."""
+        """Handle one message of a comparison."""
         match message:
             case Buckets(digests):
-                self._progress.on_buckets(number, digests)
-                effects += [Send(number, encode_message(answer)) for answer in bucket_logs(self._frontier, digests)]
+                self._progress.on_buckets(link_id, digests)
+                effects += [
+                    Send(link_id, encode_message(response)) for response in bucket_logs(self._frontier, digests)
+                ]
             case BucketLogs():
-                self._progress.on_bucket_logs(number, message.buckets)
-                found = diff_buckets(self._frontier, message)
-                self._links[number].has |= {log.log_id: log.heads()[-1] for log in found.same if log.heads()}
-                self._send_frontier(number, found.ours, effects)
-                if found.theirs is not None:
-                    effects.append(Send(number, encode_message(found.theirs)))
+                self._progress.on_bucket_logs(link_id, message.buckets)
+                diff = diff_buckets(self._frontier, message)
+                self._links[link_id].has |= {log.log_id: log.heads()[-1] for log in diff.same if log.heads()}
+                self._send_frontier(link_id, diff.ours, effects)
+                if diff.theirs is not None:
+                    effects.append(Send(link_id, encode_message(diff.theirs)))
             case SummaryRequest():
-                self._send_frontier(number, requested_summaries(self._frontier, message), effects)
+                self._send_frontier(link_id, requested_summaries(self._frontier, message), effects)
             case FrontierPart(logs):
                 for summary in logs:
-                    self._on_summary(number, summary)
+                    self._on_summary(link_id, summary)
 
-    def on_announce(self, number: int, message: Announce) -> None:
-        """The peer has new heads."""
-        has = self._links[number].has
+    def on_announce(self, link_id: int, message: Announce) -> None:
+        has = self._links[link_id].has
         for log_id, head in message.heads:
-            self._record_peer_head(number, log_id, max(head, has.get(log_id, head)))
+            self._record_peer_head(link_id, log_id, max(head, has.get(log_id, head)))
             if not self._is_behind(log_id, head):
-                self._offer(number, log_id, head)
+                self._offer(link_id, log_id, head)
 
-    def _send_frontier(self, number: int, logs: Sequence[LogSummary], effects: list[Effect]) -> None:
-        effects += [Send(number, encode_message(part)) for part in frontier_parts(self._frontier, logs)]
+    def _send_frontier(self, link_id: int, logs: Sequence[LogSummary], effects: list[Effect]) -> None:
+        effects += [Send(link_id, encode_message(part)) for part in frontier_parts(self._frontier, logs)]
 
-    def _on_summary(self, number: int, summary: LogSummary) -> None:
+    def _on_summary(self, link_id: int, summary: LogSummary) -> None:
         if summary.heads:
-            self._record_peer_head(number, summary.log_id, max(summary.heads))
+            self._record_peer_head(link_id, summary.log_id, max(summary.heads))
         for head in summary.heads:
             if len(summary.heads) > 1 or not self._is_behind(summary.log_id, head):
-                self._offer(number, summary.log_id, head)
+                self._offer(link_id, summary.log_id, head)
         if summary.log_id in self._frontier.logs:
-            for island in summary.detached:
-                self._offer(number, summary.log_id, island.tip, piece=True)
+            for segment in summary.detached:
+                self._offer(link_id, summary.log_id, segment.tip, allow_detached=True)
 
     def _is_behind(self, log_id: bytes, head: Position) -> bool:
-        """Whether a head is below ours, of a log with one branch: most likely its holder is merely behind.
+        """Return True if `head` is below our head of an unforked log, so the peer is probably just lagging.
 
-        If it forked, its own want shows that: its head is not on our chain.
+        If it is on a fork instead, the locator in its own request will reveal that.
         """
         log = self._frontier.logs.get(log_id)
         return log is not None and len(log.branches) == 1 and head.seq < log.branches[min(log.branches)].head.seq
 
-    def _offer(self, number: int, log_id: bytes, target: Position, *, piece: bool = False) -> None:
+    def _offer(self, link_id: int, log_id: bytes, target: Position, *, allow_detached: bool = False) -> None:
         if not self._ingester.overflows(log_id, target.seq) or self._ingester.is_below_cutoff(log_id):
-            self._fetches.offer(number, log_id, target, piece=piece)
+            self._fetches.offer(link_id, log_id, target, allow_detached=allow_detached)
 
-    def _record_peer_head(self, number: int, log_id: bytes, head: Position) -> None:
-        has = self._links[number].has
+    def _record_peer_head(self, link_id: int, log_id: bytes, head: Position) -> None:
+        has = self._links[link_id].has
         has[log_id] = head
         if len(has) > LOGS_MAX + len(self._frontier.logs):
-            raise TooManyAdvertisedLogs(f"the peer speaks of more than {LOGS_MAX} logs")
+            raise TooManyAdvertisedLogs(f"the peer advertises more than {LOGS_MAX} logs")
 
 
 @dataclass(frozen=True, slots=True)
 class BucketDiff:
-    """What the digests of a peer's logs show."""
+    """The result of comparing a peer's log digests with ours."""
 
     same: tuple[LogState, ...]
     ours: list[LogSummary]
-    """Logs that the peer does not hold as we do."""
+    """Our summaries of logs that the peer lacks or stores differently."""
     theirs: SummaryRequest | None
-    """What to ask about: logs that the peer holds otherwise than we do, or that we do not know."""
+    """A request for the peer's logs whose digests we do not recognise."""
 
 
 def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[BucketLogs]:
-    """The answer to a peer's bucket digests: the logs in those that differ, whole buckets in each frame."""
+    """Yield our log digests for the buckets that differ from `theirs`, with whole buckets in each frame."""
     ours = frontier.bucket_digests()
     buckets: set[int] = set()
     digests: list[bytes] = []
@@ -224,7 +239,6 @@ def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[BucketL
 
 
 def diff_buckets(frontier: Frontier, message: BucketLogs) -> BucketDiff:
-    """Compare what a peer has in some buckets with what is held here."""
     theirs = set(message.digests)
     ours: dict[bytes, bytes] = {}
     for index in sorted(message.buckets):
@@ -238,14 +252,14 @@ def diff_buckets(frontier: Frontier, message: BucketLogs) -> BucketDiff:
 
 
 def requested_summaries(frontier: Frontier, message: SummaryRequest) -> list[LogSummary]:
-    """What the peer asks about. What has changed meanwhile was announced, or shows when it is compared next."""
-    asked = set(message.digests)
-    every = (each for index in range(BUCKETS_COUNT) for each in frontier.bucket_logs(index).items())
-    return [frontier.logs[log_id].summary() for digest, log_id in every if digest in asked]
+    """Return the requested summaries. Logs that have changed since are left to announcements or the next round."""
+    requested = set(message.digests)
+    all_logs = (item for index in range(BUCKETS_COUNT) for item in frontier.bucket_logs(index).items())
+    return [frontier.logs[log_id].summary() for digest, log_id in all_logs if digest in requested]
 
 
 def frontier_parts(frontier: Frontier, logs: Sequence[LogSummary]) -> Iterator[FrontierPart]:
-    """Summaries in frames, in the order of lanes: what is told first is wanted first."""
+    """Pack summaries into frames in lane order, because the peer fetches logs in the order it learns of them."""
     by_lane = sorted(logs, key=lambda summary: frontier.logs[summary.log_id].genesis.lane)
-    for at in range(0, len(by_lane), LOGS_PER_FRAME):
-        yield FrontierPart(tuple(by_lane[at : at + LOGS_PER_FRAME]))
+    for start in range(0, len(by_lane), LOGS_PER_FRAME):
+        yield FrontierPart(tuple(by_lane[start : start + LOGS_PER_FRAME]))

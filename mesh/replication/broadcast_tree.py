@@ -1,12 +1,11 @@
-"""Who feeds this node which log: the trees that entries spread on, one a log.
+"""Parent selection for Plumtree's spanning trees. Each log has its own tree, rooted at its author.
 
-After Leitao, Pereira and Rodrigues, "Epidemic Broadcast Trees" (2007): the first neighbour to bring an entry goes on
-feeding that log, those that bring it again are asked to be quiet, and whoever announces what was missed is grafted back
-by a want. The author of a log feeds it to every neighbour, and is the best feeder there is.
+Follows Leitao, Pereira and Rodrigues, "Epidemic Broadcast Trees" (2007). The first peer to deliver a new entry becomes
+the parent, and peers that deliver duplicates are pruned. The author is always the preferred parent.
 
-Each hop may stall, so trees are kept short (there, 3.8): whoever sends or announces a log says over how many links it
-comes from its author, and a neighbour that is nearer takes over. Nobody has to tell the truth: a feeder that others
-overtook counts as farther away than it says, until it has brought entries again.
+Every hop can stall, so trees are kept shallow (section 3.8): batches and announcements carry the sender's hop count
+from the author, and a nearer peer replaces the parent. Hop counts are not trusted. A parent that is overtaken by
+another peer gets a distance penalty, which it works off by delivering further entries.
 """
 
 from __future__ import annotations
@@ -19,121 +18,117 @@ from typing import Final
 from mesh.limits import HOPS_MAX
 
 NEARER_BY: Final = 1
-"""Hops that a change of feeder must gain."""
+"""Minimum gain, in hops, for switching to another parent."""
 LATE_PENALTY_HOPS: Final = 2
-"""So much farther away does a feeder count each time that somebody else was first; each entry that it brings from then
-on, late or not, takes one back, once."""
+"""Added to a parent's distance each time it is overtaken. Each further delivery, late or not, removes one hop."""
 
 
 @dataclass(slots=True)
 class _Penalty:
     hops: int
     seq: int
-    """Only what is beyond this entry makes up for it."""
+    """Only deliveries beyond this seq reduce the penalty, so that repeating a batch earns nothing."""
 
 
 @dataclass(slots=True)
 class _PeerDistances:
-    """By log: what a neighbour said of its distance, and what is added to that."""
+    """A peer's claimed hop count and its penalty, by log id."""
 
     hops: dict[bytes, int] = field(default_factory=dict)
     penalties: dict[bytes, _Penalty] = field(default_factory=dict)
 
     def distance(self, log_id: bytes) -> int:
-        late = self.penalties.get(log_id)
-        return self.hops.get(log_id, HOPS_MAX) + (0 if late is None else late.hops)
+        penalty = self.penalties.get(log_id)
+        return self.hops.get(log_id, HOPS_MAX) + (0 if penalty is None else penalty.hops)
 
     def penalise(self, log_id: bytes, seq: int) -> None:
-        late = self.penalties.setdefault(log_id, _Penalty(0, seq - 1))
-        late.hops += LATE_PENALTY_HOPS
+        penalty = self.penalties.setdefault(log_id, _Penalty(0, seq - 1))
+        penalty.hops += LATE_PENALTY_HOPS
 
     def credit(self, log_id: bytes, seq: int) -> None:
-        late = self.penalties.get(log_id)
-        if late is not None and seq > late.seq:
-            late.hops, late.seq = late.hops - 1, seq
-            if not late.hops:
+        penalty = self.penalties.get(log_id)
+        if penalty is not None and seq > penalty.seq:
+            penalty.hops, penalty.seq = penalty.hops - 1, seq
+            if not penalty.hops:
                 del self.penalties[log_id]
 
 
 class BroadcastTrees:
-    """By log, the link that brings its newest entries. `own` are this device's own logs."""
+    """This node's parent link in each log's tree. It is the root for the logs in `own`."""
 
     def __init__(self, own: AbstractSet[bytes] = frozenset()) -> None:
         self._own = own
         self._parents: dict[bytes, int] = {}
         self.orphaned: dict[bytes, None] = {}
-        """Logs whose feeder is gone, until somebody looks for another."""
+        """Ordered set of logs whose parent link went down."""
         self._links: dict[int, _PeerDistances] = {}
 
     def hops(self, log_id: bytes) -> int:
-        """Over how many links a log comes from its author to here."""
+        """Return our distance from the log's author, or `HOPS_MAX` if it is unknown."""
         if log_id in self._own:
             return 0
-        feeder = self._parents.get(log_id)
-        return HOPS_MAX if feeder is None else min(HOPS_MAX, self._links[feeder].hops.get(log_id, HOPS_MAX) + 1)
+        parent = self._parents.get(log_id)
+        return HOPS_MAX if parent is None else min(HOPS_MAX, self._links[parent].hops.get(log_id, HOPS_MAX) + 1)
 
     def record_hops(self, link: int, log_id: bytes, hops: int) -> None:
-        """A neighbour says how far it is from the author of a log."""
         self._link(link).hops[log_id] = hops
 
     def distance(self, link: int, log_id: bytes) -> int:
-        """How far from the author of a log a neighbour counts as being, in hops."""
+        """Return the peer's claimed distance from the log's author plus its penalty."""
         return self._link(link).distance(log_id)
 
     def is_nearer(self, link: int, log_id: bytes) -> bool:
-        """Whether a neighbour should feed a log in the place of who does."""
-        feeder = self._parents.get(log_id)
-        if feeder is None or feeder == link:
+        """Return True if this peer should replace the log's current parent."""
+        parent = self._parents.get(log_id)
+        if parent is None or parent == link:
             return False
-        return self.distance(link, log_id) + NEARER_BY <= self.distance(feeder, log_id)
+        return self.distance(link, log_id) + NEARER_BY <= self.distance(parent, log_id)
 
     def on_batch(self, link: int, log_id: bytes, seq: int, *, is_new: bool, from_author: bool) -> int | None:
-        """Part of a log, up to `seq`, came on a link; `is_new` if any of it was not held.
+        """Update the parent after a batch ending at `seq` arrived, and return the link to prune, if any.
 
-        Returns the link whose peer is to be asked to be quiet, if there is one.
+        `is_new` is True if the batch contained an entry that we lacked.
         """
         self._link(link).credit(log_id, seq)
-        feeder = self._parents.get(log_id)
-        if feeder is None or feeder == link:
+        parent = self._parents.get(log_id)
+        if parent is None or parent == link:
             self._set_parent(link, log_id)
             return None
         if is_new and not from_author:
-            self._link(feeder).penalise(log_id, seq)
+            self._link(parent).penalise(log_id, seq)
             self._set_parent(link, log_id)
-            # It may be late this once; if it brings the same later, the nearer of both goes on.
+            # Do not prune for one delay. If the old parent delivers the duplicate, the nearer of the two stays.
             return None
-        if from_author or self.distance(link, log_id) < self.distance(feeder, log_id):
+        if from_author or self.distance(link, log_id) < self.distance(parent, log_id):
             self._set_parent(link, log_id)
-            return feeder
+            return parent
         return link
 
     def has_parent(self, log_id: bytes) -> bool:
-        """Whether somebody feeds us this log."""
         return log_id in self._parents
 
     def graft(self, link: int, log_id: bytes) -> int | None:
-        """A neighbour is asked for what will follow, before anything is missed; returns who fed the log until now."""
-        feeder = self._parents.get(log_id)
+        """Make `link` the log's parent, and return the previous one."""
+        parent = self._parents.get(log_id)
         self._set_parent(link, log_id)
-        return feeder
+        return parent
 
     def remove_parent(self, link: int, log_id: bytes) -> bool:
-        """A neighbour has a log from nobody, or from us: it feeds it no more. Whether it did until now."""
-        is_feeder = self._parents.get(log_id) == link
-        if is_feeder:
+        """Clear the log's parent if it is `link`. Return True if it was."""
+        was_parent = self._parents.get(log_id) == link
+        if was_parent:
             del self._parents[log_id]
-        return is_feeder
+        return was_parent
 
     def link_down(self, link: int) -> None:
         self._links.pop(link, None)
-        for log_id in [log_id for log_id, feeder in self._parents.items() if feeder == link]:
+        for log_id in [log_id for log_id, parent in self._parents.items() if parent == link]:
             del self._parents[log_id]
             self.orphaned[log_id] = None
 
     def take_orphaned(self) -> Iterator[bytes]:
-        """Logs whose feeder has gone since this was asked last."""
-        unfed, self.orphaned = self.orphaned, {}
-        return iter(unfed)
+        orphaned, self.orphaned = self.orphaned, {}
+        return iter(orphaned)
 
     def _link(self, link: int) -> _PeerDistances:
         return self._links.setdefault(link, _PeerDistances())

@@ -1,15 +1,13 @@
-"""When two nodes hold the same: who tells whose digest when, and when it is time to compare again.
+"""Timing for anti-entropy: when to send a digest, start a comparison, or report a link as in sync.
 
-A link is *catching up* from its hello, or from the moment when its ends told different digests, until both told the
-same one. Meanwhile each end tells its digest whenever it changed and nothing is wanted any more, so that both know
-within a round trip that they are in step. Once they are, news travels by announcement and digests only with the
-keepalives.
+A link is *catching up* from its hello, or from a digest mismatch, until both ends have sent the same digest. Meanwhile
+each end sends its digest whenever it has changed and no fetch is pending, so both detect convergence within a round
+trip. Once in sync, digests are sent only as keepalives.
 
-It ends: a digest is told once, and an equal one is answered only by a node whose own last word was another. While
-entries keep coming two nodes never hold the same at one moment: pauses grow, so that anti-entropy costs next to nothing
-where news travels well, and are short again once both were in step.
+The exchange terminates, because a node replies to a matching digest only if the last one it sent was different. Under
+continuous writes two digests rarely match, so the intervals back off exponentially until they do.
 
-One end of a link *leads*: it begins comparisons, and both learn from each.
+Only one end of a link, the *leader*, starts comparisons. Both ends learn from them.
 """
 
 from __future__ import annotations
@@ -24,23 +22,22 @@ from mesh.limits import LINK_SILENCE_S_MAX
 
 COMPARE_PAUSE_S: Final = 1.0
 COMPARE_PAUSE_S_MAX: Final = 8.0
-"""Differing digests start at most one comparison a link in this time, which doubles from one comparison to the next."""
+"""The interval between comparisons on a link doubles up to this."""
 SLOW_COMPARE_PAUSE_S: Final = 120.0
 """The pause on a slow link, where comparing hundreds of logs every few seconds would leave no bandwidth for entries."""
 DIGEST_PAUSE_S: Final = 0.05
 DIGEST_PAUSE_S_MAX: Final = 1.0
-"""Each end tells a new digest at most this often while it is not the peer's; the pause doubles each time."""
+"""The interval between mismatching digests doubles up to this."""
 
 
 class DigestAction(Enum):
-    """What to do on a link now."""
+    """The next step on a link that is catching up."""
 
     SEND_DIGEST = auto()
-    """Send our digest."""
     COMPARE = auto()
-    """Send our bucket digests: the peer answers with what it holds in those that differ."""
+    """Start a comparison by sending our bucket digests."""
     IN_SYNC = auto()
-    """Both ends hold the same; nothing is to be sent."""
+    """Report that both ends store the same entries."""
 
 
 @dataclass(slots=True)
@@ -54,21 +51,21 @@ class _Link:
     compare_pause_s: float = 0.0
     slow_until: float = -math.inf
     fresh: bool = True
-    """Something was heard since the link was looked at."""
+    """True if a digest arrived since the link was last polled."""
     due: bool = False
-    """The peer told a digest that differed, and no comparison was begun since."""
+    """True if a mismatch has not led to a comparison yet."""
 
 
 class DigestExchange:
-    """The digests told and heard on each link of one node. `ours` is always the node's digest now."""
+    """The digests sent and received on each link. The argument `ours` is always the node's current digest."""
 
     def __init__(self) -> None:
         self._links: dict[int, _Link] = {}
         self._catching_up: set[int] = set()
 
-    def link_up(self, link: int, told: bytes, *, leads: bool) -> None:
-        """A hello with this digest goes out on a new link; whether this end begins its comparisons."""
-        self._links[link] = _Link(leads, told)
+    def link_up(self, link: int, digest: bytes, *, leads: bool) -> None:
+        """Register a link whose outgoing hello carries `digest`."""
+        self._links[link] = _Link(leads, digest)
 
     def link_down(self, link: int) -> None:
         self._links.pop(link, None)
@@ -79,11 +76,10 @@ class DigestExchange:
         self._links[link].slow_until = now + LINK_SILENCE_S_MAX
 
     def on_hello(self, link: int) -> None:
-        """The peer's hello was accepted."""
         self._catching_up.add(link)
 
     def on_sent(self, link: int, digest: bytes, now: float) -> None:
-        """Our digest goes out on the link."""
+        """Record an outgoing digest, and back off if it closely follows the previous one."""
         state = self._links[link]
         if now - state.sent_at < 2 * state.send_pause_s:
             state.send_pause_s = min(DIGEST_PAUSE_S_MAX, 2 * state.send_pause_s)
@@ -92,7 +88,7 @@ class DigestExchange:
         state.sent, state.sent_at = digest, now
 
     def on_received(self, link: int, digest: bytes, ours: bytes, now: float) -> bool:
-        """The peer's digest arrived; True if a comparison is to be begun at once."""
+        """Record the peer's digest. Return True if a comparison should start now."""
         state = self._links[link]
         state.received, state.due, state.fresh = digest, digest != ours, True
         if state.due:
@@ -101,30 +97,29 @@ class DigestExchange:
 
     @property
     def is_catching_up(self) -> bool:
-        """Whether any link is catching up."""
         return bool(self._catching_up)
 
     def is_due(self, now: float) -> bool:
-        """Whether :meth:`take_actions` may have anything to say: asked at every event, where a digest costs more."""
+        """Return True if :meth:`take_actions` may yield anything. Avoids computing a digest on every event."""
         return any(
             state.fresh or now - state.sent_at >= state.send_pause_s
-            for state in (self._links[number] for number in self._catching_up)
+            for state in (self._links[link_id] for link_id in self._catching_up)
         )
 
     def take_actions(self, ours: bytes, now: float) -> Iterator[tuple[int, DigestAction]]:
-        """What to do now; to be asked when nothing is wanted any more, and at every tick."""
-        for number in sorted(self._catching_up):
-            state = self._links[number]
+        """Yield the due (link id, action) pairs. Call when no fetch is pending, and on every tick."""
+        for link_id in sorted(self._catching_up):
+            state = self._links[link_id]
             state.fresh = False
             same = state.received == ours
             if state.sent != ours and (same or now - state.sent_at >= state.send_pause_s):
-                yield number, DigestAction.SEND_DIGEST
+                yield link_id, DigestAction.SEND_DIGEST
             if same:
-                self._catching_up.discard(number)
+                self._catching_up.discard(link_id)
                 state.compare_pause_s = 0.0
-                yield number, DigestAction.IN_SYNC
+                yield link_id, DigestAction.IN_SYNC
             elif self._begin_comparison(state, now):
-                yield number, DigestAction.COMPARE
+                yield link_id, DigestAction.COMPARE
 
     @staticmethod
     def _begin_comparison(state: _Link, now: float) -> bool:

@@ -1,17 +1,12 @@
-"""Whose entries are on whose disk for good: what a holder may say, and what an author may count on.
+"""Durability acknowledgements: track which peers have this device's entries safely on disk.
 
-A copy counts as backing for someone else's money only after its holder's fsync. So a holder tells the author of a log,
-and nobody else, up to where its copy survives a power cut (`DurableAck`); the author remembers it in memory only, and
-begins
-with nothing after a start: what nobody has said again is taken to be on one device.
+After fsync, a replica sends `DurableAck` to the log's author only. The author keeps acknowledgements in memory, so
+after a restart it treats its entries as unreplicated until peers acknowledge them again.
 
-* A holder speaks for a log of which it holds one chain and which is not contested. Whoever forks a log makes its
-  copies say nothing: a seq would not tell which branch is kept.
-* Two that hold the same when they meet need no list: an empty one says that all of the author's entries which both
-  hellos cover are kept.
-* An author passes over what it cannot have meant: a log that is not its own, a seq that it never wrote. A device that
-  lost its newest entries hears of them from honest holders.
-* A copy of a device that was revoked backs nothing. From where an own log is contested on, nothing is backed.
+* Forked and untrusted logs are not acknowledged, because a seq does not identify a branch.
+* If both hellos carried the same digest, an empty acknowledgement stands for all the author's entries under it.
+* The author ignores logs and seqs that it does not have. Honest replicas send those after the author has lost data.
+* Replicas on revoked devices are not counted, and neither is the untrusted part of a log.
 """
 
 from __future__ import annotations
@@ -30,64 +25,67 @@ from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.messages import DurableAck, encode_message
 
 Heights: TypeAlias = "tuple[tuple[bytes, int], ...]"
-"""Log ids, each with a seq: everything of the log from its genesis up to there."""
+"""Pairs of (log id, seq), each meaning the whole log from its genesis to that seq."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnLogReplicas:
-    """One log of this device's own, and how far others keep it; -1 where nobody is known to keep anything."""
+    """The replication state of one of this device's own logs.
+
+    `kept_by_one` and `kept_by_two` are the highest seqs that are durable on at least one and two peers, or -1.
+    """
 
     log_id: bytes
     head_seq: int
     kept_by_one: int
     kept_by_two: int
     holders: tuple[DeviceCertificate, ...]
-    """Those that keep something of it, whoever keeps most first."""
+    """Devices that store part of the log, longest prefix first."""
     acknowledged_on: frozenset[int] = frozenset()
-    """The current links whose peers keep all of it. Unlike `holders`, this is not truncated."""
+    """Current links whose peers acknowledged the whole log. Unlike `holders`, this is not truncated."""
 
 
 @dataclass(slots=True)
 class _LinkAcks:
-    """What this device's hello on a link covered; whether the peer's covered the same."""
+    """A link's state: our digest and own heads at the hello, and whether the peer's hello shared that digest."""
 
     digest: bytes
     own_heads: dict[bytes, int]
     is_shared: bool = False
     serial: int = 0
-    """Of the peer, once its hello was accepted."""
+    """The peer's certificate serial, set by its hello."""
     acknowledged: dict[bytes, int] = field(default_factory=dict)
-    """Up to where the peer has said on this link that it keeps each own log."""
+    """The highest seq acknowledged on this link, by own log."""
 
 
 class DurabilityTracker:
-    """Both sides for one node. `own` are its own logs; all three arguments are watched, not copied."""
+    """Sends and receives acknowledgements for one node. Keeps live references to its arguments."""
 
-    def __init__(self, frontier: Frontier, own: AbstractSet[bytes], contested_from: Mapping[bytes, int]) -> None:
+    def __init__(self, frontier: Frontier, own: AbstractSet[bytes], untrusted_from: Mapping[bytes, int]) -> None:
         self._frontier = frontier
         self._own = own
-        self._untrusted_from = contested_from
+        self._untrusted_from = untrusted_from
         self._durable: dict[bytes, dict[bytes, int]] = {}
-        """By the author's log key: its logs, and up to where each is durable here."""
+        """Author's key -> log id -> highest seq that is durable here."""
         self._acknowledged: dict[bytes, dict[int, int]] = {}
-        """By own log: up to where each holder keeps it, by serial number."""
+        """Own log id -> replica's serial -> highest acknowledged seq."""
         self._holders: dict[int, DeviceCertificate] = {}
         self._links: dict[int, _LinkAcks] = {}
 
-    # -- What this device keeps of others ----------------------------------------------------------------------------
+    # -- As a replica ------------------------------------------------------------------------------------------------
 
     def on_stored(self, heights: Heights, links: Mapping[int, DeviceCertificate]) -> list[Send]:
-        """These heights are durable here: what to tell those of their authors that are linked."""
-        news: dict[bytes, dict[bytes, int]] = {}
+        """Record a completed fsync, and return acknowledgements for the authors that are connected."""
+        advanced: dict[bytes, dict[bytes, int]] = {}
         for log_id, seq in heights:
             author = self._frontier.logs[log_id].genesis.certificate.log_key
             logs = self._durable.setdefault(author, {})
             if seq > logs.get(log_id, -1):
-                logs[log_id] = news.setdefault(author, {})[log_id] = seq
-        return [said for link, peer in links.items() for said in self._build_acks(link, news.get(peer.log_key, {}))]
+                logs[log_id] = advanced.setdefault(author, {})[log_id] = seq
+        return [ack for link, peer in links.items() for ack in self._build_acks(link, advanced.get(peer.log_key, {}))]
 
     def link_up(self, link: int, digest: bytes) -> None:
-        """A hello with this digest goes out on a new link; it says nothing of logs that are set aside."""
+        """Remember which own entries the digest in our hello covers. It excludes quarantined logs."""
         own = self._own - self._frontier.quarantined
         self._links[link] = _LinkAcks(digest, {log_id: self._own_head(log_id) for log_id in own})
 
@@ -95,68 +93,66 @@ class DurabilityTracker:
         self._links.pop(link, None)
 
     def on_hello(self, link: int, peer: DeviceCertificate, digest: bytes) -> list[Send]:
-        """A peer begins to listen: it may have started anew, and know of nothing that is kept here.
+        """Acknowledge all of the peer's logs again, because it may have restarted.
 
-        So may this device, from a peer that lost its disk since: what it said on an earlier link counts no more.
+        Its earlier acknowledgements are discarded, because it may also have lost its disk.
         """
         for holders in self._acknowledged.values():
             holders.pop(peer.serial, None)
-        hello = self._links[link]
-        hello.is_shared = hello.digest == digest
-        hello.serial = peer.serial
-        kept = self._durable.get(peer.log_key, {})
-        if hello.is_shared and kept and self._is_all_durable(kept, peer):
+        state = self._links[link]
+        state.is_shared = state.digest == digest
+        state.serial = peer.serial
+        durable = self._durable.get(peer.log_key, {})
+        if state.is_shared and durable and self._is_all_durable(durable, peer):
             return [Send(link, encode_message(DurableAck(())))]
-        return self._build_acks(link, kept)
+        return self._build_acks(link, durable)
 
-    def _is_all_durable(self, kept: Mapping[bytes, int], peer: DeviceCertificate) -> bool:
-        """Whether everything that is held of a peer's logs is kept, and each of them is one chain."""
-        held = [log for log in self._frontier.logs.values() if log.genesis.certificate.log_key == peer.log_key]
-        return all(kept.get(log.log_id) == log.height and self._is_one_chain(log.log_id) for log in held)
+    def _is_all_durable(self, durable: Mapping[bytes, int], peer: DeviceCertificate) -> bool:
+        """Return True if all of the peer's logs here are fully durable and unforked."""
+        logs = [log for log in self._frontier.logs.values() if log.genesis.certificate.log_key == peer.log_key]
+        return all(durable.get(log.log_id) == log.height and self._is_one_chain(log.log_id) for log in logs)
 
     def _build_acks(self, link: int, heights: Mapping[bytes, int]) -> list[Send]:
         logs = [(log_id, seq) for log_id, seq in heights.items() if self._is_one_chain(log_id)]
-        parts = [logs[at : at + ACK_LOGS_PER_FRAME_MAX] for at in range(0, len(logs), ACK_LOGS_PER_FRAME_MAX)]
+        parts = [logs[start : start + ACK_LOGS_PER_FRAME_MAX] for start in range(0, len(logs), ACK_LOGS_PER_FRAME_MAX)]
         return [Send(link, encode_message(DurableAck(tuple(part)))) for part in parts]
 
     def _is_one_chain(self, log_id: bytes) -> bool:
         attached = sum(1 for _ in self._frontier.logs[log_id].attached())
         return attached == 1 and log_id not in self._untrusted_from
 
-    # -- What others keep of this device -----------------------------------------------------------------------------
+    # -- As an author ------------------------------------------------------------------------------------------------
 
-    def on_ack(self, link: int, kept: DurableAck, peer: DeviceCertificate) -> None:
-        """A peer says what it keeps of this device's own logs."""
-        hello = self._links[link]
-        everything = hello.own_heads.items() if hello.is_shared else ()
+    def on_ack(self, link: int, ack: DurableAck, peer: DeviceCertificate) -> None:
+        state = self._links[link]
+        implied = state.own_heads.items() if state.is_shared else ()
         self._holders[peer.serial] = peer
-        for log_id, seq in kept.logs or everything:
+        for log_id, seq in ack.logs or implied:
             if log_id not in self._own or seq > self._own_head(log_id):
                 continue
-            hello.acknowledged[log_id] = max(seq, hello.acknowledged.get(log_id, -1))
+            state.acknowledged[log_id] = max(seq, state.acknowledged.get(log_id, -1))
             holders = self._acknowledged.setdefault(log_id, {})
             holders[peer.serial] = max(seq, holders.get(peer.serial, -1))
             if len(holders) > TRACKED_REPLICAS_MAX:
                 del holders[min(holders, key=lambda serial: (holders[serial], serial))]
 
     def own_logs(self, revocations: Revocations) -> Iterator[OwnLogReplicas]:
-        """Every own log, and how far others keep it."""
         for log_id in sorted(self._own):
             head = self._own_head(log_id)
-            most = min(head, self._untrusted_from.get(log_id, head + 1) - 1)
-            kept = {
-                who: min(seq, most) for who, seq in self._acknowledged.get(log_id, {}).items() if who not in revocations
+            trusted_seq = min(head, self._untrusted_from.get(log_id, head + 1) - 1)
+            seqs = {
+                serial: min(seq, trusted_seq)
+                for serial, seq in self._acknowledged.get(log_id, {}).items()
+                if serial not in revocations
             }
-            most_first = sorted(kept, key=lambda serial: (-kept[serial], serial))
-            by_one, by_two = (*(kept[serial] for serial in most_first), -1, -1)[:2]
+            ranked = sorted(seqs, key=lambda serial: (-seqs[serial], serial))
+            by_one, by_two = (*(seqs[serial] for serial in ranked), -1, -1)[:2]
             links = frozenset(
                 link
-                for link, hello in self._links.items()
-                if hello.acknowledged.get(log_id) == head and hello.serial not in revocations
+                for link, state in self._links.items()
+                if state.acknowledged.get(log_id) == head and state.serial not in revocations
             )
-            yield OwnLogReplicas(
-                log_id, head, by_one, by_two, tuple(self._holders[serial] for serial in most_first), links
-            )
+            yield OwnLogReplicas(log_id, head, by_one, by_two, tuple(self._holders[serial] for serial in ranked), links)
 
     def _own_head(self, log_id: bytes) -> int:
         return self._frontier.logs[log_id].branches[OWN_BRANCH].head.seq

@@ -1,6 +1,6 @@
-"""What happens to a node, and what it asks for: the whole interface of :class:`mesh.replication.node.Node`, as data.
+"""The inputs (events) and outputs (effects) of :class:`mesh.replication.node.Node`.
 
-A *link* is one connection to one authenticated peer; its number is given by whoever carries out the effects.
+A `link` is the id of a connection to an authenticated peer, assigned by the caller. A `run` is a batch of entries.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from mesh.replication.frontier import Segment
 
 @dataclass(frozen=True, slots=True)
 class LinkUp:
-    """A connection is authenticated: TLS handshake done, certificate of this venue. A revoked one is closed at once."""
+    """A peer completed the TLS handshake with a certificate of this venue. The node closes it if that is revoked."""
 
     link: int
     peer: DeviceCertificate
@@ -44,23 +44,23 @@ class LinkSlow:
 
 @dataclass(frozen=True, slots=True)
 class LinkDown:
-    """A connection ended, for whatever reason."""
+    """A connection ended."""
 
     link: int
 
 
 @dataclass(frozen=True, slots=True)
 class OwnAppended:
-    """Entries of one of this device's own logs are on its disk (fsync returned)."""
+    """This device appended entries to one of its own logs, and fsync has returned."""
 
     run: EntryBatch
 
 
 @dataclass(frozen=True, slots=True)
 class Located:
-    """The store found where an answer to a want starts: after `after`, the first position of the locator it holds.
+    """The store resolved the locator of a :class:`Serve`.
 
-    `after` is None when nothing of the locator is on the chain: the answer starts at the log's beginning.
+    `after` is the first locator position on the served chain, or None if the transfer starts at the beginning.
     """
 
     link: int
@@ -71,7 +71,7 @@ class Located:
 
 @dataclass(frozen=True, slots=True)
 class ReadBackDone:
-    """Answer to :class:`ReadBack`: for each piece the raw entries of its segments, in order."""
+    """The result of a :class:`ReadBack`: one list of raw entries per requested range."""
 
     token: int
     entries: Sequence[Sequence[bytes]]
@@ -79,7 +79,7 @@ class ReadBackDone:
 
 @dataclass(frozen=True, slots=True)
 class SignatureFailed:
-    """The background check found an entry below a verified one whose own signature is bad: its author's doing."""
+    """Background verification found a bad signature. A valid later entry links to it, so the author is at fault."""
 
     log_id: bytes
     seq: int
@@ -87,14 +87,14 @@ class SignatureFailed:
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """Others' logs are on this device's disk for good up to these seqs, each from its genesis (fsync returned)."""
+    """Fsync has returned for these (log id, seq) prefixes of other devices' logs."""
 
     heights: tuple[tuple[bytes, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class BatchImported:
-    """A person brought a run in a file: it passed the rules of its log, and every signature in it was verified."""
+    """A batch was imported from a file. The caller has validated it and verified every signature."""
 
     genesis: Genesis
     run: EntryBatch
@@ -102,12 +102,12 @@ class BatchImported:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time passed: the node's deadline is here."""
+    """The node's deadline has passed."""
 
 
 @dataclass(frozen=True, slots=True)
 class ZoneChanged:
-    """The device was carried into another zone: its links end, and it meets whoever is there."""
+    """The device moved to another zone, which closes all its links."""
 
     zone: str
 
@@ -132,7 +132,7 @@ Event: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Put these bytes on a link, after everything sent before."""
+    """Write bytes to a link, in order."""
 
     link: int
     data: bytes
@@ -140,7 +140,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Close:
-    """End a link; `reason` is for people. `blame_peer` is False when nobody did anything wrong."""
+    """Close a link. `reason` is human-readable, and `blame_peer` is True for a protocol violation."""
 
     link: int
     reason: str
@@ -149,10 +149,10 @@ class Close:
 
 @dataclass(frozen=True, slots=True)
 class Serve:
-    """Send pieces of a log on a link: runs up to the end of the last segment.
+    """Transfer segments of a log to a peer.
 
-    What is `pushed` starts at the first segment. An answer to a want starts after the first position of `locator` that
-    lies on the segments, reports it as :class:`Located`, and begins with a plan.
+    An eager push (`pushed`) sends all segments. A response to a `Want` skips everything up to the first `locator`
+    position on the segments, reports that position as :class:`Located`, and starts with a `TransferPlan`.
     """
 
     link: int
@@ -162,16 +162,16 @@ class Serve:
     lane: int
     pushed: bool
     hops: int = HOPS_MAX
-    """Over how many links the log comes from its author to here."""
+    """Our distance from the log's author."""
     blob: bytes = field(default=b"", compare=False, repr=False)
-    """What is pushed, as it travels: spares reading the store. Empty where that has to be read."""
+    """The encoded batch of a small push, which saves a store read. Otherwise empty."""
 
 
 @dataclass(frozen=True, slots=True)
 class Accepted:
-    """A run passed every rule: store it under this branch, unless it is on the disk already, and fold it.
+    """Store a valid batch under `branch`, unless it is already `on_disk`, and apply it to the views.
 
-    What arrives for one of this device's own logs was signed with its key by somebody else; it is stored all the same.
+    This includes entries of our own logs that another machine signed with our key.
     """
 
     run: EntryBatch
@@ -185,7 +185,7 @@ class Accepted:
 
 @dataclass(frozen=True, slots=True)
 class Relabel:
-    """An island was joined: its stored runs belong to branch `into` now."""
+    """Move the stored batches of a detached segment to branch `into`, whose head has reached it."""
 
     log_id: bytes
     branch: int
@@ -194,7 +194,7 @@ class Relabel:
 
 @dataclass(frozen=True, slots=True)
 class Attached:
-    """An island turned out to be a fork: its stored branch hangs from `parent` now."""
+    """Record that a detached segment has turned out to be a fork of branch `parent`."""
 
     log_id: bytes
     branch: int
@@ -203,7 +203,7 @@ class Attached:
 
 @dataclass(frozen=True, slots=True)
 class ReadBack:
-    """Read these pieces (segments of one chain each) from the store and answer with :class:`ReadBackDone`."""
+    """Read ranges (`pieces`) of consecutive segments from the store, and reply with :class:`ReadBackDone`."""
 
     token: int
     log_id: bytes
@@ -220,7 +220,7 @@ class AppendProof:
 
 @dataclass(frozen=True, slots=True)
 class LogUntrusted:
-    """Entries of a log from `from_seq` on count for nothing until somebody rules: it forked, or a signature is bad."""
+    """A log has a fork or bad signature at `from_seq`. It is untrusted from there until a revocation resolves it."""
 
     log_id: bytes
     from_seq: int
@@ -228,14 +228,14 @@ class LogUntrusted:
 
 @dataclass(frozen=True, slots=True)
 class Revoked:
-    """The authority's word about a device is new here: keep the statement in own.db, and let the views know."""
+    """A new revocation arrived. Store it in own.db and apply it to the views."""
 
     statement: RevocationStatement
 
 
 @dataclass(frozen=True, slots=True)
 class PeerPlan:
-    """A peer says how much it is about to send of one log: for progress bars."""
+    """A peer announced the size of a transfer. Used only to display progress."""
 
     link: int
     log_id: bytes
@@ -245,7 +245,7 @@ class PeerPlan:
 
 @dataclass(frozen=True, slots=True)
 class PeerReady:
-    """A peer's hello was accepted: from here on this link carries logs."""
+    """The peer's hello was accepted, and replication starts on this link."""
 
     link: int
     peer: DeviceCertificate
@@ -253,14 +253,14 @@ class PeerReady:
 
 @dataclass(frozen=True, slots=True)
 class InSync:
-    """This node and its peer hold the same entries: neither has anything to give. Said after each catching up."""
+    """Both ends of a link store the same entries. Emitted each time the link has caught up."""
 
     link: int
 
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """Something a person looking after this node may want to know; nothing has to be done."""
+    """A diagnostic message for the operator."""
 
     text: str
 

@@ -1,12 +1,13 @@
-"""What becomes of a run that passed the rules of its log: extension, duplicate, fork, or island. Pure.
+"""Adds validated batches to the frontier, and detects equivocation. A batch is one of:
 
-* It extends the head of a branch: the usual case.
-* Everything in it is held already: nothing happens.
-* It leaves a branch below its head: a fork. It is kept as a branch of its own, proven where both entries are signed,
-  and contested from there. Only the store knows old ids, so placing it may have to wait for a :class:`ReadBack`.
-* Nothing that is held reaches it: an island. Each of its signatures is verified first, because nothing vouches for it.
+* An extension of a branch: the usual case.
+* A duplicate, which is ignored.
+* A fork: the author signed two entries with one seq. Both branches are stored, the log is untrusted from that seq, and
+  a fork proof is published if both signatures are valid.
+* A detached segment, whose predecessor is missing. All its signatures are verified before it is stored.
 
-A fork never stalls another log and never blames who relays it.
+Most entry ids are only on disk, so classifying a batch may have to wait for a :class:`ReadBack`. A fork never stalls
+another log, and the peer that relays it is not blamed.
 """
 
 from __future__ import annotations
@@ -31,54 +32,32 @@ from mesh.limits import (
     PROOF_BYTES_PER_DEVICE_MAX,
     UNTRUSTED_BYTES_PER_LOG_MAX,
 )
+from mesh.replication import events, placement
 from mesh.replication.admission import Admission
-from mesh.replication.events import (
-    Accepted,
-    AppendProof,
-    Attached,
-    Effect,
-    LogUntrusted,
-    Note,
-    ReadBack,
-    Relabel,
-    Revoked,
-)
-from mesh.replication.frontier import (
-    Branch,
-    Duplicate,
-    Extends,
-    Forks,
-    Frontier,
-    LogState,
-    NeedsComparison,
-    Placement,
-    Segment,
-    TooManyBranches,
-    Unconnected,
-    place_compared,
-)
+from mesh.replication.events import Effect, Note
+from mesh.replication.frontier import Branch, Frontier, LogState, Segment, TooManyBranches
 
 OWN_BRANCH: Final = 0
-"""In a log of this device's own, the branch that this device writes; what others sign with its key is another."""
+"""The branch of an own log that this device writes. Entries signed elsewhere with its key get other branches."""
 COMPARISONS_MAX: Final = 64
-"""Runs that may wait for the store at once; more are dropped and come back by anti-entropy."""
+"""Batches that may wait for a store read at once. Further ones are dropped, and anti-entropy fetches them again."""
 
 
 @dataclass(frozen=True, slots=True)
 class _PendingPlacement:
-    """A run that waits for what the store holds in its place."""
+    """A read of the stored entries that a batch overlaps."""
 
-    run: EntryBatch
-    compare: NeedsComparison
+    batch: EntryBatch
+    comparison: placement.NeedsComparison
 
     @property
     def log_id(self) -> bytes:
-        return self.run.log_id
+        return self.batch.log_id
 
 
 @dataclass(frozen=True, slots=True)
 class _PendingAttachment:
-    """An island that may leave a branch below its head; the entries around that place are being read."""
+    """A read that tests whether a detached segment forks from a branch."""
 
     log_id: bytes
     detached: Branch
@@ -87,18 +66,18 @@ class _PendingAttachment:
 
 @dataclass(frozen=True, slots=True)
 class _PendingProof:
-    """Two entries with one seq in two branches; both are being read."""
+    """A read of the two conflicting entries for a fork proof."""
 
     log_id: bytes
     seq: int
 
 
 class Ingester:
-    """Places runs in a frontier. `new_heads` collects what neighbours should hear of, until somebody takes it."""
+    """Updates the frontier and the trust state. The node drains `new_heads` to announce them."""
 
     def __init__(self, frontier: Frontier, root: VenueRoot) -> None:
         self.own: set[bytes] = set()
-        """This device's own logs."""
+        """Ids of this device's own logs."""
         self.untrusted_from: dict[bytes, int] = {}
         self.revocations = Revocations()
         self.admission = Admission(frontier, self.revocations)
@@ -106,53 +85,51 @@ class Ingester:
         self.frontier = frontier
         self._root = root
         self._proven: dict[bytes, int] = {}
-        """The lowest seq at which a fork of a log is proven in somebody's control log."""
+        """The lowest seq with a published fork proof, by log."""
         self._proof_bytes: Counter[int] = Counter()
         """Size of the fork proofs published by this process, by the serial of the device that forked."""
         self._untrusted_bytes: dict[bytes, int] = {}
-        """By log that is set aside: what was taken in of it that counts for nothing."""
+        """Bytes accepted beyond the trusted prefix, by quarantined log."""
         self._overflowing: set[bytes] = set()
         self._pending_reads: dict[int, _PendingPlacement | _PendingAttachment | _PendingProof] = {}
         self._tokens = 0
 
-    def offer(self, genesis: Genesis, run: EntryBatch, effects: list[Effect]) -> bool:
-        """Take in a verified run, opening its log if needed. Returns False if its author's quota has no room."""
-        if not self.admission.admit(genesis, run):
+    def offer(self, genesis: Genesis, batch: EntryBatch, effects: list[Effect]) -> bool:
+        """Ingest a verified batch, opening its log if needed. Return False if its author is over quota."""
+        if not self.admission.admit(genesis, batch):
             return False
-        if run.log_id not in self.frontier.logs:
-            self.quarantine_if_revoked(self.frontier.open_log(run.log_id, genesis))
+        if batch.log_id not in self.frontier.logs:
+            self.quarantine_if_revoked(self.frontier.open_log(batch.log_id, genesis))
             if len(self.frontier.logs) == LOGS_MAX + 1:
                 effects.append(Note(f"this venue has more than {LOGS_MAX} logs: upgrade devices that refuse new ones"))
-            if run.first_seq:
-                self._ingest(validate_batch(run.log_id, [genesis.entry]), effects)
-        self._ingest(run, effects)
+            if batch.first_seq:
+                self._ingest(validate_batch(batch.log_id, [genesis.entry]), effects)
+        self._ingest(batch, effects)
         return True
 
-    def _ingest(self, run: EntryBatch, effects: list[Effect]) -> None:
-        """Place a run that passed every rule, piece by piece where islands begin inside it."""
-        log = self.frontier.logs[run.log_id]
-        room = self._trim_to_budget(run, effects)
-        if room is None:
+    def _ingest(self, batch: EntryBatch, effects: list[Effect]) -> None:
+        log = self.frontier.logs[batch.log_id]
+        trimmed = self._trim_to_budget(batch, effects)
+        if trimmed is None:
             return
-        run = room
+        batch = trimmed
         self._connect_detached(log, effects)
-        for piece in self.frontier.split(run):
-            self._place(piece, self.frontier.place(piece), effects)
+        for part in placement.split_at_detached(log, batch):
+            self._place(part, placement.place(log, part), effects)
         self._connect_detached(log, effects)
 
     def quarantine_if_revoked(self, log: LogState) -> None:
-        """A log begins to be held: whether it is compared with the others is known from what was heard before."""
         if log.genesis.certificate.serial in self.revocations:
             self.frontier.quarantine(log.log_id)
 
     def on_restored(self, log: LogState, effects: list[Effect]) -> None:
-        """The branches of a log are back: not every fork has a proof in a control log that says where it began."""
+        """Rediscover a log's forks at startup, because not every fork has a published proof."""
         forked_at = [branch.from_seq for branch, _ in log.forks()]
         if forked_at:
             self.distrust(log.log_id, min(forked_at), effects)
 
     def overflows(self, log_id: bytes, seq: int) -> bool:
-        """Whether an entry of a log that is set aside counts for nothing, and there is no room for more such."""
+        """Return True if `seq` is in the untrusted part of a quarantined log that has used up its byte budget."""
         if (
             log_id not in self.frontier.quarantined
             or self._untrusted_bytes.get(log_id, 0) < UNTRUSTED_BYTES_PER_LOG_MAX
@@ -161,215 +138,225 @@ class Ingester:
         return seq >= self._first_untrusted_seq(log_id)
 
     def is_below_cutoff(self, log_id: bytes) -> bool:
-        """Whether a revocation names an entry beyond every head of this held log."""
+        """Return True if a revocation's cutoff lies beyond every stored head of the log."""
         log = self.frontier.logs[log_id]
         height = max((head.seq for head in log.heads()), default=-1)
         return any(cutoff.seq > height for cutoff in self.admission.quotas.cutoffs(log.genesis.certificate, log_id))
 
-    def _trim_to_budget(self, run: EntryBatch, effects: list[Effect]) -> EntryBatch | None:
-        """The run, or what there is room for of a log that is set aside: all that may count, and so much besides."""
-        log_id = run.log_id
-        if not self.overflows(log_id, run.last_seq):
-            return run
+    def _trim_to_budget(self, batch: EntryBatch, effects: list[Effect]) -> EntryBatch | None:
+        """Return the whole batch or, once the budget for untrusted bytes is spent, its trusted prefix if any."""
+        log_id = batch.log_id
+        if not self.overflows(log_id, batch.last_seq):
+            return batch
         if log_id not in self._overflowing:
             self._overflowing.add(log_id)
             name = self.frontier.logs[log_id].genesis.certificate.name
-            most = f"more than {UNTRUSTED_BYTES_PER_LOG_MAX} bytes of what counts for nothing are not kept here"
-            effects.append(Note(f"log {log_id.hex()} of {name} forked or was revoked, and goes on: {most}"))
-        free = self._first_untrusted_seq(log_id) - run.first_seq
-        return run.front(min(free, len(run.ids))) if free > 0 else None
+            limit = f"more than {UNTRUSTED_BYTES_PER_LOG_MAX} bytes of untrusted entries are not stored"
+            effects.append(Note(f"log {log_id.hex()} of {name} forked or was revoked, and is still growing: {limit}"))
+        trusted_count = self._first_untrusted_seq(log_id) - batch.first_seq
+        return batch.front(min(trusted_count, len(batch.ids))) if trusted_count > 0 else None
 
     def _first_untrusted_seq(self, log_id: bytes) -> int:
-        """The seq from which on nothing of a log that is set aside can count as things are."""
+        """Return the end of the trusted prefix. A revocation's cutoff takes precedence over forks."""
         serial = self.frontier.logs[log_id].genesis.certificate.serial
         if serial in self.revocations:
-            cuts = self.revocations.cuts(serial, log_id)
-            return max((cut.seq + 1 for cut in cuts if cut is not None), default=0)
+            cutoffs = self.revocations.cuts(serial, log_id)
+            return max((cutoff.seq + 1 for cutoff in cutoffs if cutoff is not None), default=0)
         return self.untrusted_from.get(log_id, ENTRY_SEQ_MAX)
 
-    def _place(self, run: EntryBatch, placement: Placement | NeedsComparison, effects: list[Effect]) -> None:
-        log = self.frontier.logs[run.log_id]
-        match placement:
-            case Extends(branch, new) if branch.number == OWN_BRANCH and log.log_id in self.own:
-                # Signed with this device's key, and not by this process: kept beside the log that it goes on writing.
+    def _place(
+        self, batch: EntryBatch, result: placement.Placement | placement.NeedsComparison, effects: list[Effect]
+    ) -> None:
+        log = self.frontier.logs[batch.log_id]
+        match result:
+            case placement.Extends(branch, new) if branch.number == OWN_BRANCH and log.log_id in self.own:
+                # Another machine signed this with our key. It must not move the head that we append to.
                 self._add_branch(log, new, branch, effects)
-            case Extends(branch, new) if branch.attached:
+            case placement.Extends(branch, new) if branch.attached:
                 self.frontier.extend(branch, new)
                 self.accept(log, branch, new, effects)
-            case Extends(island, new):
+            case placement.Extends(detached, new):
                 if self._all_signed(log, new, effects):
-                    self.frontier.extend(island, new)
-                    self.accept(log, island, new, effects, verified=True)
-            case Duplicate():
+                    self.frontier.extend(detached, new)
+                    self.accept(log, detached, new, effects, verified=True)
+            case placement.Duplicate():
                 pass
-            case NeedsComparison(candidates):
+            case placement.NeedsComparison(candidates):
                 if len(self._pending_reads) < COMPARISONS_MAX:
-                    pieces = [candidate.segments for candidate in candidates]
-                    self._read_back(_PendingPlacement(run, placement), run.log_id, pieces, effects)
-            case Forks(parent, new, _) if parent.attached:
+                    ranges = [candidate.segments for candidate in candidates]
+                    self._read_back(_PendingPlacement(batch, result), batch.log_id, ranges, effects)
+            case placement.Forks(parent, new, _) if parent.attached:
                 self._add_branch(log, new, parent, effects)
-            case Forks(_, new, _):
+            case placement.Forks(_, new, _):
                 self._add_unconnected(log, new, effects)
-            case Unconnected():
-                self._add_unconnected(log, run, effects)
+            case placement.Unconnected():
+                self._add_unconnected(log, batch, effects)
 
-    def _add_unconnected(self, log: LogState, run: EntryBatch, effects: list[Effect]) -> None:
+    def _add_unconnected(self, log: LogState, batch: EntryBatch, effects: list[Effect]) -> None:
         if not log.branches:
-            self.accept(log, self.frontier.add_branch(run, None, attached=True), run, effects)
-        elif self._all_signed(log, run, effects):
-            self._add_branch(log, run, None, effects)
+            self.accept(log, self.frontier.add_branch(batch, None, attached=True), batch, effects)
+        elif self._all_signed(log, batch, effects):
+            self._add_branch(log, batch, None, effects)
 
-    def _add_branch(self, log: LogState, run: EntryBatch, parent: Branch | None, effects: list[Effect]) -> None:
-        """Hold a fork, or an island where there is no parent."""
+    def _add_branch(self, log: LogState, batch: EntryBatch, parent: Branch | None, effects: list[Effect]) -> None:
+        """Store a fork of `parent`, or a detached segment if `parent` is None."""
         cutoffs = self.admission.quotas.cutoffs(log.genesis.certificate, log.log_id)
-        missing = (one for one in cutoffs if not self.frontier.holds(log.log_id, one, False))
-        allowed = branches_allowed(run, len(log.branches), missing)
+        missing = (cutoff for cutoff in cutoffs if not self.frontier.holds(log.log_id, cutoff, False))
+        allowed = branches_allowed(batch, len(log.branches), missing)
         try:
-            branch = self.frontier.add_branch(run, parent, attached=parent is not None, branches_max=allowed)
+            branch = self.frontier.add_branch(batch, parent, attached=parent is not None, branches_max=allowed)
         except TooManyBranches as error:
-            # Its author's doing; whoever relays it is blameless. It stays where it was received.
+            # The author is at fault, not the relay, so the link stays open.
             effects.append(Note(str(error)))
             if parent is not None and not log.detached():  # Otherwise there may be room once a gap is filled.
-                self.admission.refuse_tip(run)
+                self.admission.refuse_tip(batch)
             return
-        self.accept(log, branch, run, effects, verified=parent is None)
+        self.accept(log, branch, batch, effects, verified=parent is None)
         if len(log.branches) == BRANCHES_PER_LOG_MAX:
             self._prove_lowest_fork(log, effects)
 
     def _prove_lowest_fork(self, log: LogState, effects: list[Effect]) -> None:
-        """No more branches are kept: the one that told of the lowest fork may reach nobody else from now on."""
+        """Prove the earliest fork of a log at its branch limit, because peers may no longer accept that branch."""
         lowest = self.untrusted_from.get(log.log_id)
         if lowest is None or not self._needs_proof(log, lowest):
             return
         for fork, parent in log.forks():
             if fork.from_seq == lowest:
-                pieces = [log.path(branch, lowest, lowest) for branch in (parent, fork)]
-                self._read_back(_PendingProof(log.log_id, lowest), log.log_id, pieces, effects)
+                ranges = [log.path(branch, lowest, lowest) for branch in (parent, fork)]
+                self._read_back(_PendingProof(log.log_id, lowest), log.log_id, ranges, effects)
                 return
 
-    def _all_signed(self, log: LogState, run: EntryBatch, effects: list[Effect]) -> bool:
-        """An island is folded before anything vouches for its place, so each signature in it must be good."""
-        bad = first_bad_signature(run, log.genesis.certificate.log_key)
-        if bad is not None:
-            effects.append(Note(f"a piece of log {log.log_id.hex()} has a bad signature at seq {bad}: not kept"))
-        return bad is None
+    def _all_signed(self, log: LogState, batch: EntryBatch, effects: list[Effect]) -> bool:
+        """Verify every signature. Detached entries reach the views before a chain connects them to the genesis."""
+        bad_seq = first_bad_signature(batch, log.genesis.certificate.log_key)
+        if bad_seq is not None:
+            effects.append(
+                Note(f"a detached segment of log {log.log_id.hex()} has a bad signature at seq {bad_seq}: not stored")
+            )
+        return bad_seq is None
 
     def _connect_detached(self, log: LogState, effects: list[Effect]) -> None:
-        """Join the islands that a head has reached, and look for the predecessor of those it has passed.
+        """Join detached segments that a head has reached, and test those that it has passed for forks.
 
-        Not while the store is read for this log: what a read names must be there until it has been answered.
+        Deferred while a read of this log is pending, because joining would remove branches that the read refers to.
         """
         if all(branch.attached for branch in log.branches.values()):
             return
-        if any(waiting.log_id == log.log_id for waiting in self._pending_reads.values()):
+        if any(pending.log_id == log.log_id for pending in self._pending_reads.values()):
             return
-        for island, branch in self.frontier.join_detached(log.log_id):
-            effects.append(Relabel(log.log_id, island.number, branch.number))
+        for detached, branch in self.frontier.join_detached(log.log_id):
+            effects.append(events.Relabel(log.log_id, detached.number, branch.number))
             self._record_head(log, branch)
-        for island, branch in self.frontier.possible_forks(log.log_id):
-            at = island.from_seq
-            pieces = [[Segment(branch.number, at - 1, at)], [Segment(island.number, at, at)]]
-            self._read_back(_PendingAttachment(log.log_id, island, branch), log.log_id, pieces, effects)
+        for detached, branch in self.frontier.possible_forks(log.log_id):
+            seq = detached.from_seq
+            ranges = [[Segment(branch.number, seq - 1, seq)], [Segment(detached.number, seq, seq)]]
+            self._read_back(_PendingAttachment(log.log_id, detached, branch), log.log_id, ranges, effects)
 
     def _finish_attachment(
-        self, hanging: _PendingAttachment, entries: Sequence[Sequence[bytes]], effects: list[Effect]
+        self, pending: _PendingAttachment, entries: Sequence[Sequence[bytes]], effects: list[Effect]
     ) -> None:
-        log, island, branch = self.frontier.logs[hanging.log_id], hanging.detached, hanging.branch
+        log, detached, branch = self.frontier.logs[pending.log_id], pending.detached, pending.branch
         (before, ours), (theirs,) = entries
-        log.ruled_out.add((island.number, branch.number))
-        if not island.attached and entry_id(before) == island.prev and ours != theirs:
-            self.frontier.attach(log.log_id, island, branch)
-            effects.append(Attached(log.log_id, island.number, branch.number))
-            self._record_head(log, island)
-            self._on_fork(log, island.from_seq, ours, theirs, effects)
+        log.ruled_out.add((detached.number, branch.number))
+        if not detached.attached and entry_id(before) == detached.prev and ours != theirs:
+            self.frontier.attach(log.log_id, detached, branch)
+            effects.append(events.Attached(log.log_id, detached.number, branch.number))
+            self._record_head(log, detached)
+            self._on_fork(log, detached.from_seq, ours, theirs, effects)
 
     def accept(
         self,
         log: LogState,
         branch: Branch,
-        run: EntryBatch,
+        batch: EntryBatch,
         effects: list[Effect],
         *,
         verified: bool = False,
         on_disk: bool = False,
     ) -> None:
-        """Say that a run was taken in; `on_disk` for this device's own entries, which were durable first."""
+        """Emit `Accepted` and do the bookkeeping. `on_disk` marks our own entries, which are already durable."""
         effects.append(
-            Accepted(run, branch.number, log.genesis, on_disk, branch.attached, branch.parent, verified or on_disk)
+            events.Accepted(
+                batch, branch.number, log.genesis, on_disk, branch.attached, branch.parent, verified or on_disk
+            )
         )
-        self.admission.charge(log.genesis, run, effects)
+        self.admission.charge(log.genesis, batch, effects)
         if log.log_id in self.frontier.quarantined:
-            beyond = max(0, self._first_untrusted_seq(log.log_id) - run.first_seq)
-            size = sum(map(len, run.entries[beyond:]))
+            trusted_count = max(0, self._first_untrusted_seq(log.log_id) - batch.first_seq)
+            size = sum(map(len, batch.entries[trusted_count:]))
             self._untrusted_bytes[log.log_id] = self._untrusted_bytes.get(log.log_id, 0) + size
         if log.genesis.lane is Lane.CONTROL:
-            self.read_control(run, effects)
+            self.read_control(batch, effects)
         self._record_head(log, branch)
 
-    def append_own(self, run: EntryBatch, effects: list[Effect]) -> Branch:
-        """Hold an entry of this device's own that is on its disk; nobody else's run ever moves that branch's head."""
-        log = self.frontier.logs.get(run.log_id)
+    def append_own(self, batch: EntryBatch, effects: list[Effect]) -> Branch:
+        """Add durable entries that this device wrote. Nothing else advances `OWN_BRANCH` of an own log."""
+        log = self.frontier.logs.get(batch.log_id)
         if log is None:
-            self.own.add(run.log_id)
-            log = self.frontier.open_log(run.log_id, parse_genesis(run.entries[0], self._root))
+            self.own.add(batch.log_id)
+            log = self.frontier.open_log(batch.log_id, parse_genesis(batch.entries[0], self._root))
             self.quarantine_if_revoked(log)
-            branch = self.frontier.add_branch(run, None, attached=True)
+            branch = self.frontier.add_branch(batch, None, attached=True)
         else:
             branch = log.branches[OWN_BRANCH]
-            self.frontier.extend(branch, run)
+            self.frontier.extend(branch, batch)
             for rival in log.attached():
-                if rival is not branch and rival.prev == run.prev:
-                    # Somebody else signed here with this device's key before we did: now there are two entries.
-                    at = run.first_seq
-                    pieces = [[Segment(number, at, at)] for number in (branch.number, rival.number)]
-                    self._read_back(_PendingProof(log.log_id, at), log.log_id, pieces, effects)
-        self.accept(log, branch, run, effects, on_disk=True)
+                if rival is not branch and rival.prev == batch.prev:
+                    # Another machine already signed this seq with our key, so our entry completes a fork.
+                    seq = batch.first_seq
+                    ranges = [[Segment(number, seq, seq)] for number in (branch.number, rival.number)]
+                    self._read_back(_PendingProof(log.log_id, seq), log.log_id, ranges, effects)
+        self.accept(log, branch, batch, effects, on_disk=True)
         return branch
 
     def _record_head(self, log: LogState, branch: Branch) -> None:
-        """Neighbours hear of a new head; of an island they hear when frontiers are compared."""
+        """Queue an attached head for announcement. Detached segments spread only by anti-entropy."""
         if branch.attached:
             self.new_heads[log.log_id] = branch.head
 
     def _read_back(
         self,
-        waiting: _PendingPlacement | _PendingAttachment | _PendingProof,
+        pending: _PendingPlacement | _PendingAttachment | _PendingProof,
         log_id: bytes,
-        pieces: Sequence[Sequence[Segment]],
+        ranges: Sequence[Sequence[Segment]],
         effects: list[Effect],
     ) -> None:
         self._tokens += 1
-        self._pending_reads[self._tokens] = waiting
-        effects.append(ReadBack(self._tokens, log_id, tuple(map(tuple, pieces))))
+        self._pending_reads[self._tokens] = pending
+        effects.append(events.ReadBack(self._tokens, log_id, tuple(map(tuple, ranges))))
 
     def on_read_back(self, token: int, entries: Sequence[Sequence[bytes]], effects: list[Effect]) -> None:
-        waiting = self._pending_reads.pop(token)
-        match waiting:
+        pending = self._pending_reads.pop(token)
+        match pending:
             case _PendingAttachment():
-                self._finish_attachment(waiting, entries, effects)
+                self._finish_attachment(pending, entries, effects)
             case _PendingProof(log_id, seq):
                 (ours,), (theirs,) = entries
                 self._on_fork(self.frontier.logs[log_id], seq, ours, theirs, effects)
-            case _PendingPlacement(run, compare):
-                self._finish_placement(run, compare, entries, effects)
-        self._connect_detached(self.frontier.logs[waiting.log_id], effects)
+            case _PendingPlacement(batch, comparison):
+                self._finish_placement(batch, comparison, entries, effects)
+        self._connect_detached(self.frontier.logs[pending.log_id], effects)
 
     def _finish_placement(
-        self, run: EntryBatch, compare: NeedsComparison, entries: Sequence[Sequence[bytes]], effects: list[Effect]
+        self,
+        batch: EntryBatch,
+        comparison: placement.NeedsComparison,
+        entries: Sequence[Sequence[bytes]],
+        effects: list[Effect],
     ) -> None:
-        log = self.frontier.logs[run.log_id]
-        if self.frontier.split(run) != [run] or self.frontier.place(run) != compare:
-            # The frontier moved on while the store was read; what it says now is what counts.
-            self._ingest(run, effects)
+        log = self.frontier.logs[batch.log_id]
+        if placement.split_at_detached(log, batch) != [batch] or placement.place(log, batch) != comparison:
+            # The frontier changed during the read, so classify the batch again.
+            self._ingest(batch, effects)
             return
-        branches = [candidate.branch for candidate in compare.candidates]
-        ids = [[entry_id(data) for data in held] for held in entries]
-        placement = place_compared(run, list(zip(branches, ids, strict=True)))
-        self._place(run, placement, effects)
-        if isinstance(placement, Forks):
-            at = branches.index(placement.branch)
-            ours = entries[at][placement.at_seq - compare.candidates[at].segments[0].first_seq]
-            self._on_fork(log, placement.at_seq, ours, placement.run.entries[0], effects)
+        branches = [candidate.branch for candidate in comparison.candidates]
+        ids = [[entry_id(data) for data in stored] for stored in entries]
+        result = placement.place_compared(batch, list(zip(branches, ids, strict=True)))
+        self._place(batch, result, effects)
+        if isinstance(result, placement.Forks):
+            index = branches.index(result.branch)
+            ours = entries[index][result.at_seq - comparison.candidates[index].segments[0].first_seq]
+            self._on_fork(log, result.at_seq, ours, result.batch.entries[0], effects)
 
     def _on_fork(self, log: LogState, seq: int, ours: bytes, theirs: bytes, effects: list[Effect]) -> None:
         self.distrust(log.log_id, seq, effects)
@@ -378,31 +365,35 @@ class Ingester:
         try:
             proof = prove_fork(log.genesis.entry, ours, theirs, self._root)
         except PeerError as error:
-            effects.append(Note(f"log {log.log_id.hex()} forks at seq {seq}, without proof for others: {error}"))
+            effects.append(Note(f"log {log.log_id.hex()} forks at seq {seq}, but no proof can be built: {error}"))
             return
         if proof is not None:
             self._proof_bytes[log.genesis.certificate.serial] += len(proof.body)
             self._proven[log.log_id] = seq
             self.frontier.quarantine(log.log_id)
-            effects.append(AppendProof(log.log_id, proof.body))
+            effects.append(events.AppendProof(log.log_id, proof.body))
 
     def _needs_proof(self, log: LogState, seq: int) -> bool:
-        """One proof convicts a log; its branches tell everybody of lower forks. Where no more branches of it are kept,
-        this one may reach nobody else, and what counts of the log would not be the same everywhere."""
+        """Return True if a proof of the fork at `seq` should be published.
+
+        One proof per log is normally enough, since peers find earlier forks in the replicated branches. At the branch
+        limit those may not replicate, and nodes would disagree on the trusted prefix without another proof.
+        """
         if self._proof_bytes[log.genesis.certificate.serial] >= PROOF_BYTES_PER_DEVICE_MAX:
             return False
         proven = self._proven.get(log.log_id)
         return proven is None or (seq < proven and len(log.branches) >= BRANCHES_PER_LOG_MAX)
 
-    def read_control(self, run: EntryBatch, effects: list[Effect]) -> None:
-        for fields in run.fields:
+    def read_control(self, batch: EntryBatch, effects: list[Effect]) -> None:
+        """Apply the fork proofs and revocations in a batch of a control log."""
+        for fields in batch.fields:
             body = fields[6]
             assert isinstance(body, bytes)
             match fields[5]:
                 case Kind.FORK_PROOF:
-                    self._read_proof(run.log_id, body, effects)
+                    self._read_proof(batch.log_id, body, effects)
                 case Kind.REVOCATION:
-                    self._read_revocation(run.log_id, body, effects)
+                    self._read_revocation(batch.log_id, body, effects)
                 case _:
                     pass
 
@@ -410,7 +401,7 @@ class Ingester:
         try:
             proof = check_fork_proof(body, self._root)
         except PeerError as error:
-            effects.append(Note(f"log {log_id.hex()} holds a fork proof that proves nothing: {error}"))
+            effects.append(Note(f"log {log_id.hex()} contains an invalid fork proof: {error}"))
             return
         self._proven[proof.log_id] = min(proof.seq, self._proven.get(proof.log_id, proof.seq))
         self.frontier.quarantine(proof.log_id)
@@ -420,17 +411,17 @@ class Ingester:
         try:
             self.revoke(parse_revocation(body, self._root), effects)
         except PeerError as error:
-            effects.append(Note(f"log {log_id.hex()} holds a revocation that revokes nobody: {error}"))
+            effects.append(Note(f"log {log_id.hex()} contains an invalid revocation: {error}"))
 
     def revoke(self, statement: RevocationStatement, effects: list[Effect]) -> None:
-        """Take in a checked statement of the authority, whoever carried it."""
+        """Apply a verified revocation, regardless of which device relayed it."""
         if self.revocations.add(statement):
             self.admission.reconsider()
             for log in self.frontier.logs.values():
                 self.quarantine_if_revoked(log)
-            effects.append(Revoked(statement))
+            effects.append(events.Revoked(statement))
 
     def distrust(self, log_id: bytes, seq: int, effects: list[Effect]) -> None:
         if seq < self.untrusted_from.get(log_id, seq + 1):
             self.untrusted_from[log_id] = seq
-            effects.append(LogUntrusted(log_id, seq))
+            effects.append(events.LogUntrusted(log_id, seq))

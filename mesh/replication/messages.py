@@ -1,4 +1,4 @@
-"""What two nodes say to each other: one frozen dataclass and one CBOR shape per message (docs/spec/wire.md).
+"""The messages of the replication protocol and their encoding (docs/spec/wire.md).
 
 A frame is a 4-byte big-endian length and that many bytes of strict CBOR: an array whose first item is the type.
 """
@@ -60,7 +60,7 @@ class MessageType(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """First frame each way: who we are talking about, and digests of everything held."""
+    """The first frame in each direction: the sender's venue, zone and digests."""
 
     venue_id: bytes
     zone: str
@@ -71,14 +71,14 @@ class Hello:
 
 @dataclass(frozen=True, slots=True)
 class Buckets:
-    """Digests of the 64 buckets, sent when the digests of everything differ."""
+    """Starts an anti-entropy comparison with the digests of all 64 buckets."""
 
     digests: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class BucketLogs:
-    """Answers buckets: the digest of every log in these of one's own, which differ."""
+    """Response to `Buckets`: the buckets that differ, and the digests of the sender's logs in them."""
 
     buckets: frozenset[int]
     digests: tuple[bytes, ...]
@@ -86,23 +86,23 @@ class BucketLogs:
 
 @dataclass(frozen=True, slots=True)
 class SummaryRequest:
-    """Answers the digests of logs: these are not ours; say what they stand for."""
+    """Response to `BucketLogs`: requests summaries of the logs with these unrecognised digests."""
 
     digests: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class FrontierPart:
-    """Summaries of logs that the peer seems not to hold as we do, or asked about."""
+    """Summaries of logs that differ between the peers or were requested."""
 
     logs: tuple[LogSummary, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Want:
-    """Send me the log up to `target`, starting after the highest of `locator` that is on its chain.
+    """Requests a log up to `target`, and subscribes to its later entries (Plumtree's GRAFT).
 
-    And from then on, unasked, whatever follows.
+    `locator` lists positions that the sender has. The response starts after the newest one on the target's chain.
     """
 
     log_id: bytes
@@ -112,7 +112,7 @@ class Want:
 
 @dataclass(frozen=True, slots=True)
 class TransferPlan:
-    """Answers a want: this many entries and bytes are coming."""
+    """Starts the response to a `Want` with the size of the transfer."""
 
     log_id: bytes
     entries: int
@@ -121,10 +121,7 @@ class TransferPlan:
 
 @dataclass(frozen=True, slots=True)
 class BatchMessage:
-    """A contiguous piece of a log: `count` entries as a CBOR sequence of byte strings.
-
-    `hops`: over how many links the log comes from its author to the sender; 0 where that is the author.
-    """
+    """A batch of `count` consecutive entries. `hops` is the sender's distance from the author."""
 
     log_id: bytes
     count: int
@@ -134,7 +131,7 @@ class BatchMessage:
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """Answers a want that cannot be served: the target is not held here."""
+    """Response to a `Want` whose target the sender does not have."""
 
     log_id: bytes
     target: Position
@@ -142,7 +139,7 @@ class Missing:
 
 @dataclass(frozen=True, slots=True)
 class Announce:
-    """Heads that are new here, of logs that come over so many `hops` from their authors."""
+    """Advertises new (log id, head) pairs (Plumtree's IHAVE). `hops` is the sender's distance from their authors."""
 
     heads: tuple[tuple[bytes, Position], ...]
     hops: int = HOPS_MAX
@@ -150,7 +147,7 @@ class Announce:
 
 @dataclass(frozen=True, slots=True)
 class Digest:
-    """Keepalive and anti-entropy in one: the digests of everything held."""
+    """The sender's current digests. Doubles as a keepalive."""
 
     digest: bytes
     quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST
@@ -158,21 +155,21 @@ class Digest:
 
 @dataclass(frozen=True, slots=True)
 class Prune:
-    """Do not send what is new of this log unasked: it comes from somebody else. A want takes that back."""
+    """Unsubscribes from a log until the next `Want` (Plumtree's PRUNE)."""
 
     log_id: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Bye:
-    """The link is closed on purpose; `reason` is for people."""
+    """Closes the link, with a human-readable reason."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class DurableAck:
-    """To the author of these logs: everything up to this seq of each is on the sender's disk for good."""
+    """Tells an author that the sender has fsynced these (log id, seq) prefixes of its logs."""
 
     logs: tuple[tuple[bytes, int], ...]
 
@@ -198,9 +195,9 @@ BYE_CHARS_MAX: Final = 200
 
 
 def encode_message(message: Message) -> bytes:
-    """One frame, length included."""
+    """Return a frame, including its length prefix."""
     body = encode(_shape(message))
-    assert len(body) <= FRAME_BYTES_MAX, "a frame of ours is over its bound"
+    assert len(body) <= FRAME_BYTES_MAX, "outgoing frame is too large"
     return len(body).to_bytes(4, "big") + body
 
 
@@ -235,28 +232,28 @@ def _shape(message: Message) -> Sequence[Value]:
             shape = [int(MessageType.MISSING), log_id, [target.seq, target.id]]
         case Announce(heads, hops):
             shape = [int(MessageType.ANNOUNCE), hops, [[log_id, head.seq, head.id] for log_id, head in heads]]
-        case Digest(digest, aside):
-            shape = [int(MessageType.DIGEST), digest, aside]
+        case Digest(digest, quarantine_digest):
+            shape = [int(MessageType.DIGEST), digest, quarantine_digest]
         case Prune(log_id):
             shape = [int(MessageType.QUIET), log_id]
         case Bye(reason):
             shape = [int(MessageType.BYE), reason[:BYE_CHARS_MAX]]
-        case DurableAck(kept):
-            shape = [int(MessageType.KEPT), [[log_id, seq] for log_id, seq in kept]]
+        case DurableAck(heights):
+            shape = [int(MessageType.KEPT), [[log_id, seq] for log_id, seq in heights]]
     return shape
 
 
 def _summary_shape(log: LogSummary) -> list[Value]:
     heads: Value = [[head.seq, head.id] for head in log.heads]
-    islands: Value = [[island.from_seq, island.tip.seq, island.tip.id] for island in log.detached]
-    return [log.log_id, heads, islands]
+    detached: Value = [[segment.from_seq, segment.tip.seq, segment.tip.id] for segment in log.detached]
+    return [log.log_id, heads, detached]
 
 
 def decode_message(frame: bytes) -> Message:
-    """Parse one frame without its length, or raise a `PeerError`."""
+    """Parse a frame without its length prefix, or raise `PeerError`."""
     shape = decode_array(frame, bytes_max=FRAME_BYTES_MAX)
     if not shape or type(shape[0]) is not int:
-        raise BadMessage("a message names its type first")
+        raise BadMessage("a message must start with its type")
     message: Message
     match shape:
         case [MessageType.RUN, bytes(log_id), int(hops), int(count), bytes(blob)]:
@@ -273,12 +270,12 @@ def decode_message(frame: bytes) -> Message:
             message = Missing(_log_id(log_id), _position(target))
         case [MessageType.ANNOUNCE, int(hops), list(heads)] if len(heads) <= ANNOUNCE_LOGS_PER_FRAME_MAX:
             message = Announce(tuple(map(_announced, heads)), _hops(hops))
-        case [MessageType.DIGEST, bytes(digest), bytes(aside)]:
-            message = Digest(_id(digest), _short_digest(aside))
+        case [MessageType.DIGEST, bytes(digest), bytes(quarantine_digest)]:
+            message = Digest(_id(digest), _short_digest(quarantine_digest))
         case [MessageType.QUIET, bytes(log_id)]:
             message = Prune(_log_id(log_id))
-        case [MessageType.KEPT, list(kept)] if len(kept) <= ACK_LOGS_PER_FRAME_MAX:
-            message = DurableAck(tuple(map(_height, kept)))
+        case [MessageType.KEPT, list(heights)] if len(heights) <= ACK_LOGS_PER_FRAME_MAX:
+            message = DurableAck(tuple(map(_height, heights)))
         case [MessageType.BYE, str(reason)] if len(reason) <= BYE_CHARS_MAX:
             message = Bye(reason)
         case _:
@@ -304,10 +301,12 @@ def _hello(fields: Sequence[object]) -> Hello:
     match fields:
         case [version, *_] if type(version) is int and version != WIRE_VERSION:
             raise WrongVersion(f"the peer speaks version {version} of the protocol, we speak {WIRE_VERSION}")
-        case [int(version), bytes(venue_id), str(zone), bytes(digest), bytes(aside)] if len(zone) <= ZONE_CHARS_MAX:
-            return Hello(_id(venue_id), zone, _id(digest), _count(version), _short_digest(aside))
+        case [int(version), bytes(venue_id), str(zone), bytes(digest), bytes(quarantine_digest)] if (
+            len(zone) <= ZONE_CHARS_MAX
+        ):
+            return Hello(_id(venue_id), zone, _id(digest), _count(version), _short_digest(quarantine_digest))
         case _:
-            raise BadMessage("a hello is [0, version, venue id, zone, digest, digest of what is set aside]")
+            raise BadMessage("a hello is [0, version, venue id, zone, digest, quarantine digest]")
 
 
 def _bytes(value: object, length: int) -> bytes:
@@ -372,15 +371,15 @@ def _height(value: object) -> tuple[bytes, int]:
         case [log_id, seq]:
             return _log_id(log_id), _seq(seq)
         case _:
-            raise BadMessage("what is kept of a log is [log_id(16), seq]")
+            raise BadMessage("an acknowledged log is [log_id(16), seq]")
 
 
 def _summary(value: object) -> LogSummary:
     match value:
-        case [log_id, list(heads), list(islands)] if len(heads) + len(islands) <= BRANCHES_PER_LOG_MAX:
-            return LogSummary(_log_id(log_id), tuple(map(_position, heads)), tuple(map(_detached_segment, islands)))
+        case [log_id, list(heads), list(detached)] if len(heads) + len(detached) <= BRANCHES_PER_LOG_MAX:
+            return LogSummary(_log_id(log_id), tuple(map(_position, heads)), tuple(map(_detached_segment, detached)))
         case _:
-            raise BadMessage("a log's summary is [log_id(16), heads, islands]")
+            raise BadMessage("a log's summary is [log_id(16), heads, detached segments]")
 
 
 def _detached_segment(value: object) -> DetachedSegment:
@@ -388,4 +387,4 @@ def _detached_segment(value: object) -> DetachedSegment:
         case [from_seq, seq, identifier] if _seq(from_seq) <= _seq(seq):
             return DetachedSegment(_seq(from_seq), Position(_seq(seq), _id(identifier)))
         case _:
-            raise BadMessage("an island is [from_seq, seq, id(32)]")
+            raise BadMessage("a detached segment is [from_seq, seq, id(32)]")

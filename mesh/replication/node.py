@@ -1,23 +1,23 @@
-"""A node: everything it holds, everyone it talks to. Events in, effects out; no I/O, no clock, no randomness.
+"""The replication state machine. It consumes events and returns effects, without I/O, clock or randomness.
 
-What happens to an entry from elsewhere, and what can go wrong at each step:
+Every node converges on the same grow-only set of signed log entries. Two protocols cooperate:
 
-1. It arrives in a run, against a want or pushed by its author. Otherwise: the peer's fault, the link closes.
-2. The run passes the rules of :mod:`mesh.core.chain`. Otherwise: the peer's fault, the link closes, nothing is kept.
-3. Its author has quota left (:mod:`mesh.replication.admission`). Otherwise it is dropped, and the link stays.
-4. It is placed (:mod:`mesh.replication.ingest`): it extends a branch, is a duplicate, is a fork, or is an island.
-5. `Accepted` tells the shell to store and fold it; other links get it or hear of it.
+* Plumtree (:mod:`.plumtree`) spreads new entries quickly. It pushes them eagerly along one spanning tree per log, and
+  announces them lazily on the remaining links.
+* Anti-entropy (:mod:`.anti_entropy`) compares digests, and finds whatever a partition or restart left out.
 
-How news travels (:mod:`mesh.replication.plumtree`): a want asks for a log up to a position *and for what will follow*:
-each
-node is *fed* a log by one neighbour, and feeds those that wanted it. Neighbours that are not fed are reminded of new
-heads a little later, and want what they miss: then they are fed by whoever reminded them.
+Both learn of missing entries, which :mod:`.fetch_scheduler` then requests. An incoming batch takes these steps:
+
+1. Its log must have been requested from this peer, unless the peer is the author. Otherwise the link closes.
+2. It must pass :mod:`mesh.core.chain` validation. Otherwise the link closes, and nothing is stored.
+3. Its author must have quota left (:mod:`.admission`). Otherwise it is dropped, and the link stays open.
+4. :mod:`.ingest` classifies it as an extension, a duplicate, a fork or a detached segment.
+5. An `Accepted` effect tells the caller to store it, and it is pushed or announced to other peers.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -36,6 +36,7 @@ from mesh.replication.announcements import Announcer
 from mesh.replication.anti_entropy import AntiEntropy
 from mesh.replication.broadcast_tree import BroadcastTrees
 from mesh.replication.durability import DurabilityTracker
+from mesh.replication.events import Effect, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Branch, Frontier, LogState
 from mesh.replication.ingest import Ingester
@@ -45,23 +46,23 @@ from mesh.replication.progress import LinkSnapshot, NodeStatus, PeerOffer, Progr
 from mesh.replication.session import Session
 
 KEEPALIVE_EARLY_S: Final = 0.25
-"""Keepalives that are due so soon go with the one that is due now: a phone's radio wakes once for all its links."""
+"""Keepalives due within this window are sent together, so that the radio wakes once for all links."""
 
 
 class UnsolicitedBatch(PeerError):
-    """A run that was neither asked for nor is its author's own."""
+    """The peer sent a log that it did not write and that we never requested."""
 
 
 class UnknownGenesis(PeerError):
-    """A piece of a log whose genesis is not held: without it nobody can say whose it is."""
+    """The peer sent the middle of an unknown log. Without its genesis, the author cannot be verified."""
 
 
 class WrongZone(PeerError):
-    """A link between zones that neither end may bridge."""
+    """The peer is in another zone, and neither end is a courier or gateway."""
 
 
 class TooManyWants(PeerError):
-    """More wants than an honest peer keeps open."""
+    """The peer has more requests in flight than the protocol allows."""
 
 
 def _revoked_reason(peer: DeviceCertificate) -> str:
@@ -69,7 +70,11 @@ def _revoked_reason(peer: DeviceCertificate) -> str:
 
 
 class Node:
-    """The production core of every device; what it runs on (sockets, a simulator) is not its business."""
+    """The replication state of one device. The same class runs on real sockets and in the simulator.
+
+    Load stored state with the `restore` methods. Then pass every event to :meth:`handle`, carry out the returned
+    effects in order, and deliver a `Tick` at :meth:`deadline`.
+    """
 
     def __init__(self, identity: DeviceCertificate, root: VenueRoot, zone: str) -> None:
         self.frontier = Frontier()
@@ -79,28 +84,31 @@ class Node:
         self._root = root
         self.zone = zone
         self.zone_bound = False
-        """Whether a role that bridges zones is not used: a courier on foot is in one zone at a time."""
+        """Disables the courier role's zone bridging: a courier on foot is in one zone at a time."""
         self._links: dict[int, PeerState] = {}
         self._fetches = FetchScheduler(self._needs_no_request)
         self._trees = BroadcastTrees(self._ingester.own)
         self._announcer = Announcer(self.frontier, self._ingester.own, identity.serial, self._trees.hops)
         self._plumtree = Plumtree(self.frontier, self._links, self._ingester.own, self._trees, self._announcer)
         self._newly_grafted: set[bytes] = set()
-        """Held logs that nobody fed until the event at hand: most likely nobody around is fed them either."""
+        """Logs that had no tree parent before this event. Peers probably lack one too, so announce them promptly."""
         self._progress = ProgressTracker(self.frontier)
         self._anti_entropy = AntiEntropy(self.frontier, self._links, self._ingester, self._fetches, self._progress)
         self._durability = DurabilityTracker(self.frontier, self._ingester.own, self._ingester.untrusted_from)
         self._timer_at = math.inf
-        """When a want, a keepalive or a silent link may be due: never later than that, but it may be earlier."""
+        """Lower bound for the next request timeout, keepalive or idle timeout."""
 
     # -- Interface -------------------------------------------------------------------------------------------------
 
-    def handle(self, event: events.Event, now: float) -> list[events.Effect]:
-        """Advance by one event. `now` is seconds on a monotonic clock of the caller's."""
-        effects: list[events.Effect] = []
+    def handle(self, event: events.Event, now: float) -> list[Effect]:
+        """Process one event and return its effects. `now` is monotonic time in seconds.
+
+        A peer's protocol violation is not raised: it becomes a `Close` effect for that link.
+        """
+        effects: list[Effect] = []
         match event:
             case events.Received(link, data):
-                self._on_link(link, effects, lambda: self._receive(link, data, now, effects))
+                self._receive(link, data, now, effects)
             case events.Tick():
                 self._tick(now, effects)
             case events.OwnAppended() | events.BatchImported() | events.ReadBackDone() | events.SignatureFailed():
@@ -129,209 +137,205 @@ class Node:
         return effects
 
     def deadline(self) -> float:
-        """When to send a :class:`Tick`; infinite where nothing will be due unless something else happens first."""
+        """Return the time of the next `Tick`, or infinity if no timer is pending."""
         return min(self._timer_at, self._anti_entropy.due_at, self._announcer.due_at)
 
     def wanted_bytes(self, link: int) -> int:
-        """How many bytes of a link it takes until something can happen: fewer need not be brought as an event."""
-        known = self._links.get(link)
-        return 1 if known is None else known.session.wanted_bytes
+        """Return the number of bytes that the link needs to make progress. The caller may buffer until then."""
+        state = self._links.get(link)
+        return 1 if state is None else state.session.wanted_bytes
 
-    def restore(self, log_id: bytes, genesis: Genesis, branches: list[Branch], *, own: bool) -> list[events.Effect]:
-        """Put back a log read from the store at start; it was checked when it was accepted."""
-        effects: list[events.Effect] = []
+    def restore(self, log_id: bytes, genesis: Genesis, branches: list[Branch], *, own: bool) -> list[Effect]:
+        """Load a stored log at startup. It was validated when it was first accepted."""
+        effects: list[Effect] = []
         log = self.frontier.open_log(log_id, genesis)
         self._ingester.quarantine_if_revoked(log)
         for branch in branches:
-            # A copy, because the frontier thins out the tips that the caller checks stored runs against.
+            # Copy, because the frontier thins the tips, which the caller still needs to validate stored batches.
             self.frontier.restore_branch(log_id, replace(branch))
         if own:
             self._ingester.own.add(log_id)
         self._ingester.on_restored(log, effects)
         return effects
 
-    def restore_usage(self, genesis: Genesis, run: EntryBatch) -> list[events.Effect]:
-        """Count a restored run against its author's quota. Stored runs are never refused."""
-        effects: list[events.Effect] = []
-        self._admission.charge(genesis, run, effects)
+    def restore_usage(self, genesis: Genesis, batch: EntryBatch) -> list[Effect]:
+        """Charge a stored batch to its author's quota. Stored batches are never refused."""
+        effects: list[Effect] = []
+        self._admission.charge(genesis, batch, effects)
         return effects
 
-    def restore_control(self, run: EntryBatch) -> list[events.Effect]:
-        """Look through a restored run of a control log for fork proofs and revocations."""
-        effects: list[events.Effect] = []
-        self._ingester.read_control(run, effects)
+    def restore_control(self, batch: EntryBatch) -> list[Effect]:
+        """Apply the fork proofs and revocations in a stored batch of a control log."""
+        effects: list[Effect] = []
+        self._ingester.read_control(batch, effects)
         return effects
 
-    def restore_revocation(self, body: bytes) -> list[events.Effect]:
-        """Put back a revocation that was kept apart from its entry, or raise a `PeerError` if it is none."""
-        effects: list[events.Effect] = []
+    def restore_revocation(self, body: bytes) -> list[Effect]:
+        """Load a revocation that was stored separately from its entry. Raises `PeerError` if it is invalid."""
+        effects: list[Effect] = []
         self._ingester.revoke(parse_revocation(body, self._root), effects)
         return effects
 
-    def restore_evidence(self, log_id: bytes, genesis: Genesis, entry: bytes) -> list[events.Effect]:
-        """Put an entry back into its log that is left in a stored case only: perhaps nobody else has it any more."""
-        effects: list[events.Effect] = []
+    def restore_evidence(self, log_id: bytes, genesis: Genesis, entry: bytes) -> list[Effect]:
+        """Reinsert an entry that survives only in a stored double-spend proof, which may be its last replica."""
+        effects: list[Effect] = []
         self._ingester.offer(genesis, validate_batch(log_id, [entry]), effects)
         return effects
 
     def _on_local_event(
         self,
         event: events.OwnAppended | events.BatchImported | events.ReadBackDone | events.SignatureFailed,
-        effects: list[events.Effect],
+        effects: list[Effect],
     ) -> None:
-        """Take in what comes from this device itself: its disk, its checks, and a person who stands beside it."""
         match event:
-            case events.OwnAppended(run):
-                self._ingester.append_own(run, effects)
-            case events.BatchImported(genesis, run):
-                self._ingester.offer(genesis, run, effects)
+            case events.OwnAppended(batch):
+                self._ingester.append_own(batch, effects)
+            case events.BatchImported(genesis, batch):
+                self._ingester.offer(genesis, batch, effects)
             case events.ReadBackDone(token, entries):
                 self._ingester.on_read_back(token, entries, effects)
             case events.SignatureFailed(log_id, seq):
                 self._ingester.distrust(log_id, seq, effects)
 
-    def _needs_no_request(self, log_id: bytes, target: Position, piece: bool) -> bool:
-        return self.frontier.holds(log_id, target, piece) or self._admission.would_refuse(log_id, target)
+    def _needs_no_request(self, log_id: bytes, target: Position, allow_detached: bool) -> bool:
+        return self.frontier.holds(log_id, target, allow_detached) or self._admission.would_refuse(log_id, target)
 
     @property
     def quotas(self) -> Quotas:
-        """Each device's quota usage at this node."""
         return self._admission.quotas
 
     @property
     def revocations(self) -> Revocations:
-        """Who is out, by the authority's statements that were heard here."""
         return self._ingester.revocations
 
     @property
     def untrusted_from(self) -> dict[bytes, int]:
-        """From which seq on a log counts for nothing."""
+        """The first untrusted seq of each log that has a fork or a bad signature."""
         return self._ingester.untrusted_from
 
     @property
     def links(self) -> dict[int, DeviceCertificate]:
         """The peers whose hello has been accepted, by link."""
-        return {number: link.peer for number, link in self._links.items() if link.live}
+        return {link_id: link.peer for link_id, link in self._links.items() if link.live}
 
     def zone_of(self, link: int) -> str:
-        """Where the peer of a link says it is; nothing before its hello."""
-        known = self._links.get(link)
-        return "" if known is None else known.zone
+        """Return the zone from the peer's hello, or "" before the hello."""
+        state = self._links.get(link)
+        return "" if state is None else state.zone
 
     @property
     def pending_logs(self) -> int:
-        """Logs of which something is known to exist and is not held yet."""
+        """The number of logs with advertised entries that have not arrived yet."""
         return self._fetches.pending_logs()
 
     def status(self, now: float) -> NodeStatus:
-        """What is held and what is not, who the peers are and how far each is, and who keeps this device's own logs."""
+        """Return a snapshot of local contents, each peer's sync progress, and the replicas of our own logs."""
         links = [
-            LinkSnapshot(number, link.peer, link.zone, link.has) for number, link in self._links.items() if link.live
+            LinkSnapshot(link_id, link.peer, link.zone, link.has) for link_id, link in self._links.items() if link.live
         ]
         offers = (PeerOffer(log_id, link, target) for log_id, link, target in self._fetches.offers())
         return self._progress.status(links, offers, self._durability.own_logs(self.revocations), now)
 
-    # -- Messages --------------------------------------------------------------------------------------------------
+    # -- Links and messages ----------------------------------------------------------------------------------------
 
-    def _on_link(self, number: int, effects: list[events.Effect], work: Callable[[], None]) -> None:
-        if number not in self._links:
-            return
-        try:
-            work()
-        except PeerError as error:
-            self._drop(number, str(error), effects)
+    def _drop(self, link_id: int, reason: str, effects: list[Effect], *, blame_peer: bool = True) -> None:
+        self._forget(link_id)
+        effects.append(Send(link_id, messages.encode_message(messages.Bye(reason))))
+        effects.append(events.Close(link_id, reason, blame_peer))
 
-    def _drop(self, number: int, reason: str, effects: list[events.Effect], *, blame_peer: bool = True) -> None:
-        self._forget(number)
-        effects.append(events.Send(number, messages.encode_message(messages.Bye(reason))))
-        effects.append(events.Close(number, reason, blame_peer))
-
-    def _link_up(self, number: int, peer: DeviceCertificate, now: float, effects: list[events.Effect]) -> None:
+    def _link_up(self, link_id: int, peer: DeviceCertificate, now: float, effects: list[Effect]) -> None:
         session, digest = Session(self._root.venue_id), self.frontier.main_digest()
-        self._durability.link_up(number, digest)
-        self._links[number] = PeerState(peer, session, now, now)
+        self._durability.link_up(link_id, digest)
+        self._links[link_id] = PeerState(peer, session, now, now)
         self._timer_at = min(self._timer_at, now + KEEPALIVE_S)
-        self._anti_entropy.link_up(number, digest, leads=self._identity.serial <= peer.serial)
+        self._anti_entropy.link_up(link_id, digest, leads=self._identity.serial <= peer.serial)
         if peer.serial in self.revocations:
-            self._drop(number, _revoked_reason(peer), effects)
+            self._drop(link_id, _revoked_reason(peer), effects)
         else:
             effects.append(
-                events.Send(number, session.hello(plain_zone(self.zone), digest, self.frontier.quarantine_digest()))
+                Send(link_id, session.hello(plain_zone(self.zone), digest, self.frontier.quarantine_digest()))
             )
 
-    def _link_slow(self, number: int, now: float) -> None:
-        if number in self._links:
-            self._fetches.link_slow(number, now)
-            self._anti_entropy.link_slow(number, now)
+    def _link_slow(self, link_id: int, now: float) -> None:
+        if link_id in self._links:
+            self._fetches.link_slow(link_id, now)
+            self._anti_entropy.link_slow(link_id, now)
 
-    def _drop_revoked(self, effects: list[events.Effect]) -> None:
-        """The revoked set grew: no link to anybody in it is left open, and nothing more is served on it."""
-        gone = {number for number, link in self._links.items() if link.peer.serial in self.revocations}
-        effects[:] = [effect for effect in effects if not isinstance(effect, events.Serve) or effect.link not in gone]
-        for number in sorted(gone):
-            self._drop(number, _revoked_reason(self._links[number].peer), effects)
+    def _drop_revoked(self, effects: list[Effect]) -> None:
+        """Close the links to revoked peers, and cancel the transfers to them in `effects`."""
+        revoked_links = {link_id for link_id, link in self._links.items() if link.peer.serial in self.revocations}
+        effects[:] = [
+            effect for effect in effects if not isinstance(effect, events.Serve) or effect.link not in revoked_links
+        ]
+        for link_id in sorted(revoked_links):
+            self._drop(link_id, _revoked_reason(self._links[link_id].peer), effects)
 
-    def _forget(self, number: int) -> None:
-        if self._links.pop(number, None) is not None:
-            self._trees.link_down(number)
-        self._progress.link_down(number)
-        self._durability.link_down(number)
-        self._anti_entropy.link_down(number)
-        self._fetches.link_down(number)
+    def _forget(self, link_id: int) -> None:
+        if self._links.pop(link_id, None) is not None:
+            self._trees.link_down(link_id)
+        self._progress.link_down(link_id)
+        self._durability.link_down(link_id)
+        self._anti_entropy.link_down(link_id)
+        self._fetches.link_down(link_id)
 
-    def _receive(self, number: int, data: bytes, now: float, effects: list[events.Effect]) -> None:
-        link = self._links[number]
+    def _receive(self, link_id: int, data: bytes, now: float, effects: list[Effect]) -> None:
+        link = self._links.get(link_id)
+        if link is None:
+            return
         link.received_at = now
-        for message in link.session.receive(data):
-            self._on_message(number, link, message, now, effects)
-            if number not in self._links:
-                return
+        try:
+            for message in link.session.receive(data):
+                self._on_message(link_id, link, message, now, effects)
+                if link_id not in self._links:
+                    return
+        except PeerError as error:
+            self._drop(link_id, str(error), effects)
 
     def _on_message(
-        self, number: int, link: PeerState, message: messages.Message, now: float, effects: list[events.Effect]
+        self, link_id: int, link: PeerState, message: messages.Message, now: float, effects: list[Effect]
     ) -> None:
         match message:
             case messages.BatchMessage():
-                self._on_batch(number, link, message, now, effects)
-            case messages.Hello(_, zone, digest, _, aside):
+                self._on_batch(link_id, link, message, now, effects)
+            case messages.Hello(_, zone, digest, _, quarantine_digest):
                 roles = self._identity.roles - {Role.COURIER} if self.zone_bound else self._identity.roles
                 if not accepts_zone(self.zone, roles, zone, link.peer.roles):
                     raise WrongZone(f"a {self.zone!r} node takes zone {zone!r} only from couriers and gateways")
                 link.live, link.zone = True, zone
-                effects.append(events.PeerReady(number, link.peer))
-                self._progress.on_hello(number, now)
-                effects += self._durability.on_hello(number, link.peer, digest)
-                self._anti_entropy.on_hello(number, digest, aside, now, effects)
-            case messages.Digest(digest, aside):
-                self._anti_entropy.on_digest(number, digest, aside, now, effects)
+                effects.append(events.PeerReady(link_id, link.peer))
+                self._progress.on_hello(link_id, now)
+                effects += self._durability.on_hello(link_id, link.peer, digest)
+                self._anti_entropy.on_hello(link_id, digest, quarantine_digest, now, effects)
+            case messages.Digest(digest, quarantine_digest):
+                self._anti_entropy.on_digest(link_id, digest, quarantine_digest, now, effects)
             case messages.Buckets() | messages.BucketLogs() | messages.SummaryRequest() | messages.FrontierPart():
-                self._anti_entropy.receive(number, message, effects)
+                self._anti_entropy.receive(link_id, message, effects)
             case messages.Announce():
-                self._anti_entropy.on_announce(number, message)
-                self._plumtree.on_announce(number, message, effects)
+                self._anti_entropy.on_announce(link_id, message)
+                self._plumtree.on_announce(link_id, message, effects)
             case messages.Want():
-                self._on_want(number, link, message, effects)
+                self._on_want(link_id, link, message, effects)
             case messages.Missing(log_id, target):
-                self._fetches.on_missing(number, log_id, target)
-                self._trees.remove_parent(number, log_id)
+                self._fetches.on_missing(link_id, log_id, target)
+                self._trees.remove_parent(link_id, log_id)
             case messages.TransferPlan(log_id, entries, size):
                 if log_id in link.awaiting_plan:
                     link.awaiting_plan.discard(log_id)
-                    self._progress.on_plan(number, log_id, entries, size, now)
-                    effects.append(events.PeerPlan(number, log_id, entries, size))
+                    self._progress.on_plan(link_id, log_id, entries, size, now)
+                    effects.append(events.PeerPlan(link_id, log_id, entries, size))
             case messages.Prune(log_id):
                 link.eager.discard(log_id)
             case messages.DurableAck():
-                self._durability.on_ack(number, message, link.peer)
+                self._durability.on_ack(link_id, message, link.peer)
             case messages.Bye(reason):
-                self._forget(number)
-                effects.append(events.Close(number, f"the peer said: {printable(reason)}", blame_peer=False))
+                self._forget(link_id)
+                effects.append(events.Close(link_id, f"the peer said: {printable(reason)}", blame_peer=False))
 
-    def _on_want(self, number: int, link: PeerState, want: messages.Want, effects: list[events.Effect]) -> None:
+    def _on_want(self, link_id: int, link: PeerState, want: messages.Want, effects: list[Effect]) -> None:
         log = self.frontier.logs.get(want.log_id)
         branch = None if log is None else self._branch_for(log, want.target)
         if log is None or branch is None:
-            effects.append(events.Send(number, messages.encode_message(messages.Missing(want.log_id, want.target))))
+            effects.append(Send(link_id, messages.encode_message(messages.Missing(want.log_id, want.target))))
             return
         link.serving += 1
         if link.serving > WANTS_IN_FLIGHT_PER_LINK_MAX:
@@ -339,9 +343,9 @@ class Node:
         first = branch.from_seq if not branch.attached else 0
         segments = tuple(log.path(branch, first, branch.head.seq))
         link.has[want.log_id] = branch.head
-        self._plumtree.on_want(number, want.log_id, effects)
+        self._plumtree.on_want(link_id, want.log_id, effects)
         lane, hops = self._announcer.lane_of(log), self._trees.hops(log.log_id)
-        effects.append(events.Serve(number, want.log_id, segments, want.locator, lane, pushed=False, hops=hops))
+        effects.append(events.Serve(link_id, want.log_id, segments, want.locator, lane, pushed=False, hops=hops))
 
     @staticmethod
     def _branch_for(log: LogState, target: Position) -> Branch | None:
@@ -356,17 +360,14 @@ class Node:
         if link is None:
             return
         link.serving = max(0, link.serving - 1)
-        for position in event.locator:
-            if position == event.after:
-                break
-            # The peer holds this and our chain does not: a branch that we have not seen.
-            self._fetches.offer(event.link, event.log_id, position)
-            break
+        if event.locator and event.locator[0] != event.after:
+            # The peer's newest entry is not on our chain, so it has a branch that we lack.
+            self._fetches.offer(event.link, event.log_id, event.locator[0])
 
-    # -- Runs ------------------------------------------------------------------------------------------------------
+    # -- Batches ---------------------------------------------------------------------------------------------------
 
     def _on_batch(
-        self, number: int, link: PeerState, message: messages.BatchMessage, now: float, effects: list[events.Effect]
+        self, link_id: int, link: PeerState, message: messages.BatchMessage, now: float, effects: list[Effect]
     ) -> None:
         log_id = message.log_id
         entries = split_batch(message.count, message.blob)
@@ -374,69 +375,71 @@ class Node:
         genesis = log.genesis if log is not None else self._genesis_of(log_id, entries)
         if genesis is None:
             # The start of this log was refused. If that was only because it was empty, request it again.
-            run = validate_batch(log_id, entries, message.blob)
-            self._fetches.offer(number, log_id, Position(run.last_seq, run.tip_id))
+            batch = validate_batch(log_id, entries, message.blob)
+            self._fetches.offer(link_id, log_id, Position(batch.last_seq, batch.tip_id))
             return
         if log_id not in link.requested and genesis.certificate.log_key != link.peer.log_key:
-            raise UnsolicitedBatch("a run that was neither asked for nor is its author's own")
-        run = validate_batch(log_id, entries, message.blob)
-        verify_tip(run, genesis.certificate.log_key)
-        self._progress.on_batch(number, log_id, message.count, len(message.blob), now)
+            raise UnsolicitedBatch("unsolicited batch: the log was not requested, and the peer is not its author")
+        batch = validate_batch(log_id, entries, message.blob)
+        # Hash links tie the earlier entries to the last one. Their own signatures are verified in the background.
+        verify_tip(batch, genesis.certificate.log_key)
+        self._progress.on_batch(link_id, log_id, message.count, len(message.blob), now)
         if log is None:
             verify_signature(genesis.entry, genesis.certificate.log_key)
         elif not self._trees.has_parent(log_id):
             self._newly_grafted.add(log_id)
         before = len(effects)
-        if not self._ingester.offer(genesis, run, effects):
-            self._fetches.on_batch(number, log_id, now)
-            if run.last_seq and log_id in link.requested and log_id not in link.pruned:
+        if not self._ingester.offer(genesis, batch, effects):
+            # The author is over quota. The relay is not at fault, but should stop pushing this log.
+            self._fetches.on_batch(link_id, log_id, now)
+            if batch.last_seq and log_id in link.requested and log_id not in link.pruned:
                 link.pruned.add(log_id)
-                effects.append(events.Send(number, messages.encode_message(messages.Prune(log_id))))
+                effects.append(Send(link_id, messages.encode_message(messages.Prune(log_id))))
             return
-        self._plumtree.mark_verified(run)
-        tip = Position(run.last_seq, run.tip_id)
+        self._plumtree.mark_verified(batch)
+        tip = Position(batch.last_seq, batch.tip_id)
         link.has[log_id] = max(tip, link.has.get(log_id, tip))
         is_new = any(isinstance(effect, events.Accepted | events.ReadBack) for effect in effects[before:])
-        self._fetches.on_batch(number, log_id, now)
-        self._plumtree.on_batch(number, run, message.hops, effects, is_new=is_new)
+        self._fetches.on_batch(link_id, log_id, now)
+        self._plumtree.on_batch(link_id, batch, message.hops, effects, is_new=is_new)
 
     def _genesis_of(self, log_id: bytes, entries: list[bytes]) -> Genesis | None:
-        """Return the genesis of a log that is not held, or None if it was refused and is no longer in memory."""
+        """Return the genesis of an unknown log, or None if it was refused and is no longer in memory."""
         if entry_id(entries[0])[:LOG_ID_BYTES] != log_id:
             if self._admission.was_refused(log_id):
                 return self.quotas.deferred(log_id)
-            raise UnknownGenesis("a piece of a log whose beginning is not held here")
+            raise UnknownGenesis("batch of a log whose genesis is unknown")
         return parse_genesis(entries[0], self._root)
 
-    # -- Own entries, news and time --------------------------------------------------------------------------------
+    # -- Requests and timers ---------------------------------------------------------------------------------------
 
-    def _send_wants(self, now: float, effects: list[events.Effect]) -> None:
+    def _send_wants(self, now: float, effects: list[Effect]) -> None:
         if self._fetches.may_fetch:
-            for ask in self._fetches.take_due(now):
-                self._plumtree.send_want(ask.link, ask.log_id, ask.target, effects)
+            for fetch in self._fetches.take_due(now):
+                self._plumtree.send_want(fetch.link, fetch.log_id, fetch.target, effects)
                 self._timer_at = min(self._timer_at, now + WANT_RETRY_S)
         if self._trees.orphaned:
             self._plumtree.repair(effects)
 
-    def _send_announcements(self, now: float, effects: list[events.Effect]) -> None:
+    def _send_announcements(self, now: float, effects: list[Effect]) -> None:
         if self._ingester.new_heads:
             self._announcer.schedule(self._ingester.new_heads, self._links, now, self._newly_grafted)
             self._ingester.new_heads.clear()
             self._newly_grafted.clear()
         if now >= self._announcer.due_at:
-            for number, announce in list(self._announcer.take_due(self._links, now)):
-                self._links[number].sent_at = now
-                effects.append(events.Send(number, messages.encode_message(announce)))
+            for link_id, announce in list(self._announcer.take_due(self._links, now)):
+                self._links[link_id].sent_at = now
+                effects.append(Send(link_id, messages.encode_message(announce)))
 
-    def _tick(self, now: float, effects: list[events.Effect]) -> None:
-        """Do what is due. Whatever follows from it, and is asked for later in this event, has a moment of its own."""
+    def _tick(self, now: float, effects: list[Effect]) -> None:
+        """Expire requests, close idle links, send keepalives and reset the timer."""
         self._timer_at = self._fetches.expire(now)
-        any_speaks = any(link.live and now >= link.sent_at + KEEPALIVE_S for link in self._links.values())
-        for number, link in list(self._links.items()):
+        keepalive_due = any(link.live and now >= link.sent_at + KEEPALIVE_S for link in self._links.values())
+        for link_id, link in list(self._links.items()):
             if now >= link.received_at + LINK_SILENCE_S_MAX:
-                self._drop(number, "nothing heard for too long", effects, blame_peer=False)
+                self._drop(link_id, "nothing heard for too long", effects, blame_peer=False)
                 continue
-            if any_speaks and link.live and now >= link.sent_at + KEEPALIVE_S - KEEPALIVE_EARLY_S:
-                self._anti_entropy.send_digest(number, now, effects)
-            speaks_at = link.sent_at + KEEPALIVE_S if link.live else math.inf
-            self._timer_at = min(self._timer_at, speaks_at, link.received_at + LINK_SILENCE_S_MAX)
+            if keepalive_due and link.live and now >= link.sent_at + KEEPALIVE_S - KEEPALIVE_EARLY_S:
+                self._anti_entropy.send_digest(link_id, now, effects)
+            keepalive_at = link.sent_at + KEEPALIVE_S if link.live else math.inf
+            self._timer_at = min(self._timer_at, keepalive_at, link.received_at + LINK_SILENCE_S_MAX)

@@ -1,8 +1,7 @@
-"""What happens around a device's links, and what is done about it: the interface of :mod:`mesh.replication.overlay`, as
-data.
+"""The inputs (events) and outputs (effects) of :mod:`mesh.replication.overlay`.
 
-A *link* is a number given by whoever carries the effects out; a *candidate* is a node's name, 16 hexadecimal digits
-that discovery tells, or an address that a person gave.
+A `link` is a connection id assigned by the caller. A `node` is a device's network name, 16 hex digits derived from its
+key. A `candidate` is a discovered node name or a static address.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from typing import TypeAlias
 
 @dataclass(frozen=True, slots=True)
 class CandidateFound:
-    """Discovery tells of somebody, or tells again because something changed. `node` is the name its key gives it."""
+    """Discovery reported a new or changed node."""
 
     node: str
     zone: str
@@ -24,14 +23,14 @@ class CandidateFound:
 
 @dataclass(frozen=True, slots=True)
 class CandidateLost:
-    """Discovery says that somebody left."""
+    """Discovery reported that a node left."""
 
     node: str
 
 
 @dataclass(frozen=True, slots=True)
 class LinkOpened:
-    """A peer was let in. `candidate` is what was dialled, None if the peer came; `bridges` if its role links zones."""
+    """A peer was admitted. `candidate` is None for an inbound link; `bridges` is True for couriers and gateways."""
 
     link: int
     node: str
@@ -41,7 +40,7 @@ class LinkOpened:
 
 @dataclass(frozen=True, slots=True)
 class LinkReady:
-    """The peer's hello was accepted; its zone is known now."""
+    """The peer's hello was accepted."""
 
     link: int
     zone: str
@@ -49,14 +48,14 @@ class LinkReady:
 
 @dataclass(frozen=True, slots=True)
 class LinkInSync:
-    """Both ends of a link hold the same."""
+    """Both ends of a link store the same entries."""
 
     link: int
 
 
 @dataclass(frozen=True, slots=True)
 class LinkClosed:
-    """A link ended; `blame_peer` if the peer broke a rule, `wait_turn` if it is a gateway that is full."""
+    """A link ended. `blame_peer` marks a protocol violation, and `wait_turn` a gateway that is full."""
 
     link: int
     blame_peer: bool = False
@@ -65,7 +64,7 @@ class LinkClosed:
 
 @dataclass(frozen=True, slots=True)
 class DialFailed:
-    """What was dialled did not become a link; `node` is who answered, if anybody did."""
+    """A dial did not produce a link. `node` is the device that responded, if any."""
 
     candidate: str
     node: str | None = None
@@ -73,7 +72,7 @@ class DialFailed:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time passed."""
+    """The overlay's deadline has passed."""
 
 
 Event: TypeAlias = CandidateFound | CandidateLost | LinkOpened | LinkReady | LinkInSync | LinkClosed | DialFailed | Tick
@@ -83,14 +82,14 @@ Event: TypeAlias = CandidateFound | CandidateLost | LinkOpened | LinkReady | Lin
 
 @dataclass(frozen=True, slots=True)
 class Dial:
-    """Try a candidate; answered with :class:`LinkOpened` or :class:`DialFailed`."""
+    """Connect to a candidate, then report :class:`LinkOpened` or :class:`DialFailed`."""
 
     candidate: str
 
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """Say goodbye on a link and end it; answered with :class:`LinkClosed`."""
+    """Send a `Bye` and close the link, then report :class:`LinkClosed`."""
 
     link: int
     reason: str

@@ -4,7 +4,7 @@ Two links into a zone are enough only while the zone is connected. A gateway add
 :mod:`mesh.replication.overlay`:
 
 * **Polling.** A device from which no entry has arrived lately is idle or cut off. The gateway links to it until both
-  are in step. If that brings entries of the device, it was cut off, and the link is kept for a while.
+  are in sync. If that brings entries of the device, it was cut off, and the link is kept for a while.
 * **Turns.** A gateway admits any device. When it runs out of links it closes the oldest, and does not admit that
   device again until others have had time to connect.
 """
@@ -19,22 +19,23 @@ from typing import Final
 
 from mesh.limits import LINKS_MAX
 from mesh.replication.frontier import Frontier, entry_count
-from mesh.replication.overlay import ROTATED, SETTLE_S, SPREAD_S, TAKE_TURNS, TURN_WAIT_S, Overlay
+from mesh.replication.overlay import ROTATED, SETTLE_S, TAKE_TURNS, TURN_WAIT_S, Overlay
 from mesh.replication.overlay_events import DialFailed, Effect, Event, LinkClosed, LinkOpened
+from mesh.replication.overlay_state import SPREAD_S
 
 POLL_AFTER_S: Final = 30.0
 """A device is polled when none of its entries arrived for this long."""
 FIRST_POLL_AFTER_S: Final = 10.0
-"""The same for a device that was just discovered."""
+"""Delay before the first poll of a newly discovered device."""
 POLL_PAUSE_S: Final = 2.0
 """The pause between polls, unless the last one found a device that was cut off."""
 POLLS_MAX: Final = 4
 """Polls in progress at once."""
 KEEP_S: Final = 600.0
-"""How long the link to a device that was cut off is kept."""
+"""Lifetime of the link to a device that was cut off."""
 TURN_S_MIN: Final = 15.0
 TURN_S_MAX: Final = 60.0
-"""A turn or a poll ends after this long even if the link never gets in step."""
+"""A turn or a poll ends after this long even if the link never gets in sync."""
 STEADY_LINKS_MAX: Final = LINKS_MAX - 4
 """Above this, devices take turns. The remaining links are for newcomers."""
 
@@ -58,7 +59,7 @@ class GatewayOverlay(Overlay):
     _poll_dials: dict[str, int] = field(default_factory=dict)
     """By node: the count of its entries before the poll."""
     _polls: dict[int, int] = field(default_factory=dict)
-    """The same by link, once the dial has succeeded."""
+    """By link, once the dial has succeeded: the count of the peer's entries before the poll."""
     _keep_until: dict[int, float] = field(default_factory=dict)
     _waiting_until: dict[str, float] = field(default_factory=dict)
     _poll_at: float = 0.0
@@ -125,34 +126,34 @@ class GatewayOverlay(Overlay):
                 return
 
     def _end_polls(self, effects: list[Effect]) -> None:
-        for number in [number for number in self._polls if self._is_finished(number)]:
-            was_cut_off = self.count_entries().get(self._links[number].node, 0) > self._polls.pop(number)
-            self._keep_until[number] = self.now + (KEEP_S if was_cut_off else 0.0)
+        for link_id in [link_id for link_id in self._polls if self._is_finished(link_id)]:
+            was_cut_off = self.count_entries().get(self._links[link_id].node, 0) > self._polls.pop(link_id)
+            self._keep_until[link_id] = self.now + (KEEP_S if was_cut_off else 0.0)
             if was_cut_off:
                 self._poll_at = min(self._poll_at, self.now + SPREAD_S)
-        for number in [number for number, until in self._keep_until.items() if self.now >= until]:
-            del self._keep_until[number]
-            self._release(number, ROTATED, effects)
+        for link_id in [link_id for link_id, until in self._keep_until.items() if self.now >= until]:
+            del self._keep_until[link_id]
+            self._release(link_id, ROTATED, effects)
 
     def _end_turns(self, effects: list[Effect]) -> None:
-        staying = {number: link for number, link in self._links.items() if not link.leaving}
+        staying = {link_id: link for link_id, link in self._links.items() if not link.leaving}
         if len(staying) <= STEADY_LINKS_MAX:
             return
         finished = [
-            number
-            for number, link in staying.items()
-            if self.now >= link.since + TURN_S_MIN and self._is_finished(number) and not link.bridges
+            link_id
+            for link_id, link in staying.items()
+            if self.now >= link.since + TURN_S_MIN and self._is_finished(link_id) and not link.bridges
         ]
-        for number in finished[: len(staying) - STEADY_LINKS_MAX]:
-            self._waiting_until[staying[number].node] = self.now + TURN_WAIT_S
-            self._release(number, TAKE_TURNS, effects)
+        for link_id in finished[: len(staying) - STEADY_LINKS_MAX]:
+            self._waiting_until[staying[link_id].node] = self.now + TURN_WAIT_S
+            self._release(link_id, TAKE_TURNS, effects)
 
-    def _is_finished(self, number: int) -> bool:
-        link = self._links[number]
+    def _is_finished(self, link_id: int) -> bool:
+        link = self._links[link_id]
         return link.in_sync or self.now >= link.since + TURN_S_MAX
 
-    def _release(self, number: int, reason: str, effects: list[Effect]) -> None:
-        link = self._links[number]
+    def _release(self, link_id: int, reason: str, effects: list[Effect]) -> None:
+        link = self._links[link_id]
         if not link.leaving:
             self._checked[link.node] = self.now, self.count_entries().get(link.node, 0)
-            self._drop(number, reason, effects)
+            self._drop(link_id, reason, effects)

@@ -1,4 +1,4 @@
-"""What a node knows of the device at the other end of one link."""
+"""Per-link state that the components of a node share."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from mesh.replication.session import Session
 
 @dataclass(slots=True)
 class PeerState:
-    """One link; nothing of it outlives the link. Times are seconds on the node's monotonic clock."""
+    """Our knowledge of a connected peer, discarded when the link closes. Times are monotonic seconds."""
 
     peer: DeviceCertificate
     session: Session
@@ -20,25 +20,25 @@ class PeerState:
     sent_at: float
     zone: str = ""
     live: bool = False
-    """Whether its hello was accepted."""
+    """True once the peer's hello is accepted."""
     requested: set[bytes] = field(default_factory=set)
-    """Logs that were wanted on this link at some time: late answers are no offence."""
+    """Logs ever requested on this link. Never shrinks, so that late responses are not protocol violations."""
     awaiting_plan: set[bytes] = field(default_factory=set)
-    """Logs wanted on this link whose plan has not come yet: one plan a want is told to people."""
+    """Requested logs without a `TransferPlan` yet. Only one plan per request is reported."""
     has: dict[bytes, Position] = field(default_factory=dict)
     """The newest position of each log that the peer is known to have."""
     eager: set[bytes] = field(default_factory=set)
-    """Logs that the peer wanted here: it gets what is new of them unasked."""
+    """Logs to which the peer subscribes, and whose new entries we push to it."""
     pruned: set[bytes] = field(default_factory=set)
-    """Logs that the peer was asked not to feed us."""
+    """Logs that we asked the peer to stop pushing."""
     announcements: dict[bytes, Position] = field(default_factory=dict)
-    """Heads to tell it of when the pause is over."""
+    """Heads to announce after the batching delay."""
     reminders: dict[bytes, Position] = field(default_factory=dict)
-    """Heads that it should get from somebody else meanwhile."""
+    """Heads that the peer should get from its tree parent, and that we announce only after a longer delay."""
     due_reminders: dict[bytes, Position] = field(default_factory=dict)
-    """Those that have waited for a whole pause already: the next to be told."""
+    """Reminders from the previous round, to be sent at `remind_at`."""
     remind_at: float = math.inf
     serving: int = 0
-    """Its wants that are not answered yet."""
+    """The number of the peer's requests whose response has not started."""
     quarantine_sent_at: float = -math.inf
-    """When it was last told what is held of the logs that are set aside."""
+    """Time at which we last sent summaries of quarantined logs."""

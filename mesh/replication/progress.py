@@ -1,8 +1,7 @@
-"""How far this node and its peers are: what is held, what is coming and from whom, what each of them lacks. Pure.
+"""Sync progress for status displays. Nothing here affects replication.
 
-What a peer holds is known from what it said: equal digests and equal buckets say that it held at that moment what was
-held here; heads that it told and runs that it sent say the rest. It may hold more than it said, so what it lacks is
-what it is *not known* to hold. Nothing here decides anything: it is for people who wait.
+A peer's contents are inferred from its messages. A matching digest shows that it had our entries at that moment, and
+its advertised heads and batches add to that. It may have more, so the reported deficit is an upper bound.
 """
 
 from __future__ import annotations
@@ -19,12 +18,12 @@ from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Frontier, LogState
 
 PLAN_TIMEOUT_S: Final = LINK_SILENCE_S_MAX
-"""What a peer planned is not counted once nothing came from it for this long: it is wanted elsewhere by then."""
+"""A peer's planned transfers are ignored after this much silence. By then they were requested elsewhere."""
 
 
 @dataclass(frozen=True, slots=True)
 class EntryDeficit:
-    """Entries, and the logs that they are of."""
+    """A number of missing entries, and of the logs they belong to."""
 
     logs: int
     entries: int
@@ -32,7 +31,7 @@ class EntryDeficit:
 
 @dataclass(frozen=True, slots=True)
 class InboundTransfer:
-    """What peers said they are about to send, less what arrived since."""
+    """The part of the announced transfers that has not arrived yet."""
 
     entries: int
     bytes: int
@@ -40,15 +39,15 @@ class InboundTransfer:
 
 @dataclass(frozen=True, slots=True)
 class PeerProgress:
-    """One link."""
+    """The sync progress of one link."""
 
     link: int
     peer: DeviceCertificate
     zone: str
     met_at: float
-    """On the clock of whoever moves the node."""
+    """Monotonic time of the peer's hello."""
     in_step: bool
-    """Whether the newest digest that the peer told is this node's."""
+    """True if the peer's latest digest equals ours."""
     they_lack: EntryDeficit
     we_lack: EntryDeficit
     coming: InboundTransfer
@@ -56,24 +55,24 @@ class PeerProgress:
 
 @dataclass(frozen=True, slots=True)
 class IncompleteLog:
-    """A log of which more is known to exist than is held."""
+    """A log that is known to have entries that we lack."""
 
     log_id: bytes
     held_seq: int
-    """-1 where nothing of it is held; what is held on an island does not count."""
+    """The highest stored seq, ignoring detached segments; -1 for none."""
     known_seq: int
     offered_by: tuple[int, ...]
-    """Links, in the order in which they are asked."""
+    """Link ids, in the order in which they will be tried."""
 
     @property
     def entries(self) -> int:
-        """At least one: what differs may be a branch that is no longer than what is held."""
+        """The number of missing entries. At least 1, because a missing fork need not be longer than our branch."""
         return max(1, self.known_seq - self.held_seq)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """Where a node stands at one moment."""
+    """A snapshot of a node's replication state."""
 
     entries: int
     logs: int
@@ -83,7 +82,6 @@ class NodeStatus:
 
     @property
     def coming(self) -> InboundTransfer:
-        """From all peers together."""
         return InboundTransfer(
             sum(peer.coming.entries for peer in self.peers), sum(peer.coming.bytes for peer in self.peers)
         )
@@ -91,7 +89,7 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True)
 class LinkSnapshot:
-    """What the node itself knows of one link."""
+    """The part of a link's state that the node supplies for a status."""
 
     link: int
     peer: DeviceCertificate
@@ -102,7 +100,7 @@ class LinkSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class PeerOffer:
-    """Somebody on a link said to have a position that is not held."""
+    """A position that a peer advertised and that we lack."""
 
     log_id: bytes
     link: int
@@ -117,7 +115,7 @@ class _Plan:
 
 @dataclass(frozen=True, slots=True)
 class _BucketSnapshot:
-    """What was held in one bucket when its digest was this: how many entries of each log."""
+    """The entry count of each log in a bucket, at the time when the bucket had this digest."""
 
     digest: bytes
     entries: Mapping[bytes, int]
@@ -128,32 +126,30 @@ class _Link:
     met_at: float
     digest: bytes = b""
     snapshots: list[_BucketSnapshot | None] = field(default_factory=lambda: [None] * BUCKETS_COUNT)
-    """For each bucket the newest moment at which the peer held what was held here."""
+    """By bucket: the latest local state that the peer is known to have matched."""
     plans: dict[bytes, _Plan] = field(default_factory=dict)
     received_at: float = 0.0
 
 
 class ProgressTracker:
-    """Listens in on what a node hears; :meth:`status` puts it together."""
+    """Observes a node's incoming messages and summarises them in :meth:`status`."""
 
     def __init__(self, frontier: Frontier) -> None:
         self._frontier = frontier
         self._links: dict[int, _Link] = {}
         self._snapshots: list[_BucketSnapshot | None] = [None] * BUCKETS_COUNT
         self._all: tuple[bytes, list[_BucketSnapshot | None]] | None = None
-        """The newest of each bucket, when this was the digest of everything."""
+        """Cached snapshots of all buckets, with the main digest for which they are valid."""
 
-    # -- What the node hears -----------------------------------------------------------------------------------------
+    # -- Incoming messages -------------------------------------------------------------------------------------------
 
     def on_hello(self, link: int, now: float) -> None:
-        """The peer's hello was accepted."""
         self._links[link] = _Link(now)
 
     def link_down(self, link: int) -> None:
         self._links.pop(link, None)
 
     def on_digest(self, link: int, digest: bytes) -> None:
-        """The peer told the digest of everything that it holds."""
         state = self._links[link]
         state.digest = digest
         if digest == self._frontier.main_digest():
@@ -162,30 +158,27 @@ class ProgressTracker:
             state.snapshots = self._all[1].copy()
 
     def on_buckets(self, link: int, digests: Sequence[bytes]) -> None:
-        """The peer told the digests of its buckets."""
         state = self._links[link]
         for index, (ours, theirs) in enumerate(zip(self._frontier.bucket_digests(), digests, strict=True)):
             if ours == theirs:
                 state.snapshots[index] = self._snapshot(index, ours)
 
     def on_bucket_logs(self, link: int, differing: AbstractSet[int]) -> None:
-        """The peer named buckets that differ from ours: the others are equal, if no further frame names them."""
+        """Assume that buckets outside `differing` match, until a later frame lists them."""
         state = self._links[link]
         for index, ours in enumerate(self._frontier.bucket_digests()):
-            now = self._snapshot(index, ours)
+            current = self._snapshot(index, ours)
             if index not in differing:
-                state.snapshots[index] = now
-            elif state.snapshots[index] is now:
+                state.snapshots[index] = current
+            elif state.snapshots[index] is current:
                 state.snapshots[index] = None
 
     def on_plan(self, link: int, log_id: bytes, entries: int, size: int, now: float) -> None:
-        """The peer says that so many entries and bytes of a log are coming: the answer to a want."""
         state = self._links[link]
         state.plans[log_id] = _Plan(entries, size)
         state.received_at = now
 
     def on_batch(self, link: int, log_id: bytes, entries: int, size: int, now: float) -> None:
-        """A run of a log came on the link."""
         state = self._links[link]
         state.received_at = now
         plan = state.plans.get(log_id)
@@ -195,14 +188,14 @@ class ProgressTracker:
             if plan.entries <= 0:
                 del state.plans[log_id]
 
-    # -- Where everything stands -------------------------------------------------------------------------------------
+    # -- Status ------------------------------------------------------------------------------------------------------
 
     def status(
         self, links: Iterable[LinkSnapshot], offers: Iterable[PeerOffer], own_logs: Iterable[OwnLogReplicas], now: float
     ) -> NodeStatus:
-        """Put together what is known. Takes time by how much differs from the peers, not by how much is held."""
+        """Build a status. The cost per peer depends on how much differs, not on how much is stored."""
         missing = tuple(self._missing(offers))
-        peers = tuple(self._peer(linked, missing, now) for linked in links)
+        peers = tuple(self._peer(link, missing, now) for link in links)
         logs = self._frontier.logs
         return NodeStatus(sum(map(_entries_of, logs.values())), len(logs), peers, missing, tuple(own_logs))
 
@@ -213,68 +206,68 @@ class ProgressTracker:
         for log_id, offered in by_log.items():
             links = tuple(dict.fromkeys(offer.link for offer in offered))
             yield IncompleteLog(log_id, self._held_seq(log_id), max(offer.target.seq for offer in offered), links)
-        # Entries beyond a gap prove that the gap exists, even if no peer offers it: a courier left a piece out.
+        # Entries beyond a gap prove that the gap exists, even if no peer offers it: a courier skipped a chunk.
         for log_id, log in self._frontier.logs.items():
             if len(log.branches) > 1 and log_id not in by_log and log_id not in self._frontier.quarantined:
-                gap_end = max((island.from_seq - 1 for island in log.detached()), default=-1)
-                if gap_end > (held_seq := self._held_seq(log_id)):
-                    yield IncompleteLog(log_id, held_seq, gap_end, ())
+                gap_end = max((segment.from_seq - 1 for segment in log.detached()), default=-1)
+                if gap_end > (stored_seq := self._held_seq(log_id)):
+                    yield IncompleteLog(log_id, stored_seq, gap_end, ())
 
     def _held_seq(self, log_id: bytes) -> int:
         log = self._frontier.logs.get(log_id)
         return -1 if log is None else max((branch.head.seq for branch in log.attached()), default=-1)
 
-    def _peer(self, linked: LinkSnapshot, missing: Sequence[IncompleteLog], now: float) -> PeerProgress:
-        state = self._links[linked.link]
-        ahead = [one for one in missing if linked.link in one.offered_by]
+    def _peer(self, link: LinkSnapshot, missing: Sequence[IncompleteLog], now: float) -> PeerProgress:
+        state = self._links[link.link]
+        ahead = [log for log in missing if link.link in log.offered_by]
         return PeerProgress(
-            link=linked.link,
-            peer=linked.peer,
-            zone=linked.zone,
+            link=link.link,
+            peer=link.peer,
+            zone=link.zone,
             met_at=state.met_at,
             in_step=state.digest == self._frontier.main_digest(),
-            they_lack=self._they_lack(state, linked.has),
-            we_lack=EntryDeficit(len(ahead), sum(one.entries for one in ahead)),
+            they_lack=self._they_lack(state, link.has),
+            we_lack=EntryDeficit(len(ahead), sum(log.entries for log in ahead)),
             coming=_coming(state, now),
         )
 
     def _they_lack(self, state: _Link, has: Mapping[bytes, Position]) -> EntryDeficit:
         logs = entries = 0
-        for index, (digest, level) in enumerate(zip(self._frontier.bucket_digests(), state.snapshots, strict=True)):
-            if level is not None and level.digest == digest:
+        for index, (digest, snapshot) in enumerate(zip(self._frontier.bucket_digests(), state.snapshots, strict=True)):
+            if snapshot is not None and snapshot.digest == digest:
                 continue
             for log_id in self._frontier.bucket_ids(index):
-                count = _lacking(self._frontier.logs[log_id], level, has.get(log_id))
+                count = _lacking(self._frontier.logs[log_id], snapshot, has.get(log_id))
                 logs, entries = logs + (count > 0), entries + count
         return EntryDeficit(logs, entries)
 
     def _snapshot_all(self) -> list[_BucketSnapshot | None]:
-        for index, (digest, level) in enumerate(zip(self._frontier.bucket_digests(), self._snapshots, strict=True)):
-            if level is None or level.digest != digest:
+        for index, (digest, snapshot) in enumerate(zip(self._frontier.bucket_digests(), self._snapshots, strict=True)):
+            if snapshot is None or snapshot.digest != digest:
                 self._snapshot(index, digest)
         return self._snapshots.copy()
 
     def _snapshot(self, index: int, digest: bytes) -> _BucketSnapshot:
-        level = self._snapshots[index]
-        if level is None or level.digest != digest:
+        snapshot = self._snapshots[index]
+        if snapshot is None or snapshot.digest != digest:
             logs = self._frontier.logs
             counts = {log_id: _entries_of(logs[log_id]) for log_id in self._frontier.bucket_ids(index)}
-            level = self._snapshots[index] = _BucketSnapshot(digest, counts)
-        return level
+            snapshot = self._snapshots[index] = _BucketSnapshot(digest, counts)
+        return snapshot
 
 
 def _entries_of(log: LogState) -> int:
     return sum(branch.head.seq - branch.from_seq + 1 for branch in log.branches.values())
 
 
-def _lacking(log: LogState, level: _BucketSnapshot | None, has: Position | None) -> int:
-    """How many entries of a log a peer is not known to hold."""
-    held_then = 0 if level is None else level.entries.get(log.log_id, 0)
-    lacking = _entries_of(log) - held_then
+def _lacking(log: LogState, snapshot: _BucketSnapshot | None, has: Position | None) -> int:
+    """Count the entries of a log that the peer is not known to have."""
+    confirmed = 0 if snapshot is None else snapshot.entries.get(log.log_id, 0)
+    lacking = _entries_of(log) - confirmed
     if has is None:
         return lacking
     if len(log.branches) == 1:
-        # One chain: whoever has its head has everything below it.
+        # Without forks, a peer that has an entry has all earlier ones.
         return max(0, min(lacking, log.branches[min(log.branches)].head.seq - has.seq))
     return 0 if [has] == log.heads() else lacking
 

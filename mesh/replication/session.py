@@ -1,14 +1,11 @@
-"""One link as a sans-IO state machine: bytes in, messages out; what may be said when is the table below.
+"""Framing and handshake state of one link: bytes in, messages out. `TRANSITIONS` encodes these rules:
 
-The rules, each one line of the table:
+* The first frame in each direction is a hello for this venue and protocol version. Until it is accepted, frames are
+  limited to `HELLO_FRAME_BYTES_MAX`.
+* After that, every other message is legal at any time, because anti-entropy can restart whenever digests differ.
+* A second hello, or anything after a bye, is a protocol violation.
 
-* The first frame each way is a hello, of this venue and this version. Until it has been checked a peer can make us
-  hold at most `HELLO_FRAME_BYTES_MAX` bytes.
-* After that every other message is legal at any time: the session is stateless between connections, and comparing may
-  start again whenever digests differ (anti-entropy).
-* A second hello, or anything after a bye, is an error of the peer.
-
-A session keeps no logs and decides nothing about them; that is :mod:`mesh.replication.node`.
+No state survives the connection. :mod:`.node` interprets the messages.
 """
 
 from __future__ import annotations
@@ -41,7 +38,7 @@ from mesh.replication.messages import (
 
 
 class SessionState(Enum):
-    """Where a link stands, from our side."""
+    """The state of a link's receiving side."""
 
     EXPECT_HELLO = auto()
     LIVE = auto()
@@ -72,7 +69,7 @@ class UnexpectedMessage(PeerError):
 
 
 class FrameTooLarge(PeerError):
-    """A frame announces more bytes than its bound."""
+    """A frame's length prefix exceeds the limit."""
 
 
 class WrongVenue(PeerError):
@@ -80,22 +77,22 @@ class WrongVenue(PeerError):
 
 
 class Session:
-    """The protocol of one link. Feed it bytes, send what it encodes."""
+    """An incremental parser for one link's incoming frames."""
 
     def __init__(self, venue_id: bytes) -> None:
         self.state = SessionState.EXPECT_HELLO
         self._venue_id = venue_id
         self._buffer = bytearray()
 
-    def hello(self, zone: str, digest: bytes, aside: bytes = EMPTY_QUARANTINE_DIGEST) -> bytes:
-        """The first frame to send, before anything was received."""
-        return encode_message(Hello(self._venue_id, zone, digest, quarantine_digest=aside))
+    def hello(self, zone: str, digest: bytes, quarantine_digest: bytes = EMPTY_QUARANTINE_DIGEST) -> bytes:
+        """Return our first frame, which is sent without waiting for the peer's."""
+        return encode_message(Hello(self._venue_id, zone, digest, quarantine_digest=quarantine_digest))
 
     def receive(self, data: bytes) -> list[Message]:
-        """Take bytes off the link and return the messages they complete, or raise a `PeerError`: close the link.
+        """Buffer `data` and return the completed messages. After a `PeerError`, the caller must close the link.
 
-        Messages that were complete before the fault are lost with the link, which is harmless: nothing they carried
-        was acknowledged, and the next session compares again.
+        Valid messages before the error are discarded. That is safe: they were not acknowledged, and the next
+        connection's anti-entropy recovers their contents.
         """
         if self.state is SessionState.CLOSED:
             raise UnexpectedMessage("the link was closed by a bye")
@@ -124,20 +121,19 @@ class Session:
 
     @property
     def wanted_bytes(self) -> int:
-        """How many more bytes complete the frame that has begun; at least 1. Nothing happens before they are here."""
+        """The number of bytes, at least 1, that complete the current length prefix or frame."""
         if len(self._buffer) < 4:
             return 4 - len(self._buffer)
         return max(1, 4 + int.from_bytes(self._buffer[:4], "big") - len(self._buffer))
 
     def _step(self, message: Message) -> None:
-        following = TRANSITIONS.get((self.state, type(message)))
-        if following is None:
+        next_state = TRANSITIONS.get((self.state, type(message)))
+        if next_state is None:
             raise UnexpectedMessage(f"a {type(message).__name__} is not allowed while the link is {self.state.name}")
         if isinstance(message, Hello) and message.venue_id != self._venue_id:
             raise WrongVenue("the peer belongs to another venue (or to last year's)")
-        self.state = following
+        self.state = next_state
 
     @property
     def buffered_bytes(self) -> int:
-        """What an incomplete frame holds of our memory."""
         return len(self._buffer)

@@ -1,8 +1,6 @@
-"""readers.csv: who is to be enrolled, as a person writes it in a spreadsheet (mesh.spreadsheets.sheet).
+"""Parser for readers.csv, the list of devices to enrol.
 
-One line names the columns: `name` and `roles`, and `zone` if wanted, in any order. Several roles are separated by
-spaces, plus signs, slashes or commas; names are read as people mean them (:func:`mesh.core.device_name.plain_name`).
-Every mistake is named with its line, all at once, and then nothing is done.
+The columns are `name`, `roles` and optionally `zone`. Roles are separated by spaces, plus signs, slashes or commas.
 """
 
 from __future__ import annotations
@@ -26,33 +24,33 @@ _ROLES: Final = {role.value: role for role in Role}
 
 
 class BadDeviceList(LocalError):
-    """The list of devices has mistakes, each named with its line; no code was made."""
+    """The device list is invalid. The message gives each error with its line."""
 
 
 def read_device_list(data: bytes, zones: Sequence[str]) -> list[DeviceAssignment]:
-    """The places that a readers.csv asks for, in its order; `zones` are the venue's. Or :class:`BadDeviceList`."""
+    """Return the assignments in file order, or raise :class:`BadDeviceList`. `zones` are the venue's zone names."""
     try:
         sheet = read_sheet(data, COLUMNS, _REQUIRED)
     except BadSheet as error:
         raise _bad_rows(str(error)) from error
     problems: list[str] = []
-    places: list[DeviceAssignment] = []
+    assignments: list[DeviceAssignment] = []
     lines: list[int] = []
     for line, cells in sheet.rows:
-        found, wrong = _parse_row(sheet.texts(cells), zones)
-        if (misfit := sheet.misfit(cells)) is not None:
-            wrong.insert(0, misfit)
-        wrong += _duplicates(found, places, lines)
-        problems += [f"line {line}: {problem}" for problem in wrong]
-        places.append(found)
+        assignment, row_problems = _parse_row(sheet.texts(cells), zones)
+        if (width_error := sheet.misfit(cells)) is not None:
+            row_problems.insert(0, width_error)
+        row_problems += _duplicates(assignment, assignments, lines)
+        problems += [f"line {line}: {problem}" for problem in row_problems]
+        assignments.append(assignment)
         lines.append(line)
-    if not places:
+    if not assignments:
         problems.append("there is no device in it")
-    if len(places) > JOIN_DEVICES_MAX:
-        problems.insert(0, f"it has {len(places)} devices; at most {JOIN_DEVICES_MAX} fit one list")
+    if len(assignments) > JOIN_DEVICES_MAX:
+        problems.insert(0, f"it has {len(assignments)} devices; at most {JOIN_DEVICES_MAX} fit one list")
     if problems:
         raise _bad_rows(format_problems(problems))
-    return places
+    return assignments
 
 
 def _parse_row(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[DeviceAssignment, list[str]]:
@@ -74,16 +72,16 @@ def _parse_row(texts: Mapping[str, str], zones: Sequence[str]) -> tuple[DeviceAs
     return DeviceAssignment(texts["name"], frozenset(_ROLES[role] for role in given if role in _ROLES), zone), problems
 
 
-def _duplicates(found: DeviceAssignment, places: list[DeviceAssignment], lines: list[int]) -> list[str]:
+def _duplicates(assignment: DeviceAssignment, assignments: list[DeviceAssignment], lines: list[int]) -> list[str]:
     return [
-        f"{found.name!r} could be confused with {place.name!r} in line {line}"
-        for place, line in zip(places, lines, strict=True)
-        if found.name and same_device_name(found.name, place.name)
+        f"{assignment.name!r} could be confused with {other.name!r} in line {line}"
+        for other, line in zip(assignments, lines, strict=True)
+        if assignment.name and same_device_name(assignment.name, other.name)
     ]
 
 
 def _suggestion(word: str, known: Iterable[str]) -> str:
-    """The nearest known word, whatever the case of its letters."""
+    """Return a "did you mean" hint for the closest known word, ignoring case."""
     folded = {name.casefold(): name for name in known}
     close = difflib.get_close_matches(word.casefold(), list(folded), n=1)
     return f" (did you mean {folded[close[0]]!r}?)" if close else ""

@@ -1,15 +1,11 @@
-"""prices.csv: what is sold, as a person writes it in a spreadsheet (mesh.spreadsheets.sheet). Pure.
+"""Parser for prices.csv. The columns `product` and `price` are required, and these are optional:
 
-One line names the columns, in any order: `product` and `price`, and if wanted
-
-* `vat`, and `vat away` for what a guest takes along; prices include it;
+* `vat`, and `vat away` for takeaway; prices include VAT;
 * `category`;
-* `deposit`: an amount, or the name of another line, such as "Cup";
-* `staff`: what staff pays;
-* `bars`: the names of the registers that sell it, with commas between them; none: all;
-* a time of day, like `17:00-18:30`: what it costs then.
-
-Every mistake is named with its line, all at once, and then nothing is done.
+* `deposit`: an amount, or the name of another product, such as "Cup";
+* `staff`: the staff price;
+* `bars`: the comma-separated registers that sell the product; empty for all;
+* a time range, such as `17:00-18:30`: the price during that time.
 """
 
 from __future__ import annotations
@@ -31,12 +27,12 @@ _SUMS: Final = frozenset({"total", "totals", "sum", "summe", "gesamt", "somme"})
 
 
 class BadPrices(LocalError):
-    """The price list has mistakes, each named with its line; nothing was published."""
+    """The price list is invalid. The message gives each error with its line."""
 
 
 @dataclass(frozen=True, slots=True)
 class PriceRow:
-    """One line of the list. `rate` is VAT in hundredths of a percent; None where nothing is said."""
+    """A product in the price list. VAT rates are in hundredths of a percent, or None if unspecified."""
 
     name: str
     category: str
@@ -44,51 +40,53 @@ class PriceRow:
     rate: int | None
     away_rate: int | None = None
     deposit: str = ""
-    """The name of the line that is handed out with it, and comes back."""
+    """The name of the returnable product, such as a cup, that is sold with this one."""
     staff_minor: int | None = None
     hours: tuple[tuple[int, int, int], ...] = ()
-    """Other prices by the time of day: minutes since midnight, from and until, and the price."""
+    """Time-dependent prices as (start, end, price), with times in minutes since midnight."""
     bars: tuple[str, ...] = ()
-    """The names of the registers that sell it; none: all."""
+    """The registers that sell the product; empty for all."""
 
 
 TaxRules: TypeAlias = Callable[[Sequence["PriceRow"]], Iterable[tuple[str, str]]]
-"""What a country's tax office would refuse: the name of a line, and what is wrong with it. No name: the whole list."""
+"""A country's validator, yielding (product name, problem). An empty name refers to the whole list."""
 
 
 def read_prices(data: bytes, currency: Currency, rules: TaxRules = lambda prices: ()) -> list[PriceRow]:
-    """The products of a prices.csv, in its order, then the deposits that are amounts only; or :class:`BadPrices`."""
+    """Return the products in file order, followed by generated deposit products, or raise :class:`BadPrices`."""
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS[:2])
         hours = _time_columns(sheet)
     except BadSheet as error:
         raise _bad(str(error)) from error
     problems: list[str] = []
-    found: list[PriceRow] = []
+    rows: list[PriceRow] = []
     lines: dict[str, int] = {}
     for line, cells in sheet.rows:
-        priced, wrong = _parse_row(sheet.texts(cells), currency)
-        if _is_total_row(priced, found):
+        row, row_problems = _parse_row(sheet.texts(cells), currency)
+        if _is_total_row(row, rows):
             continue
-        priced = replace(priced, hours=_timed_prices(cells, hours, currency, wrong))
-        if (misfit := sheet.misfit(cells)) is not None:
-            wrong.insert(0, f"{misfit} (a price with a comma stands in quotation marks, or semicolons separate)")
-        first = lines.setdefault(priced.name.casefold(), line)
+        row = replace(row, hours=_timed_prices(cells, hours, currency, row_problems))
+        if (width_error := sheet.misfit(cells)) is not None:
+            row_problems.insert(
+                0, f"{width_error} (a price with a comma stands in quotation marks, or semicolons separate)"
+            )
+        first = lines.setdefault(row.name.casefold(), line)
         if first != line:
-            wrong.append(f"{priced.name!r} is in line {first} already")
-        problems += [f"line {line}: {problem}" for problem in wrong]
-        found.append(priced)
-    if not found:
+            row_problems.append(f"{row.name!r} is in line {first} already")
+        problems += [f"line {line}: {problem}" for problem in row_problems]
+        rows.append(row)
+    if not rows:
         problems.append("there is no product in it")
-    found = _with_deposits(found, lines, currency, problems)
-    for name, problem in rules(found):
-        place = f"line {lines[name.casefold()]}: " if name.casefold() in lines else ""
-        problems.append(f"{place}{problem}")
-    if len(found) > PRODUCTS_MAX:
-        problems.insert(0, f"it has {len(found)} products; at most {PRODUCTS_MAX} fit")
+    rows = _with_deposits(rows, lines, currency, problems)
+    for name, problem in rules(rows):
+        prefix = f"line {lines[name.casefold()]}: " if name.casefold() in lines else ""
+        problems.append(f"{prefix}{problem}")
+    if len(rows) > PRODUCTS_MAX:
+        problems.insert(0, f"it has {len(rows)} products; at most {PRODUCTS_MAX} fit")
     if problems:
         raise _bad(format_problems(problems))
-    return found
+    return rows
 
 
 def _parse_row(texts: Mapping[str, str], currency: Currency) -> tuple[PriceRow, list[str]]:
@@ -126,25 +124,25 @@ def _rate(stated: str, problems: list[str]) -> int | None:
     return int(match[1]) * 100 + int((match[2] or "0").ljust(2, "0"))
 
 
-def _is_total_row(priced: PriceRow, above: Sequence[PriceRow]) -> bool:
-    """Whether a spreadsheet added up the prices here: that is no product."""
-    return priced.name.casefold() in _SUMS and priced.price_minor == sum(one.price_minor for one in above) > 0
+def _is_total_row(row: PriceRow, above: Sequence[PriceRow]) -> bool:
+    """Return True for a row that only sums the prices above it."""
+    return row.name.casefold() in _SUMS and row.price_minor == sum(product.price_minor for product in above) > 0
 
 
 # --- Prices by the time of day ----------------------------------------------------------------------------------
 
 
 def _time_columns(sheet: Sheet) -> dict[int, tuple[int, int]]:
-    """Columns whose name is a time of day: from and until, in minutes since midnight."""
+    """Map the index of each time range column to its (start, end) in minutes since midnight."""
     found: dict[int, tuple[int, int]] = {}
-    for at, name in enumerate(sheet.names):
+    for index, name in enumerate(sheet.names):
         match = _HOURS.fullmatch(name)
         if match is None:
             continue
-        start, end = (int(match[at]) * 60 + int(match[at + 1] or 0) for at in (1, 3))
+        start, end = (int(match[index]) * 60 + int(match[index + 1] or 0) for index in (1, 3))
         if start >= 24 * 60 or end > 24 * 60 or start == end or max(match[2] or "", match[4] or "") >= "60":
             raise BadSheet(f"line {sheet.header}: {name!r} is no time of day: write it like 17:00-18:30")
-        found[at] = start, end
+        found[index] = start, end
     if len(found) > PRICE_HOURS_MAX:
         raise BadSheet(f"line {sheet.header}: there are {len(found)} times of day; at most {PRICE_HOURS_MAX} fit")
     return found
@@ -153,8 +151,10 @@ def _time_columns(sheet: Sheet) -> dict[int, tuple[int, int]]:
 def _timed_prices(
     cells: Sequence[str], hours: Mapping[int, tuple[int, int]], currency: Currency, problems: list[str]
 ) -> tuple[tuple[int, int, int], ...]:
-    """An empty cell: the usual price."""
-    stated = ((span, cells[at].strip()) for at, span in hours.items() if at < len(cells) and cells[at].strip())
+    """Parse a row's time-dependent prices, skipping empty cells."""
+    stated = (
+        (span, cells[index].strip()) for index, span in hours.items() if index < len(cells) and cells[index].strip()
+    )
     return tuple((*span, _amount(text, currency, problems)) for span, text in stated)
 
 
@@ -162,29 +162,32 @@ def _timed_prices(
 
 
 def _with_deposits(
-    found: Sequence[PriceRow], lines: Mapping[str, int], currency: Currency, problems: list[str]
+    rows: Sequence[PriceRow], lines: Mapping[str, int], currency: Currency, problems: list[str]
 ) -> list[PriceRow]:
-    """Each deposit as a line of its own; one that is an amount gets one."""
-    names = {one.name.casefold(): one.name for one in found}
+    """Resolve each deposit to a product name, generating products for deposits given as amounts."""
+    names = {product.name.casefold(): product.name for product in rows}
     amounts: dict[str, int] = {}
-    for one in found:
-        if one.deposit and one.deposit.casefold() not in names and one.deposit not in amounts:
+    for product in rows:
+        if product.deposit and product.deposit.casefold() not in names and product.deposit not in amounts:
             try:
-                amounts[one.deposit] = currency.parse(one.deposit)
+                amounts[product.deposit] = currency.parse(product.deposit)
             except BadAmount:
-                line = lines[one.name.casefold()]
+                line = lines[product.name.casefold()]
                 problems.append(
-                    f"line {line}: the deposit {one.deposit!r} is neither an amount nor a line of this list"
+                    f"line {line}: the deposit {product.deposit!r} is neither an amount nor a line of this list"
                 )
-                amounts[one.deposit] = 0
+                amounts[product.deposit] = 0
     distinct = sorted({amount for amount in amounts.values() if amount})
     named = {
         amount: "Deposit" if len(distinct) == 1 and "deposit" not in names else f"Deposit {currency.format(amount)[4:]}"
         for amount in distinct
     }
     deposits = {text: named.get(amount, "") for text, amount in amounts.items()} | names
-    lined = [replace(one, deposit=deposits.get(one.deposit, deposits.get(one.deposit.casefold(), ""))) for one in found]
-    return [*lined, *(PriceRow(name, "", amount, None) for amount, name in named.items())]
+    resolved = [
+        replace(product, deposit=deposits.get(product.deposit, deposits.get(product.deposit.casefold(), "")))
+        for product in rows
+    ]
+    return [*resolved, *(PriceRow(name, "", amount, None) for amount, name in named.items())]
 
 
 def _bad(mistakes: str) -> BadPrices:

@@ -1,7 +1,7 @@
-"""Lists that people write in a spreadsheet and save as text: which line names the columns, and what stands under each.
+"""A tolerant reader for CSV files exported from spreadsheets.
 
-Commas, semicolons or tabs between the cells (spreadsheets differ by country), UTF-8 or marked UTF-16. Titles above the
-line that names the columns, columns of people's own and empty lines are passed over. Pure.
+Accepts commas, semicolons or tabs, in UTF-8 or in UTF-16 with a byte order mark. Ignores titles above the header,
+unknown columns and empty rows.
 """
 
 from __future__ import annotations
@@ -20,33 +20,33 @@ from mesh.errors import LocalError
 _SEPARATORS: Final = ",;\t"
 _SHOWN_MAX: Final = 20
 _LINES_ABOVE_MAX: Final = 20
-"""Titles, dates and `sep=;` above the line that names the columns."""
+"""Rows allowed above the header, for titles, dates and `sep=;`."""
 _MISSPELT: Final = 0.75
-"""How like a column that is missing another one must be to be taken for it: `zoen`, but not `phone`."""
+"""Similarity from which an unknown heading is reported as a typo: `zoen` for `zone`, but not `phone`."""
 
 
 class BadSheet(LocalError):
-    """A list cannot be read; the message names every mistake with its line."""
+    """The file cannot be decoded, or its header is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sheet:
-    """A list: its columns by name, and its filled lines, each with its number as a spreadsheet counts."""
+    """A parsed file: the indexes of known columns by name, and the non-empty rows with their 1-based line numbers."""
 
     columns: dict[str, int]
     header: int
-    """The number of the line that names the columns."""
+    """The header's line number."""
     width: int
     rows: list[tuple[int, list[str]]]
     names: tuple[str, ...] = ()
-    """What that line has above each column, also above people's own."""
+    """All normalised headings, including unknown ones."""
 
     def texts(self, cells: Sequence[str]) -> dict[str, str]:
-        """What a line has under each known column, as people mean it."""
-        return {name: plain_name(cells[at]) if at < len(cells) else "" for name, at in self.columns.items()}
+        """Return a row's normalised cells by column name."""
+        return {name: plain_name(cells[index]) if index < len(cells) else "" for name, index in self.columns.items()}
 
     def misfit(self, cells: list[str]) -> str | None:
-        """What is wrong with the number of cells of a line: somewhere a separator is missing, or one too many."""
+        """Return an error message if the row has too few or too many cells, otherwise None."""
         filled = len(_trimmed(cells))
         if filled <= self.width <= len(cells):
             return None
@@ -55,7 +55,7 @@ class Sheet:
 
 @dataclass(frozen=True, slots=True)
 class _Table:
-    """All lines, split into cells; `header` is the place of the one that names the most columns."""
+    """The file split by one separator. Row `header` has the most known headings, and `named` is their number."""
 
     rows: list[tuple[int, list[str]]]
     header: int
@@ -69,24 +69,24 @@ def read_sheet(data: bytes, known: Sequence[str], required: Sequence[str]) -> Sh
     except UnicodeDecodeError as error:
         raise BadSheet("the list is not UTF-8 text: save it as 'CSV UTF-8' in the spreadsheet") from error
     table = _table(text, frozenset(known))
-    at, header = table.rows[table.header]
+    index, header = table.rows[table.header]
     rows = [(line, cells) for line, cells in table.rows[table.header + 1 :] if _trimmed(cells)]
-    columns = _columns(at, header, known, required)
-    return Sheet(columns, at, len(_trimmed(header)), rows, tuple(map(_column, header)))
+    columns = _columns(index, header, known, required)
+    return Sheet(columns, index, len(_trimmed(header)), rows, tuple(map(_column, header)))
 
 
 def format_problems(problems: Sequence[str]) -> str:
-    """Mistakes for people, the first of them."""
+    """Join error messages, truncating a long list."""
     more = len(problems) - _SHOWN_MAX
     return "; ".join(problems[:_SHOWN_MAX]) + (f"; and {more} more" if more > 0 else "")
 
 
 def _table(text: str, known: frozenset[str]) -> _Table:
-    """Split a list by the separator with which one of its first lines names the most columns."""
+    """Split the text with the separator that yields the most known headings."""
     tables: list[_Table] = []
-    broken: csv.Error | None = None
+    first_error: csv.Error | None = None
 
-    def named(cells: Iterable[str]) -> int:
+    def count_known(cells: Iterable[str]) -> int:
         return len({_column(cell) for cell in cells} & known)
 
     for separator in _SEPARATORS:
@@ -94,13 +94,15 @@ def _table(text: str, known: frozenset[str]) -> _Table:
             reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, strict=True)
             rows = [(reader.line_num, cells) for cells in reader] or [(1, [])]
         except csv.Error as error:
-            broken = broken or error
+            first_error = first_error or error
             continue
-        header = max(range(min(len(rows), _LINES_ABOVE_MAX + 1)), key=lambda at: named(rows[at][1]))
-        tables.append(_Table(rows, header, named(rows[header][1])))
+        header = max(range(min(len(rows), _LINES_ABOVE_MAX + 1)), key=lambda index: count_known(rows[index][1]))
+        tables.append(_Table(rows, header, count_known(rows[header][1])))
     best = max(tables, key=lambda table: table.named, default=None)
-    if best is None or (broken is not None and best.named == 0):
-        raise BadSheet(f"the list cannot be read as CSV ({broken}): a quotation mark is open somewhere") from broken
+    if best is None or (first_error is not None and best.named == 0):
+        raise BadSheet(
+            f"the list cannot be read as CSV ({first_error}): a quotation mark is open somewhere"
+        ) from first_error
     return best
 
 
@@ -109,13 +111,13 @@ def _column(cell: str) -> str:
 
 
 def _trimmed(cells: list[str]) -> list[str]:
-    """Without empty cells at the end: spreadsheets write as many as their widest line has."""
-    filled = [at for at, cell in enumerate(cells) if cell.strip()]
+    """Drop trailing empty cells. Spreadsheets pad every row to the widest one."""
+    filled = [index for index, cell in enumerate(cells) if cell.strip()]
     return cells[: filled[-1] + 1] if filled else []
 
 
 def _columns(line: int, header: list[str], known: Sequence[str], required: Sequence[str]) -> dict[str, int]:
-    """Where the known columns are. Others are people's own, unless one looks like a column that is missing."""
+    """Return the indexes of known columns. Raises `BadSheet` for missing, duplicate or misspelt headings."""
     names = [_column(cell) for cell in header]
     missing = [name for name in known if name not in names]
     problems = [

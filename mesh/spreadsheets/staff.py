@@ -1,7 +1,6 @@
-"""staff.csv: who sells, as a person writes it in a spreadsheet (mesh.spreadsheets.sheet). Pure.
+"""Parser for staff.csv, the list of cashiers.
 
-One line names the columns: `name`, and `pin` if people are to have one that they know. Where there is none, one is
-drawn. A spreadsheet drops zeros at the start of a PIN, and gets them back here.
+The columns are `name` and optionally `pin`. Short PINs are zero-padded, because spreadsheets drop leading zeros.
 """
 
 from __future__ import annotations
@@ -19,46 +18,46 @@ PIN_DIGITS_MAX: Final = 8
 
 
 class BadStaffList(LocalError):
-    """The list has mistakes, each named with its line; nothing was published."""
+    """The staff list is invalid. The message gives each error with its line."""
 
 
 @dataclass(frozen=True, slots=True)
 class StaffRow:
-    """One line of the list; `pin` is empty where one is to be drawn, or the old one to be kept."""
+    """A cashier. An empty `pin` keeps the existing PIN, or has a random one generated."""
 
     name: str
     pin: str
 
 
 def read_staff(data: bytes) -> list[StaffRow]:
-    """The people of a staff.csv, in its order; or :class:`BadStaffList`."""
+    """Return the cashiers in file order, or raise :class:`BadStaffList`."""
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS[:1])
     except BadSheet as error:
         raise _bad(str(error)) from error
     problems: list[str] = []
-    found: list[StaffRow] = []
+    rows: list[StaffRow] = []
     lines: dict[str, int] = {}
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
-        stated = texts.get("pin", "")
-        person = StaffRow(texts["name"], stated.zfill(PIN_DIGITS_MIN) if stated else "")
+        pin = texts.get("pin", "")
+        person = StaffRow(texts["name"], pin.zfill(PIN_DIGITS_MIN) if pin else "")
         if not 1 <= len(person.name) <= NAME_CHARS_MAX or not person.name.isprintable():
             problems.append(f"line {line}: a name has 1 to {NAME_CHARS_MAX} characters, not {person.name!r}")
         if person.pin and not (person.pin.isascii() and person.pin.isdecimal() and len(person.pin) <= PIN_DIGITS_MAX):
-            problems.append(f"line {line}: a PIN has {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits, not {stated!r}")
-        for word in filter(None, (f"name {person.name.casefold()}", person.pin and f"PIN {person.pin}")):
-            first = lines.setdefault(word, line)
+            problems.append(f"line {line}: a PIN has {PIN_DIGITS_MIN} to {PIN_DIGITS_MAX} digits, not {pin!r}")
+        for key in filter(None, (f"name {person.name.casefold()}", person.pin and f"PIN {person.pin}")):
+            first = lines.setdefault(key, line)
             if first != line:
-                problems.append(f"line {line}: its {word.split()[0]} is in line {first} already")
-        found.append(person)
-    if not found:
+                problems.append(f"line {line}: its {key.split()[0]} is in line {first} already")
+        rows.append(person)
+    if not rows:
         problems.append("there is nobody in it")
-    if len(found) > STAFF_MAX:
-        problems.insert(0, f"it has {len(found)} people; at most {STAFF_MAX} fit")
+    if len(rows) > STAFF_MAX:
+        problems.insert(0, f"it has {len(rows)} people; at most {STAFF_MAX} fit")
     if problems:
         raise _bad(format_problems(problems))
-    return found
+    return rows
 
 
 def _bad(mistakes: str) -> BadStaffList:

@@ -1,7 +1,6 @@
-"""stock.csv: what was delivered where, as a person writes it in a spreadsheet (mesh.spreadsheets.sheet). Pure.
+"""Parser for stock.csv, a list of deliveries.
 
-One line names the columns, in any order: `bar`, `product` and `number`. Less than nothing is what was moved away; lines
-with an empty cell, or 0, bring nothing. Every mistake is named with its line, all at once, and then nothing is done.
+The columns are `bar`, `product` and `number`. A negative quantity removes stock; zero or an empty cell is ignored.
 """
 
 from __future__ import annotations
@@ -21,13 +20,13 @@ _NUMBER: Final = re.compile(r"([+\-\u2212]?)\s*([0-9]{1,9})")
 
 
 class BadStock(LocalError):
-    """The list of a delivery has mistakes, each named with its line; nothing was recorded."""
+    """The delivery list is invalid. The message gives each error with its line."""
 
 
 def read_stock(data: bytes, products: Mapping[str, int], bars: Sequence[str]) -> dict[tuple[str, int], int]:
-    """How many came, by bar and number of the product; or :class:`BadStock`.
+    """Return quantities by (bar, product number), or raise :class:`BadStock`.
 
-    `products` are the numbers on the price list by their names, `bars` the names that devices have.
+    `products` maps product names to numbers, and `bars` are the names of enrolled devices.
     """
     try:
         sheet = read_sheet(data, COLUMNS, COLUMNS)
@@ -35,37 +34,37 @@ def read_stock(data: bytes, products: Mapping[str, int], bars: Sequence[str]) ->
         raise _bad(str(error)) from error
     numbers = {name.casefold(): number for name, number in products.items()}
     problems: list[str] = []
-    found: dict[tuple[str, int], int] = {}
+    quantities: dict[tuple[str, int], int] = {}
     lines: dict[tuple[str, int], int] = {}
     for line, cells in sheet.rows:
         texts = sheet.texts(cells)
         bar = next((name for name in (*bars, *(bar for bar, _ in lines)) if same_device_name(name, texts["bar"])), "")
         bar = bar or texts["bar"]
-        product, wrong = numbers.get(texts["product"].casefold(), 0), sheet.misfit(cells)
+        product, problem = numbers.get(texts["product"].casefold(), 0), sheet.misfit(cells)
         number = _number(texts["number"])
-        if wrong is None:
-            wrong = check_device_name(bar) or (None if product else _unknown(texts["product"], products))
-        if wrong is None and number is None:
-            wrong = (
+        if problem is None:
+            problem = check_device_name(bar) or (None if product else _unknown(texts["product"], products))
+        if problem is None and number is None:
+            problem = (
                 f"{texts['number']!r} is no whole number up to {STOCK_NUMBER_MAX}, like 24, or -24 for what goes away"
             )
-        if wrong is None and lines.setdefault((bar, product), line) != line:
-            wrong = f"{texts['product']} for {bar} is in line {lines[bar, product]} already: write one sum"
-        if wrong is not None:
-            problems.append(f"line {line}: {wrong}")
+        if problem is None and lines.setdefault((bar, product), line) != line:
+            problem = f"{texts['product']} for {bar} is in line {lines[bar, product]} already: write one sum"
+        if problem is not None:
+            problems.append(f"line {line}: {problem}")
         elif number:
-            found[bar, product] = number
-    if not problems and not found:
+            quantities[bar, product] = number
+    if not problems and not quantities:
         problems.append("there is nothing in it")
-    if len(found) > STOCK_ROWS_MAX:
-        problems.insert(0, f"it has {len(found)} lines, and at most {STOCK_ROWS_MAX} fit: make two lists of it")
+    if len(quantities) > STOCK_ROWS_MAX:
+        problems.insert(0, f"it has {len(quantities)} lines, and at most {STOCK_ROWS_MAX} fit: make two lists of it")
     if problems:
         raise _bad(format_problems(problems))
-    return found
+    return quantities
 
 
 def _number(text: str) -> int | None:
-    """None where it is none, or too large."""
+    """Parse a signed quantity. Return None if it is malformed or too large."""
     match = _NUMBER.fullmatch(text or "0")
     if match is None or int(match[2]) > STOCK_NUMBER_MAX:
         return None

@@ -232,18 +232,18 @@ def _not_canonical(log: LogWriter) -> messages.Message:
 _BAD_RUNS: dict[str, tuple[Callable[[LogWriter], messages.Message], str]] = {
     "run of an unknown log without its genesis": (
         _without_genesis,
-        "a piece of a log whose beginning is not held here",
+        "batch of a log whose genesis is unknown",
     ),
-    "run under another log's name": (_under_another_name, "a piece of a log whose beginning is not held here"),
+    "run under another log's name": (_under_another_name, "batch of a log whose genesis is unknown"),
     "run with a gap": (_with_a_gap, "where 2 comes next"),
     "run with a broken link": (_with_a_broken_link, "does not follow the one before it"),
     "run with a bad last signature": (_with_a_bad_last_signature, "signature does not verify"),
     "run with a bad genesis signature": (_with_a_bad_genesis_signature, "signature does not verify"),
-    "empty run": (_empty, f"a run has 1 to {limits.BATCH_ENTRIES_MAX} entries, not 0"),
-    "run that is counted wrong": (_counted_wrong, "a run is a sequence of canonical byte strings"),
+    "empty run": (_empty, f"a batch has 1 to {limits.BATCH_ENTRIES_MAX} entries, not 0"),
+    "run that is counted wrong": (_counted_wrong, "a batch is a sequence of canonical byte strings"),
     "run over its bound": (
         _longer_than_a_run,
-        f"a run has 1 to {limits.BATCH_ENTRIES_MAX} entries, not {limits.BATCH_ENTRIES_MAX + 1}",
+        f"a batch has 1 to {limits.BATCH_ENTRIES_MAX} entries, not {limits.BATCH_ENTRIES_MAX + 1}",
     ),
     "entry that is not canonical": (_not_canonical, "deterministic CBOR"),
 }
@@ -268,7 +268,7 @@ async def test_run_of_somebody_else_that_nobody_asked_for_ends_the_link(tmp_path
         honest = _log(at.venue.device("honest", Role.READER), 3)
         raw = await at.greeted(at.attacker())
         await raw.say_messages(runs(honest))
-        await at.until_told("a run that was neither asked for nor is its author's own")
+        await at.until_told("unsolicited batch: the log was not requested, and the peer is not its author")
         assert honest.log_id not in at.victim.node.frontier.logs
         await at.expect_unharmed()
 
@@ -376,7 +376,7 @@ async def test_flood_of_made_up_logs_ends_the_link_before_it_fills_the_memory(tm
             made_up += len(names)
             await trio.lowlevel.checkpoint()
             assert made_up < 4 * limits.LOGS_MAX
-        await at.until_told("speaks of more than")
+        await at.until_told("advertises more than")
         assert at.victim.node.pending_logs == 0
         await at.expect_unharmed()
 

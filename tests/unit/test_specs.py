@@ -10,7 +10,7 @@ import pytest
 
 from mesh import limits
 from mesh.core import bundle_key, kinds, offline_limits, online_check, revocation
-from mesh.replication import fetch_scheduler, frontier, messages, overlay
+from mesh.replication import fetch_scheduler, frontier, messages, overlay, overlay_state
 
 SPECS: Final = Path(__file__).resolve().parents[2] / "docs" / "spec"
 
@@ -24,10 +24,10 @@ STATED: Final = {
         f"| dials under way at once | {limits.DIALS_MAX} |",
         f"| candidates that are followed | {limits.DISCOVERED_NAMES_MAX} |",
         f"In the first {overlay.SETTLE_S:.0f} s after a start",
-        f"within {overlay.SPREAD_S / 4:.2f} s, others within {overlay.SPREAD_S} s",
+        f"within {overlay_state.SPREAD_S / 4:.2f} s, others within {overlay_state.SPREAD_S} s",
         f"the larger waits {overlay.TIE_BREAK_S} s",
-        f"at most {overlay.RETRY_S_MAX:.0f} s ({overlay.RETRY_LACKING_S_MAX:.0f} s where",
-        f"at most {overlay.ZONE_PAUSE_S_MAX:.0f} s. Both",
+        f"at most {overlay_state.RETRY_S_MAX:.0f} s ({overlay_state.RETRY_LACKING_S_MAX:.0f} s where",
+        f"at most {overlay_state.ZONE_PAUSE_S_MAX:.0f} s. Both",
         f"given up after {limits.DIAL_S_MAX:.0f} s; after {overlay.SLOW_DIAL_S:.0f} s another",
         f"is not dialled for {limits.REFUSED_PEER_S:.0f} s",
         f"not linked in the last {overlay.RECENT_S:.0f} s",

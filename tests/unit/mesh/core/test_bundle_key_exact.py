@@ -48,7 +48,7 @@ def test_box_opens_with_the_devices_seed_to_the_key_that_was_named() -> None:
 def test_box_for_another_device_or_with_another_key_does_not_open() -> None:
     with pytest.raises(bundle_key.BoxDoesNotOpen, match="not sealed for this device"):
         bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(KEY)), sealed(), bytes(32))
-    with pytest.raises(bundle_key.BoxDoesNotOpen, match="another key"):
+    with pytest.raises(bundle_key.BoxDoesNotOpen, match="does not match its key id"):
         bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(bytes(32))), sealed(), bytes(DEVICE))
     with pytest.raises(bundle_key.BoxDoesNotOpen):
         bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(KEY)), b"", bytes(DEVICE))

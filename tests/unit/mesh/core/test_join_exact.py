@@ -147,9 +147,9 @@ def test_sheet_is_these_bytes_and_is_read_back_line_by_line() -> None:
 @pytest.mark.parametrize(
     ("row", "said"),
     [
-        (["Bar A", ["reader"], None, DIGEST, -1], "end of a code's time"),
-        (["Bar A", ["reader"], None, DIGEST, True], "end of a code's time"),
-        (["Bar A", ["reader"], None, DIGEST, False], "end of a code's time"),
+        (["Bar A", ["reader"], None, DIGEST, -1], "code's expiry"),
+        (["Bar A", ["reader"], None, DIGEST, True], "code's expiry"),
+        (["Bar A", ["reader"], None, DIGEST, False], "code's expiry"),
         (["Bar A", ["reader"], None, DIGEST[:31], 5], "digest has 32 bytes"),
         (["Bar A", ["reader"], None, DIGEST + b"\x00", 5], "digest has 32 bytes"),
         (["Bar A", ["reader"], None, b"", 5], "digest has 32 bytes"),

@@ -7,7 +7,7 @@ import apsw
 import pytest
 
 from gateway.forward import Forwarder, LocalHead, SentBatch
-from gateway.forwarding.acknowledgement_budget import AcknowledgementBudget
+from gateway.forwarding.acknowledgements import AcknowledgementBudget
 from gateway.settlement.audit import audit
 from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.report import ledger_report

@@ -341,7 +341,7 @@ def test_forged_revocation_is_named_and_revokes_nobody_and_its_relay_is_blameles
     hear(mote, sign_revocation(raw(BAR), serial=TILL.certificate.serial, number=1, cut={}))
     assert bar.connected
     assert mote.node.revocations.serials() == []
-    assert "revokes nobody" in mote.notes[-1]
+    assert "invalid revocation" in mote.notes[-1]
 
 
 def test_revocation_in_a_money_log_is_no_revocation() -> None:

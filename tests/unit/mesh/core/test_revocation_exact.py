@@ -119,7 +119,7 @@ def test_place_of_another_shape_is_none_wherever_it_stands(place: Value) -> None
     before: Value = [bytes(16), 1, FIRST_ID]
     alone: list[Value] = [place]
     for places in (alone, [before, place]):
-        with pytest.raises(BadStatement, match="place of a cut"):
+        with pytest.raises(BadStatement, match="cutoff position"):
             read(1, b"\x05", 1, places)
 
 

@@ -212,7 +212,7 @@ def test_statement_begins_with_its_domain(domain: Domain, begins: bytes) -> None
 
 @pytest.mark.parametrize("domain", [b"tapmesh/entry/1", b"tapmesh/card/1", "CARD", None, b"", Domain])
 def test_only_a_domain_is_a_domain(domain: object) -> None:
-    with pytest.raises(NotAStatement, match="neither a card, a receipt nor a request"):
+    with pytest.raises(NotAStatement, match="not a known signature domain"):
         encode_statement(domain, b"message")
 
 

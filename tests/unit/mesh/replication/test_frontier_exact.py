@@ -67,7 +67,7 @@ def test_only_piece_of_a_log_is_its_head_unless_its_beginning_is_missing() -> No
     alone = opened(MAIN)
     alone.add_branch(part(MAIN, 4, 6), None, attached=False)
     assert alone.logs[MAIN.log_id].heads() == []
-    assert frontier.holds(MAIN.log_id, at(MAIN, 3), piece=False)
+    assert frontier.holds(MAIN.log_id, at(MAIN, 3), allow_detached=False)
 
 
 def test_islands_are_summed_up_with_their_beginnings_in_order_of_their_tips() -> None:
@@ -102,7 +102,7 @@ def test_entry_of_an_island_is_held_as_a_piece_only() -> None:
         if frontier.holds(MAIN.log_id, at(MAIN, seq), piece)
     }
     assert held == {(2, False), (2, True), (8, True)}
-    assert not frontier.holds(bytes(16), at(MAIN, 2), piece=True)
+    assert not frontier.holds(bytes(16), at(MAIN, 2), allow_detached=True)
 
 
 def test_entries_of_forks_and_islands_are_counted_too() -> None:

@@ -7,6 +7,7 @@ import pytest
 from mesh.core.entry import Position
 from mesh.limits import WANT_RETRY_S
 from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK, WANTS_LOW_WATER, Fetch, FetchScheduler
+from tests.pieces import is_in_flight
 
 LOG, OTHER_LOG = b"L" * 16, b"M" * 16
 FIVE, NINE = Position(5, b"5" * 32), Position(9, b"9" * 32)
@@ -39,8 +40,8 @@ def test_first_announcer_is_asked_and_the_second_is_not(wants: FetchScheduler) -
     wants.offer(SECOND, LOG, FIVE)
     assert list(wants.take_due(0.0)) == [Fetch(FIRST, LOG, FIVE)]
     assert list(wants.take_due(0.1)) == []
-    assert wants.asked_of(FIRST, LOG)
-    assert not wants.asked_of(SECOND, LOG)
+    assert is_in_flight(wants, FIRST, LOG)
+    assert not is_in_flight(wants, SECOND, LOG)
 
 
 def test_announcer_that_does_not_serve_loses_its_place_to_the_next(wants: FetchScheduler) -> None:
@@ -62,9 +63,9 @@ def test_anything_that_arrives_on_a_link_gives_its_other_wants_time(wants: Fetch
     assert len(list(wants.take_due(0.0))) == 2
     wants.on_batch(FIRST, OTHER_LOG, 1.5)
     wants.expire(WANT_RETRY_S + 1.0)
-    assert wants.asked_of(FIRST, LOG)
+    assert is_in_flight(wants, FIRST, LOG)
     wants.expire(WANT_RETRY_S + 1.5)
-    assert not wants.asked_of(FIRST, LOG)
+    assert not is_in_flight(wants, FIRST, LOG)
 
 
 def test_want_ends_when_its_target_is_held(wants: FetchScheduler, held: Held) -> None:
@@ -85,7 +86,7 @@ def test_what_is_held_is_not_wanted(wants: FetchScheduler, held: Held) -> None:
 
 def test_head_that_is_held_on_an_island_only_is_wanted_all_the_same(wants: FetchScheduler, held: Held) -> None:
     held.pieces.add(FIVE)
-    wants.offer(FIRST, LOG, FIVE, piece=True)
+    wants.offer(FIRST, LOG, FIVE, allow_detached=True)
     assert list(wants.take_due(0.0)) == []
     wants.offer(FIRST, LOG, FIVE)
     assert list(wants.take_due(0.0)) == [Fetch(FIRST, LOG, FIVE)]

@@ -9,6 +9,7 @@ import pytest
 from mesh.core.entry import Position
 from mesh.limits import BRANCHES_PER_LOG_MAX, WANT_RETRY_S
 from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK, Fetch, FetchScheduler
+from tests.pieces import is_in_flight
 
 LOG, OTHER_LOG, THIRD_LOG = b"L" * 16, b"M" * 16, b"N" * 16
 FIVE, NINE = Position(5, b"5" * 32), Position(9, b"9" * 32)
@@ -65,12 +66,12 @@ def test_position_that_is_held_of_one_log_is_wanted_of_another(wants: FetchSched
 
 
 def test_piece_that_is_wanted_is_no_more_wanted_once_an_island_holds_it(wants: FetchScheduler, held: Held) -> None:
-    wants.offer(FIRST, LOG, FIVE, piece=True)
+    wants.offer(FIRST, LOG, FIVE, allow_detached=True)
     assert asked(wants) == [Fetch(FIRST, LOG, FIVE)]
     held.pieces.add((LOG, FIVE))
     wants.on_batch(FIRST, LOG, 0.1)
     assert wants.pending_logs() == 0
-    assert not wants.asked_of(FIRST, LOG)
+    assert not is_in_flight(wants, FIRST, LOG)
 
 
 def test_head_that_is_wanted_goes_on_being_wanted_while_only_an_island_holds_it(
@@ -80,7 +81,7 @@ def test_head_that_is_wanted_goes_on_being_wanted_while_only_an_island_holds_it(
     asked(wants)
     held.pieces.add((LOG, FIVE))
     wants.on_batch(FIRST, LOG, 0.1)
-    assert wants.asked_of(FIRST, LOG)
+    assert is_in_flight(wants, FIRST, LOG)
 
 
 def test_offer_that_is_said_twice_is_asked_for_once(wants: FetchScheduler) -> None:
@@ -124,7 +125,7 @@ def test_something_that_arrived_without_the_target_asks_for_nothing_again(wants:
     asked(wants)
     wants.on_batch(FIRST, LOG, 0.1)
     assert asked(wants, 0.1) == []
-    assert wants.asked_of(FIRST, LOG)
+    assert is_in_flight(wants, FIRST, LOG)
 
 
 def test_target_that_is_held_makes_way_for_what_else_is_missing_of_the_log(wants: FetchScheduler, held: Held) -> None:
@@ -135,7 +136,7 @@ def test_target_that_is_held_makes_way_for_what_else_is_missing_of_the_log(wants
     held.whole.add((LOG, FIVE))
     wants.on_batch(FIRST, LOG, 0.1)
     assert asked(wants, 0.1) == [Fetch(SECOND, LOG, NINE)]
-    assert wants.asked_of(SECOND, LOG)
+    assert is_in_flight(wants, SECOND, LOG)
 
 
 def test_missing_of_something_else_ends_no_want(wants: FetchScheduler) -> None:
@@ -147,7 +148,7 @@ def test_missing_of_something_else_ends_no_want(wants: FetchScheduler) -> None:
     wants.on_missing(SECOND, LOG, FIVE)
     wants.on_missing(SECOND, OTHER_LOG, FIVE)
     assert asked(wants) == []
-    assert wants.asked_of(FIRST, LOG)
+    assert is_in_flight(wants, FIRST, LOG)
     wants.on_missing(FIRST, LOG, FIVE)
     assert wants.pending_logs() == 0
 
@@ -159,7 +160,7 @@ def test_link_that_goes_down_ends_no_want_of_another(wants: FetchScheduler) -> N
     assert asked(wants) == [Fetch(FIRST, LOG, FIVE), Fetch(SECOND, OTHER_LOG, NINE)]
     wants.link_down(SECOND)
     assert asked(wants) == []
-    assert (wants.asked_of(FIRST, LOG), wants.pending_logs()) == (True, 1)
+    assert (is_in_flight(wants, FIRST, LOG), wants.pending_logs()) == (True, 1)
     wants.on_missing(FIRST, LOG, FIVE)
     assert (asked(wants), wants.pending_logs()) == ([], 0)
 
@@ -193,7 +194,7 @@ def test_want_whose_time_is_not_over_keeps_no_other_from_its_end(wants: FetchSch
     assert asked(wants, WANT_RETRY_S) == [Fetch(SECOND, LOG, FIVE)]
     wants.expire(1.0 + WANT_RETRY_S)
     assert asked(wants, 1.0 + WANT_RETRY_S) == [Fetch(SECOND, OTHER_LOG, NINE)]
-    assert wants.asked_of(SECOND, LOG)
+    assert is_in_flight(wants, SECOND, LOG)
 
 
 def test_log_that_is_asked_of_nobody_keeps_no_other_from_its_end(
@@ -210,7 +211,7 @@ def test_log_that_is_asked_of_nobody_keeps_no_other_from_its_end(
     assert asked(wants, 1.0) == [Fetch(FIRST, OTHER_LOG, FIVE)]
     wants.expire(WANT_RETRY_S)
     assert wants.pending_logs() == 2
-    assert not wants.asked_of(SECOND, THIRD_LOG)
+    assert not is_in_flight(wants, SECOND, THIRD_LOG)
 
 
 def test_progress_of_one_link_gives_no_other_more_time(wants: FetchScheduler) -> None:

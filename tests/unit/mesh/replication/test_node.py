@@ -82,7 +82,7 @@ def test_run_that_was_neither_asked_for_nor_is_its_authors_closes_the_link(mote:
     relay.send_run(runs_of(log)[0])
     assert not relay.connected
     assert mote.closed[-1].blame_peer
-    assert "neither asked for" in mote.closed[-1].reason
+    assert "unsolicited" in mote.closed[-1].reason
     assert held(mote, log) == 0
     assert isinstance(relay.heard()[-1], messages.Bye)
 
@@ -419,7 +419,7 @@ def test_false_proof_accuses_nobody_and_closes_no_link(mote: Mote) -> None:
     relay.send_run(runs_of(control)[0])
     assert mote.contested == {}
     assert relay.connected
-    assert "proves nothing" in mote.notes[-1]
+    assert "invalid fork proof" in mote.notes[-1]
 
 
 @pytest.mark.proves("B2")

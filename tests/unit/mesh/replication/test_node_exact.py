@@ -118,7 +118,7 @@ def test_rest_of_the_bytes_of_a_peer_that_broke_a_rule_is_not_looked_at() -> Non
     bar.meets(1, RELAY)
     run = run_of(log)
     unwanted = messages.encode_message(messages.BatchMessage(log.log_id, 2, run.blob))
-    reason = str(UnsolicitedBatch("a run that was neither asked for nor is its author's own"))
+    reason = str(UnsolicitedBatch("unsolicited batch: the log was not requested, and the peer is not its author"))
     assert bar.does(events.Received(1, unwanted + messages.encode_message(messages.Digest(LATER)))) == hung_up(
         1, reason, blame_peer=True
     )

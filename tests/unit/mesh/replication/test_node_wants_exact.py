@@ -160,7 +160,7 @@ def test_peer_may_speak_of_as_many_logs_as_a_venue_has_and_of_no_more(monkeypatc
         bar.meets(1, RELAY)
         assert bar.hears(1, full) == [Said(1, Want(log.log_id, at(log), ())) for log in logs[:3]]
         assert bar.hears(1, full) == []
-        assert bar.hears(1, over) == hung_up(1, "the peer speaks of more than 3 logs", blame_peer=True)
+        assert bar.hears(1, over) == hung_up(1, "the peer advertises more than 3 logs", blame_peer=True)
         assert bar.node.pending_logs == 0
 
 

@@ -7,15 +7,14 @@ from typing import Final
 from mesh.core.chain import EntryBatch, encode_batch, split_batch, validate_batch
 from mesh.core.entry import sign_entry
 from mesh.core.kinds import Role
-from mesh.replication.frontier import (
-    Branch,
+from mesh.replication import placement
+from mesh.replication.frontier import Branch, Frontier, Segment
+from mesh.replication.placement import (
     CandidateBranch,
     Duplicate,
     Extends,
     Forks,
-    Frontier,
     NeedsComparison,
-    Segment,
     Unconnected,
     place_compared,
 )
@@ -29,6 +28,14 @@ FORK: Final = forked(MAIN, 5, 12)
 """Leaves `MAIN` at seq 5 and ends at seq 11."""
 DEEP: Final = forked(MAIN, 3, 12, b"deep")
 """Leaves `MAIN` at seq 3, below `FORK`."""
+
+
+def place(frontier: Frontier, batch: EntryBatch) -> placement.Placement | NeedsComparison:
+    return placement.place(frontier.logs[batch.log_id], batch)
+
+
+def split(frontier: Frontier, batch: EntryBatch) -> list[EntryBatch]:
+    return placement.split_at_detached(frontier.logs[batch.log_id], batch)
 
 
 def begun(last_seq: int) -> tuple[Frontier, Branch]:
@@ -58,39 +65,39 @@ def test_run_of_a_log_without_islands_stays_whole_with_the_bytes_it_came_in() ->
     frontier, trunk = begun(3)
     blob = encode_batch(MAIN.entries[4:8])
     run = validate_batch(MAIN.log_id, split_batch(4, blob), blob)
-    pieces = frontier.split(run)
+    pieces = split(frontier, run)
     assert pieces == [run]
     assert pieces[0].received is blob
     frontier.add_branch(part(FORK, 5, 8), trunk, attached=True)
-    assert frontier.split(run) == [run]
+    assert split(frontier, run) == [run]
 
 
 def test_run_is_cut_before_each_island_that_begins_inside_it() -> None:
     frontier, _ = begun(2)
     frontier.add_branch(part(MAIN, 10, 11), None, attached=False)
-    assert frontier.split(part(MAIN, 3, 12)) == [part(MAIN, 3, 9), part(MAIN, 10, 12)]
+    assert split(frontier, part(MAIN, 3, 12)) == [part(MAIN, 3, 9), part(MAIN, 10, 12)]
     frontier.add_branch(part(MAIN, 6, 8), None, attached=False)
-    assert frontier.split(part(MAIN, 3, 12)) == [part(MAIN, 3, 5), part(MAIN, 6, 9), part(MAIN, 10, 12)]
+    assert split(frontier, part(MAIN, 3, 12)) == [part(MAIN, 3, 5), part(MAIN, 6, 9), part(MAIN, 10, 12)]
 
 
 def test_run_is_cut_after_its_first_entry_and_before_its_last_one() -> None:
     frontier, _ = begun(2)
     frontier.add_branch(part(MAIN, 6, 8), None, attached=False)
-    assert frontier.split(part(MAIN, 5, 7)) == [part(MAIN, 5, 5), part(MAIN, 6, 7)]
-    assert frontier.split(part(MAIN, 4, 6)) == [part(MAIN, 4, 5), part(MAIN, 6, 6)]
+    assert split(frontier, part(MAIN, 5, 7)) == [part(MAIN, 5, 5), part(MAIN, 6, 7)]
+    assert split(frontier, part(MAIN, 4, 6)) == [part(MAIN, 4, 5), part(MAIN, 6, 6)]
 
 
 def test_run_that_begins_or_ends_where_an_island_begins_is_not_cut() -> None:
     frontier, _ = begun(2)
     frontier.add_branch(part(MAIN, 6, 8), None, attached=False)
     for first, last in ((6, 9), (3, 5), (7, 9), (9, 12)):
-        assert frontier.split(part(MAIN, first, last)) == [part(MAIN, first, last)]
+        assert split(frontier, part(MAIN, first, last)) == [part(MAIN, first, last)]
 
 
 def test_run_of_another_fork_is_not_cut_where_an_island_begins() -> None:
     frontier, _ = begun(2)
     frontier.add_branch(part(MAIN, 6, 8), None, attached=False)
-    assert frontier.split(part(FORK, 4, 9)) == [part(FORK, 4, 9)]
+    assert split(frontier, part(FORK, 4, 9)) == [part(FORK, 4, 9)]
 
 
 # -- Placing by what is in memory ----------------------------------------------------------------------------------
@@ -98,73 +105,73 @@ def test_run_of_another_fork_is_not_cut_where_an_island_begins() -> None:
 
 def test_run_that_follows_the_head_extends_its_branch_whole() -> None:
     frontier, trunk = begun(4)
-    assert frontier.place(part(MAIN, 5, 8)) == Extends(trunk, part(MAIN, 5, 8))
+    assert place(frontier, part(MAIN, 5, 8)) == Extends(trunk, part(MAIN, 5, 8))
 
 
 def test_run_that_overlaps_the_head_is_cut_to_what_is_new() -> None:
     frontier, trunk = begun(6)
     for first in (0, 4, 6):
-        assert frontier.place(part(MAIN, first, 8)) == Extends(trunk, part(MAIN, 7, 8))
+        assert place(frontier, part(MAIN, first, 8)) == Extends(trunk, part(MAIN, 7, 8))
 
 
 def test_run_extends_the_branch_that_it_goes_on_and_no_other() -> None:
     frontier, trunk = begun(6)
     fork = frontier.add_branch(part(FORK, 5, 7), trunk, attached=True)
-    assert frontier.place(part(FORK, 8, 9)) == Extends(fork, part(FORK, 8, 9))
-    assert frontier.place(part(FORK, 6, 9)) == Extends(fork, part(FORK, 8, 9))
-    assert frontier.place(part(MAIN, 7, 9)) == Extends(trunk, part(MAIN, 7, 9))
+    assert place(frontier, part(FORK, 8, 9)) == Extends(fork, part(FORK, 8, 9))
+    assert place(frontier, part(FORK, 6, 9)) == Extends(fork, part(FORK, 8, 9))
+    assert place(frontier, part(MAIN, 7, 9)) == Extends(trunk, part(MAIN, 7, 9))
 
 
 def test_placing_changes_nothing() -> None:
     frontier, trunk = begun(4)
     digest = frontier.digest()
-    frontier.place(part(MAIN, 5, 8))
-    frontier.place(part(FORK, 5, 8))
+    place(frontier, part(MAIN, 5, 8))
+    place(frontier, part(FORK, 5, 8))
     assert (trunk.head, frontier.digest()) == (at(MAIN, 4), digest)
 
 
 def test_run_whose_end_is_known_is_a_duplicate() -> None:
     frontier, trunk = begun(4)
     frontier.extend(trunk, part(MAIN, 5, 9))
-    assert frontier.place(part(MAIN, 0, 9)) == Duplicate()
-    assert frontier.place(part(MAIN, 2, 4)) == Duplicate()
-    assert frontier.place(part(MAIN, 9, 9)) == Duplicate()
-    assert frontier.place(part(MAIN, 0, 0)) == Duplicate()
+    assert place(frontier, part(MAIN, 0, 9)) == Duplicate()
+    assert place(frontier, part(MAIN, 2, 4)) == Duplicate()
+    assert place(frontier, part(MAIN, 9, 9)) == Duplicate()
+    assert place(frontier, part(MAIN, 0, 0)) == Duplicate()
 
 
 def test_run_below_the_head_has_to_be_compared_from_the_entry_before_it() -> None:
     frontier, trunk = begun(9)
-    assert frontier.place(part(MAIN, 3, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 2, 7)])])
-    assert frontier.place(part(MAIN, 0, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 0, 7)])])
-    assert frontier.place(part(MAIN, 1, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 0, 7)])])
-    assert frontier.place(part(FORK, 5, 11)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 4, 9)])])
+    assert place(frontier, part(MAIN, 3, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 2, 7)])])
+    assert place(frontier, part(MAIN, 0, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 0, 7)])])
+    assert place(frontier, part(MAIN, 1, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 0, 7)])])
+    assert place(frontier, part(FORK, 5, 11)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 4, 9)])])
 
 
 def test_run_at_the_next_seq_that_follows_another_entry_is_no_extension() -> None:
     frontier, trunk = begun(5)
-    assert frontier.place(part(FORK, 6, 8)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 5, 5)])])
+    assert place(frontier, part(FORK, 6, 8)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 5, 5)])])
 
 
 def test_run_has_to_be_compared_with_every_branch_that_reaches_it() -> None:
     frontier, trunk = begun(9)
     fork = frontier.add_branch(part(FORK, 5, 8), trunk, attached=True)
     both = [CandidateBranch(trunk, [Segment(0, 5, 7)]), CandidateBranch(fork, [Segment(1, 5, 7)])]
-    assert frontier.place(part(DEEP, 6, 7)) == NeedsComparison(both)
+    assert place(frontier, part(DEEP, 6, 7)) == NeedsComparison(both)
     through = [CandidateBranch(trunk, [Segment(0, 3, 9)]), CandidateBranch(fork, [Segment(0, 3, 4), Segment(1, 5, 8)])]
-    assert frontier.place(part(DEEP, 4, 9)) == NeedsComparison(through)
+    assert place(frontier, part(DEEP, 4, 9)) == NeedsComparison(through)
     only_trunk = [CandidateBranch(trunk, [Segment(0, 9, 9)])]
-    assert frontier.place(part(DEEP, 10, 11)) == NeedsComparison(only_trunk)
+    assert place(frontier, part(DEEP, 10, 11)) == NeedsComparison(only_trunk)
 
 
 def test_run_that_nothing_reaches_is_unconnected() -> None:
     frontier, _ = begun(4)
-    assert frontier.place(part(MAIN, 6, 8)) == Unconnected()
-    assert opened(MAIN).place(part(MAIN, 0, 3)) == Unconnected()
+    assert place(frontier, part(MAIN, 6, 8)) == Unconnected()
+    assert place(opened(MAIN), part(MAIN, 0, 3)) == Unconnected()
 
 
 def test_entry_that_skips_seqs_extends_nothing_though_it_names_the_head() -> None:
     frontier, _ = begun(4)
-    assert frontier.place(skipping(9, after=4)) == Unconnected()
+    assert place(frontier, skipping(9, after=4)) == Unconnected()
 
 
 # -- Islands -------------------------------------------------------------------------------------------------------
@@ -173,44 +180,44 @@ def test_entry_that_skips_seqs_extends_nothing_though_it_names_the_head() -> Non
 def test_run_that_begins_like_an_island_is_placed_on_that_island_alone() -> None:
     frontier, _ = begun(8)
     island = frontier.add_branch(part(FORK, 6, 7), None, attached=False)
-    assert frontier.place(part(FORK, 6, 9)) == Extends(island, part(FORK, 8, 9))
+    assert place(frontier, part(FORK, 6, 9)) == Extends(island, part(FORK, 8, 9))
     longer = forked(FORK, 7, 10, b"third")
-    assert frontier.place(part(longer, 6, 9)) == NeedsComparison([CandidateBranch(island, [Segment(1, 6, 7)])])
+    assert place(frontier, part(longer, 6, 9)) == NeedsComparison([CandidateBranch(island, [Segment(1, 6, 7)])])
 
 
 def test_run_at_the_seq_of_an_island_that_begins_otherwise_may_belong_to_any_branch() -> None:
     frontier, trunk = begun(8)
     frontier.add_branch(part(FORK, 6, 7), None, attached=False)
-    assert frontier.place(part(DEEP, 6, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 5, 7)])])
+    assert place(frontier, part(DEEP, 6, 7)) == NeedsComparison([CandidateBranch(trunk, [Segment(0, 5, 7)])])
 
 
 def test_run_that_begins_inside_an_island_is_compared_from_the_entry_before_it() -> None:
     frontier, _ = begun(1)
     island = frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
     sibling = forked(MAIN, 8, 13, b"sibling")
-    assert frontier.place(part(sibling, 8, 12)) == NeedsComparison([CandidateBranch(island, [Segment(1, 7, 9)])])
-    assert frontier.place(part(sibling, 6, 8)) == NeedsComparison([CandidateBranch(island, [Segment(1, 5, 8)])])
+    assert place(frontier, part(sibling, 8, 12)) == NeedsComparison([CandidateBranch(island, [Segment(1, 7, 9)])])
+    assert place(frontier, part(sibling, 6, 8)) == NeedsComparison([CandidateBranch(island, [Segment(1, 5, 8)])])
 
 
 def test_run_that_begins_at_the_last_seq_of_an_island_is_compared_and_one_after_it_is_not() -> None:
     frontier, _ = begun(1)
     island = frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
     sibling = forked(MAIN, 9, 13, b"sibling")
-    assert frontier.place(part(sibling, 9, 12)) == NeedsComparison([CandidateBranch(island, [Segment(1, 8, 9)])])
-    assert frontier.place(part(sibling, 10, 12)) == Unconnected()
+    assert place(frontier, part(sibling, 9, 12)) == NeedsComparison([CandidateBranch(island, [Segment(1, 8, 9)])])
+    assert place(frontier, part(sibling, 10, 12)) == Unconnected()
 
 
 def test_sibling_of_an_islands_first_entry_is_compared_with_the_island() -> None:
     frontier, _ = begun(1)
     island = frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
-    assert frontier.place(part(FORK, 5, 7)) == NeedsComparison([CandidateBranch(island, [Segment(1, 5, 7)])])
+    assert place(frontier, part(FORK, 5, 7)) == NeedsComparison([CandidateBranch(island, [Segment(1, 5, 7)])])
 
 
 def test_run_at_the_first_seq_of_an_island_that_follows_something_else_is_unconnected() -> None:
     frontier, _ = begun(1)
     frontier.add_branch(part(MAIN, 5, 9), None, attached=False)
-    assert frontier.place(part(DEEP, 5, 7)) == Unconnected()
-    assert frontier.place(skipping(4, after=4)) == Unconnected()
+    assert place(frontier, part(DEEP, 5, 7)) == Unconnected()
+    assert place(frontier, skipping(4, after=4)) == Unconnected()
 
 
 def test_islands_are_joined_one_after_the_other_until_no_head_is_followed() -> None:

@@ -11,6 +11,7 @@ from mesh.replication.fetch_scheduler import SLOW_WANT_RETRY_S, FetchScheduler
 from mesh.replication.messages import BatchMessage, Want
 from tests.factory import LogWriter, Venue
 from tests.harness import Puppet, World
+from tests.pieces import is_in_flight
 from tests.system.processes import aborts
 
 HEAD = Position(9, bytes(32))
@@ -53,14 +54,14 @@ def test_want_waits_for_a_slow_link_but_not_for_ever():
     for now in range(int(SLOW_WANT_RETRY_S) + 1):
         wants.link_slow(1, now)
         wants.expire(now)
-        assert wants.asked_of(1, b"log") == (now < SLOW_WANT_RETRY_S)
+        assert is_in_flight(wants, 1, b"log") == (now < SLOW_WANT_RETRY_S)
 
 
 def test_want_leaves_a_slow_link_if_another_neighbour_offers_the_log():
     wants = asked(1, 2)
     wants.link_slow(1, 1)
     wants.expire(WANT_RETRY_S)
-    assert [ask.link for ask in wants.next(WANT_RETRY_S)] == [2]
+    assert [ask.link for ask in wants.take_due(WANT_RETRY_S)] == [2]
 
 
 def test_comparisons_are_rare_only_while_the_link_is_slow():
