@@ -1,6 +1,6 @@
-"""The trace hashes of some seeds, committed: what the simulator does may change on purpose only.
+"""Golden trace hashes, which detect unintended changes in simulated behaviour.
 
-python -m tests.sim.golden        writes golden.json anew
+`python -m tests.sim.golden` regenerates golden.json.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ PLAYED: Final[dict[str, tuple[int, ...]]] = {
     "slow-links": (1,),
     "full-chaos": (1, 2, 3, 4, 5, 6),
 }
-"""Scenario and seeds. Some of them have real signatures, and several adversaries come."""
+"""Seeds by scenario. They cover real signatures and several adversaries."""
 
 
 def committed() -> dict[str, dict[str, str]]:
-    """By scenario and seed: the hash in the file."""
+    """Return the hashes in golden.json, by scenario and seed."""
     found: dict[str, dict[str, str]] = json.loads(FILE.read_text(encoding="utf-8"))
     return found
 

@@ -1,8 +1,8 @@
-"""How soon phones bring news in simulated evenings, beside what `tapmesh plan` says of the same venue.
+"""Compare the delivery delays of simulated phones with the predictions of `tapmesh plan`.
 
 ::
 
-    python -m tests.sim.phones_evening 1 4        # seeds 1 to 4 of phones-only, on every core
+    python -m tests.sim.phones_evening 1 4        # seeds 1 to 4 of phones-only, in parallel
 """
 
 from __future__ import annotations
@@ -35,21 +35,20 @@ SAMPLES: Final = 4_000
 
 @dataclass(slots=True)
 class Delays:
-    """In seconds."""
+    """Delay samples in seconds."""
 
     to_gateway: list[float] = field(default_factory=list)
     """From each tap until a gateway has it."""
     refused: list[float] = field(default_factory=list)
-    """Of each clone that two bars sold to: from the second of these taps until every reader refuses the wristband."""
+    """From the second tap of each double spend until every reader declines the wristband."""
 
     @property
     def figures(self) -> tuple[Quantiles, Quantiles]:
-        """Of `to_gateway` and of `refused`."""
         return Quantiles.of(self.to_gateway), Quantiles.of(self.refused)
 
 
 def venue_of(scenario: Scenario) -> VenuePlan:
-    """The scenario's venue as somebody would describe it to the plan: phones are couriers who wander."""
+    """Describe the scenario to the planner, with phones as couriers on random routes."""
     phones = scenario.phones
     return VenuePlan(
         zones=tuple(
@@ -63,7 +62,7 @@ def venue_of(scenario: Scenario) -> VenuePlan:
 
 
 def planned(scenario: Scenario) -> Delays:
-    """What the plan draws for the same venue. Clones that their first bar refuses are none that two bars sold to."""
+    """Sample the planner's delays, excluding clones that are declined before they double-spend."""
     samples: Sequence[CloneSample] = list(draw_samples(venue_of(scenario), 1, SAMPLES))
     return Delays(
         [sample.settled_s for sample in samples],
@@ -73,54 +72,51 @@ def planned(scenario: Scenario) -> Delays:
 
 @dataclass(frozen=True, slots=True)
 class Evening:
-    """One evening to its end, with every check of the simulator."""
+    """The result and delays of one simulation."""
 
     outcome: SimulationResult
     simulated: Delays
-    foreseen: Delays
-    """What the plan's model says of the same taps when phones walk as they did: the same luck, and no program."""
+    predicted: Delays
+    """The planner's prediction for the same taps and the same phone routes."""
 
     @property
     def later(self) -> list[float]:
-        """By how much each tap came later to a gateway than foreseen; below nothing: sooner."""
-        pairs = zip(self.simulated.to_gateway, self.foreseen.to_gateway, strict=True)
-        return [simulated - foreseen for simulated, foreseen in pairs]
+        """The simulated minus the predicted delay of each tap."""
+        pairs = zip(self.simulated.to_gateway, self.predicted.to_gateway, strict=True)
+        return [simulated - predicted for simulated, predicted in pairs]
 
 
 def evening(scenario: Scenario, seed: int) -> Evening:
-    """Play one evening."""
     taps: list[Tap] = []
-    simulated, foreseen = Delays(), Delays()
+    simulated, predicted = Delays(), Delays()
 
     def look_back(world: World) -> None:
         model = model_of(world)
-        gate = next(at for at, zone in enumerate(scenario.zones) if zone.gateways)
+        gate = next(index for index, zone in enumerate(scenario.zones) if zone.gateways)
         for tap in taps:
             simulated.to_gateway.append(tap.settled_s - tap.at_s)
-            foreseen.to_gateway.append(model.earliest_arrivals(tap.zone, tap.at_s)[gate] - tap.at_s)
+            predicted.to_gateway.append(model.earliest_arrivals(tap.zone, tap.at_s)[gate] - tap.at_s)
         for card, (first, second) in _sold_twice(world).items():
             readers = [device for device in world.honest if device.sells]
             simulated.refused.append(
                 max(world.truth.proven_conflicts[reader.name][card] for reader in readers) - second.at_s
             )
             known = [model.earliest_arrivals(world.devices[paid.device].zone, paid.at_s) for paid in (first, second)]
-            last = max(max(one[at] for one in known) for at in range(len(scenario.zones)))
-            foreseen.refused.append(last - second.at_s)
+            last = max(max(item[index] for item in known) for index in range(len(scenario.zones)))
+            predicted.refused.append(last - second.at_s)
 
     outcome = play(scenario, seed, before=partial(_watch, taps), after=look_back)
-    return Evening(outcome, simulated, foreseen)
+    return Evening(outcome, simulated, predicted)
 
 
 def evenings(scenario: Scenario, seeds: Iterable[int]) -> list[Evening]:
-    """The same for several seeds, on every core."""
     with worker_pool(available_cores()) as pool:
         return list(pool.map(partial(evening, scenario), seeds))
 
 
 def together(found: Iterable[Delays]) -> Delays:
-    """Those of several evenings as if they were one."""
     every = list(found)
-    return Delays([s for one in every for s in one.to_gateway], [s for one in every for s in one.refused])
+    return Delays([s for item in every for s in item.to_gateway], [s for item in every for s in item.refused])
 
 
 # -- Measurement -------------------------------------------------------------------------------------------------------
@@ -128,7 +124,7 @@ def together(found: Iterable[Delays]) -> Delays:
 
 @dataclass(frozen=True, slots=True)
 class Tap:
-    """Money on its way to the first gateway."""
+    """A tap's origin, and the time at which it first reached a gateway."""
 
     zone: str
     at_s: float
@@ -138,18 +134,18 @@ class Tap:
 def _watch(taps: list[Tap], world: World) -> None:
     sold: dict[tuple[bytes, int], tuple[str, float]] = {}
 
-    def took_in(device: str, run: EntryBatch, is_own: bool) -> None:
-        found = [(run.log_id, fields[2]) for fields in run.fields if fields[5] == Kind.TAP]
+    def on_batch_stored(device: str, batch: EntryBatch, is_own: bool) -> None:
+        found = [(batch.log_id, fields[2]) for fields in batch.fields if fields[5] == Kind.TAP]
         if is_own:
             sold.update(dict.fromkeys(found, (world.devices[device].zone, world.clock.now)))
         elif Role.GATEWAY in world.devices[device].certificate.roles:
             taps.extend(Tap(*sold.pop(tap), world.clock.now) for tap in found if tap in sold)
 
-    world.observers.append(took_in)
+    world.observers.append(on_batch_stored)
 
 
 def _sold_twice(world: World) -> dict[bytes, tuple[ObservedPayment, ObservedPayment]]:
-    """By wristband: the first two taps that were paid with one state of it."""
+    """Return the two taps of each wristband's first double spend."""
     found: dict[bytes, tuple[ObservedPayment, ObservedPayment]] = {}
     for (later, first), card in world.truth.double_spent.items():
         pair = world.truth.paid[first], world.truth.paid[later]
@@ -159,7 +155,7 @@ def _sold_twice(world: World) -> dict[bytes, tuple[ObservedPayment, ObservedPaym
 
 
 class Stays:
-    """When one phone was in one zone, for the plan's model."""
+    """A phone's stays in one zone, as a contact schedule for the planner."""
 
     def __init__(self, stays: Iterable[ZoneStay]) -> None:
         self._stays = list(stays)
@@ -169,21 +165,21 @@ class Stays:
 
 
 def model_of(world: World) -> contacts.ContactGraph:
-    """The plan's model of the venue, with phones that walk as they did in this world."""
+    """Build the planner's contact graph from the routes that the simulated phones took."""
     model = contacts.ContactGraph(venue_of(world.scenario), 1)
     model._edges = [[] for _ in model._edges]
     for node, phone in enumerate(world.phones, len(model.zones)):
-        for at, zone in enumerate(model.zones):
-            model._meet(node, at, Stays(stay for stay in phone.stays if stay.zone == zone))
+        for index, zone in enumerate(model.zones):
+            model._meet(node, index, Stays(stay for stay in phone.stays if stay.zone == zone))
     return model
 
 
 def main(first: int, last: int) -> None:
     scenario = find_scenario("phones-only")
     found = evenings(scenario, range(first, last + 1))
-    lines = {f"seed {one.outcome.seed}": one.simulated for one in found}
-    lines["all of them"] = together(one.simulated for one in found)
-    lines["foreseen"] = together(one.foreseen for one in found)
+    lines = {f"seed {item.outcome.seed}": item.simulated for item in found}
+    lines["all of them"] = together(item.simulated for item in found)
+    lines["predicted"] = together(item.predicted for item in found)
     lines["planned"] = planned(scenario)
     for what, of in (("Until money is at a gateway", "to_gateway"), ("Until every reader refuses a clone", "refused")):
         click.echo(f"{what:<36}     p50      p99    worst")
@@ -192,12 +188,12 @@ def main(first: int, last: int) -> None:
             figures = Quantiles.of(values)
             times = "".join(f"{format_length(value):>9}" for value in (figures.p50, figures.p99, figures.worst))
             click.echo(f"  {name:<12} {len(values):>12,} drawn{times}")
-    later = [s for one in found for s in one.later]
+    later = [s for item in found for s in item.later]
     apart = "".join(f"{format_length(max(0.0, value)):>9}" for value in astuple(Quantiles.of(later)))
-    click.echo(f"{'Later than foreseen, tap by tap':<36}{apart}")
-    for one in found:
-        said = "; ".join(map(str, one.outcome.violations)) or "every check holds"
-        click.echo(f"seed {one.outcome.seed}: {said}")
+    click.echo(f"{'Later than predicted, tap by tap':<36}{apart}")
+    for item in found:
+        message = "; ".join(map(str, item.outcome.violations)) or "every check holds"
+        click.echo(f"seed {item.outcome.seed}: {message}")
 
 
 if __name__ == "__main__":

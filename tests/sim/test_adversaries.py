@@ -1,7 +1,4 @@
-"""Bad company, one kind at a time: every check of the simulator holds, and what the design promises about each happens.
-
-A seed that fails is played again with the scenario that :func:`scenario_with` makes of the kind's name.
-"""
+"""Each kind of adversary in isolation: the invariants hold, and the defence against it takes effect."""
 
 from __future__ import annotations
 
@@ -53,8 +50,8 @@ def scenario_with(kind: Adversary) -> Scenario:
 
 
 @cache
-def evening_with(kind: Adversary, seed: int) -> World:
-    """A venue after an evening with one of these, which broke no rule and did what it came for."""
+def simulate_with(kind: Adversary, seed: int) -> World:
+    """Simulate one adversary, assert that it attacked without violating an invariant, and return the world."""
     worlds: list[World] = []
     outcome = play(scenario_with(kind), seed, before=worlds.append)
     assert outcome.violations == ()
@@ -63,13 +60,13 @@ def evening_with(kind: Adversary, seed: int) -> World:
 
 
 def processes(world: World) -> Iterator[SimProcess]:
-    """The honest devices' programs as they ran at the end; at least six."""
+    """Yield the final processes of the honest devices, of which there must be at least six."""
     running = [device.process for device in world.honest if device.process is not None]
     assert len(running) >= 6
     yield from running
 
 
-def crooked(world: World) -> SimDevice:
+def adversary_of(world: World) -> SimDevice:
     ((_, enrolled),) = world.adversaries
     return world.devices[enrolled.certificate.name]
 
@@ -80,7 +77,7 @@ def logs_of(process: SimProcess, author: SimDevice) -> dict[bytes, LogState]:
 
 
 def forks_proven(process: SimProcess) -> set[bytes]:
-    """The logs that fork proofs convict which are held here, each checked from the venue's root alone."""
+    """Return the ids of the logs with a stored fork proof that verifies against the root certificate."""
     proven = set()
     for log in process.node.frontier.logs.values():
         if log.genesis.lane is Lane.CONTROL:
@@ -94,10 +91,10 @@ def forks_proven(process: SimProcess) -> set[bytes]:
 
 
 @pytest.mark.proves("B2")
-def test_equivocator_is_convicted_at_every_device_and_both_its_branches_are_kept(seed: int) -> None:
-    world = evening_with(Adversary.EQUIVOCATOR, seed)
+def test_every_device_proves_the_equivocators_fork_and_keeps_both_branches(seed: int) -> None:
+    world = simulate_with(Adversary.EQUIVOCATOR, seed)
     for process in processes(world):
-        forked = [log for log in logs_of(process, crooked(world)).values() if len(log.heads()) > 1]
+        forked = [log for log in logs_of(process, adversary_of(world)).values() if len(log.heads()) > 1]
         assert forked, "somebody showed it the other branch"
         for log in forked:
             assert log.log_id in process.node.untrusted_from
@@ -106,37 +103,37 @@ def test_equivocator_is_convicted_at_every_device_and_both_its_branches_are_kept
 
 @pytest.mark.proves("B1", "M4", "B10")
 @pytest.mark.full
-def test_forged_tap_holds_the_card_everywhere_and_names_the_forger(seed: int) -> None:
-    world = evening_with(Adversary.FORGER, seed)
+def test_forged_tap_blocks_the_wristband_everywhere_and_names_the_forger(seed: int) -> None:
+    world = simulate_with(Adversary.FORGER, seed)
     for process in processes(world):
         conflicts = process.cards.all_conflicts()
         assert conflicts
         for conflict in conflicts:
-            assert crooked(world).name in {process.name_of(tap.log_id) for tap in conflict.taps}
+            assert adversary_of(world).name in {process.name_of(tap.log_id) for tap in conflict.taps}
             assert process.cards.conflicts(conflict.card) and conflict.card in process.prover.proven
     assert world.truth.declined["held"] + world.truth.declined["older_state"] > 0
 
 
 @pytest.mark.full
-def test_liar_about_its_frontier_keeps_nothing_from_anybody(seed: int) -> None:
-    world = evening_with(Adversary.FRONTIER_LIAR, seed)
+def test_frontier_liar_does_not_prevent_convergence(seed: int) -> None:
+    world = simulate_with(Adversary.FRONTIER_LIAR, seed)
     assert world.fired["frontier_liar"] > 20
     assert world.converged_at is not None
     assert len({process.node.frontier.digest() for process in processes(world)}) == 1
 
 
 @pytest.mark.full
-def test_announcer_that_never_serves_delays_and_loses_nothing(seed: int) -> None:
-    world = evening_with(Adversary.SILENT_ANNOUNCER, seed)
+def test_silent_announcer_does_not_prevent_convergence(seed: int) -> None:
+    world = simulate_with(Adversary.SILENT_ANNOUNCER, seed)
     assert world.converged_at is not None
     for process in processes(world):
-        assert logs_of(process, crooked(world)) == {}, "it served its own log to somebody"
+        assert logs_of(process, adversary_of(world)) == {}, "it served its own log to somebody"
 
 
 @pytest.mark.full
-def test_flooder_is_hung_up_on_and_costs_nobody_a_sale(seed: int) -> None:
-    world = evening_with(Adversary.FLOODER, seed)
-    flooder = crooked(world).name
+def test_flooder_is_disconnected(seed: int) -> None:
+    world = simulate_with(Adversary.FLOODER, seed)
+    flooder = adversary_of(world).name
     reasons = [reason for _, blamed, reason in world.truth.blamed if blamed == flooder]
     assert any("wants open at once" in reason for reason in reasons)
     assert world.truth.refused_for_network == 0
@@ -144,8 +141,8 @@ def test_flooder_is_hung_up_on_and_costs_nobody_a_sale(seed: int) -> None:
 
 @pytest.mark.proves("B2")
 @pytest.mark.full
-def test_brancher_fills_its_own_room_and_no_other(seed: int) -> None:
-    world = evening_with(Adversary.BRANCHER, seed)
+def test_brancher_is_untrusted_and_limited_to_the_branch_quota(seed: int) -> None:
+    world = simulate_with(Adversary.BRANCHER, seed)
     overflowing = world.overflowing_logs()
     assert overflowing
     for process in processes(world):
@@ -156,24 +153,24 @@ def test_brancher_fills_its_own_room_and_no_other(seed: int) -> None:
 
 @pytest.mark.proves("M7")
 @pytest.mark.full
-def test_revoked_device_that_goes_on_is_out_everywhere_and_its_later_sales_count_nowhere(seed: int) -> None:
-    world = evening_with(Adversary.REVOKED, seed)
-    gone = crooked(world)
+def test_revoked_device_is_disconnected_and_its_later_sales_are_invalid(seed: int) -> None:
+    world = simulate_with(Adversary.REVOKED, seed)
+    revoked = adversary_of(world)
     for process in processes(world):
-        (statement,) = process.node.revocations.holding(gone.certificate.serial)
-        assert gone.certificate.serial not in {peer.serial for peer in process.node.links.values()}
-        logs = logs_of(process, gone)
-        for fact in process.cards.counted():
-            log_id = process.cards.log_ids()[fact.log]
-            assert log_id not in logs or fact.seq <= statement.cut[log_id].seq
-    sold = [paid for paid in world.truth.paid.values() if paid.device == gone.name]
+        (statement,) = process.node.revocations.holding(revoked.certificate.serial)
+        assert revoked.certificate.serial not in {peer.serial for peer in process.node.links.values()}
+        logs = logs_of(process, revoked)
+        for transaction in process.cards.counted():
+            log_id = process.cards.log_ids()[transaction.log]
+            assert log_id not in logs or transaction.seq <= statement.cut[log_id].seq
+    sold = [paid for paid in world.truth.paid.values() if paid.device == revoked.name]
     assert sold, "it sold nothing at all"
 
 
 @pytest.mark.full
-def test_restored_backup_convicts_nobody_and_gets_back_what_others_held(seed: int) -> None:
-    world = evening_with(Adversary.RESTORED_BACKUP, seed)
-    restored = crooked(world)
+def test_restored_backup_causes_no_fork_and_recovers_from_peers(seed: int) -> None:
+    world = simulate_with(Adversary.RESTORED_BACKUP, seed)
+    restored = adversary_of(world)
     assert restored.is_honest and restored.stats.boots >= 2
     for process in processes(world):
         assert len([log for log in logs_of(process, restored).values() if log.genesis.lane is Lane.MONEY]) >= 2
@@ -182,28 +179,28 @@ def test_restored_backup_convicts_nobody_and_gets_back_what_others_held(seed: in
 
 
 @pytest.mark.full
-def test_card_storage_that_runs_twice_opens_two_logs_behind_one_and_convicts_nobody(seed: int) -> None:
-    world = evening_with(Adversary.CLONED_CARD_STORAGE, seed)
-    assert len([device for device in world.honest if device.certificate == crooked(world).certificate]) == 2
+def test_cloned_sd_card_opens_new_logs_and_causes_no_fork(seed: int) -> None:
+    world = simulate_with(Adversary.CLONED_CARD_STORAGE, seed)
+    assert len([device for device in world.honest if device.certificate == adversary_of(world).certificate]) == 2
     for process in processes(world):
         assert process.node.untrusted_from == {}
         named: list[KnownHead] = [
-            head for log in logs_of(process, crooked(world)).values() for head in log.genesis.known_heads
+            head for log in logs_of(process, adversary_of(world)).values() for head in log.genesis.known_heads
         ]
         assert named, "the copy knows of the logs before it"
 
 
 @pytest.mark.full
-def test_gateway_that_withholds_keeps_no_sale_from_the_ledger(seed: int) -> None:
-    world = evening_with(Adversary.WITHHOLDING_GATEWAY, seed)
-    dishonest = world.gateways[crooked(world).name]
+def test_honest_gateway_settles_the_logs_that_another_withholds(seed: int) -> None:
+    world = simulate_with(Adversary.WITHHOLDING_GATEWAY, seed)
+    dishonest = world.gateways[adversary_of(world).name]
     honest = world.running_gateways()
     assert dishonest not in honest
     assert sum(gateway.remaining() for gateway in honest) == 0
 
 
 @pytest.mark.full
-def test_all_of_them_together_break_no_rule(seed: int) -> None:
+def test_all_adversaries_together_violate_no_invariant(seed: int) -> None:
     outcome: SimulationResult = play(parse_scenario(WITH_ONE + EVERY_KIND), seed)
     assert outcome.violations == ()
     assert {kind.value for kind in Adversary} <= outcome.fired.keys()

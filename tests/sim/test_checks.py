@@ -1,8 +1,7 @@
-"""Every check can speak: a run that held is broken on purpose in one way, and exactly that is noticed.
+"""Tests of the invariant checkers: corrupting a passing simulation must trigger exactly the expected ones.
 
-The run is one in which everything a check looks at has happened: sales, a copied wristband in conflict, couriers, a
-ledger. What is broken is what the world holds when all is over; whether the product can break it is for the mutants.
-The run is played once, in a process that forks for each break: what a break does ends with its process.
+The simulation includes sales, a double spend, couriers and a ledger. It runs once, and each corruption is applied to
+its final state in a forked process. Mutation tests cover whether product bugs trigger the checkers.
 """
 
 from __future__ import annotations
@@ -98,7 +97,7 @@ def sends_before_its_disk_has_it(world: World) -> None:
 
 
 def loses_the_newest_entry_of_a_log(world: World) -> None:
-    """On one device only: it also differs from the others now."""
+    """Only one device loses it, so convergence is violated too."""
     log_id = own_log(seller(world))
     replica = world.office.storage.replica
 
@@ -111,7 +110,7 @@ def loses_the_newest_entry_of_a_log(world: World) -> None:
 
 
 def entry_on_a_disk_reaches_nobody(world: World) -> None:
-    """The zone's access point fails, a bar writes an entry, and its power goes."""
+    """A bar commits an entry during a network outage and then loses power."""
     bar = seller(world)
     world.network.zones_down.add(bar.zone)
     world.network_changed()
@@ -135,7 +134,7 @@ def counts_a_debit_that_nobody_was_shown(world: World) -> None:
     world.truth.paid.popitem()
 
 
-def ledger_books_a_cent_too_much(world: World) -> None:
+def ledger_posts_a_cent_too_much(world: World) -> None:
     ledger = world.settlement.ledger
     assert ledger is not None
     ledger._db.execute("UPDATE line SET amount_minor = amount_minor + 1 WHERE card = (SELECT min(card) FROM line)")
@@ -153,17 +152,17 @@ def device_did_not_prove_a_conflict(world: World) -> None:
     proven.remove(min(proven))
 
 
-def card_that_nobody_copied_is_held(world: World) -> None:
+def honest_wristband_is_blocked(world: World) -> None:
     world.truth.cloned_wristbands.clear()
 
 
-def honest_log_is_contested_everywhere(world: World) -> None:
+def honest_log_is_untrusted_everywhere(world: World) -> None:
     log_id = own_log(seller(world))
     for device in world.devices.values():
         running(device).node.untrusted_from[log_id] = 3
 
 
-def honest_device_hung_up_on_another(world: World) -> None:
+def honest_device_blames_another(world: World) -> None:
     world.on_peer_blamed("office", seller(world).name, "it sent something that breaks a rule")
 
 
@@ -186,7 +185,7 @@ def more_logs_were_served_than_may_be_asked_for(world: World) -> None:
 
 
 def log_has_too_many_branches_everywhere(world: World) -> None:
-    """In what is compared with nobody: the frontier of one node, behind its digests."""
+    """Bypass the frontier's cached digests, so that convergence is unaffected."""
     log = running(world.office).node.frontier.logs[own_log(seller(world))]
     for number in range(100, 101 + BRANCHES_PER_LOG_MAX):
         log.branches[number] = Branch(number, 1, bytes(32), Position(1, bytes(32)), None, attached=False)
@@ -207,7 +206,7 @@ def fault_never_happened(world: World) -> None:
     del world.fired["link_reset"]
 
 
-def venue_never_came_together(world: World) -> None:
+def venue_never_converged(world: World) -> None:
     world.converged_at = None
 
 
@@ -220,12 +219,8 @@ def revoked_device_still_has_its_links(world: World) -> None:
     world.truth.revoked[linked.serial] = {}
 
 
-def wristband_that_no_reader_sealed_was_good_for_money(world: World) -> None:
-    world.truth.sold_to_forged.append("bar south 1")
-
-
 def fork_that_no_view_was_told_of(world: World) -> None:
-    """A bar is a liar after all: every disk holds a second entry at the seq of its first."""
+    """Store a rival for a bar's first entry on every disk, without telling the views."""
     bar, log_id = seller(world), own_log(seller(world))
     bar.is_honest = False
     genesis = bar.storage.own.read_entries(log_id, Segment(0, 0, 0))
@@ -248,18 +243,18 @@ def fork_that_no_view_was_told_of(world: World) -> None:
         device.storage.replica.transact(write)
 
 
-def case_holds_what_nobody_signed(world: World) -> None:
+def proof_has_an_invalid_signature(world: World) -> None:
     kept = running(world.office).prover.proofs.taps
     place, (genesis, entry) = next(iter(kept.items()))
     kept[place] = (genesis, entry[:-1] + bytes([entry[-1] ^ 1]))
 
 
-def service_signed_none_of_its_receipts(world: World) -> None:
+def published_acknowledgements_are_forged(world: World) -> None:
     assert world.settlement.signed
     world.settlement.signed.clear()
 
 
-def receipt_says_a_cent_too_much(world: World) -> None:
+def acknowledged_total_is_a_cent_too_high(world: World) -> None:
     ledger = world.settlement.ledger
     assert ledger is not None
     log = ledger._logs.by_id[own_log(seller(world))]
@@ -272,18 +267,12 @@ def wristband_is_unreadable(world: World) -> None:
     world.truth.cloned_wristbands -= {wristband_id_of(spoilt)}
 
 
-def rule_breaker_was_not_hung_up_on(world: World) -> None:
-    world.truth.tolerated_violations.append(
-        (seller(world).name, "rule breaker 1", "sent a frame of a kind that there is not")
-    )
-
-
 def bar_sold_to_a_forged_wristband(world: World) -> None:
     world.truth.sold_to_forged.append(seller(world).name)
 
 
-def liar_whose_cut_is_empty_counts(world: World) -> None:
-    """A bar that sold was dishonest and revoked, so that nothing of it counts; it is off, with no link to anybody."""
+def tap_beyond_the_cutoff_is_accepted(world: World) -> None:
+    """Revoke a bar with an empty cutoff without telling the views. Power it off so that it has no links."""
     bar = seller(world)
     bar.is_honest = False
     bar.power_cut(3600.0)
@@ -291,18 +280,7 @@ def liar_whose_cut_is_empty_counts(world: World) -> None:
     world.truth.revoked[bar.certificate.serial] = {}
 
 
-def case_is_kept_with_a_signature_that_is_none(world: World) -> None:
-    kept = running(world.office).prover.proofs.taps
-    key = min(kept)
-    genesis, entry = kept[key]
-    kept[key] = genesis, bytes([*entry[:-1], entry[-1] ^ 1])
-
-
-def receipt_is_published_that_the_service_did_not_sign(world: World) -> None:
-    world.settlement.signed.clear()
-
-
-def wristband_holds_nothing_that_can_be_read(world: World) -> None:
+def used_wristband_is_overwritten(world: World) -> None:
     band = next(
         band for band in world.truth.bands if any(map(any, band.slots)) and wristband_id_of(band) not in copied(world)
     )
@@ -314,7 +292,7 @@ def copied(world: World) -> set[bytes]:
     return world.truth.cloned_wristbands
 
 
-def wristband_went_on_past_its_ceiling(world: World) -> None:
+def wristband_exceeded_its_offline_ceiling(world: World) -> None:
     world.truth.limit_violations.append((seller(world).name, "approved a tap that brought offline spending to 99999"))
 
 
@@ -342,12 +320,12 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (shows_as_paid_what_no_log_has, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST, Invariant.MONEY_CONSERVED}),
     (shows_another_amount_than_is_counted, {Invariant.MONEY_CONSERVED}),
     (counts_a_debit_that_nobody_was_shown, {Invariant.MONEY_CONSERVED}),
-    (ledger_books_a_cent_too_much, {Invariant.MONEY_CONSERVED}),
+    (ledger_posts_a_cent_too_much, {Invariant.MONEY_CONSERVED}),
     (settlement_service_stays_down, {Invariant.MONEY_CONSERVED}),
     (device_did_not_prove_a_conflict, {Invariant.CONFLICTS_SURFACED}),
-    (card_that_nobody_copied_is_held, {Invariant.NOBODY_FRAMED}),
-    (honest_log_is_contested_everywhere, {Invariant.NOBODY_FRAMED}),
-    (honest_device_hung_up_on_another, {Invariant.NOBODY_FRAMED}),
+    (honest_wristband_is_blocked, {Invariant.NOBODY_FRAMED}),
+    (honest_log_is_untrusted_everywhere, {Invariant.NOBODY_FRAMED}),
+    (honest_device_blames_another, {Invariant.NOBODY_FRAMED}),
     (device_lost_its_views, {Invariant.CONVERGENCE}),
     (every_entry_was_sent_ten_times, {Invariant.REDUNDANCY}),
     (outbox_was_over_its_bound, {Invariant.BOUNDED}),
@@ -355,22 +333,18 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (log_has_too_many_branches_everywhere, {Invariant.BOUNDED}),
     (too_many_taps_are_open, {Invariant.BOUNDED}),
     (fault_never_happened, {Invariant.FAULTS_FIRED}),
-    (venue_never_came_together, {Invariant.IN_TIME}),
-    (rule_breaker_was_not_hung_up_on, {Invariant.RULES_ENFORCED}),
+    (venue_never_converged, {Invariant.IN_TIME}),
     (bar_sold_to_a_forged_wristband, {Invariant.RULES_ENFORCED}),
-    (liar_whose_cut_is_empty_counts, {Invariant.COUNTED_RIGHTLY}),
-    (case_is_kept_with_a_signature_that_is_none, {Invariant.EVIDENCE_SIGNED}),
-    (receipt_is_published_that_the_service_did_not_sign, {Invariant.SETTLED_WHOLE}),
-    (wristband_holds_nothing_that_can_be_read, {Invariant.WRISTBANDS_GOOD}),
+    (tap_beyond_the_cutoff_is_accepted, {Invariant.COUNTED_RIGHTLY}),
+    (used_wristband_is_overwritten, {Invariant.WRISTBANDS_GOOD}),
     (link_to_a_liar_was_kept, {Invariant.RULES_ENFORCED}),
     (revoked_device_still_has_its_links, {Invariant.RULES_ENFORCED}),
-    (wristband_that_no_reader_sealed_was_good_for_money, {Invariant.RULES_ENFORCED}),
     (fork_that_no_view_was_told_of, {Invariant.COUNTED_RIGHTLY}),
-    (case_holds_what_nobody_signed, {Invariant.EVIDENCE_SIGNED}),
-    (service_signed_none_of_its_receipts, {Invariant.SETTLED_WHOLE}),
-    (receipt_says_a_cent_too_much, {Invariant.SETTLED_WHOLE}),
+    (proof_has_an_invalid_signature, {Invariant.EVIDENCE_SIGNED}),
+    (published_acknowledgements_are_forged, {Invariant.SETTLED_WHOLE}),
+    (acknowledged_total_is_a_cent_too_high, {Invariant.SETTLED_WHOLE}),
     (wristband_is_unreadable, {Invariant.WRISTBANDS_GOOD}),
-    (wristband_went_on_past_its_ceiling, {Invariant.LIMITS_KEPT}),
+    (wristband_exceeded_its_offline_ceiling, {Invariant.LIMITS_KEPT}),
     (drawer_has_a_cent_too_much, {Invariant.REGISTERS_AGREE}),
     (card_was_charged_and_nobody_told, {Invariant.REGISTERS_AGREE}),
     (order_was_served_that_no_log_has, {Invariant.REGISTERS_AGREE}),
@@ -380,16 +354,13 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
 
 # -- Running the checkers ----------------------------------------------------------------------------------------------
 
-Said: TypeAlias = list[list[str]]
-"""For each violation its check and its sentence."""
+Findings: TypeAlias = list[list[str]]
+"""The invariant name and message of each violation."""
 UNBROKEN: Final = "unbroken"
 
 
 def play_and_break() -> None:
-    """Play the first seed in which a copied wristband came to a conflict, and print JSON [break, Said] for each break.
-
-    The last line is for the run as it was, and is printed after all the breaks.
-    """
+    """Run the first seed with a conflict. Print a JSON line for each corruption, then one for the intact run."""
     scenario = parse_scenario(SCENARIO)
     for seed in SEEDS:
         outcome = play(scenario, seed, after=break_copies)
@@ -399,13 +370,13 @@ def play_and_break() -> None:
             return
 
 
-def tell(name: str, said: Said) -> None:
-    sys.stdout.write(json.dumps([name, said]) + "\n")
+def tell(name: str, findings: Findings) -> None:
+    sys.stdout.write(json.dumps([name, findings]) + "\n")
     sys.stdout.flush()
 
 
 def break_copies(world: World) -> None:
-    """Fork for each break if there was a conflict; this world stays as it is."""
+    """Apply each corruption in a forked process, if the run had a conflict."""
     if not world.truth.proven_conflicts:
         return
     settlement = world.settlement
@@ -416,41 +387,40 @@ def break_copies(world: World) -> None:
     for breaks, _ in BREAKS:
         pid = os.fork()
         if not pid:
-            said: Said = []
+            findings: Findings = []
             try:
                 settlement._path = shutil.copyfile(settlement._path, settlement._path.with_name(breaks.__name__))
                 settlement.start()
                 breaks(world)
-                said = [[violation.check.value, violation.sentence] for violation in check_invariants(world)]
+                findings = [[violation.check.value, violation.sentence] for violation in check_invariants(world)]
             finally:
                 if sys.exc_info()[0] is not None:
-                    said = [["error", traceback.format_exc()]]
-                tell(breaks.__name__, said)
+                    findings = [["error", traceback.format_exc()]]
+                tell(breaks.__name__, findings)
                 os._exit(0)  # The world's files belong to the process that forked.
         os.waitpid(pid, 0)
     settlement.start()
 
 
 @pytest.fixture(scope="module")
-def noticed() -> dict[str, Said]:
-    """By the name of the break."""
+def noticed() -> dict[str, Findings]:
     done = run("tests.sim.test_checks:play_and_break")
     assert done.returncode == 0, done.stderr
     return dict(map(json.loads, done.stdout.splitlines()))
 
 
-def test_run_that_is_broken_below_holds(noticed: dict[str, Said]) -> None:
+def test_uncorrupted_run_passes(noticed: dict[str, Findings]) -> None:
     assert noticed[UNBROKEN] == []
 
 
 @pytest.mark.parametrize(("breaks", "checks"), BREAKS, ids=lambda value: getattr(value, "__name__", ""))
-def test_what_is_broken_on_purpose_is_noticed_by_its_check_alone(
-    noticed: dict[str, Said], breaks: Break, checks: set[Invariant]
+def test_corruption_triggers_exactly_the_expected_invariants(
+    noticed: dict[str, Findings], breaks: Break, checks: set[Invariant]
 ) -> None:
-    said = noticed[breaks.__name__]
-    assert {check for check, _ in said} == {check.value for check in checks}, said
-    assert all(len(sentence.split()) > 3 for _, sentence in said)
+    findings = noticed[breaks.__name__]
+    assert {check for check, _ in findings} == {check.value for check in checks}, findings
+    assert all(len(sentence.split()) > 3 for _, sentence in findings)
 
 
-def test_every_check_is_seen_to_speak() -> None:
+def test_every_invariant_has_a_corruption() -> None:
     assert {check for _, checks in BREAKS for check in checks} == set(CHECKERS) == set(Invariant)

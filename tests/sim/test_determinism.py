@@ -1,7 +1,6 @@
-"""A scenario and a seed are a whole run: the same in any process, on any Python, with any hash seed, byte for byte.
+"""A scenario and a seed determine a run, regardless of process, Python version, hash seed and earlier runs.
 
-Another process wrote golden.json; strings had other hashes there, and other runs came before. All tests that play one
-of its seeds compare with it: those of test_scenarios.py, and one here.
+golden.json was written by another process, so the comparisons here and in test_scenarios.py test this too.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ def test_run_leaves_nothing_behind_that_changes_the_next() -> None:
 
 
 @pytest.mark.full
-def test_who_looks_on_changes_nothing() -> None:
+def test_tracing_and_progress_do_not_change_the_run() -> None:
     lines: list[str] = []
     parts: list[float] = []
     looked_at = play(
@@ -53,6 +52,6 @@ def test_who_looks_on_changes_nothing() -> None:
     assert parts == sorted(parts)
 
 
-def test_another_seed_is_another_run() -> None:
+def test_different_seeds_have_different_traces() -> None:
     traces = committed()["full-chaos"].values()
     assert len(set(traces)) == len(traces) > 1

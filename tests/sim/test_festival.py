@@ -1,7 +1,7 @@
-"""Three days, 80,000 people, 395,000 taps, 300 readers, and zones without a network for minutes at a time.
+"""The full-scale scenario: three days, 80,000 people, 395,000 taps, 300 readers and long network outages.
 
-About an hour and some gigabytes, so in `make soak`; experiments/010_festival has the result of a run. An hour with a
-tenth of the readers is played in `make test-full`.
+It takes about an hour and several gigabytes, so it runs in `make soak`; experiments/010_festival has a result. `make
+test-full` runs one simulated hour with a tenth of the readers.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Scenario
 
-OF_THE_WRISTBAND: Final = frozenset({"not_enough_balance", "no_balance_yet", "held", "older_state", "copy"})
-"""Why an order may be declined when everything is as it should be: nothing among it is for lack of a network."""
+EXPECTED_DECLINES: Final = frozenset({"not_enough_balance", "no_balance_yet", "held", "older_state", "copy"})
+"""Legitimate reasons for a decline. None of them is caused by a network outage."""
 
 
-def an_hour_of_it(scenario: Scenario) -> Scenario:
-    """A tenth of the readers and of the people for an hour, in the same rhythm of zones."""
+def scale_down(scenario: Scenario) -> Scenario:
+    """Scale the scenario down to one hour, with the same outage pattern."""
     zones = tuple(replace(zone, readers=max(1, zone.readers // 10), tills=1) for zone in scenario.zones[:4])
     people = replace(scenario.people, count=300, taps_per_s=0.5, by_hour=(), orders_max=0)
     faults = {"power_cut": 3, "uplink_down": 2, "link_reset": 5, "card_cloned": 4, "card_rolled_back": 1}
@@ -37,7 +37,7 @@ def an_hour_of_it(scenario: Scenario) -> Scenario:
 
 def holds(outcome: SimulationResult) -> None:
     assert [str(violation) for violation in outcome.violations] == []
-    assert set(outcome.declined) <= OF_THE_WRISTBAND
+    assert set(outcome.declined) <= EXPECTED_DECLINES
     assert outcome.checked == 0, "the usual limits stop nobody while a zone is without a network"
     assert outcome.fired["zone_down"] > 0
 
@@ -46,7 +46,7 @@ def holds(outcome: SimulationResult) -> None:
 @pytest.mark.proves("S1.22", "S1.23")
 @pytest.mark.full
 def test_an_hour_with_zones_down_for_minutes_is_settled_exactly_once_and_no_tap_is_refused_for_it() -> None:
-    outcome = play(an_hour_of_it(find_scenario("festival")), 1)
+    outcome = play(scale_down(find_scenario("festival")), 1)
     holds(outcome)
     assert outcome.paid > 1_000
     assert outcome.conflicts > 0

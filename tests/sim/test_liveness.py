@@ -73,7 +73,7 @@ def test_new_sales_are_acknowledged_after_a_ledger_restore():
 
 
 def test_idle_logs_are_acknowledged_after_the_ledger_file_moves_to_a_new_service():
-    """The epoch and the change numbers stay the same, so only the signer shows that all receipts are needed again."""
+    """The epoch and change numbers are unchanged, so only the signer shows that new acknowledgements are needed."""
 
     async def move(world):
         settlement, office = world.settlement, SimOffice(world, world.office)

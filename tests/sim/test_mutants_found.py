@@ -1,6 +1,6 @@
-"""Every mutant of protocol or money says by which scenario it is found, and a few that are found soon are looked for.
+"""Every mutant names the scenario that detects it, and a few quickly detected ones are run here.
 
-`make mutants` plays all of them; experiments/008_mutants_in_the_simulator has what came of it.
+`make mutants` runs all of them; experiments/008_mutants_in_the_simulator has a result.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ FOUND_SOON: Final = {
     "034-intents_forgotten_at_restart": "approved taps match the logs",
     "036-commit_without_fsync": "durable before visible",
 }
-"""By mutant, the check that speaks."""
+"""The invariant that detects each mutant."""
 SEEDS_MAX: Final = 3
 
 
 @pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)
-def test_mutant_names_a_scenario_that_there_is_or_says_why_none_finds_it(path: Path) -> None:
+def test_mutant_names_an_existing_scenario_or_explains_why_not(path: Path) -> None:
     where = read_mutant(path).simulator
     if where.startswith(NOT_CONCERNED):
         assert len(where.removeprefix(NOT_CONCERNED).split()) > 4

@@ -1,4 +1,4 @@
-"""Phones that walk between zones which nothing else joins: all arrives, and as soon as `tapmesh plan` says."""
+"""Phones deliver every entry between disconnected zones, within the time that `tapmesh plan` predicts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesh.testing.run import play
 from mesh.testing.scenario import Scenario, parse_scenario
 from tests.sim.phones_evening import evening, evenings, planned, together
 
-BROKEN_OFF: Final = """
+INTERRUPTED: Final = """
 name = "broken-off"
 duration_s = 600
 settle_s = 3600
@@ -27,18 +27,18 @@ zones = [
     { name = "lake", readers = 1, tills = 0, connected = false },
 ]
 """
-"""At 20 kbit/s a piece takes seconds, and most stays end in the middle of one."""
+"""At 20 kbit/s a chunk takes seconds, so most stays end during a transfer."""
 
 
-def test_pieces_that_broke_off_and_stores_that_were_emptied_delay_money_and_lose_none() -> None:
-    outcome = play(parse_scenario(BROKEN_OFF), 1)
+def test_interrupted_transfers_and_cleared_storage_lose_no_payment() -> None:
+    outcome = play(parse_scenario(INTERRUPTED), 1)
     assert outcome.violations == ()
     assert outcome.paid > 50
     assert all(outcome.fired[what] > 5 for what in ("phone_left", "phone_killed", "phone_emptied"))
 
 
-def part_of_it(scenario: Scenario) -> Scenario:
-    """An hour in six of the zones with two of the phones, and nothing that the plan knows nothing of."""
+def scale_down(scenario: Scenario) -> Scenario:
+    """Scale down to one hour, six zones and two phones, without faults that the planner does not model."""
     zones = tuple(replace(zone, tills=zone.gateways) for zone in scenario.zones[:6])
     return replace(
         scenario,
@@ -52,39 +52,44 @@ def part_of_it(scenario: Scenario) -> Scenario:
 
 @pytest.mark.full
 def test_no_tap_comes_later_to_the_gateway_than_the_plan_computes_for_the_same_walks() -> None:
-    """The plan allows 2 s for each meeting. Phones take less: taps come a little sooner, never by a whole stay."""
-    scenario = part_of_it(find_scenario("phones-only"))
+    """The planner allows 2 s per contact. Phones need less, so taps arrive slightly earlier than predicted."""
+    scenario = scale_down(find_scenario("phones-only"))
     found = evening(scenario, 1)
     assert found.outcome.violations == ()
     assert len(found.later) == found.outcome.paid
     assert len(found.simulated.refused) == found.outcome.conflicts > 3
     assert -5 * CONTACT_SETUP_S < min(found.later) <= max(found.later) <= 0
-    assert all(map(le, found.simulated.refused, found.foreseen.refused))
+    assert all(map(le, found.simulated.refused, found.predicted.refused))
     assert all(
-        one.p99 <= plan.p99 for one, plan in zip(found.simulated.figures, planned(scenario).figures, strict=True)
+        measured.p99 <= plan.p99
+        for measured, plan in zip(found.simulated.figures, planned(scenario).figures, strict=True)
     )
 
 
 @pytest.mark.soak
 @pytest.mark.proves("C6")
-def test_whole_evenings_without_faults_are_as_soon_as_the_plan_computes_for_the_same_walks() -> None:
-    """Four hours, twenty zones, five phones on a slow line: 99 of 100 taps and clones, but for one stay."""
+def test_delays_without_faults_match_the_plan_for_the_same_routes() -> None:
+    """Over four hours with twenty zones and five phones, the p99 delay is within one stay of the prediction."""
     scenario = find_scenario("phones-only")
     calm = replace(scenario, faults={"card_cloned": 40}, phones=replace(scenario.phones, emptied=0.0))
     found = evenings(calm, range(1, 5))
-    assert [one.outcome.seed for one in found if not one.outcome.holds] == []
-    simulated, foreseen = together(one.simulated for one in found), together(one.foreseen for one in found)
-    for one, same_walks in zip(simulated.figures, foreseen.figures, strict=True):
-        assert one.p99 <= same_walks.p99 + scenario.phones.dwell_s
+    assert [measured.outcome.seed for measured in found if not measured.outcome.holds] == []
+    simulated, predicted = (
+        together(measured.simulated for measured in found),
+        together(measured.predicted for measured in found),
+    )
+    for measured, same_walks in zip(simulated.figures, predicted.figures, strict=True):
+        assert measured.p99 <= same_walks.p99 + scenario.phones.dwell_s
 
 
 @pytest.mark.soak
-def test_whole_evenings_with_faults_hold_and_are_about_as_soon_as_planned() -> None:
-    """The plan knows of no crash and no emptied store, and of no evening's luck: half are as soon, none later than the
-    worst that it draws."""
+def test_delays_with_faults_are_close_to_the_plan() -> None:
+    """The planner models neither faults nor the actual routes, so compare only the median and the worst case."""
     scenario = find_scenario("phones-only")
     found = evenings(scenario, range(1, 9))
-    assert [one.outcome.seed for one in found if not one.outcome.holds] == []
-    for one, plan in zip(together(one.simulated for one in found).figures, planned(scenario).figures, strict=True):
-        assert one.p50 == pytest.approx(plan.p50, rel=0.1)
-        assert one.worst <= plan.worst
+    assert [measured.outcome.seed for measured in found if not measured.outcome.holds] == []
+    for measured, plan in zip(
+        together(measured.simulated for measured in found).figures, planned(scenario).figures, strict=True
+    ):
+        assert measured.p50 == pytest.approx(plan.p50, rel=0.1)
+        assert measured.worst <= plan.worst

@@ -1,4 +1,4 @@
-"""Scenario files: packaged ones can be played and are written as TOML again; mistakes get a sentence."""
+"""Scenario files: TOML round trips, error messages and completeness of the documentation."""
 
 from __future__ import annotations
 
@@ -30,6 +30,8 @@ from mesh.testing.scenario import (
 
 TREE: Final = Path(__file__).resolve().parents[2]
 PAGE: Final = (TREE / "docs" / "SIMULATOR.md").read_text(encoding="utf-8")
+CHECKS_PAGE: Final = (TREE / "docs" / "CHECKS.md").read_text(encoding="utf-8")
+CHECK_SECTIONS: Final = dict(section.split("\n", 1) for section in CHECKS_PAGE.split("\n## ")[1:])
 NAMES: Final = list(list_packaged())
 SMALL: Final = """
 name = "small"
@@ -42,7 +44,7 @@ COURIER: Final = '[[couriers]]\nroute = ["north", "south"]\n'
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_packaged_scenario_is_called_as_its_file_and_says_what_it_is(name: str) -> None:
+def test_packaged_scenario_has_its_file_name_and_a_description(name: str) -> None:
     assert find_scenario(name).name == name
     assert len(list_packaged()[name].split()) > 5
 
@@ -65,7 +67,7 @@ def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("name = ", "this is not TOML"),
         (SMALL.replace("name", "nam", 1), "nam is not known; did you mean 'name'?"),
@@ -109,20 +111,20 @@ def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
         (SMALL.replace('"small"', '"small"\ngateway_poll_s = 0'), "gateway_poll_s must be positive"),
     ],
 )
-def test_mistake_in_a_scenario_gets_a_sentence(text: str, said: str) -> None:
-    with pytest.raises(BadScenario, match=re.escape(said)):
+def test_invalid_scenario_is_explained(text: str, message: str) -> None:
+    with pytest.raises(BadScenario, match=re.escape(message)):
         parse_scenario(text)
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "message"),
     [(None, "cannot be read: No such file"), (b"\xff", "is not text"), (b"#" * 70_000, "longer than a scenario")],
 )
-def test_file_that_is_no_scenario_is_named(tmp_path: Path, content: bytes | None, said: str) -> None:
+def test_unreadable_file_is_named(tmp_path: Path, content: bytes | None, message: str) -> None:
     path = tmp_path / "mine.toml"
     if content is not None:
         path.write_bytes(content)
-    with pytest.raises(BadScenario, match=f"mine.toml.* {said}"):
+    with pytest.raises(BadScenario, match=f"mine.toml.* {message}"):
         find_scenario(str(path))
 
 
@@ -135,16 +137,14 @@ def test_every_fault_and_adversary_has_a_line_on_the_page(kind: Fault | Adversar
 
 
 @pytest.mark.parametrize("check", Invariant, ids=lambda check: check.value)
-def test_every_check_has_a_page_of_its_own(check: Invariant) -> None:
-    assert f"(checks/{check.value}.md)" in PAGE
-    page = (TREE / "docs" / "checks" / f"{check.value}.md").read_text(encoding="utf-8")
-    assert page.startswith(f"# {check.value}\n")
-    for part in ("**What must hold.**", "**Why.**", "**How it is checked.**", "**Left out.**"):
-        assert part in page
+def test_every_invariant_is_documented(check: Invariant) -> None:
+    assert f"(CHECKS.md#{check.value})" in PAGE
+    for part in ("**Rule.**", "**Why.**", "**Method.**", "**Excluded.**"):
+        assert part in CHECK_SECTIONS[check.value]
 
 
-def test_every_page_in_the_folder_is_about_a_check() -> None:
-    assert {path.stem for path in (TREE / "docs" / "checks").glob("*.md")} == {check.value for check in Invariant}
+def test_every_documented_invariant_exists() -> None:
+    assert CHECK_SECTIONS.keys() == {check.value for check in Invariant}
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -154,9 +154,9 @@ def test_every_packaged_scenario_is_on_the_page(name: str) -> None:
 
 def test_every_key_of_a_scenario_is_on_the_page() -> None:
     keys = {
-        one.name
+        field.name
         for table in (Scenario, ZoneConfig, CourierConfig, PhonesConfig, PeopleConfig, LinkQuality, DiskConfig)
-        for one in fields(table)
+        for field in fields(table)
     }
     assert len(keys) > 30
     assert {key for key in keys if f"`{key}`" not in PAGE} == set()

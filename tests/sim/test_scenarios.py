@@ -1,8 +1,4 @@
-"""Whole venues from a seed: no seed of a packaged scenario violates a check.
-
-The failing message is the command that plays a seed again. A seed that once failed is a test of its own, by name, in
-failed_seeds.toml.
-"""
+"""Seeds of the packaged scenarios violate no invariant. Regression seeds are listed in failed_seeds.toml."""
 
 from __future__ import annotations
 
@@ -21,20 +17,17 @@ from tests.sim.golden import PLAYED, committed
 FAILED: Final = Path(__file__).with_name("failed_seeds.toml")
 SEEDS: Final = range(1, 201)
 SEEDS_IN_EVERY_RUN: Final = range(1, 101)
-"""Of full chaos in `make test-full`; `make soak` plays all of `SEEDS`."""
+"""The full-chaos seeds in `make test-full`. `make soak` runs all of `SEEDS`."""
 SEEDS_IN_A_TEST: Final = 10
-"""They are played on every core: a test is what one core plays, one seed after the other."""
+"""Each test runs its seeds sequentially; pytest runs the tests in parallel."""
 SOAK_SEEDS: Final = range(1_001, 2_001)
 SEEDS_OF_OTHERS: Final = range(1, 11)
-MOVED: Final = (
-    "a seed of golden.json is another run than it was; if that is meant: python -m tests.sim.golden, and say why when "
-    "you commit"
-)
+TRACE_CHANGED: Final = "a golden trace changed; if intended, run python -m tests.sim.golden and commit why"
 OTHERS: Final = ("two-zones", "couriers-only", "slow-links", "one-bar", "tight-limits")
 
 
 def played(name: str, seeds: range) -> list[SimulationResult]:
-    """The outcomes of these seeds, played here, if every check holds in all of them."""
+    """Run the seeds in this process and assert that they pass."""
     outcomes = []
     for seed in seeds:
         try:
@@ -46,29 +39,29 @@ def played(name: str, seeds: range) -> list[SimulationResult]:
 
 
 def swept(name: str, seeds: range) -> list[SimulationResult]:
-    """The same on every core at once, for many seeds in one test."""
+    """Run the seeds in parallel and assert that they pass."""
     return all_hold(name, list(sweep(find_scenario(name), seeds, at_once=available_cores())))
 
 
 def are_golden(name: str, outcomes: list[SimulationResult]) -> bool:
-    """Whether the seeds whose trace is committed play the run that they always played."""
+    """Return True if every seed with a golden trace hash matches it."""
     golden = committed()[name]
     traces = {str(outcome.seed): outcome.trace_hash for outcome in outcomes}
     return {seed: traces[seed] for seed in golden.keys() & traces.keys()}.items() <= golden.items()
 
 
 def all_hold(name: str, found: list[SeedResult]) -> list[SimulationResult]:
-    failed = [one for one in found if not one.holds]
-    said = [
-        "\n".join([f"{replay_command(name, one.seed)}     (--shrink looks for a smaller one)", *one.sentences()])
-        for one in failed
+    failed = [result for result in found if not result.holds]
+    messages = [
+        "\n".join([f"{replay_command(name, result.seed)}     (--shrink looks for a smaller one)", *result.sentences()])
+        for result in failed
     ]
-    assert not failed, f"{len(failed)} of {len(found)} seeds failed:\n" + "\n".join(said)
-    return [one.outcome for one in found if one.outcome is not None]
+    assert not failed, f"{len(failed)} of {len(found)} seeds failed:\n" + "\n".join(messages)
+    return [result.outcome for result in found if result.outcome is not None]
 
 
 def test_first_seed_of_full_chaos_violates_nothing_and_matches_its_golden_trace():
-    assert are_golden("full-chaos", played("full-chaos", SEEDS[:1])), MOVED
+    assert are_golden("full-chaos", played("full-chaos", SEEDS[:1])), TRACE_CHANGED
 
 
 @pytest.mark.long
@@ -88,7 +81,7 @@ def test_ten_of_two_hundred_venues_in_full_chaos_violate_nothing(first: int) -> 
         assert {kind for kind, count in outcome.fired.items() if count} >= set(asked.faults) | set(asked.adversaries)
     assert sum(outcome.conflicts for outcome in outcomes) > len(outcomes) / 10
     assert min(outcome.paid for outcome in outcomes) > 20
-    assert are_golden("full-chaos", outcomes), MOVED
+    assert are_golden("full-chaos", outcomes), TRACE_CHANGED
 
 
 @pytest.mark.soak
@@ -107,7 +100,7 @@ def test_fifty_venues_with_every_adversary_at_once_violate_nothing() -> None:
 def test_ten_seeds_of_each_smaller_scenario_violate_nothing(name: str) -> None:
     outcomes = played(name, SEEDS_OF_OTHERS)
     assert all(outcome.paid for outcome in outcomes)
-    assert name not in PLAYED or are_golden(name, outcomes), MOVED
+    assert name not in PLAYED or are_golden(name, outcomes), TRACE_CHANGED
 
 
 def test_every_golden_seed_is_played_here() -> None:
@@ -123,11 +116,11 @@ def failed_seeds() -> list[dict[str, Any]]:
 
 @pytest.mark.parametrize("once", [pytest.param(seed, id=seed["name"]) for seed in failed_seeds()])
 @pytest.mark.full
-def test_seed_that_once_failed_holds(once: dict[str, Any]) -> None:
-    text = once["scenario"]
+def test_regression_seed_passes(regression: dict[str, Any]) -> None:
+    text = regression["scenario"]
     scenario = parse_scenario(text) if "\n" in text else find_scenario(text)
-    outcome = play(scenario, once["seed"])
-    assert outcome.violations == (), f"it was once wrong because: {once['was_wrong']}"
+    outcome = play(scenario, regression["seed"])
+    assert outcome.violations == (), f"it was once wrong because: {regression['was_wrong']}"
 
 
 def test_failed_seeds_have_names_and_say_what_was_wrong() -> None:
@@ -150,13 +143,13 @@ def test_full_chaos_has_every_kind_of_fault_and_adversary(full_chaos: Scenario) 
     assert {kind.value for kind in Adversary} == set(full_chaos.adversaries)
 
 
-def test_every_adversary_comes_often_in_two_hundred_seeds(full_chaos: Scenario) -> None:
-    come = [kind for seed in SEEDS for kind in sample_scenario(full_chaos, seed).adversaries]
-    assert min(come.count(kind) for kind in full_chaos.adversaries) >= 5
-    assert {kind for seed in SEEDS_IN_EVERY_RUN for kind in sample_scenario(full_chaos, seed).adversaries} == {*come}
+def test_two_hundred_seeds_draw_every_adversary_often(full_chaos: Scenario) -> None:
+    drawn = [kind for seed in SEEDS for kind in sample_scenario(full_chaos, seed).adversaries]
+    assert min(drawn.count(kind) for kind in full_chaos.adversaries) >= 5
+    assert {kind for seed in SEEDS_IN_EVERY_RUN for kind in sample_scenario(full_chaos, seed).adversaries} == {*drawn}
 
 
-def test_who_comes_follows_from_name_and_seed(full_chaos: Scenario) -> None:
+def test_scenario_sampling_is_deterministic_and_idempotent(full_chaos: Scenario) -> None:
     assert [sample_scenario(full_chaos, seed) for seed in SEEDS] == [
         sample_scenario(full_chaos, seed) for seed in SEEDS
     ]

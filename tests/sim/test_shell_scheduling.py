@@ -1,8 +1,6 @@
-"""The canary of mesh.testing.shell.determinism: red with the first release of trio that its two private names no longer
-rule.
+"""Detect a trio release that breaks the private API used by `mesh.testing.shell.determinism`.
 
-What must repeat is the order of tasks that trio holds in sets, which is the order of memory addresses: those that one
-cancelled scope wakes, and those of a nursery that is cancelled.
+Trio keeps the tasks of a cancel scope or nursery in sets, so their wake-up order normally depends on memory addresses.
 """
 
 from __future__ import annotations
@@ -28,13 +26,11 @@ PROGRAM = "from tests.sim.test_shell_scheduling import order; print(order(7))"
 
 
 class Run(Protocol):
-    """As :func:`run_deterministically`."""
-
     def __call__(self, work: Callable[[], Awaitable[None]], *, seed: int) -> None: ...
 
 
 def order(seed: int, run: Run = run_deterministically) -> list[int]:
-    """In which order the tasks of one nursery hear that it was cancelled, and another lot that a time has come."""
+    """Return the order in which a nursery's tasks wake from a shared deadline or a cancellation."""
     heard: list[int] = []
 
     async def wait(number: int) -> None:
@@ -57,7 +53,7 @@ def order(seed: int, run: Run = run_deterministically) -> list[int]:
 
 
 def test_same_seed_gives_the_same_order_of_tasks() -> None:
-    kept = [bytearray(number * 997 % 5_000) for number in range(500)]  # so that new objects lie elsewhere
+    kept = [bytearray(number * 997 % 5_000) for number in range(500)]  # Perturb memory addresses.
     first = order(7)
     del kept[::3]
     assert order(7) == first
@@ -84,7 +80,7 @@ def test_time_is_virtual() -> None:
     assert run_deterministically(main, seed=1) == 86_400
 
 
-def test_what_was_set_in_trio_is_put_back() -> None:
+def test_trio_state_is_restored() -> None:
     before = (_run._ALLOW_DETERMINISTIC_SCHEDULING, _run._r.getstate())
     with suppress(KeyError), deterministic_scheduling(3):
         assert _run._ALLOW_DETERMINISTIC_SCHEDULING
@@ -92,8 +88,8 @@ def test_what_was_set_in_trio_is_put_back() -> None:
     assert (_run._ALLOW_DETERMINISTIC_SCHEDULING, _run._r.getstate()) == before
 
 
-def test_it_is_trios_flag_that_makes_the_order_the_seeds(monkeypatch: pytest.MonkeyPatch) -> None:
-    """That the tests above can fail: with the seed alone, memory addresses decide."""
+def test_seed_alone_is_not_deterministic_without_the_flag(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Negative control: without the flag, the order depends on memory addresses."""
     monkeypatch.setattr(_run, "_ALLOW_DETERMINISTIC_SCHEDULING", False)
     state = _run._r.getstate()
 

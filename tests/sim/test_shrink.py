@@ -1,4 +1,4 @@
-"""Shrinking: what is left still breaks the rule, and nothing more can be taken away of what does not matter."""
+"""A shrunk scenario still fails and is locally minimal."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def full_chaos() -> Scenario:
         lambda scenario: scenario.duration_s > 50,
     ],
 )
-def test_smaller_scenario_has_only_what_breaks_the_rule(breaks: Breaks) -> None:
+def test_shrunk_scenario_is_locally_minimal(breaks: Breaks) -> None:
     found = shrink(full_chaos(), breaks, tries=1_000)
     assert not found.out_of_tries
     assert breaks(found.scenario)
@@ -56,13 +56,13 @@ def test_fault_that_matters_is_all_that_is_left() -> None:
     assert found.duration_s < 20
 
 
-def test_where_everything_matters_nothing_is_taken() -> None:
+def test_irreducible_scenario_is_unchanged() -> None:
     whole = full_chaos()
     found = shrink(whole, lambda scenario: scenario == whole, tries=1_000)
     assert (found.scenario, found.applied, found.out_of_tries) == (whole, (), False)
 
 
-def test_bound_of_runs_ends_the_search_and_says_so() -> None:
+def test_run_limit_ends_the_search() -> None:
     runs: list[Scenario] = []
 
     def breaks(scenario: Scenario) -> bool:
@@ -75,7 +75,7 @@ def test_bound_of_runs_ends_the_search_and_says_so() -> None:
     assert breaks(found.scenario)
 
 
-def test_everything_that_is_tried_can_be_played_and_written() -> None:
+def test_every_candidate_round_trips_through_toml() -> None:
     tried: list[Scenario] = []
 
     def breaks(scenario: Scenario) -> bool:
@@ -87,13 +87,16 @@ def test_everything_that_is_tried_can_be_played_and_written() -> None:
     assert all(parse_scenario(as_toml(scenario)) == scenario for scenario in tried)
 
 
-def test_what_is_tried_is_told_before_it_is_played() -> None:
-    told: list[tuple[int, str]] = []
+def test_every_attempt_is_reported() -> None:
+    attempts: list[tuple[int, str]] = []
     found = shrink(
-        full_chaos(), lambda scenario: True, tries=30, on_attempt=lambda tried, what: told.append((tried, what))
+        full_chaos(),
+        lambda scenario: True,
+        tries=30,
+        on_attempt=lambda tried, description: attempts.append((tried, description)),
     )
-    assert [number for number, _ in told] == list(range(1, found.tried + 1))
-    assert [what for _, what in told] == list(found.applied)
+    assert [number for number, _ in attempts] == list(range(1, found.tried + 1))
+    assert [description for _, description in attempts] == list(found.applied)
 
 
 @given(st.sets(st.sampled_from([kind.value for kind in Fault if kind.value in full_chaos().faults])))

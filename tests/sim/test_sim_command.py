@@ -1,4 +1,4 @@
-"""`tapmesh sim` as a person meets it: a run, many runs, a trace, JSON, a failure that says how to see it again."""
+"""The `tapmesh sim` command: single runs, sweeps, traces, JSON, shrinking and error messages."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ gateways = 1
 count = 6
 """
 NEVER: Final = QUICK.replace("gateways = 1", "gateways = 0") + "[faults]\nuplink_down = 1\nlink_reset = 1\n"
-"""No gateway, no uplink: that fault cannot happen, so the run fails."""
+"""A failing scenario: without a gateway, `uplink_down` cannot fire."""
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ def outcome() -> SimulationResult:
     return play(parse_scenario(QUICK), 4)
 
 
-def test_run_that_holds_says_so_with_its_figures(quick: str, outcome: SimulationResult) -> None:
+def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult) -> None:
     done = run(quick)
     assert (done.exit_code, done.stderr) == (0, "")
     assert done.stdout.startswith(f"{quick}, seed 4: every check holds\n")
@@ -74,7 +74,7 @@ def test_run_that_holds_says_so_with_its_figures(quick: str, outcome: Simulation
     assert outcome.trace_hash in done.stdout
 
 
-def test_seed_of_the_command_goes_before_the_files(quick: str, outcome: SimulationResult) -> None:
+def test_seed_option_overrides_the_file(quick: str, outcome: SimulationResult) -> None:
     assert figures(quick)["runs"][0]["trace_hash"] == outcome.trace_hash
     assert figures(quick, "--seed", "4")["runs"][0]["trace_hash"] == outcome.trace_hash
     assert figures(quick, "--seed", "5")["runs"][0]["trace_hash"] != outcome.trace_hash
@@ -96,7 +96,7 @@ def test_json_has_the_same_keys_for_one_seed_and_for_many(quick: str) -> None:
     assert many["simulated_s"] == pytest.approx(sum(each["simulated_s"] for each in many["runs"]))
 
 
-def test_failure_has_a_sentence_and_one_command_that_replays_it(never: str) -> None:
+def test_failure_prints_the_violation_and_a_replay_command(never: str) -> None:
     done = run(never, "--seed", "9")
     assert done.exit_code == 1
     assert "faults-fired: uplink_down was scheduled 1 times but never fired" in done.stdout
@@ -152,7 +152,7 @@ def test_list_names_every_packaged_scenario_with_what_it_is() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         ((), "missing SCENARIO"),
         (("ful-chaos",), "did you mean 'full-chaos'?"),
@@ -165,11 +165,11 @@ def test_list_names_every_packaged_scenario_with_what_it_is() -> None:
         (("two-zones", "--trace", "nowhere/trace"), "the trace cannot be written to nowhere/trace"),
     ],
 )
-def test_wrong_input_gets_a_sentence(arguments: tuple[str, ...], said: str) -> None:
+def test_invalid_options_are_explained(arguments: tuple[str, ...], message: str) -> None:
     done = run(*arguments)
     assert done.exit_code == 2
     assert done.stdout == ""
-    assert said in " ".join(done.stderr.split())
+    assert message in " ".join(done.stderr.split())
 
 
 @pytest.mark.full
@@ -196,12 +196,12 @@ def test_command_is_installed_and_plays_a_packaged_scenario() -> None:
 
 
 def fails_in_the_middle(scenario: Scenario, seed: int) -> SimulationResult:
-    """Stands for a run that ends with a mistake of the program."""
+    """Simulate a run that raises an exception."""
     return play(scenario, seed, after=lambda world: world.devices["nobody"].boot())
 
 
 @pytest.mark.full
-def test_error_of_the_program_is_a_finding_with_its_traceback() -> None:
+def test_exception_is_reported_with_its_traceback() -> None:
     with worker_pool(1) as pool:
         played = wait_for_result(4, pool.submit(fails_in_the_middle, parse_scenario(QUICK), 4))
     assert not played.holds
@@ -215,7 +215,7 @@ def test_error_of_the_program_is_a_finding_with_its_traceback() -> None:
     assert any("Replay it: tapmesh sim quick --seed 4" in line for line in format_report(shown))
 
 
-def test_what_was_violated_is_compared_without_who_and_how_much(outcome: SimulationResult) -> None:
+def test_failure_signatures_ignore_names_and_numbers(outcome: SimulationResult) -> None:
     def broken(sentence: str) -> frozenset[str]:
         violations = (Violation(Invariant.CONVERGENCE, sentence),)
         return SeedResult(1, replace(outcome, violations=violations)).broken
@@ -225,7 +225,7 @@ def test_what_was_violated_is_compared_without_who_and_how_much(outcome: Simulat
     assert broken("bar north 1 and office differ in logs") != broken("bar north 1 and office differ in balances")
 
 
-def test_smaller_scenario_says_whether_the_search_was_over(outcome: SimulationResult) -> None:
+def test_shrunk_scenario_reports_whether_the_search_finished(outcome: SimulationResult) -> None:
     failed = SeedResult(4, replace(outcome, violations=(Violation(Invariant.IN_TIME, "never"),)))
     over = ShrinkResult(parse_scenario(QUICK), 30, ("no crash",), out_of_tries=False)
     assert "no further reduction still fails" in format_shrunk(over, failed)

@@ -15,7 +15,8 @@ import trio
 
 from mesh.core.kinds import Lane
 from mesh.errors import StorageError
-from mesh.shell.devices.device import Device, DeviceNotice, DoubleSpendDetected, ForkDetected, open_device
+from mesh.shell.devices.device import Device, open_device
+from mesh.shell.devices.notices import DeviceNotice, DoubleSpendDetected, ForkDetected
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.service.notice_text import author_name
 from mesh.testing.shell.checkout import CheckoutHardware

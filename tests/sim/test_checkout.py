@@ -1,4 +1,4 @@
-"""A simulated counter does what the product does, also over a restart and when nobody comes."""
+"""The simulated checkout restores its last sale after a restart and expires abandoned orders, like the real one."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_restarted_bar_knows_what_it_sold_last() -> None:
     assert play(parse_scenario(SHORT), 1, after=restart).holds
 
 
-def test_order_that_nobody_comes_for_ends_by_itself() -> None:
+def test_abandoned_order_times_out() -> None:
     def forget(world: World) -> None:
         bar = next(device for device in world.honest if device.checkout is not None)
         assert bar.checkout is not None

@@ -1,4 +1,4 @@
-"""What people do with a wristband beside buying really happens in a simulated venue, and every check holds."""
+"""The simulator exercises every wristband operation without violating an invariant."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ reader_lost = 1
 @pytest.mark.proves("B8", "S1.20")
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.full
-def test_every_operation_is_played_and_the_books_agree(seed: int) -> None:
+def test_every_operation_occurs_and_the_ledger_agrees(seed: int) -> None:
     done: Counter[Operation] = Counter()
 
     def count(world: World) -> None:
