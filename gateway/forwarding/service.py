@@ -38,7 +38,7 @@ class UpstreamReporter:
             case sender.ServiceUnreachable(text):
                 self._emit(address, "unreachable", text, text=text)
             case sender.ServiceConnected(epoch):
-                self._emit(address, "reached", "connected to the settlement service", epoch=epoch.hex())
+                self._emit(address, "reached", "the settlement service answers", epoch=epoch.hex())
             case sender.ResendFinished(resent, changed):
                 self._emit(address, "resent", f"resent {resent}, changed {changed}", resent=resent, changed=changed)
             case sender.CheckResponsesPublished(answers):

@@ -11,8 +11,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from mesh.entries.payment_methods import PaymentMethod
-
 from gateway.settlement.ledger import Account
 from gateway.settlement.posted_amounts import PostedAmount
 from gateway.settlement.venue_ledger import VenueLedger
@@ -20,6 +18,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.catalogue import Catalogue, decode_catalogue
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import SaleBody, decode_sale
 from mesh.entries.staff import decode_staff
 from mesh.entries.transaction import Transaction

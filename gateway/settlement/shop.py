@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import Final
 
 import trio
-from mesh.web.server import serve_client
 
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.server import listen
@@ -33,6 +32,7 @@ from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQU
 from mesh.shell.system.files import AlreadyExists, read_private_file, write_new_file
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
+from mesh.web.server import serve_client
 
 SHOP_PORT: Final = 7444
 SECRET_FILE: Final = "shop-secret"

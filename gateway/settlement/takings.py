@@ -10,14 +10,13 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
-from mesh.entries.payment_methods import PaymentMethod
-
 from gateway.settlement.ledger import Account
 from gateway.settlement.posted_amounts import LOSS, posted_amounts
 from gateway.settlement.products import ProductTotals, SaleMatcher, SignedSale
 from gateway.settlement.venue_ledger import VenueLedger
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.views.wristbands.number import wristband_number
 
 REFUND_OPERATIONS = frozenset({Operation.VOID, Operation.REFUND})

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from mesh.entries.payment_methods import takings_columns
-
 from gateway.settlement.products import ProductTotals
 from gateway.settlement.takings import Takings, TakingsReport, sum_takings, wristband_balances
 from mesh.core.currency import Currency
+from mesh.entries.payment_methods import takings_columns
 from mesh.shell.service.status_text import truncate
 from mesh.views.register.sales import OPEN_AMOUNT_LABEL, SalesTotal
 

@@ -1,4 +1,4 @@
-"""A device that has sold, and the backend of docs/BACKENDS.md, for tests: both as real programs on loopback."""
+"""Test helpers: a device with recorded sales, and the example receiver from docs/BACKENDS.md running on loopback."""
 
 from __future__ import annotations
 
@@ -28,20 +28,20 @@ from tests.system.processes import Enrolled
 
 PAGE: Final = TREE / "docs" / "BACKENDS.md"
 BAR: Final = 'Bar "À côté" 東京 😀'
-"""Users' text is in any script, and has quotes."""
+"""A name with quotes and non-ASCII characters."""
 
 
 class Bar(Enrolled):
-    """One device with every role, so that it can sell, and forward, without any other."""
+    """A device with all the roles needed to sell and forward on its own."""
 
     def __init__(self, venue: VenueAuthority, directory: Path, name: str = BAR) -> None:
         super().__init__(venue, directory, name, Role.READER, Role.TILL, Role.GATEWAY, Role.MANAGER)
         self.venue = venue
         self.expected: Counter[str] = Counter()
-        """What each account of a backend should come to."""
+        """The expected total of each backend account."""
 
     def open_event(self) -> None:
-        """Say what the venue's currency is."""
+        """Publish the venue configuration."""
         fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
 
         async def work() -> None:
@@ -52,7 +52,7 @@ class Bar(Enrolled):
         trio.run(work)
 
     def sell(self, bands: int, sales: int) -> None:
-        """As many wristbands get 100.00, and pay 1.00 so many times; the last sale of each is taken back."""
+        """Issue `bands` wristbands with 100.00 each, charge each 1.00 `sales` times, and void its last sale."""
         taps: list[TapBody] = []
         for _ in range(bands):
             band = Wristband(self.venue, int.from_bytes(os.urandom(4)))
@@ -76,7 +76,7 @@ def receiver_of_the_page() -> str:
 
 @contextmanager
 def reserved_port() -> Iterator[int]:
-    """A port of 127.0.0.1 that refuses whoever dials it; whoever comes after the block may have it."""
+    """Reserve a loopback port that refuses connections, and release it after the block."""
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
         port: int = reserved.getsockname()[1]
@@ -84,7 +84,7 @@ def reserved_port() -> Iterator[int]:
 
 
 class Shop:
-    """The page's receiver. It can be killed and started again, and keeps what it answered for."""
+    """The example receiver as a process. Acknowledged taps survive a kill and restart."""
 
     def __init__(self, directory: Path, secret: str, inside: Sequence[str] = ()) -> None:
         """`inside` is put before its command: a network namespace, for example."""
@@ -131,7 +131,7 @@ class Shop:
 
 @contextmanager
 def shop(directory: Path, secret: str, inside: Sequence[str] = ()) -> Iterator[Shop]:
-    """A receiver that is not open yet, and killed at the end."""
+    """Yield a receiver that has not been started, and kill it afterwards."""
     made = Shop(directory, secret, inside)
     try:
         yield made

@@ -1,4 +1,4 @@
-"""What operators see and do with backends, with real programs."""
+"""Operator workflows for backends, with real processes."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Taps in a table of the operator's own database: a real server, which stops, stalls, and does not let everybody in."""
+"""The PostgreSQL backend against a real server that crashes, stalls or denies access."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from mesh.views.config.document import VenueConfig
 from tests.system.postgres import Server, postgres
 from tests.system.processes import own_venue
 from tests.system.shop import BAR, PAGE, Bar
-from tests.system.test_backends import gateway, until_told
+from tests.system.test_backends import gateway, until_delivered
 
 SUMS = "SELECT account, SUM(amount)::int FROM tapmesh_tap GROUP BY account"
 
@@ -35,7 +35,7 @@ def server(require_program: Callable[[str], str]) -> Iterator[Server]:
 
 
 def tap(name: str, amount: int, revision: int = 1) -> BackendEvent:
-    """A sale with as little as it may have."""
+    """Return a minimal sale event."""
     now = datetime(2031, 7, 3, tzinfo=UTC)
     return BackendEvent(name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry")
 
@@ -46,9 +46,7 @@ async def tell(table: PostgresBackend, *events: BackendEvent) -> BackendResponse
     return await table.deliver(document, events, 0, 0.0)
 
 
-def test_table_has_every_tap_once_though_the_server_lost_power_and_was_told_again(
-    server: Server, tmp_path: Path
-) -> None:
+def test_each_tap_is_stored_once_after_a_server_crash_and_a_resend(server: Server, tmp_path: Path) -> None:
     bar = Bar(own_venue(), tmp_path)
     bar.open_event()
     bar.sell(bands=20, sales=10)
@@ -60,13 +58,13 @@ def test_table_has_every_tap_once_though_the_server_lost_power_and_was_told_agai
         server.stop()
         server.start()
         program.type("resend")
-        assert until_told(program) >= 20 * 12
+        assert until_delivered(program) >= 20 * 12
         assert Counter(dict(server.does(SUMS))) == bar.expected
         assert server.does("SELECT DISTINCT bar FROM tapmesh_tap") == [(BAR,)]
 
 
 @pytest.mark.full
-async def test_user_without_rights_is_told_what_to_run_and_the_page_has_it_too(server: Server) -> None:
+async def test_missing_privileges_error_quotes_the_documented_sql(server: Server) -> None:
     server.does("CREATE USER taps", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
     table = PostgresBackend(PostgresAddress(server.address("taps")))
     answer = await tell(table, tap("a", 650))
@@ -86,7 +84,7 @@ async def test_user_without_rights_is_told_what_to_run_and_the_page_has_it_too(s
 
 
 @pytest.mark.full
-async def test_server_that_stalls_holds_nobody_up(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stalled_server_times_out(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     table = PostgresBackend(PostgresAddress(server.address()))
     assert (await tell(table, tap("a", 650))).kind is DeliveryStatus.ACCEPTED
     ((process,),) = server.does("SELECT pid FROM pg_stat_activity WHERE application_name = 'tapmesh'")
@@ -101,7 +99,7 @@ async def test_server_that_stalls_holds_nobody_up(server: Server, monkeypatch: p
     await table.close()
 
 
-async def test_without_the_extra_people_are_told_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_psycopg_error_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "psycopg", None)
     answer = await tell(PostgresBackend(PostgresAddress("postgresql://taps@db.example/shop")), tap("a", 650))
     assert answer.kind is DeliveryStatus.MISCONFIGURED and "pip install 'tapmesh[postgres]'" in answer.message

@@ -39,24 +39,24 @@ def server(shared_server):
 
 
 class Gateway:
-    """A delivery worker with its books, driven round by round. All gateways number their wristbands alike."""
+    """A delivery worker and its local ledger, driven round by round. All gateways use the same wristband ids."""
 
-    def __init__(self, venue, keeper, table):
-        self.venue, self.keeper, self.notices, self.wristbands = venue, keeper, [], 0
+    def __init__(self, venue, updater, table):
+        self.venue, self.updater, self.notices, self.wristbands = venue, updater, [], 0
         self.till = LogWriter(venue.device("till", Role.TILL))
-        self.teller = DeliveryWorker("db", table, keeper, DeliveryPolicy(Random(1), time.time), self.notices.append)
+        self.worker = DeliveryWorker("db", table, updater, DeliveryPolicy(Random(1), time.time), self.notices.append)
 
     async def top_up(self, *amounts):
         for amount in amounts:
             self.wristbands += 1
             Wristband(self.venue, self.wristbands).issue(self.till, amount)
-        await self.keeper.post_runs([OfferedBatch(*run) for run in self.till.runs()])
+        await self.updater.post_runs([OfferedBatch(*run) for run in self.till.runs()])
 
     async def deliver(self, *amounts):
         await self.top_up(*amounts)
         for _ in range(60):
-            await self.teller.run_round()
-            if not await self.teller.remaining():
+            await self.worker.run_round()
+            if not await self.worker.remaining():
                 return
         raise AssertionError(self.notices)
 
@@ -68,10 +68,10 @@ class Gateway:
 async def gateway(path, address):
     venue, table = Venue("Recovery"), backend.PostgresBackend(PostgresAddress(address))
     table.probe_s = 0
-    async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as keeper:
-        await keeper.post_runs([OfferedBatch(*run) for run in document(venue, 2).runs()])
+    async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as updater:
+        await updater.post_runs([OfferedBatch(*run) for run in document(venue, 2).runs()])
         try:
-            yield Gateway(venue, keeper, table)
+            yield Gateway(venue, updater, table)
         finally:
             await table.close()
 
@@ -109,7 +109,7 @@ async def test_gateway_that_refills_the_table_does_not_hide_the_loss_from_anothe
     async with gateway(tmp_path / "a", address) as first, gateway(tmp_path / "b", address) as second:
         far_till = LogWriter(second.venue.device("far till", Role.TILL))
         Wristband(second.venue, 99).issue(far_till, 50)
-        await second.keeper.post_runs([OfferedBatch(*run) for run in far_till.runs()])
+        await second.updater.post_runs([OfferedBatch(*run) for run in far_till.runs()])
         for gate in (first, second):
             await gate.deliver(1, 2)
         server.does(loss)
@@ -126,14 +126,18 @@ async def test_restarts_and_lost_acknowledgements_cause_no_resend_and_no_alarm(s
         await gate.top_up(3)
         with monkeypatch.context() as killed_before_recording:
             killed_before_recording.setattr("gateway.backends.local_ledger.LocalLedger.mark_delivered", lambda *_: None)
-            await gate.teller.round()
+            await gate.worker.run_round()
     async with gateway(tmp_path / "a", server.address()) as gate:
         await gate.deliver()
         server.stop()
         server.start()
         server.does("ALTER DATABASE shop RESET ALL")
         await gate.deliver()
-        assert (gate.teller.told, server.count_taps(), gate.noticed(BackendRolledBack | BackendUnavailable)) == (
+        assert (
+            gate.worker.delivered_count,
+            server.count_taps(),
+            gate.noticed(BackendRolledBack | BackendUnavailable),
+        ) == (
             1,
             3,
             [],
@@ -165,7 +169,7 @@ async def test_bad_rows_become_dead_letters_while_the_rest_arrive(server, tmp_pa
     server.does(*fault)
     async with gateway(tmp_path / "a", server.address("taps")) as gate:
         await gate.deliver(13, 13, 13, 13, 1, 2)
-        assert (server.count_taps(), len(await gate.teller.dead_letter_ids()), await gate.teller.undelivered()) == (
+        assert (server.count_taps(), len(await gate.worker.dead_letter_ids()), await gate.worker.undelivered()) == (
             2,
             4,
             4,
@@ -197,9 +201,9 @@ async def test_lock_is_an_outage_and_leaves_no_waiting_session(server, tmp_path,
         with psycopg.connect(server.address()) as migration:
             migration.execute(lock)
             for _ in range(6):
-                await gate.teller.round()
+                await gate.worker.run_round()
             assert server.does(f"{SESSIONS} AND wait_event_type = 'Lock'") == [(0,)]
-            assert "lock timeout" in gate.teller.last_error and await gate.teller.dead_letter_ids() == []
+            assert "lock timeout" in gate.worker.last_error and await gate.worker.dead_letter_ids() == []
         await gate.deliver()
         assert server.count_taps() == 3
 

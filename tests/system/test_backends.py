@@ -1,4 +1,4 @@
-"""Backends as they run: the receiver of docs/BACKENDS.md out of the page, a gateway, a reader, and what breaks."""
+"""End-to-end webhook delivery from gateways and readers to the example receiver in docs/BACKENDS.md."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ def gateway(bar: Bar, *upstreams: str, peer: str | None = None) -> Program:
     return Program(GATEWAY, "run", *options, *named)
 
 
-def until_told(program: Program) -> int:
-    """Wait until nothing is left to tell; returns how many taps were told meanwhile."""
+def until_delivered(program: Program) -> int:
+    """Wait for the queue to drain, and return the number of taps delivered."""
     told = 0
     while True:
         line = program.until("told")
@@ -57,15 +57,13 @@ def until_told(program: Program) -> int:
 
 
 def until_has(program: Program, backend: Shop, accounts: Counter[str]) -> None:
-    """Wait until a backend was told taps that come to this."""
+    """Wait until the backend's totals match."""
     while not any(line["event"] == "told" for line in program.seen) or backend.accounts() != accounts:
         assert program.until("told")["upstream"] == backend.address
 
 
 @pytest.mark.proves("C7")
-def test_receiver_of_the_page_has_every_tap_once_though_it_was_killed_and_told_again_and_again(
-    seller: Bar, tmp_path: Path
-) -> None:
+def test_example_receiver_stores_each_tap_once_despite_kills_and_resends(seller: Bar, tmp_path: Path) -> None:
     seller.sell(bands=20, sales=10)
     with shop(tmp_path, secret_of(seller.directory)) as backend, gateway(seller, backend.address) as program:
         program.until("unreachable")
@@ -75,7 +73,7 @@ def test_receiver_of_the_page_has_every_tap_once_though_it_was_killed_and_told_a
             backend.kill()
             backend.open()
             program.type("resend")
-        assert until_told(program) >= 20 * 12
+        assert until_delivered(program) >= 20 * 12
         assert backend.accounts() == seller.expected
         sold, cash, left = backend.sums_of_the_page()
         assert (sold, cash) == ({BAR: seller.expected["sales"]}, {BAR: seller.expected["cash"]})
@@ -83,7 +81,7 @@ def test_receiver_of_the_page_has_every_tap_once_though_it_was_killed_and_told_a
 
 
 @pytest.mark.full
-def test_backend_that_is_down_holds_up_no_other_and_each_is_named(seller: Bar, tmp_path: Path) -> None:
+def test_backend_outage_is_reported_by_name_and_blocks_no_other(seller: Bar, tmp_path: Path) -> None:
     seller.sell(bands=2, sales=3)
     with shop(tmp_path, secret_of(seller.directory)) as backend, reserved_port() as port:
         nobody, service = f"json+http://127.0.0.1:{port}/taps?key=hunter2", f"https://127.0.0.1:{port}"
@@ -107,12 +105,12 @@ def test_backend_that_is_down_holds_up_no_other_and_each_is_named(seller: Bar, t
         again = run(GATEWAY, "resend", "--dir", seller.directory, "--upstream", backend.address)
         assert (again.returncode, backend.address in again.stdout) == (0, True)
         with gateway(seller, backend.address) as program:
-            assert until_told(program) >= 2 * 5
+            assert until_delivered(program) >= 2 * 5
         assert backend.accounts() == seller.expected
 
 
 @pytest.mark.soak
-def test_two_devices_tell_the_same_shop_and_one_dies_for_good(tmp_path: Path) -> None:
+def test_two_devices_deliver_to_one_backend_and_one_fails(tmp_path: Path) -> None:
     made = own_venue()
     dies, stays = Bar(made, tmp_path, "dies"), Bar(made, tmp_path, "stays")
     for number, seller in enumerate((dies, stays)):
@@ -136,9 +134,7 @@ def test_two_devices_tell_the_same_shop_and_one_dies_for_good(tmp_path: Path) ->
                 until_has(second, backend, dies.expected + stays.expected)
 
 
-def test_books_that_cannot_be_written_end_no_program_and_damaged_ones_are_begun_anew(
-    seller: Bar, tmp_path: Path
-) -> None:
+def test_unwritable_local_ledger_is_not_fatal_and_a_damaged_one_is_recreated(seller: Bar, tmp_path: Path) -> None:
     seller.sell(bands=1, sales=2)
     books = seller.directory / LOCAL_LEDGER_FILE
     books.mkdir()
@@ -159,7 +155,7 @@ def test_books_that_cannot_be_written_end_no_program_and_damaged_ones_are_begun_
 
 @pytest.mark.proves("S1.13", "S2.5")
 @pytest.mark.full
-def test_reader_with_a_network_of_its_own_settles_what_it_sold_without_one(
+def test_reader_with_an_upstream_settles_its_offline_sales(
     venue: Path, reader_bar: nfc.Bar, band: Path, tmp_path: Path
 ) -> None:
     office = tmp_path / "settlement"
@@ -184,7 +180,7 @@ def test_reader_with_a_network_of_its_own_settles_what_it_sold_without_one(
     assert json.loads(shown.stdout)["sales_minor"] == 650
 
 
-def test_upstream_that_cannot_be_meant_starts_no_reader(seller: Bar) -> None:
+def test_invalid_upstream_prevents_reader_startup(seller: Bar) -> None:
     done = run("mesh.commands.node:node", "run", "--dir", seller.directory, *LOOPBACK, "--upstream", "shop.example")
     assert done.returncode == 2
     assert "is not a supported upstream" in " ".join(done.stderr.split())

@@ -1,4 +1,4 @@
-"""The settlement service and its gateways as they run: real processes, real certificates, TLS over loopback."""
+"""The settlement service and gateways as real processes, with mutual TLS over loopback."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ async def send_for_ever(client: SettlementClient, runs: list[OfferedBatch]) -> N
 
 @pytest.mark.proves("S1.15")
 @pytest.mark.proves("S1.14")
-async def test_everything_sent_twice_is_booked_once_and_answered_with_receipts(world: World) -> None:
+async def test_duplicate_uploads_are_posted_once_and_acknowledged(world: World) -> None:
     logs = night(world.venue)
     runs = runs_of(logs)
     with world.service() as service:
@@ -132,7 +132,7 @@ async def test_everything_sent_twice_is_booked_once_and_answered_with_receipts(w
 
 
 @pytest.mark.parametrize("body", [b"<html>", b"[1]", b"[" * 100_000])
-async def test_report_that_is_none_is_the_services_fault(
+async def test_malformed_report_raises_upstream_refused(
     world: World, monkeypatch: pytest.MonkeyPatch, body: bytes
 ) -> None:
     client = world.client("gateway", "https://127.0.0.1:9")
@@ -146,7 +146,7 @@ async def test_report_that_is_none_is_the_services_fault(
 
 
 @pytest.mark.proves("M6")
-async def test_two_gateways_that_send_the_same_at_once_are_booked_exactly_once(world: World) -> None:
+async def test_concurrent_duplicate_uploads_are_posted_once(world: World) -> None:
     world.device("second gateway", Role.GATEWAY)
     runs = runs_of(night(world.venue, 300), entries_max=7)
     stored: list[int] = []
@@ -169,7 +169,7 @@ async def test_two_gateways_that_send_the_same_at_once_are_booked_exactly_once(w
 
 
 @pytest.mark.proves("S1.16")
-async def test_service_killed_while_it_takes_batches_and_sent_everything_again_books_exactly_once(
+async def test_resend_after_a_kill_during_upload_posts_once(
     world: World,
 ) -> None:
     runs = runs_of(night(world.venue, 600), entries_max=5)
@@ -189,7 +189,7 @@ async def test_service_killed_while_it_takes_batches_and_sent_everything_again_b
     assert (verified.returncode, verified.stdout.split()[0]) == (0, "615")
 
 
-async def test_receipts_say_when_every_signature_was_checked(world: World) -> None:
+async def test_acknowledgements_report_signature_verification(world: World) -> None:
     logs = night(world.venue)
     with world.service() as service:
         async with connected(world, "gateway", service.until("ready")["address"]) as client:
@@ -202,7 +202,7 @@ async def test_receipts_say_when_every_signature_was_checked(world: World) -> No
 
 
 @pytest.mark.proves("M7")
-async def test_device_of_another_venue_is_let_in_at_neither_end(world: World) -> None:
+async def test_both_ends_reject_a_device_of_another_venue(world: World) -> None:
     stranger = load_identity(world.device("stranger", Role.GATEWAY, venue=Venue("Another venue")))
     with world.service() as service:
         address = service.until("ready")["address"]
@@ -217,7 +217,7 @@ async def test_device_of_another_venue_is_let_in_at_neither_end(world: World) ->
 
 
 async def answer_over(context: ssl.SSLContext, address: str) -> bytes:
-    """What the service answers to a request over this TLS context; nothing where the connection ends or breaks."""
+    """Return the service's response over this TLS context; empty if the connection fails."""
     upstream = parse_upstream(address)
     stream = trio.SSLStream(await trio.open_tcp_stream(upstream.host, upstream.port), context, https_compatible=True)
     try:
@@ -245,7 +245,7 @@ async def test_reader_with_an_upstream_may_post(world: World) -> None:
             assert await send_all(client, runs_of(night(world.venue)), 8) == 75
 
 
-async def test_gateway_tells_nothing_to_a_service_that_is_no_settlement(world: World) -> None:
+async def test_gateway_sends_nothing_to_a_server_without_the_settlement_role(world: World) -> None:
     impostor = load_identity(world.device("impostor", Role.READER))
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     heard: list[bytes] = []
@@ -295,7 +295,7 @@ async def read_to_end(stream: trio.SSLStream[trio.SocketStream]) -> bytes:
         (b"\x16\x03\x01 no http at all\r\n\r\n", b"400"),
     ],
 )
-async def test_bad_request_is_answered_with_a_sentence_and_the_service_goes_on(
+async def test_bad_request_gets_an_error_message_and_the_service_continues(
     world: World, request_bytes: bytes, status: bytes
 ) -> None:
     with world.service() as service:
@@ -402,7 +402,7 @@ def wait_until_all_is_upstream(gateway: Program, *, entries: int) -> None:
 
 @pytest.mark.proves("M6")
 @pytest.mark.proves("B4")
-def test_two_gateways_forward_the_mesh_publish_receipts_and_resend_without_a_change(world: World) -> None:
+def test_two_gateways_forward_publish_acknowledgements_and_resend_idempotently(world: World) -> None:
     till, bar = world.venue.device("till", Role.TILL), world.venue.device("bar", Role.READER)
     till.write_directory(world.directory / "till")
     bar.write_directory(world.directory / "bar")
@@ -429,13 +429,13 @@ def test_two_gateways_forward_the_mesh_publish_receipts_and_resend_without_a_cha
 
 
 async def behind(directory: Path) -> list[str]:
-    """Devices that are not known to know today's rules of money."""
+    """Return the devices not known to support the latest accounting rules."""
     async with open_device(directory) as device:
         return [one.name for one in device.views.rules.behind(device.devices.all(), RULES_LATEST)]
 
 
 @pytest.mark.full
-def test_restored_backup_gets_from_the_gateways_what_came_after_it(world: World) -> None:
+def test_gateways_resend_entries_newer_than_a_restored_backup(world: World) -> None:
     gate, settlement = Enrolled(world.venue, world.directory, "gate", Role.GATEWAY), world.directory / "settlement"
     gate.append(*aborts(8))
     with world.service() as service:
@@ -461,7 +461,7 @@ def test_restored_backup_gets_from_the_gateways_what_came_after_it(world: World)
     assert run(SETTLEMENT, "verify", "--dir", settlement).returncode == 0
 
 
-def test_gateway_without_a_service_says_so_and_goes_on(world: World) -> None:
+def test_gateway_reports_an_unreachable_service_and_keeps_running(world: World) -> None:
     with gateway(world, "gateway", "https://127.0.0.1:9") as one:
         one.until("ready")
         assert "stays here" in one.until("unreachable")["text"]
@@ -471,7 +471,7 @@ def test_gateway_without_a_service_says_so_and_goes_on(world: World) -> None:
         assert one.wait() == 0
 
 
-def test_unknown_kinds_are_stored_and_count_nothing(world: World) -> None:
+def test_unknown_entry_kinds_are_stored_but_not_posted(world: World) -> None:
     log = LogWriter(world.venue.device("bar of the future", Role.READER))
     log.append(4711, b"whatever that will be")
     log.append(Kind.TAP, b"poison")

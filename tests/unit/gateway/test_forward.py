@@ -1,4 +1,4 @@
-"""What a gateway sends next, against a service that is simulated in memory by its rules alone."""
+"""The forwarding policy, against an in-memory model of the settlement service."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RUN_ENTRIES = 10
 
 @dataclass
 class Chain:
-    """A log as ids only: what a gateway holds of one branch."""
+    """One branch of a gateway's log, reduced to entry ids."""
 
     log_id: bytes
     branch: int
@@ -48,7 +48,7 @@ def chain(name: str, length: int, *, branch: int = 0, shared: Chain | None = Non
 
 @dataclass
 class Service:
-    """Stores ids by the settlement protocol's rules: only what follows something stored, each once."""
+    """Stores each id once, and only if its predecessor is stored."""
 
     epoch: bytes = b"first life------"
     stored: dict[bytes, dict[bytes, tuple[int, bytes | None]]] = field(default_factory=dict)
@@ -105,7 +105,7 @@ def connected(service: Service) -> Forwarder:
 
 
 @pytest.mark.proves("M6")
-def test_everything_held_is_sent_once_and_then_nothing() -> None:
+def test_all_entries_are_sent_exactly_once() -> None:
     service = Service()
     chains = [chain("a", 35), chain("b", 1), chain("c", 20)]
     forwarder = connected(service)
@@ -233,7 +233,7 @@ def test_pauses_grow_have_jitter_and_start_over_after_a_success() -> None:
     assert forwarder.failed() < 1
 
 
-def test_a_batch_never_passes_the_services_bound() -> None:
+def test_upload_never_exceeds_the_size_limit() -> None:
     batch = Upload()
     one = chain("a", 1)
     while batch.room_bytes >= 250_000:
@@ -245,14 +245,14 @@ def test_a_batch_never_passes_the_services_bound() -> None:
 @pytest.mark.parametrize(
     ("bytes_a_second", "in_the_end"), [(125_000, 1024), (12_500, 64), (4000, 32), (50_000_000, 8192)]
 )
-def test_batches_become_as_large_as_the_line_carries_within_seconds(bytes_a_second: int, in_the_end: int) -> None:
+def test_upload_size_adapts_to_the_link(bytes_a_second: int, in_the_end: int) -> None:
     pace = UploadPacer()
     for _ in range(10):
         pace.took(pace.bytes_wanted, pace.bytes_wanted / bytes_a_second)
     assert pace.bytes_wanted == in_the_end * 1024
 
 
-def test_batch_that_got_lost_is_followed_by_smaller_ones_and_a_small_one_says_nothing_about_larger_ones() -> None:
+def test_lost_upload_halves_the_size_and_a_partial_one_does_not_grow_it() -> None:
     forwarder = Forwarder(Random(1))
     for _ in range(10):
         forwarder.pace.took(forwarder.pace.bytes_wanted, 0.1)
@@ -262,7 +262,7 @@ def test_batch_that_got_lost_is_followed_by_smaller_ones_and_a_small_one_says_no
     assert forwarder.pace.bytes_wanted == largest // 2
 
 
-def test_receipts_are_published_when_they_advance_and_never_for_control_logs() -> None:
+def test_acknowledgements_are_published_on_change_and_never_for_control_logs() -> None:
     venue = Venue()
     settlement = venue.device("settlement", Role.SETTLEMENT)
     log = LogWriter(venue.device("bar A", Role.READER))
@@ -278,7 +278,7 @@ def test_receipts_are_published_when_they_advance_and_never_for_control_logs() -
     assert receipts.pop_due(100.0) == []
 
 
-def test_a_receipt_waits_for_its_signatures_but_not_for_ever() -> None:
+def test_acknowledgement_waits_a_bounded_time_for_verification() -> None:
     venue = Venue()
     settlement = venue.device("settlement", Role.SETTLEMENT)
     log = LogWriter(venue.device("bar A", Role.READER))

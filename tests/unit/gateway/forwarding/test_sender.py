@@ -1,4 +1,4 @@
-"""In which order a gateway does things over a line that takes its time: what somebody waits for comes first."""
+"""The sender's priorities and upload sizes on a slow link."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Logs:
 
 @dataclass
 class Line:
-    """A service that takes everything, `bytes_a_second` of it. What it was asked for is listed in `asked`."""
+    """A service that accepts everything at `bytes_a_second`, and records its requests in `asked`."""
 
     logs: Logs
     bytes_a_second: float
@@ -81,14 +81,14 @@ def sender(line: Line) -> Sender:
     return Sender(line.logs, line, Venue().root, Random(1), lambda notice: None, lambda: line.now)
 
 
-async def test_question_of_a_reader_waits_for_one_batch_and_not_for_the_backlog() -> None:
+async def test_online_check_waits_for_one_upload_and_not_for_the_backlog() -> None:
     line = Line(Logs({"Money": 3000}), bytes_a_second=125_000, comes_after_a_batch={"Control": 2})
     await sender(line).run_round()
     assert line.asked[:4] == ["Money", "checks", "Control", "checks"]
     assert line.asked[-3:] == ["Money", "checks", "receipts"]
 
 
-async def test_service_that_books_slowly_gets_large_batches_all_the_same() -> None:
+async def test_slow_service_still_gets_large_uploads() -> None:
     line = Line(Logs({"Money": 30_000}), bytes_a_second=50_000_000, books_for_s=20.0)
     await sender(line).run_round()
     assert line.asked.count("Money") == 1 + 6  # The first batch only measures the line.
@@ -101,13 +101,13 @@ async def test_control_logs_go_first_then_money_then_telemetry() -> None:
     assert batches == ["Control", "Money", "Money Samples", "Samples", "receipts"]
 
 
-async def test_what_an_evening_brings_in_a_second_goes_in_one_batch() -> None:
+async def test_one_second_of_traffic_fits_in_one_upload() -> None:
     line = Line(Logs({"Samples": 3, "Money": 5, "Control": 1}), bytes_a_second=125_000)
     await sender(line).run_round()
     assert line.asked == ["Control Money Samples", "checks", "receipts"]
 
 
-async def test_what_comes_while_everything_is_sent_again_is_new_and_not_changed() -> None:
+async def test_entries_arriving_during_a_resend_do_not_count_as_changed() -> None:
     line = Line(Logs({"Money": 5}), bytes_a_second=125_000, comes_after_a_batch={"More": 3})
     told: list[SenderNotice] = []
     gateway = Sender(line.logs, line, Venue().root, Random(1), told.append, lambda: line.now)
@@ -116,7 +116,7 @@ async def test_what_comes_while_everything_is_sent_again_is_new_and_not_changed(
     assert [notice.resent for notice in told if isinstance(notice, ResendFinished)] == [5]
 
 
-async def test_batches_take_seconds_at_32_kbit_s():
+async def test_uploads_take_seconds_at_32_kbit_s():
     line = Line(Logs({"Money": 2000}), bytes_a_second=4000)
     times = [0.0]
     gateway = Sender(line.logs, line, Venue().root, Random(1), lambda _: times.append(line.now), lambda: line.now)

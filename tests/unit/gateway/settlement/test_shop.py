@@ -1,4 +1,4 @@
-"""What the online shop is answered where it asks for what cannot be, and who is let in."""
+"""Authentication and error responses of the online shop API."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def ask(
         ("Basic the new one", 401),
     ],
 )
-async def test_only_who_shows_a_secret_is_let_in(shop: ShopApi, shown: str, status: int) -> None:
+async def test_request_needs_a_valid_secret(shop: ShopApi, shown: str, status: int) -> None:
     answer = await ask(shop, "PUT", "/v1/orders/1", BEER, shown)
     assert answer.status == status
     assert ("www-authenticate" in answer.headers) == (status == 401)
@@ -74,7 +74,7 @@ async def test_only_who_shows_a_secret_is_let_in(shop: ShopApi, shown: str, stat
         ("PUT", "/v1/orders/1", {**BEER, "number": 4}, 409, "only 3 Beer were left at Bar A"),
     ],
 )
-async def test_shop_is_told_what_is_wrong_and_nothing_is_taken(
+async def test_invalid_order_is_explained_and_reserves_nothing(
     shop: ShopApi, method: str, path: str, body: object, status: int, said: str
 ) -> None:
     answer = await ask(shop, method, path, body)

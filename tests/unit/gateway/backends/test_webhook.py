@@ -1,4 +1,4 @@
-"""Who a backend is: its certificate is checked as this machine's browser would, and what is wrong with it is said."""
+"""Webhook address validation, and certificate verification against the system's trust store."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def write_certificate(path: Path, *, host: str = "127.0.0.1", begins: timedelta 
 
 
 async def tell(certificate: Path, directory: Path) -> BackendResponse:
-    """What comes of telling a backend that shows this certificate."""
+    """Deliver to a backend that presents this certificate, and return the result."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(certificate)
 
@@ -121,7 +121,7 @@ async def test_certificate_that_is_not_accepted_is_explained(
         "",
     ],
 )
-def test_address_that_cannot_be_meant_is_refused(given: str) -> None:
+def test_invalid_address_is_rejected(given: str) -> None:
     with pytest.raises(BadUpstream):
         parse_upstreams([given])
 
@@ -139,6 +139,6 @@ def test_address_that_cannot_be_meant_is_refused(given: str) -> None:
         ("https://192.0.2.20:7443", "https://192.0.2.20:7443"),
     ],
 )
-def test_address_is_shown_without_what_may_be_a_password(given: str, shown: str) -> None:
+def test_displayed_address_omits_secrets(given: str, shown: str) -> None:
     (address,) = parse_upstreams([given, given])
     assert str(address) == shown

@@ -1,4 +1,4 @@
-"""Reading a ledger while it grows, backups of it, and copies that are none."""
+"""Ledger snapshots, backups, and the detection of incomplete copies."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ VENUE = Venue("Copies")
 
 
 class Service:
-    """The ledger of a service that runs, and what bars send it."""
+    """A running service's ledger, and the logs that bars upload to it."""
 
     def __init__(self, directory: Path) -> None:
         self.path = directory / DATABASE_FILE
@@ -56,7 +56,7 @@ def service(tmp_path: Path) -> Iterator[Service]:
     made.ledger.close()
 
 
-def test_ledger_that_is_looked_at_stays_as_it_was_while_entries_arrive(service: Service) -> None:
+def test_read_only_ledger_is_a_stable_snapshot(service: Service) -> None:
     with closing(SqliteLedger(service.path, VENUE.root, read_only=True)) as looked_at:
         before = ledger_report(looked_at)
         service.hear_of_another_bar()
@@ -65,9 +65,7 @@ def test_ledger_that_is_looked_at_stays_as_it_was_while_entries_arrive(service: 
     assert service.ledger.totals().entries == 12
 
 
-def test_backup_of_a_running_service_is_whole_and_each_restore_of_it_is_another_life(
-    service: Service, tmp_path: Path
-) -> None:
+def test_live_backup_is_complete_and_each_restore_gets_a_new_epoch(service: Service, tmp_path: Path) -> None:
     backup, epochs = tmp_path / "backup.db", set()
     assert back_up(service.path, VENUE.root.venue_id, backup) == 6
     service.hear_of_another_bar()
@@ -90,7 +88,7 @@ def test_backup_replaces_no_file(service: Service, tmp_path: Path) -> None:
     assert earlier.read_bytes() == b"the backup of Friday"
 
 
-def test_damaged_ledger_is_told_and_makes_no_backup(service: Service, tmp_path: Path) -> None:
+def test_backup_of_a_damaged_ledger_fails(service: Service, tmp_path: Path) -> None:
     service.ledger.close()
     with service.path.open("r+b") as file:
         file.seek(4096 * 3)
@@ -101,7 +99,7 @@ def test_damaged_ledger_is_told_and_makes_no_backup(service: Service, tmp_path: 
     assert set(tmp_path.iterdir()) == before
 
 
-def test_copy_of_the_file_alone_is_told_from_a_ledger(service: Service, tmp_path: Path) -> None:
+def test_copy_without_its_wal_is_detected(service: Service, tmp_path: Path) -> None:
     copy = tmp_path / "copy.db"
     assert inspect_ledger_file(copy) is LedgerFileState.ABSENT
     shutil.copy(service.path, copy)
@@ -119,7 +117,7 @@ def test_copy_of_the_file_alone_is_told_from_a_ledger(service: Service, tmp_path
         inspect_ledger_file(copy)
 
 
-def test_backup_beside_the_log_of_the_ledger_that_it_replaces_is_not_opened(service: Service, tmp_path: Path) -> None:
+def test_backup_beside_a_stale_wal_is_not_opened(service: Service, tmp_path: Path) -> None:
     back_up(service.path, VENUE.root.venue_id, tmp_path / "backup.db")
     cut_off = tmp_path / "cut off" / DATABASE_FILE
     cut_off.parent.mkdir()
@@ -129,7 +127,7 @@ def test_backup_beside_the_log_of_the_ledger_that_it_replaces_is_not_opened(serv
         inspect_ledger_file(cut_off)
 
 
-def test_start_says_who_reads_the_file_that_it_cannot_write_out(
+def test_startup_reports_a_reader_that_blocks_the_checkpoint(
     service: Service, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.settlement.database.BUSY_MS", 1)

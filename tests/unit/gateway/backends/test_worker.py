@@ -1,4 +1,4 @@
-"""What a backend is sent after each of its answers: real requests over loopback, to one that says what it is told."""
+"""The delivery worker's reaction to each response from a scripted webhook receiver on loopback."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ async def next_request(stream: trio.SocketStream, connection: h11.Connection) ->
 
 
 def is_signed(headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
-    """By Standard Webhooks, written down again."""
+    """Verify a signature with an independent implementation of Standard Webhooks."""
     signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
     right = b64encode(hmac.digest(secret, signed, "sha256")).decode()
     return f"v1,{right}" in headers["webhook-signature"].split()
@@ -120,20 +120,20 @@ def is_signed(headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
 
 @dataclass
 class Scene:
-    """One teller, its backend, and what people were told."""
+    """A worker, its backend, and the notices emitted."""
 
     shop: Shop
-    teller: DeliveryWorker
-    keeper: LedgerUpdater
+    worker: DeliveryWorker
+    updater: LedgerUpdater
     said: list[BackendNotice]
 
-    async def until_told(self, rounds: int = 60) -> None:
+    async def until_delivered(self, rounds: int = 60) -> None:
         """Go on without any pause until nothing is left."""
         for _ in range(rounds):
-            await self.teller.run_round()
-            if not await self.teller.remaining():
+            await self.worker.run_round()
+            if not await self.worker.remaining():
                 return
-        raise AssertionError(f"still {await self.teller.remaining()} to go: {self.said}")
+        raise AssertionError(f"still {await self.worker.remaining()} to go: {self.said}")
 
     def told(self) -> int:
         return sum(notice.taps for notice in self.said if isinstance(notice, TapsDelivered))
@@ -159,19 +159,19 @@ async def scene(
         nursery.start_soon(trio.serve_listeners, shop.serve, listeners)
         (address,) = parse_upstreams([f"json+http://127.0.0.1:{listeners[0].socket.getsockname()[1]}/taps"])
         assert isinstance(address, WebAddress)
-        async with open_ledger_updater(directory / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
-            answer = await keeper.post_runs([OfferedBatch(*run) for log in logs for run in log.runs()])
+        async with open_ledger_updater(directory / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as updater:
+            answer = await updater.post_runs([OfferedBatch(*run) for log in logs for run in log.runs()])
             assert all(outcome.code is BatchStatus.ACCEPTED for outcome in answer.outcomes)
             backend = WebhookBackend(address, directory)
-            teller = DeliveryWorker("shop", backend, keeper, DeliveryPolicy(random.Random(1), now_s), said.append)
-            yield Scene(shop, teller, keeper, said)
+            worker = DeliveryWorker("shop", backend, updater, DeliveryPolicy(random.Random(1), now_s), said.append)
+            yield Scene(shop, worker, updater, said)
             await backend.close()
         nursery.cancel_scope.cancel()
 
 
-async def test_batches_grow_while_all_goes_well_and_every_tap_is_told_once(tmp_path: Path) -> None:
+async def test_batches_grow_on_success_and_each_tap_is_delivered_once(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        await here.until_told()
+        await here.until_delivered()
         assert here.shop.sizes == [100, 150]
         assert len({*here.shop.taps(0), *here.shop.taps(1)}) == SALES
 
@@ -179,19 +179,19 @@ async def test_batches_grow_while_all_goes_well_and_every_tap_is_told_once(tmp_p
 @pytest.mark.parametrize("status", [500, 503, 429])
 async def test_failure_is_followed_by_the_same_request_after_growing_pauses(tmp_path: Path, status: int) -> None:
     async with scene(tmp_path, Shop([status] * 1000)) as here:
-        pauses = [await here.teller.run_round() for _ in range(12)]
+        pauses = [await here.worker.run_round() for _ in range(12)]
         here.shop.answers.clear()
         assert len(set(here.shop.ids[:3])) == 1
         assert all(0.5 * 2**number <= pause <= 2**number for number, pause in enumerate(pauses[:8]))
         assert RETRY_S_MAX / 2 <= pauses[-1] <= RETRY_S_MAX
         assert [type(notice) for notice in here.said] == [BackendUnavailable]
-        await here.until_told()
+        await here.until_delivered()
         assert here.told() == SALES
 
 
-async def test_batch_whose_answer_was_lost_is_told_again_as_the_same_bytes(tmp_path: Path) -> None:
+async def test_retry_after_a_lost_response_has_identical_bytes(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([UNANSWERED, 204, UNANSWERED, UNANSWERED])) as here:
-        await here.until_told()
+        await here.until_delivered()
         assert here.shop.ids[0] == here.shop.ids[1] != here.shop.ids[2]
         assert len(set(here.shop.ids[2:])) == 1
         assert here.told() == SALES
@@ -204,22 +204,22 @@ async def test_batch_whose_answer_was_lost_is_told_again_as_the_same_bytes(tmp_p
         ]
 
 
-async def test_what_is_sold_meanwhile_makes_no_other_request_of_one_that_was_not_answered(tmp_path: Path) -> None:
+async def test_new_sales_do_not_change_an_unacknowledged_request(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([500]), sales=6) as here:
-        await here.teller.run_round()
+        await here.worker.run_round()
         venue = Venue("Telling")
         band, other = Wristband(venue, 99), LogWriter(venue.device("other till", Role.TILL))
         band.issue(other, 100)
-        await here.keeper.post_runs([OfferedBatch(*run) for run in other.runs()])
-        await here.until_told()
+        await here.updater.post_runs([OfferedBatch(*run) for run in other.runs()])
+        await here.until_delivered()
         assert here.shop.ids[0] == here.shop.ids[1]
         assert here.shop.sizes == [6, 6, 1]
 
 
-async def test_after_three_failures_the_same_taps_go_as_another_request(tmp_path: Path) -> None:
+async def test_request_bytes_change_after_three_failures(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([500] * 4), sales=6) as here:
         for _ in range(5):
-            await here.teller.run_round()
+            await here.worker.run_round()
         assert here.shop.ids[0] == here.shop.ids[2] != here.shop.ids[3]
         assert here.shop.taps(0) == here.shop.taps(3) == here.shop.taps(-1)
         assert here.shop.sizes == [6, 6, 6, 6, 1, 6]  # The single tap is the control request.
@@ -229,89 +229,87 @@ async def test_after_three_failures_the_same_taps_go_as_another_request(tmp_path
     ("after", "pause_s"),
     [("7", 7.0), ("99999", RETRY_AFTER_S_MAX), (formatdate(NOW_S + 60, usegmt=True), 60.0), ("soon", 0.0)],
 )
-async def test_backend_says_when_it_wants_to_be_asked_again(tmp_path: Path, after: str, pause_s: float) -> None:
+async def test_retry_after_is_honoured(tmp_path: Path, after: str, pause_s: float) -> None:
     answer = (503, {"retry-after": after, "date": formatdate(NOW_S, usegmt=True)})
     async with scene(tmp_path, Shop([answer])) as here:
-        assert await here.teller.run_round() == pytest.approx(pause_s, abs=1.0)
+        assert await here.worker.run_round() == pytest.approx(pause_s, abs=1.0)
 
 
 async def test_board_without_a_clock_signs_by_the_backends_time(tmp_path: Path) -> None:
     clocks = iter([0.0])
     refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
     async with scene(tmp_path, Shop([refused]), now_s=lambda: next(clocks, 5.0)) as here:
-        assert await here.teller.run_round() == 0.0
-        await here.until_told()
+        assert await here.worker.run_round() == 0.0
+        await here.until_delivered()
         times = [int(headers["webhook-timestamp"]) for headers, _ in here.shop.requests]
         assert times[0] == 0
         assert times[1] == pytest.approx(NOW_S, abs=5)
         assert not [notice for notice in here.said if isinstance(notice, BackendUnavailable)]
 
 
-async def test_secret_that_the_backend_does_not_know_is_told_to_people(tmp_path: Path) -> None:
+async def test_rejected_signature_is_reported(tmp_path: Path) -> None:
     refused = (401, {"date": formatdate(NOW_S, usegmt=True)})
     async with scene(tmp_path, Shop([refused] * 3)) as here:
         for _ in range(3):
-            await here.teller.run_round()
+            await here.worker.run_round()
         (told,) = here.said
         assert isinstance(told, BackendUnavailable) and "tapmesh gateway secret" in told.message
-        await here.until_told()
+        await here.until_delivered()
 
 
 async def test_batch_that_is_too_large_is_halved_and_stays_so(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([413, 413])) as here:
-        await here.until_told()
+        await here.until_delivered()
         assert here.shop.sizes == [100, 50, *[25] * 10]
         assert here.told() == SALES
 
 
-async def test_the_one_tap_that_is_refused_is_named_and_tried_again_while_the_others_go_on(tmp_path: Path) -> None:
+async def test_rejected_tap_is_reported_and_retried_while_others_continue(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        page = await here.keeper.use(lambda books: books.next_page("", SALES))
+        page = await here.updater.use(lambda books: books.next_page("", SALES))
         here.shop.poison = page.events[60].tap
-        await here.until_told()
+        await here.until_delivered()
         assert here.told() == SALES - 1
         assert [notice.event.tap for notice in here.said if isinstance(notice, TapRefused)] == [here.shop.poison]
-        assert await here.teller.dead_letter_ids() == [here.shop.poison]
+        assert await here.worker.dead_letter_ids() == [here.shop.poison]
         # The backend is fixed, and the next pass over the dead letters is due.
         here.shop.poison = "nobody"
-        here.teller._dead_letters.due_s -= DEAD_LETTER_S_MAX
-        await here.teller.run_round()
-        assert await here.teller.dead_letter_ids() == []
+        here.worker._dead_letters.due_s -= DEAD_LETTER_S_MAX
+        await here.worker.run_round()
+        assert await here.worker.dead_letter_ids() == []
         assert here.told() == SALES
 
 
-async def test_backend_that_refuses_everything_loses_no_tap_to_that(tmp_path: Path) -> None:
+async def test_no_tap_is_lost_when_the_backend_rejects_everything(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop([404] * 1000)) as here:
-        pauses = [await here.teller.run_round() for _ in range(40)]
-        assert await here.teller.dead_letter_ids() == []
+        pauses = [await here.worker.run_round() for _ in range(40)]
+        assert await here.worker.dead_letter_ids() == []
         here.shop.answers.clear()
         assert pauses[-1] > RETRY_S_MAX / 3
-        await here.until_told()
-        await here.teller.run_round()
-        assert await here.teller.dead_letter_ids() == []
+        await here.until_delivered()
+        await here.worker.run_round()
+        assert await here.worker.dead_letter_ids() == []
         assert here.told() == SALES
 
 
 @pytest.mark.parametrize(("status", "said"), [(302, "https://elsewhere.example"), (410, "the endpoint is gone")])
-async def test_backend_that_points_elsewhere_is_not_followed_and_not_given_up(
-    tmp_path: Path, status: int, said: str
-) -> None:
+async def test_redirect_is_retried_but_not_followed(tmp_path: Path, status: int, said: str) -> None:
     answer = (status, {"location": "https://elsewhere.example"})
     async with scene(tmp_path, Shop([answer] * 3)) as here:
         for _ in range(3):
-            await here.teller.run_round()
+            await here.worker.run_round()
         (told,) = here.said
         assert isinstance(told, BackendUnavailable) and said in told.message
-        await here.until_told()
+        await here.until_delivered()
         assert here.told() == SALES
 
 
-async def test_silence_halves_the_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_timeout_halves_the_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with scene(tmp_path, Shop()) as here:
         monkeypatch.setattr("gateway.upstreams.connection.exchange", too_slow)
-        await here.teller.run_round()
+        await here.worker.run_round()
         monkeypatch.undo()
-        await here.until_told()
+        await here.until_delivered()
         assert here.shop.sizes[0] == 50
 
 
@@ -319,50 +317,50 @@ async def too_slow(*_: object, **__: object) -> None:
     raise trio.TooSlowError
 
 
-async def test_while_a_secret_is_changed_there_are_two_signatures(tmp_path: Path) -> None:
+async def test_secret_rotation_sends_two_signatures(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
         old, new = here.shop.secret, bytes(range(32))
         (tmp_path / SECRET_FILE).write_text(f"{format_secret(old)}\n{format_secret(new)}\n", encoding="utf-8")
-        await here.teller.run_round()
+        await here.worker.run_round()
         here.shop.secret = new
-        await here.teller.run_round()
+        await here.worker.run_round()
         assert [len(headers["webhook-signature"].split()) for headers, _ in here.shop.requests] == [2, 2]
         (tmp_path / SECRET_FILE).write_text("hunter2\n", encoding="utf-8")
-        await here.teller.resend()
-        await here.teller.run_round()
+        await here.worker.resend()
+        await here.worker.run_round()
         assert isinstance(here.said[-1], BackendUnavailable) and "has an invalid secret" in here.said[-1].message
 
 
-async def test_batch_that_was_under_way_moves_no_cursor_that_was_set_back_meanwhile(tmp_path: Path) -> None:
+async def test_batch_in_flight_does_not_advance_a_rewound_cursor(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        await here.teller.run_round()
-        page = await here.keeper.use(lambda books: books.next_page("shop", SALES))
-        await here.teller.resend()
-        await here.keeper.use(lambda books: books.mark_delivered("shop", page))
-        assert await here.teller.remaining() == SALES
+        await here.worker.run_round()
+        page = await here.updater.use(lambda books: books.next_page("shop", SALES))
+        await here.worker.resend()
+        await here.updater.use(lambda books: books.mark_delivered("shop", page))
+        assert await here.worker.remaining() == SALES
 
 
-async def test_backend_that_was_restored_is_told_again_what_it_had_heard_since_its_backup(
+async def test_resend_since_covers_taps_delivered_after_a_backup(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with scene(tmp_path, Shop()) as here:
         for now_s in (1000.0, 5000.0):
             monkeypatch.setattr("gateway.backends.outbox.time.time", lambda now_s=now_s: now_s)
-            await here.teller.run_round()
+            await here.worker.run_round()
         for since_s, taps in ((900.0, SALES), (4000.0, SALES - 100), (6000.0, 0)):
             assert rewind_cursors(tmp_path / LOCAL_LEDGER_FILE, (), since_s) == ["shop"]
-            assert await here.teller.remaining() == taps
+            assert await here.worker.remaining() == taps
 
 
-async def test_program_that_was_killed_goes_on_from_what_the_backend_has(tmp_path: Path) -> None:
+async def test_delivery_resumes_from_the_cursor_after_a_restart(tmp_path: Path) -> None:
     async with scene(tmp_path, Shop()) as here:
-        await here.teller.run_round()
+        await here.worker.run_round()
     async with scene(tmp_path, Shop()) as here:
-        await here.until_told()
+        await here.until_delivered()
         assert here.told() == SALES - 100
 
 
-async def test_log_with_a_bad_signature_in_it_is_booked_to_its_end(tmp_path: Path) -> None:
+async def test_log_with_a_bad_signature_is_posted_completely(tmp_path: Path) -> None:
     venue = Venue("Forged")
     bar = LogWriter(venue.device("bar", Role.READER))
     while len(bar.entries) < SLICE_ENTRIES - 1:
@@ -370,12 +368,12 @@ async def test_log_with_a_bad_signature_in_it_is_booked_to_its_end(tmp_path: Pat
     bar.append_forged(999, b"")
     for _ in range(SLICE_ENTRIES):
         bar.append(999, b"")
-    async with open_ledger_updater(tmp_path / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as keeper:
-        (outcome,) = (await keeper.post_runs([OfferedBatch(*run) for run in bar.runs()])).outcomes
+    async with open_ledger_updater(tmp_path / LOCAL_LEDGER_FILE, venue.root, trio.lowlevel.checkpoint) as updater:
+        (outcome,) = (await updater.post_runs([OfferedBatch(*run) for run in bar.runs()])).outcomes
         assert (outcome.code, outcome.stored) == (BatchStatus.ACCEPTED, len(bar.entries))
 
 
-def test_signature_is_one_that_a_library_of_standard_webhooks_accepts() -> None:
+def test_signature_matches_a_standard_webhooks_library() -> None:
     secret = b64decode("AAECAwQFBgcICQoLDA0ODxAREhMUFRYX")
     signed = signature_header([secret], "cf0a2594615bb7e5001c5363195f76d3", 1814649310, ACCEPTED)
     assert signed == "v1,J5awQdUNMbgtbqomyso8fmTN5ylBSocEpAdDbNx72Y8="

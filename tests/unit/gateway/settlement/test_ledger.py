@@ -1,4 +1,4 @@
-"""The ledger: every sale counts once, whoever sends it how often, and nobody's misbehaviour costs a bar its money."""
+"""The ledger posts every sale once, however often it is uploaded, and pays the bar whichever device misbehaves."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_sale_moves_money_from_the_card_to_the_bar(books: Books) -> None:
     assert books.accounts == {Account.TOP_UP_CASH: 2000, Account.VENUE_SALES: -650, Account.CARD_LIABILITY: -1350}
 
 
-def test_wristband_issued_with_nothing_on_it_moves_nothing_and_what_is_put_on_it_later_counts(books: Books) -> None:
+def test_empty_issue_posts_nothing_and_later_top_ups_are_valid(books: Books) -> None:
     new = Wristband(books.venue, 2)
     new.issue(books.till, 0)
     books.settle(books.till)
@@ -85,7 +85,7 @@ def test_void_and_refund_come_from_the_bars_and_a_payout_from_the_cash_box(books
     assert (sums[books.bar_a.log_id], sums[books.bar_b.log_id], sums[books.till.log_id]) == (0, 400, 0)
 
 
-def test_reissue_moves_what_is_owed_from_one_wristband_to_another_and_leaves_nothing_between(books: Books) -> None:
+def test_reissue_moves_the_balance_and_clears_the_moved_account(books: Books) -> None:
     new = Wristband(books.venue, 2)
     new.reissue(books.till, books.band, 2000)
     new.reissue(books.till, new, 100)
@@ -102,7 +102,7 @@ def test_reissue_moves_what_is_owed_from_one_wristband_to_another_and_leaves_not
     }
 
 
-def test_void_of_a_contested_sale_is_taken_from_suspense_and_not_from_the_card(books: Books) -> None:
+def test_void_of_an_untrusted_sale_posts_to_suspense(books: Books) -> None:
     sale = books.band.sell(books.bar_a, 650)
     fork = books.bar_a.fork(1)
     fork.append(Kind.ABORT, b"")
@@ -127,7 +127,7 @@ def test_replaying_everything_twice_changes_nothing(books: Books) -> None:
 
 
 @pytest.mark.proves("S1.16")
-def test_one_batch_that_holds_a_run_many_times_counts_it_once(books: Books) -> None:
+def test_batch_repeated_within_an_upload_is_stored_once(books: Books) -> None:
     books.band.sell(books.bar_a, 650)
     outcomes = books.settle(books.till, *[books.bar_a] * 5)
     assert sum(outcome.stored for outcome in outcomes) == 4
@@ -147,7 +147,7 @@ def test_wristband_cloned_at_two_bars_pays_both_and_is_listed(books: Books) -> N
     assert {tap.author for tap in conflict.taps} == {"bar A", "bar B"}
 
 
-def test_what_a_clone_spends_beyond_its_credits_is_a_loss(books: Books) -> None:
+def test_clone_overdraft_is_a_loss(books: Books) -> None:
     clone = books.band.clone()
     books.band.sell(books.bar_a, 1800)
     clone.sell(books.bar_b, 1900)
@@ -173,7 +173,7 @@ def test_same_tap_signed_twice_after_a_restart_is_one_debit(books: Books) -> Non
     assert books.store.conflicts(10) == []
 
 
-def test_abort_after_a_commit_takes_the_sale_back(books: Books) -> None:
+def test_abort_after_a_commit_reverses_the_sale(books: Books) -> None:
     tap = books.band.sell(books.bar_a, 650)
     restarted = LogWriter(books.bar_a.device, number=1, known=[books.bar_a])
     restarted.abort(tap.tap_id, tap.written)
@@ -182,7 +182,7 @@ def test_abort_after_a_commit_takes_the_sale_back(books: Books) -> None:
     assert books.accounts == {Account.TOP_UP_CASH: 2000, Account.CARD_LIABILITY: -2000}
 
 
-def test_abort_by_another_device_or_before_the_commit_takes_nothing_back(books: Books) -> None:
+def test_abort_by_another_device_or_before_the_commit_is_ignored(books: Books) -> None:
     tap = books.band.propose(books.bar_a.device, Operation.SALE, 650)
     books.bar_a.abort(tap.tap_id, tap.written)
     books.bar_a.append(Kind.TAP, tap.encode())
@@ -191,7 +191,7 @@ def test_abort_by_another_device_or_before_the_commit_takes_nothing_back(books: 
     assert books.accounts[Account.VENUE_SALES] == -650
 
 
-def test_abort_by_a_device_that_claims_to_have_known_the_log_takes_nothing_back(books: Books) -> None:
+def test_abort_by_a_device_that_claims_to_have_known_the_log_is_ignored(books: Books) -> None:
     tap = books.band.sell(books.bar_a, 650)
     liar = LogWriter(books.bar_b.device, number=1, known=[books.bar_a])
     liar.abort(tap.tap_id, tap.written)
@@ -199,7 +199,7 @@ def test_abort_by_a_device_that_claims_to_have_known_the_log_takes_nothing_back(
     assert books.accounts[Account.VENUE_SALES] == -650
 
 
-def test_abort_in_a_log_that_forked_before_it_takes_nothing_back(books: Books) -> None:
+def test_abort_after_a_fork_is_ignored(books: Books) -> None:
     tap = books.band.sell(books.bar_a, 650)
     restarted = LogWriter(books.bar_a.device, number=1, known=[books.bar_a])
     fork = restarted.fork()
@@ -211,14 +211,14 @@ def test_abort_in_a_log_that_forked_before_it_takes_nothing_back(books: Books) -
     assert books.accounts[Account.VENUE_SALES] == -650
 
 
-def test_abort_without_a_tap_books_nothing(books: Books) -> None:
+def test_abort_without_a_tap_posts_nothing(books: Books) -> None:
     books.bar_a.abort(bytes(16), books.band.sealed)
     books.settle(books.till, books.bar_a)
     assert books.accounts == {Account.TOP_UP_CASH: 2000, Account.CARD_LIABILITY: -2000}
 
 
 @pytest.mark.proves("S3.11")
-def test_poison_entry_is_set_aside_named_and_blocks_nothing(books: Books) -> None:
+def test_poison_entry_is_quarantined_and_blocks_nothing(books: Books) -> None:
     books.bar_a.append(Kind.TAP, b"\xff not a tap")
     books.bar_a.append(Kind.ABORT, b"")
     books.bar_a.append(999, b"of a later version")
@@ -232,7 +232,7 @@ def test_poison_entry_is_set_aside_named_and_blocks_nothing(books: Books) -> Non
     assert state.sum_minor == 650
 
 
-def test_operation_without_its_role_counts_nothing_and_is_named(books: Books) -> None:
+def test_operation_without_its_role_is_quarantined(books: Books) -> None:
     books.band.top_up(books.bar_a, 100_000)
     Wristband(books.venue, 2).sell(books.till, 100)
     books.settle(books.till, books.bar_a)
@@ -265,7 +265,7 @@ def test_forked_reader_keeps_its_bar_paid_and_debits_no_card_from_the_fork_on(bo
     }
 
 
-def test_branch_too_many_is_refused_and_contests_its_log_all_the_same(books: Books) -> None:
+def test_excess_branch_is_refused_but_makes_its_log_untrusted(books: Books) -> None:
     books.band.sell(books.bar_a, 100)
     for _ in range(30):
         books.bar_a.append(999, b"")
@@ -280,7 +280,7 @@ def test_branch_too_many_is_refused_and_contests_its_log_all_the_same(books: Boo
     assert audit(books.directory, books.venue.root).differences == ()
 
 
-def test_proof_of_a_fork_contests_a_log_that_comes_later_and_after_a_restart(books: Books) -> None:
+def test_early_fork_proof_applies_to_its_log_after_a_restart(books: Books) -> None:
     books.band.sell(books.bar_a, 100)
     rival = books.bar_a.fork()
     books.band.sell(books.bar_a, 250)
@@ -300,7 +300,7 @@ def test_proof_of_a_fork_contests_a_log_that_comes_later_and_after_a_restart(boo
 
 
 @pytest.mark.parametrize("lane", [Lane.CONTROL, Lane.TELEMETRY])
-def test_tap_and_abort_in_a_log_that_is_not_for_money_are_set_aside(books: Books, lane: Lane) -> None:
+def test_tap_and_abort_outside_the_money_lane_are_quarantined(books: Books, lane: Lane) -> None:
     sale = books.band.sell(books.bar_a, 300)
     elsewhere = LogWriter(books.bar_a.device, lane, known=[books.bar_a])
     books.band.sell(elsewhere, 100)
@@ -313,7 +313,7 @@ def test_tap_and_abort_in_a_log_that_is_not_for_money_are_set_aside(books: Books
     assert state.sum_minor == 0
 
 
-def test_top_up_that_is_missing_below_a_sale_that_was_given_up_is_no_loss(books: Books) -> None:
+def test_missing_top_up_before_an_aborted_sale_is_no_loss(books: Books) -> None:
     dead = LogWriter(books.venue.device("second till", Role.TILL))
     books.band.top_up(dead, 1000)
     given_up = books.band.propose(books.bar_a.device, Operation.SALE, 500)
@@ -326,7 +326,7 @@ def test_top_up_that_is_missing_below_a_sale_that_was_given_up_is_no_loss(books:
     assert books.accounts[Account.CARD_LIABILITY] == -500
 
 
-def test_bad_signature_below_a_good_one_is_found_behind_named_and_contested(books: Books) -> None:
+def test_background_verification_finds_a_bad_signature_and_distrusts_the_log(books: Books) -> None:
     tap = books.band.propose(books.bar_a.device, Operation.SALE, 650)
     books.bar_a.append_forged(Kind.TAP, tap.encode())
     books.bar_a.append(999, b"")
@@ -345,7 +345,7 @@ def test_bad_signature_below_a_good_one_is_found_behind_named_and_contested(book
     }
 
 
-def test_run_whose_last_signature_is_bad_is_refused_and_the_others_are_not(books: Books) -> None:
+def test_batch_with_a_bad_last_signature_is_refused_alone(books: Books) -> None:
     books.bar_a.append_forged(999, b"")
     books.band.sell(books.bar_b, 650)
     _, refused, accepted = books.settle(books.till, books.bar_a, books.bar_b)
@@ -361,7 +361,7 @@ def test_log_of_another_venue_is_refused(books: Books) -> None:
     assert books.store.totals().logs == 0
 
 
-def test_run_without_its_beginning_is_asked_for_from_where_it_is_missing(books: Books) -> None:
+def test_batch_after_a_gap_gets_need_from_the_first_missing_seq(books: Books) -> None:
     for _ in range(9):
         books.bar_a.append(999, b"")
     (outcome,) = books.settle(books.bar_a, first_seq=5)
@@ -373,7 +373,7 @@ def test_run_without_its_beginning_is_asked_for_from_where_it_is_missing(books: 
     assert (outcome.code, outcome.known, outcome.stored) == (BatchStatus.ACCEPTED, 1, 7)
 
 
-def test_garbage_runs_are_refused_one_by_one(books: Books) -> None:
+def test_garbage_batches_are_refused_individually(books: Books) -> None:
     good = OfferedBatch(*books.till.runs()[0])
     garbage = [
         OfferedBatch(bytes(16), 1, b"\xff"),
@@ -413,7 +413,7 @@ def test_reopened_ledger_says_the_same_and_agrees_with_its_own_entries(books: Bo
 
 
 @pytest.mark.parametrize("is_copied", [False, True])
-def test_audit_names_what_was_changed_by_hand(books: Books, is_copied: bool) -> None:
+def test_audit_detects_manual_edits(books: Books, is_copied: bool) -> None:
     copy = books.band.clone()
     books.band.sell(books.bar_a, 650)
     if is_copied:
@@ -436,7 +436,7 @@ def test_restored_backup_can_be_given_a_new_epoch(books: Books) -> None:
     assert books.store.epoch != epoch
 
 
-def test_ledger_of_another_venue_and_a_file_that_is_none_are_left_alone(books: Books, tmp_path: Path) -> None:
+def test_foreign_ledger_and_non_ledger_file_are_not_modified(books: Books, tmp_path: Path) -> None:
     with pytest.raises(WrongVenue):
         SqliteLedger(books.directory / "settlement.db", Venue("Another venue").root)
     other = tmp_path / "other.db"

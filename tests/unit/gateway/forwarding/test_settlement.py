@@ -1,4 +1,4 @@
-"""Forty readers may forward to one settlement service: a receipt that one of them published is not repeated by all."""
+"""Devices that forward to the same settlement service do not republish each other's acknowledgements."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.unit.mesh.core.test_receipt import receipt_about
 
 
 @pytest.mark.parametrize(("role", "published"), [(Role.READER, 1), (Role.GATEWAY, 2)])
-async def test_device_that_sells_publishes_no_receipt_that_the_mesh_has(
+async def test_selling_device_skips_acknowledgements_already_in_the_mesh(
     tmp_path: Path, role: Role, published: int
 ) -> None:
     venue = Venue()
@@ -33,7 +33,7 @@ async def test_device_that_sells_publishes_no_receipt_that_the_mesh_has(
         assert device.entries_held - before == published
 
 
-async def test_restarted_gateway_does_not_publish_its_receipts_again(tmp_path):
+async def test_restarted_gateway_does_not_republish_acknowledgements(tmp_path):
     venue = Venue()
     bar, settlement = LogWriter(venue.device("bar", Role.READER)), venue.device("settlement", Role.SETTLEMENT)
     directory = venue.device("gateway", Role.GATEWAY).write_directory(tmp_path / "device")

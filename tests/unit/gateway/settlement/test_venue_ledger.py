@@ -1,7 +1,6 @@
-"""The ledger is a function of the set of entries: order, partition and repetition of batches change nothing.
+"""The ledger depends only on the set of entries, not on their order, batching or repetition.
 
-What it has to say is known from a ledger that books every wristband from all its taps and adds nothing to sums. And it
-says the same over plain dicts and lists as over SQLite: no rule is in either.
+The reference is a ledger with incremental posting disabled. In-memory and SQLite storage must both match it.
 """
 
 from __future__ import annotations
@@ -35,8 +34,11 @@ from tests.memory_rows import MemoryRows
 
 @cache
 def night() -> tuple[Venue, tuple[LogWriter, ...]]:
-    """A small bad night: a clone and what the venue bears of it, a fork, a forged entry, a restored intent, an abort,
-    poison, a rogue top-up, a void, and a lost wristband whose account is moved twice."""
+    """Build logs with order-sensitive cases.
+
+    They include a clone and its reimbursement, a fork, a forged entry, a restored intent, an abort, a malformed entry,
+    a rogue top-up, a void, and an account that is reissued twice.
+    """
     venue = Venue()
     till = LogWriter(venue.device("till", Role.TILL))
     bar_a, bar_b = LogWriter(venue.device("bar A", Role.READER)), LogWriter(venue.device("bar B", Role.READER))
@@ -85,8 +87,10 @@ def night() -> tuple[Venue, tuple[LogWriter, ...]]:
 
 
 def one_thing_each(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWriter]]:
-    """Wristbands of which one thing alone is unusual: a copy; a tap id that comes back; a void of more than was sold;
-    and, given back to be asked about, one that spent what a till had given up and put on it all the same."""
+    """Add wristbands with one anomaly each: a clone, a reused tap id, or a void that exceeds its sale.
+
+    Return a further wristband, for an online check, which spent a top-up that was aborted but written anyway.
+    """
     bar = LogWriter(venue.device("bar D", Role.READER))
     later = LogWriter(bar.device, number=1, known=[bar])
     copied, sold_again, taken_back, overdrawn = (Wristband(venue, number) for number in range(6, 10))
@@ -107,7 +111,7 @@ def one_thing_each(venue: Venue, till: LogWriter) -> tuple[Wristband, list[LogWr
 
 
 def pieces() -> list[OfferedBatch]:
-    """Every log cut before each entry whose predecessor's signature is good, so that each piece may be sent alone."""
+    """Split every log after each valid signature, so that each chunk can be uploaded alone."""
     _, logs = night()
     found = []
     for log in logs:
@@ -129,7 +133,7 @@ def books_in_sqlite(batches: Sequence[Sequence[OfferedBatch]], verify_after: fro
 
 
 def books_in_memory(batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int]) -> dict[str, object]:
-    """The service starts again before each batch: what it held in memory has to be among the rows."""
+    """Restart the ledger before each upload, to show that its rows contain all its state."""
     rows, root = MemoryRows(), night()[0].root
     VenueLedger(rows, root).book_anew()
     return books_after(batches, verify_after, lambda: VenueLedger(rows, root))
@@ -138,7 +142,7 @@ def books_in_memory(batches: Sequence[Sequence[OfferedBatch]], verify_after: fro
 def books_after(
     batches: Sequence[Sequence[OfferedBatch]], verify_after: frozenset[int], opened: Callable[[], VenueLedger]
 ) -> dict[str, object]:
-    """The ledger after these batches, what was missing sent again until nothing is; signatures checked now and then."""
+    """Return the ledger's state after these uploads, with resends as needed and interleaved verification."""
     for number, batch in enumerate(batches):
         store = opened()
         store.accept(list(batch))
@@ -170,7 +174,7 @@ def expected() -> dict[str, object]:
         return books_in_sqlite([], frozenset())
 
 
-def test_the_night_has_in_it_what_makes_order_matter() -> None:
+def test_scenario_contains_order_sensitive_cases() -> None:
     books = expected()
     assert books["balanced"]
     assert [books[name] != [] for name in ("conflicts", "contested", "set_aside")] == [True] * 3
@@ -187,7 +191,7 @@ def test_the_night_has_in_it_what_makes_order_matter() -> None:
 @settings(max_examples=40)
 @given(st.data())
 @pytest.mark.full
-def test_any_order_partition_and_repetition_of_batches_gives_the_same_books(data: st.DataObject) -> None:
+def test_any_order_partition_and_repetition_gives_the_same_ledger(data: st.DataObject) -> None:
     runs = pieces()
     order = data.draw(st.lists(st.sampled_from(range(len(runs))), max_size=len(runs)))
     # Each log from its beginning, or nearly everything would have to wait for what comes before it.

@@ -1,4 +1,4 @@
-"""What `tapmesh settlement show` says when a night is closed: cash by till, devices beyond caps, what is borne."""
+"""The end-of-night reports: cash by till, exceeded caps, reimbursements and takings."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ from mesh.core.offline_limits import ConfiguredLimits, Limit
 from mesh.core.online_check import CheckRequest, CheckVerdict
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.entries.end import EndBody
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.reimbursement import ReimbursementBody
-from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.staff import Cashier, StaffList
 from mesh.entries.tap_body import TapBody
 from mesh.entries.wristband_record import record_hash
@@ -40,7 +41,7 @@ NOW_MS: Final = NOON_MS + 7_200_000
 
 
 class Night:
-    """Two tills, two bars, an office that set caps, and the ledger of it all."""
+    """A ledger with two tills, two bars, and an office that sets caps."""
 
     def __init__(self, directory: Path) -> None:
         self.venue = Venue()
@@ -56,7 +57,7 @@ class Night:
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def settle(self) -> list[str]:
-        """What is shown once everything has come."""
+        """Upload all logs and return the text report."""
         logs = [*self.tills, *self.bars, self.control, self.office]
         self.ledger.accept([OfferedBatch(*run) for log in logs for run in log.runs()])
         assert self.ledger.totals().balanced
@@ -73,7 +74,7 @@ def night(tmp_path: Path) -> Iterator[Night]:
         yield night
 
 
-def test_cash_is_shown_for_each_box_in_the_currency_of_the_event_and_comes_to_the_account(night: Night) -> None:
+def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night: Night) -> None:
     night.decide(ConfiguredLimits())
     bands = [Wristband(night.venue, number) for number in range(2)]
     for till, band in zip(night.tills, bands, strict=True):
@@ -89,7 +90,7 @@ def test_cash_is_shown_for_each_box_in_the_currency_of_the_event_and_comes_to_th
     assert sum(till["box_minor"] for till in report["cash"]) == report["accounts"]["top_up_cash"] == 3000
 
 
-def test_bars_that_did_not_close_are_named_and_a_device_that_runs_twice(night: Night) -> None:
+def test_open_bars_and_duplicated_devices_are_reported(night: Night) -> None:
     never = night.venue.device("Bar 3", Role.READER)
     night.office.append(Kind.DEVICE, never.certificate.der)
     night.control.append(Kind.END, EndBody(None, ()).encode())
@@ -118,7 +119,7 @@ def test_a_till_that_signed_more_than_its_caps_is_named(night: Night) -> None:
     assert "tapmesh venue revoke 'Till 2'" in second
 
 
-def test_no_till_of_an_earlier_version_is_allowed_to_pay_out_what_a_stolen_one_made_up(night: Night) -> None:
+def test_online_check_caps_payouts_of_a_forged_balance(night: Night) -> None:
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1_000_000)
     asked = record_hash(band.sealed)
@@ -136,7 +137,7 @@ def answer(night: Night) -> tuple[CheckVerdict, int]:
     return question.judgement.verdict, question.judgement.allowed_minor
 
 
-def test_what_wristbands_show_of_a_dead_till_and_a_dead_bar_is_named_and_not_booked(night: Night) -> None:
+def test_missing_taps_are_reported_but_not_posted(night: Night) -> None:
     night.decide(ConfiguredLimits())
     dead_till, dead_bar = LogWriter(night.tills[1].device, number=1), LogWriter(night.bars[1].device, number=1)
     band = Wristband(night.venue, 1)
@@ -161,7 +162,7 @@ def test_what_wristbands_show_of_a_dead_till_and_a_dead_bar_is_named_and_not_boo
     assert not any(line.startswith("not in the books") for line in night.shown())
 
 
-def test_what_the_venue_bears_is_booked_and_named_with_wristband_till_and_purchase(night: Night) -> None:
+def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(night: Night) -> None:
     night.decide(ConfiguredLimits(copy_cap_minor=200))
     band = Wristband(night.venue, 1)
     band.issue(night.tills[0], 1000)
@@ -187,7 +188,7 @@ def test_what_the_venue_bears_is_booked_and_named_with_wristband_till_and_purcha
     assert audit(night.directory, night.venue.root).differences == ()
 
 
-def test_a_tap_id_that_another_bar_repeats_does_not_make_it_the_place_where_a_copy_bought(night: Night) -> None:
+def test_reused_tap_id_does_not_misattribute_a_clone_purchase(night: Night) -> None:
     for number in range(4):
         band = Wristband(night.venue, number)
         band.issue(night.tills[0], 1000)
@@ -274,7 +275,7 @@ def test_products_are_summed_with_their_vat_and_come_to_what_was_sold(night: Nig
     assert any("20 %" in line and "1.75" in line for line in product_lines(sold, Currency("EUR", 2)))
 
 
-def test_what_was_paid_in_cash_and_by_card_is_named_by_bar_and_cashier(night: Night) -> None:
+def test_cash_and_card_payments_are_reported_by_bar_and_cashier(night: Night) -> None:
     night.decide(ConfiguredLimits())
     band, bar = Wristband(night.venue, 1), night.bars[0]
     band.issue(night.tills[0], 5000)
@@ -300,7 +301,7 @@ def test_what_was_paid_in_cash_and_by_card_is_named_by_bar_and_cashier(night: Ni
     assert [(line.split()[0], line.split()[-1]) for line in said[-2:]] == [("nobody", "4.50"), ("Anna,", "8.00")]
 
 
-def test_a_voucher_that_two_bars_took_is_named_with_both_and_what_went_back_is_not(night: Night) -> None:
+def test_reused_voucher_is_reported_unless_refunded(night: Night) -> None:
     night.decide(ConfiguredLimits())
 
     def pays(bar: LogWriter, number: bytes, amount_minor: int, nonce: int, about: bytes = b"") -> None:
@@ -323,3 +324,23 @@ def test_a_voucher_that_two_bars_took_is_named_with_both_and_what_went_back_is_n
     assert sorted(sale["amount_minor"] for sale in said["sales"]) == [650, 1000]
     report = compute_takings(night.ledger, lambda time_ms: 0)
     assert sum_takings(report.hours.values()).by_method[PaymentMethod.VOUCHER] == 650 + 1000 + 500
+
+
+@pytest.mark.parametrize("method", PaymentMethod)
+def test_every_payment_method_appears_in_the_takings(night: Night, method: PaymentMethod) -> None:
+    band, bar, euro = Wristband(night.venue, 1), night.bars[0], Currency("EUR", 2)
+    band.issue(night.tills[0], 5000)
+    is_tap = method is PaymentMethod.WRISTBAND
+    tender = Tender(method, 450, band.sell(bar, 450).tap_id if is_tap else b"")
+    bar.append(Kind.SALE, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(450),)), (tender,)).encode())
+    night.settle()
+    report = compute_takings(night.ledger, lambda time_ms: 0)
+    header, *rows = takings_rows(report, euro, str)
+    (row,) = [row for row in rows if row[0] == "Bar 1"]
+    columns = [heading for heading, cell in zip(header, row, strict=True) if cell == "4.50"]
+    assert columns == (["sold", "to be paid"] if is_tap else [method.name.lower()])
+    assert header[8:11] == ("cash", "card", "voucher") and ("given" in header) == (method is PaymentMethod.GIVEN)
+    assert sum(total.gross_minor for total in report.products.by_name.values()) == 450
+    if not is_tap:
+        headings, amounts, *_ = payment_lines(report, euro, str)
+        assert (method.name.lower(), "4.50") in zip(headings.split()[::-1], amounts.split()[::-1], strict=False)
