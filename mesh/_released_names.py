@@ -301,10 +301,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "decode_catalogue": "mesh.entries.catalogue:decode_catalogue",
     },
     "mesh.views.lists.published": {
-        "DIGEST_BYTES": "mesh.entries.definition:DIGEST_BYTES",
+        "DIGEST_BYTES": "mesh.entries.fields:DIGEST_BYTES",
         "List": "ListT",
         "Published": "PublishedList",
-        "RIVALS_MAX": "mesh.entries.definition:REPLACED_LISTS_MAX",
+        "RIVALS_MAX": "mesh.entries.fields:REPLACED_LISTS_MAX",
     },
     "mesh.views.lists.staff": {
         "BadStaff": "mesh.entries.staff:BadStaff",

@@ -88,7 +88,7 @@ class Festival:
 
     def finish_exchange(self):
         """Wait until the device and the phone have nothing left for each other."""
-        ask = "fetch('/carry', { method: 'POST', body: JSON.stringify({ phone, names: [...held.keys()] }) })"
+        ask = "fetch('/carry', { method: 'POST', body: JSON.stringify({ phone, names: [...carried.keys()] }) })"
         wait_until(lambda: self.page.run(f"{ask}.then(r => r.json()).then(p => !p.want.length && !p.take.length)"))
 
     def sell(self, bar, wristband, *before):
@@ -152,7 +152,7 @@ def test_sales_settle_once_and_clones_are_declined_after_each_action(place, prog
             tapmesh("venue", "rotate-bundle-key", "--venue", festival.venue)
         festival.tell_main_zone("rotated.starter")
         festival.check("rotated")
-        assert festival.page.run("[...held.values()].filter(piece => piece.urgent).length") == 3
+        assert festival.page.run("[...carried.values()].filter(piece => piece.urgent).length") == 3
 
         festival.restore_ledger(tmp_path / "backup.db")
         festival.check("restored")

@@ -90,7 +90,7 @@ def start_reader(bar: Bar) -> None:
 
 
 def says(page: Page, word: str) -> None:
-    page.until(f"one('#word').textContent === {word!r}")
+    page.until(f"element('#word').textContent === {word!r}")
 
 
 @pytest.fixture
@@ -116,7 +116,7 @@ def test_clone_is_declined_in_the_next_zone_because_somebody_walked(
     phone.walk("north")
     page = phone.open()
     says(page, "TO THE GATE")
-    assert page.run("one('#sum').textContent") == "26.50"
+    assert page.run("element('#sum').textContent") == "26.50"
     assert north.running.until("carried")["bars"] == ["bar north"]
     phone.walk()
     says(page, "No bar near")
@@ -130,7 +130,7 @@ def test_clone_is_declined_in_the_next_zone_because_somebody_walked(
     south.order("sale 5.00")
     declined = south.outcome()
     assert declined["event"] == "red", "the original paid in the north, and the phone brought word of it"
-    assert page.run("one('#say').textContent").count("bar north")
+    assert page.run("element('#say').textContent").count("bar north")
 
 
 @pytest.mark.full
@@ -160,11 +160,11 @@ def test_damaged_and_foreign_parcels_are_refused_in_words_and_harm_nothing(bars:
         "  const parcel = new Uint8Array(await get('parcels', key)); parcel[parcel.length - 9] ^= 1;"
         "  await inStore('readwrite', at => at('parcels').put(parcel.buffer, key)) })))"
     )
-    count = page.run("held.size")
+    count = page.run("carried.size")
     packed = "pack().then(async file => new File([await file.arrayBuffer()], 'carried'))"
-    emptied = "forget([...held.keys()]).then(() => openVenue(venue))"
+    emptied = "deleteChunks([...carried.keys()]).then(() => openVenue(venue))"
     taken = page.run(f"{packed}.then(file => {emptied}.then(() => load(file)))")
-    assert (taken, page.run("held.size")) == (f"{count} pieces were taken from carried.", count)
+    assert (taken, page.run("carried.size")) == (f"{count} pieces were taken from carried.", count)
     assert "no file of this page" in page.run("load(new File(['beer'], 'prices.csv')).catch(error => error.message)")
     before = status(south.running)["entries"]
     phone.walk("south")
@@ -202,7 +202,7 @@ def open_gate(place: Lan, venue: Path, directory: Path, programs: ExitStack) -> 
 
 def done_at(page: Page, zone: str) -> None:
     """The phone has handed over and taken all that there is at this place."""
-    page.until(f"here?.place === {PLACES[zone]!r} && state === here.state && !left.length")
+    page.until(f"here?.place === {PLACES[zone]!r} && state === here.state && !transfers.length")
 
 
 @pytest.mark.soak
@@ -254,7 +254,7 @@ def test_money_of_cut_off_bars_arrives_whatever_befalls_the_phone(
     for zone in ("south", "north"):
         phone.walk(zone)
         done_at(page, zone)
-        assert page.run("one('#word').textContent") == "ARRIVED"
+        assert page.run("element('#word').textContent") == "ARRIVED"
 
 
 @pytest.mark.full
@@ -270,22 +270,22 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
     page = phone.open()
     says(page, "TO THE GATE")  # A drawer record is reason enough.
     page.picture(tmp_path / "drawer.png")
-    page.until("[...held.values()].filter(piece => piece.urgent).length === 2")
+    page.until("[...carried.values()].filter(piece => piece.urgent).length === 2")
     done_at(page, "north")
     phone.walk()
     says(page, "No bar near")
-    name = page.run("money()[0].name")
+    name = page.run("moneyChunks()[0].name")
     page.run(f"""(async () => {{
       const parcel = new Uint8Array(await get('parcels', [venue, {name!r}]));
       parcel[5] ^= 1;  // Now it has a key id that no device knows.
-      await keep(held.get({name!r}), parcel.buffer);
+      await storeChunk(carried.get({name!r}), parcel.buffer);
       const file = new File([await (await pack()).arrayBuffer()], 'carried');
-      await forget([...held.keys()]);
+      await forget([...carried.keys()]);
       await load(file);
     }})()""")
     phone.walk("south")
     done_at(page, "south")
-    assert page.run("[...held.values()].filter(piece => piece.locked).map(piece => piece.name)") == [name]
+    assert page.run("[...carried.values()].filter(piece => piece.locked).map(piece => piece.name)") == [name]
     page.picture(tmp_path / "refused.png")
     for zone in ("north", "south"):
         phone.walk(zone)

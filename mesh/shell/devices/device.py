@@ -304,7 +304,7 @@ class Device:
                     self.links.on_in_sync(link)
 
     def _spawn(self, work: Callable[..., Awaitable[object]], *arguments: object) -> None:
-        assert self._nursery is not None, "effects are carried out only while the device is open"
+        assert self._nursery is not None, "effects are applied only while the device is open"
         self._nursery.start_soon(work, *arguments)
 
     def notify(self, notice: DeviceNotice) -> None:

@@ -60,8 +60,8 @@ async def rotate(device: ManagerDevice, random_bytes: Callable[[int], bytes] = o
     generation = device.views.bundle_keys.generation() + 1
     if generation > BUNDLE_GENERATION_MAX:
         raise KeyGenerationsExhausted(
-            "the bundle key cannot be rotated again: a manager used up its numbers. Revoke that manager with a cut "
-            "before it did so ('tapmesh venue revoke'), then rotate"
+            "the bundle key cannot be rotated again: a manager used up its generation numbers. Revoke that manager "
+            "with a cutoff before those rotations ('tapmesh venue revoke'), then rotate"
         )
     key = random_bytes(KEY_BYTES)
     name = KeyName(generation, key_id(key))

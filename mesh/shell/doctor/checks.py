@@ -1,11 +1,7 @@
-"""`tapmesh doctor`: is this device ready for doors, and if not, what is missing and what to do.
+"""The framework of `tapmesh doctor`, which checks that a device is ready to sell.
 
-A check looks at one thing, says what it found, and what to do about it. It changes nothing, and works beside the
-program that runs on the device. Three outcomes: good; a remark, with which the device sells all the same; bad, with
-which it must not go to its bar. READY means that none is bad.
-
-Other packages add checks of their own by the entry point group `tapmesh.checks`: a callable that takes the
-:class:`ExaminedDevice` and returns a list of checks.
+A check takes an :class:`ExaminedDevice` and returns a list of :class:`Diagnosis`. Checks change nothing, and work while
+the device is running. Other packages add checks through the entry point group `tapmesh.checks`.
 """
 
 from __future__ import annotations
@@ -36,7 +32,7 @@ from mesh.views.membership.trust import TrustView
 
 
 class Severity(Enum):
-    """What a check came to."""
+    """The severity of a diagnosis. Only BAD makes the device NOT READY."""
 
     GOOD = "ok"
     REMARK = "note"
@@ -45,7 +41,7 @@ class Severity(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """One thing that was looked at. `facts` are for programs; `todo` is the next step, where one is needed."""
+    """A check's result: `found` describes it, `todo` is the remedy, and `facts` is its machine-readable detail."""
 
     name: str
     severity: Severity
@@ -53,12 +49,12 @@ class Diagnosis:
     todo: str | None = None
     facts: Mapping[str, Json] = field(default_factory=dict)
     storage: bool = False
-    """A disk or a file of it is at fault."""
+    """True if the disk or a store is at fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewestEntry:
-    """The newest entry of another device that is held here."""
+    """The author and time of the latest stored entry from another device."""
 
     device: str
     time_ms: int
@@ -66,8 +62,6 @@ class NewestEntry:
 
 @dataclass(slots=True)
 class StoreSummary:
-    """What the device's stores hold, as far as checks need it."""
-
     trust: TrustView
     document: VenueConfigView
     devices: DevicesView
@@ -79,16 +73,15 @@ class StoreSummary:
 
 @dataclass
 class ExaminedDevice:
-    """The device that is looked at. What several checks need is found out once."""
+    """The device under examination. Its properties are cached, and return errors instead of raising them."""
 
     directory: Path
     device_path: str | None
-    """The NFC device that was named, or None for the one of the settings."""
+    """The NFC device given on the command line, or None to use the settings."""
     now_s: float
 
     @cached_property
     def identity(self) -> Identity | TapmeshError:
-        """The enrolled device, or why there is none."""
         try:
             return load_identity(self.directory)
         except TapmeshError as error:
@@ -96,7 +89,6 @@ class ExaminedDevice:
 
     @cached_property
     def settings(self) -> DeviceSettings | LocalError:
-        """The device's settings, or what is wrong with them."""
         try:
             return read_settings(self.directory)
         except LocalError as error:
@@ -104,7 +96,6 @@ class ExaminedDevice:
 
     @cached_property
     def stored(self) -> StoreSummary | TapmeshError:
-        """What the stores hold, or why that cannot be told."""
         if isinstance(self.identity, TapmeshError):
             return self.identity
         try:
@@ -114,11 +105,11 @@ class ExaminedDevice:
 
     @cached_property
     def running(self) -> str | None:
-        """The process that has this device open; None if none has."""
+        """The id of the process that has the device open, if any."""
         return _read_lock_owner(self.directory)
 
     def has_role(self, *roles: Role) -> bool:
-        """Whether the device is enrolled as one of these."""
+        """Return True if the device has any of these roles."""
         return isinstance(self.identity, Identity) and bool(self.identity.certificate.roles & set(roles))
 
 
@@ -126,7 +117,7 @@ DoctorCheck: TypeAlias = Callable[[ExaminedDevice], list[Diagnosis]]
 
 
 def from_error(name: str, error: TapmeshError) -> Diagnosis:
-    """An error of ours says what happened and what to do already."""
+    """Convert an error to a diagnosis. Its message already includes the remedy."""
     return Diagnosis(name, Severity.BAD, str(error), storage=isinstance(error, StorageError))
 
 
@@ -136,7 +127,7 @@ def _read_lock_owner(directory: Path) -> str | None:
     except OSError:
         return None
     try:
-        # Shared and let go at once: a program that starts at this moment would find its device in use for an instant.
+        # Released immediately, because a program that starts meanwhile would find its device in use.
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
@@ -147,54 +138,53 @@ def _read_lock_owner(directory: Path) -> str | None:
 
 def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
     trust = TrustView()
-    held = StoreSummary(trust, VenueConfigView(trust), DevicesView(identity.root))
+    summary = StoreSummary(trust, VenueConfigView(trust), DevicesView(identity.root))
     for name in (OWN_FILE, REPLICA_FILE):
         if (directory / name).exists():
             with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
-                held.entries += store.size()[0]
+                summary.entries += store.size()[0]
                 for _, body in store.statements():
-                    _apply_revocation(body, identity, held)
+                    _apply_revocation(body, identity, summary)
                 for log in store.logs():
-                    _fold_log(store, log, identity, held)
-    return held
+                    _fold_log(store, log, identity, summary)
+    return summary
 
 
-def _fold_log(store: BatchStore, log: StoredLog, identity: Identity, held: StoreSummary) -> None:
+def _fold_log(store: BatchStore, log: StoredLog, identity: Identity, summary: StoreSummary) -> None:
     try:
         genesis = parse_genesis(log.genesis, identity.root)
     except PeerError:
-        return  # 'tapmesh log verify' names it; here it only counts for nothing
+        return  # Skip invalid logs; 'tapmesh log verify' reports them.
     author = genesis.certificate
     if author.serial != identity.certificate.serial:
-        held.authors.add(author.name)
+        summary.authors.add(author.name)
         for time_ms in _head_times(store, log):
-            if held.newest is None or time_ms > held.newest.time_ms:
-                held.newest = NewestEntry(author.name, time_ms)
+            if summary.newest is None or time_ms > summary.newest.time_ms:
+                summary.newest = NewestEntry(author.name, time_ms)
     if genesis.lane is not Lane.CONTROL:
         return
-    held.devices.add(author)
-    held.trust.open_log(log.log_id, author.serial)
+    summary.devices.add(author)
+    summary.trust.open_log(log.log_id, author.serial)
     for entries in store.runs(log.log_id):
         try:
-            run = validate_batch(log.log_id, entries)
+            batch = validate_batch(log.log_id, entries)
         except PeerError:
             return
-        held.trust.fold(run)
-        for seq, (fields, identifier) in enumerate(zip(run.fields, run.ids, strict=True), run.first_seq):
+        summary.trust.fold(batch)
+        for seq, (fields, identifier) in enumerate(zip(batch.fields, batch.ids, strict=True), batch.first_seq):
             body = fields[6]
             assert isinstance(body, bytes)
             if fields[5] == Kind.VENUE_CHANGE:
-                held.document.fold(run.log_id, seq, identifier, author.roles, body)
+                summary.document.fold(batch.log_id, seq, identifier, author.roles, body)
             elif fields[5] == Kind.DEVICE and Role.MANAGER in author.roles:
-                held.devices.fold(body)
+                summary.devices.fold(body)
             elif fields[5] == Kind.REVOCATION:
-                _apply_revocation(body, identity, held)
+                _apply_revocation(body, identity, summary)
 
 
-def _apply_revocation(body: bytes, identity: Identity, held: StoreSummary) -> None:
-    """Take in a revocation; what is none counts for nothing here either."""
+def _apply_revocation(body: bytes, identity: Identity, summary: StoreSummary) -> None:
     with suppress(PeerError):
-        held.trust.revoke(parse_revocation(body, identity.root))
+        summary.trust.revoke(parse_revocation(body, identity.root))
 
 
 def _head_times(store: BatchStore, log: StoredLog) -> Iterator[int]:
@@ -212,5 +202,4 @@ NOT_READY: Final = "NOT READY"
 
 
 def is_ready(checks: list[Diagnosis]) -> bool:
-    """Whether the device may go to its bar."""
     return all(check.severity is not Severity.BAD for check in checks)

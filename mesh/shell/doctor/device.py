@@ -1,4 +1,4 @@
-"""What the doctor looks at on the device itself: identity, settings, stores, venue, clock, disk, libraries."""
+"""The local checks of `tapmesh doctor`: identity, settings, stores, venue, clock, disk and libraries."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from mesh.shell.system.output import Json
 from mesh.version import VERSION
 
 FREE_BYTES_MIN: Final = 256 * 1024 * 1024
-"""A whole venue's night (about 104 MB), the write-ahead logs, and room to breathe."""
+"""Space for one night of a whole venue (about 104 MB), the write-ahead logs and a margin."""
 FREE_BYTES_GOOD: Final = 1024 * 1024 * 1024
 FSYNC_MS_GOOD: Final = 15.0
-"""Two of them are in every tap, and all of a tap's own work has 40 ms."""
+"""A tap needs two fsyncs within its processing budget of 40 ms."""
 FSYNC_MS_MAX: Final = 75.0
 """With a slower disk the median tap cannot stay under 200 ms."""
 BEHIND_S_MAX: Final = 120.0
@@ -48,29 +48,30 @@ _OFFLINE_ROLES: Final = (Role.READER, Role.TILL)
 _DISTRIBUTION: Final = re.compile(r"[A-Za-z0-9._-]+")
 
 
-def check_identity(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Keys, their permissions, certificate and root: whether they are there and belong together."""
-    found = patient.identity
-    directory = patient.directory
-    if isinstance(found, Identity):
-        certificate = found.certificate
+def check_identity(device: ExaminedDevice) -> list[Diagnosis]:
+    """Check that keys and certificates exist, match, have safe permissions and are not revoked."""
+    identity = device.identity
+    directory = device.directory
+    if isinstance(identity, Identity):
+        certificate = identity.certificate
         mode = stat.S_IMODE(directory.stat().st_mode)
         facts = {"name": certificate.name, "roles": roles(certificate), "serial": str(certificate.serial)}
         text = (
             f"{certificate.name} ({roles_text(certificate)}), fingerprint {certificate.fingerprint}, "
-            f"venue {found.root.fingerprint}"
+            f"venue {identity.root.fingerprint}"
         )
-        checks = [Diagnosis("identity", Severity.GOOD, text, facts={**facts, "venue": found.root.venue_id.hex()})]
-        if isinstance(patient.stored, StoreSummary) and certificate.serial in patient.stored.trust.revocations:
-            said = (
-                f"{certificate.name} was revoked by the venue's authority: nobody links to it, nothing it sells counts"
+        checks = [Diagnosis("identity", Severity.GOOD, text, facts={**facts, "venue": identity.root.venue_id.hex()})]
+        if isinstance(device.stored, StoreSummary) and certificate.serial in device.stored.trust.revocations:
+            message = (
+                f"{certificate.name} was revoked by the venue's authority: peers refuse it, and its new sales are "
+                f"invalid"
             )
-            todo = "hand it to the venue's office; a device that takes its place needs new keys and another name"
-            checks.append(Diagnosis("trust", Severity.BAD, said, todo))
+            todo = "hand it to the venue's office; a replacement needs new keys and another name"
+            checks.append(Diagnosis("trust", Severity.BAD, message, todo))
         if mode & 0o022:
             todo = f"chmod 700 {directory}"
-            said = f"others on this machine may write to {directory} (mode {mode:04o})"
-            checks.append(Diagnosis("permissions", Severity.BAD, said, todo))
+            message = f"others on this machine may write to {directory} (mode {mode:04o})"
+            checks.append(Diagnosis("permissions", Severity.BAD, message, todo))
         return checks
     if (directory / REQUEST_FILE).exists() and not (directory / CERTIFICATE_FILE).exists():
         text = "this device has keys and no certificate yet"
@@ -80,43 +81,43 @@ def check_identity(patient: ExaminedDevice) -> list[Diagnosis]:
         return [
             Diagnosis("identity", Severity.BAD, f"{directory} is not there", f"tapmesh join CODE --dir {directory}")
         ]
-    return [from_error("identity", found)]
+    return [from_error("identity", identity)]
 
 
-def check_settings(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Whether programs can start with what is set."""
-    found = patient.settings
-    if isinstance(found, LocalError):
-        return [from_error("settings", found)]
-    zone = found.text("zone")
-    held = patient.stored
-    document = held.document.document() if isinstance(held, StoreSummary) else None
+def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
+    """Check that the settings are valid and determine a zone of the venue."""
+    settings = device.settings
+    if isinstance(settings, LocalError):
+        return [from_error("settings", settings)]
+    zone = settings.text("zone")
+    stored = device.stored
+    document = stored.document.document() if isinstance(stored, StoreSummary) else None
     zones = () if document is None else document.zones
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
-    if not patient.has_role(*Role) or patient.has_role(Role.SETTLEMENT):
-        return [Diagnosis("settings", Severity.GOOD, f"{len(found.values)} settings", facts=facts)]
-    choice = f'write zone = "NAME" into {patient.directory / SETTINGS_FILE}; the venue has {", ".join(zones)}'
+    if not device.has_role(*Role) or device.has_role(Role.SETTLEMENT):
+        return [Diagnosis("settings", Severity.GOOD, f"{len(settings.values)} settings", facts=facts)]
+    choice = f'write zone = "NAME" into {device.directory / SETTINGS_FILE}; the venue has {", ".join(zones)}'
     if zone is None and len(zones) > 1:
-        return [Diagnosis("settings", Severity.BAD, "nobody said in which zone this device is", choice, facts)]
+        return [Diagnosis("settings", Severity.BAD, "no zone is configured for this device", choice, facts)]
     if zone is not None and zones and zone not in zones:
-        return [Diagnosis("settings", Severity.BAD, f"zone {zone!r} is not in the venue document", choice, facts)]
+        return [Diagnosis("settings", Severity.BAD, f"zone {zone!r} is not in the venue configuration", choice, facts)]
     shown = zone or (zones[0] if zones else "any")
     return [Diagnosis("settings", Severity.GOOD, f"zone {shown}", facts=facts)]
 
 
-def check_stores(patient: ExaminedDevice) -> list[Diagnosis]:
-    """SQLite's own check of both files."""
+def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
+    """Run SQLite's integrity check on both stores."""
     checks = []
-    for name, explained in ((OWN_FILE, explain_own_damage), (REPLICA_FILE, explain_replica_damage)):
-        path = patient.directory / name
+    for name, explain_damage in ((OWN_FILE, explain_own_damage), (REPLICA_FILE, explain_replica_damage)):
+        path = device.directory / name
         if path.with_name(name + MARKER_SUFFIX).exists() and not path.exists():
-            text = f"{name} is gone, and it held what this device sold"
-            todo = "put it back, with the file that ends in -wal; until then this device must not sell"
+            text = f"{name} is gone; it contained this device's sales"
+            todo = "restore it together with its -wal file; until then this device must not sell"
             checks.append(Diagnosis(name, Severity.BAD, text, todo, storage=True))
         if not path.exists():
             continue
         try:
-            with explained(path), closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
+            with explain_damage(path), closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
                 store.check()
                 entries, size = store.size()
         except StorageError as error:
@@ -127,92 +128,92 @@ def check_stores(patient: ExaminedDevice) -> list[Diagnosis]:
     return checks
 
 
-def check_venue(patient: ExaminedDevice) -> list[Diagnosis]:
-    """What must be here before doors: the venue document and the certificates of the others."""
-    held = patient.stored
-    if isinstance(held, TapmeshError) or isinstance(patient.identity, TapmeshError):
+def check_venue(device: ExaminedDevice) -> list[Diagnosis]:
+    """Check that the venue configuration and other devices' certificates have arrived."""
+    stored = device.stored
+    if isinstance(stored, TapmeshError) or isinstance(device.identity, TapmeshError):
         return []
-    document = held.document.document()
-    known = held.devices.all()
-    facts: dict[str, Json] = {"devices_known": len(known), "logs_of": sorted(held.authors), "entries": held.entries}
+    document = stored.document.document()
+    known = stored.devices.all()
+    facts: dict[str, Json] = {"devices_known": len(known), "logs_of": sorted(stored.authors), "entries": stored.entries}
     if document is None:
-        sells = patient.has_role(*_OFFLINE_ROLES)
-        text = f"no venue document: {held.document.problem()}" + (
-            "; without it no tap is taken offline" if sells else ""
+        sells = device.has_role(*_OFFLINE_ROLES)
+        text = f"no venue configuration: {stored.document.problem()}" + (
+            "; without it no tap is accepted offline" if sells else ""
         )
         todo = (
-            "let it sync with another device, or 'tapmesh device load STARTER' with a file of 'tapmesh venue starter'"
+            "let it sync with another device, or 'tapmesh device load STARTER' with a file from 'tapmesh venue starter'"
         )
         return [Diagnosis("venue", Severity.BAD if sells else Severity.REMARK, text, todo, facts)]
     cap = document.currency.format(document.per_tap_cap_minor)
     text = f"{document.name}: at most {cap} a tap, zones {', '.join(document.zones)}; {len(known)} devices known"
-    if patient.identity.certificate.serial not in {certificate.serial for certificate in known}:
-        todo = "'tapmesh device load STARTER' with a new file of 'tapmesh venue starter', or let it sync"
-        said = f"{text}. What it holds is older than its own enrolment"
-        return [Diagnosis("venue", Severity.REMARK, said, todo, facts)]
+    if device.identity.certificate.serial not in {certificate.serial for certificate in known}:
+        todo = "'tapmesh device load STARTER' with a new file from 'tapmesh venue starter', or let it sync"
+        message = f"{text}. Its data is older than its own enrolment"
+        return [Diagnosis("venue", Severity.REMARK, message, todo, facts)]
     return [Diagnosis("venue", Severity.GOOD, text, facts=facts)]
 
 
-def check_peers_seen(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Whose logs have arrived here so far."""
-    held = patient.stored
-    if isinstance(held, TapmeshError):
+def check_peers_seen(device: ExaminedDevice) -> list[Diagnosis]:
+    """List the devices whose logs are stored here."""
+    stored = device.stored
+    if isinstance(stored, TapmeshError):
         return []
-    names = sorted(held.authors)
+    names = sorted(stored.authors)
     text = f"logs of {len(names)} other devices are held here{': ' if names else ''}{', '.join(names[:8])}"
     return [Diagnosis("peers seen", Severity.GOOD, text, facts={"names": names})]
 
 
-def check_clock(patient: ExaminedDevice) -> list[Diagnosis]:
-    """A wrong clock costs no money and refuses nothing: this only informs."""
-    shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(patient.now_s))
-    facts = {"unix_s": patient.now_s}
-    todo = "set it (timedatectl set-time), or let it be: money is not affected"
-    remark = clock_warning(patient.now_s)
-    if remark is not None:
-        return [Diagnosis("clock", Severity.REMARK, remark, todo, facts)]
-    held = patient.stored
-    newest = held.newest if isinstance(held, StoreSummary) else None
-    behind_s = 0.0 if newest is None else newest.time_ms / 1000 - patient.now_s
+def check_clock(device: ExaminedDevice) -> list[Diagnosis]:
+    """Check the wall clock. Never BAD, because no money depends on it."""
+    shown = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(device.now_s))
+    facts = {"unix_s": device.now_s}
+    todo = "set it (timedatectl set-time), or ignore this: money is not affected"
+    warning = clock_warning(device.now_s)
+    if warning is not None:
+        return [Diagnosis("clock", Severity.REMARK, warning, todo, facts)]
+    stored = device.stored
+    newest = stored.newest if isinstance(stored, StoreSummary) else None
+    behind_s = 0.0 if newest is None else newest.time_ms / 1000 - device.now_s
     if newest is not None and behind_s > BEHIND_S_MAX:
         text = f"{shown}; {newest.device!r} wrote an entry with a time that is {_format_duration(behind_s)} later"
-        said = "one of the two clocks is wrong: " + todo
-        return [Diagnosis("clock", Severity.REMARK, text, said, {**facts, "behind_s": round(behind_s)})]
+        message = "one of the two clocks is wrong: " + todo
+        return [Diagnosis("clock", Severity.REMARK, text, message, {**facts, "behind_s": round(behind_s)})]
     return [Diagnosis("clock", Severity.GOOD, shown, facts=facts)]
 
 
-def check_disk(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Free space, and how long a commit takes here: measured, not guessed."""
-    if not patient.directory.is_dir():
+def check_disk(device: ExaminedDevice) -> list[Diagnosis]:
+    """Measure free space and fsync latency."""
+    if not device.directory.is_dir():
         return []
-    free = shutil.disk_usage(patient.directory).free
+    free = shutil.disk_usage(device.directory).free
     checks = [_check_space(free)]
     try:
-        times_ms = measure_fsync(patient.directory)
+        times_ms = measure_fsync(device.directory)
     except OSError as error:
-        said = f"{patient.directory} cannot be written to: {error.strerror}"
-        return [*checks, Diagnosis("disk", Severity.BAD, said, "check the disk and its permissions", storage=True)]
+        message = f"{device.directory} cannot be written to: {error.strerror}"
+        return [*checks, Diagnosis("disk", Severity.BAD, message, "check the disk and its permissions", storage=True)]
     median, worst = statistics.median(times_ms), max(times_ms)
     facts = {"fsync_ms_median": round(median, 2), "fsync_ms_max": round(worst, 2), "tries": len(times_ms)}
     text = f"an fsync of {_FSYNC_BYTES} bytes takes {median:.1f} ms (median of {len(times_ms)}; worst {worst:.1f} ms)"
-    outcome = Severity.GOOD if median <= FSYNC_MS_GOOD else Severity.REMARK if median <= FSYNC_MS_MAX else Severity.BAD
+    severity = Severity.GOOD if median <= FSYNC_MS_GOOD else Severity.REMARK if median <= FSYNC_MS_MAX else Severity.BAD
     todo = (
         None
-        if outcome is Severity.GOOD
-        else "two are in every tap: use another card or disk, or stop what writes to it"
+        if severity is Severity.GOOD
+        else "every tap needs two: use a faster SD card or disk, or stop other writers"
     )
-    return [*checks, Diagnosis("disk", outcome, text, todo, facts, storage=outcome is Severity.BAD)]
+    return [*checks, Diagnosis("disk", severity, text, todo, facts, storage=severity is Severity.BAD)]
 
 
 def _check_space(free: int) -> Diagnosis:
     text = f"{free / 1e9:.1f} GB free"
-    outcome = Severity.GOOD if free >= FREE_BYTES_GOOD else Severity.REMARK if free >= FREE_BYTES_MIN else Severity.BAD
-    todo = None if outcome is Severity.GOOD else "make room: a venue's whole night needs about 250 MB"
-    return Diagnosis("space", outcome, text, todo, {"free_bytes": free}, storage=outcome is Severity.BAD)
+    severity = Severity.GOOD if free >= FREE_BYTES_GOOD else Severity.REMARK if free >= FREE_BYTES_MIN else Severity.BAD
+    todo = None if severity is Severity.GOOD else "make room: a venue's whole night needs about 250 MB"
+    return Diagnosis("space", severity, text, todo, {"free_bytes": free}, storage=severity is Severity.BAD)
 
 
 def measure_fsync(directory: Path) -> list[float]:
-    """Milliseconds of each of some fsyncs of a file that grows by a page, as a write-ahead log does. Leaves nothing."""
+    """Return fsync times in milliseconds for a temporary file that grows page by page, like a write-ahead log."""
     path = directory / f".doctor.{secrets.token_hex(8)}.partial"
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
@@ -228,9 +229,9 @@ def measure_fsync(directory: Path) -> list[float]:
         path.unlink()
 
 
-def check_versions(patient: ExaminedDevice) -> list[Diagnosis]:
-    """This program and everything it stands on: whether all of it is there."""
-    found: dict[str, str] = {
+def check_versions(device: ExaminedDevice) -> list[Diagnosis]:
+    """Report versions and check that all dependencies are installed."""
+    versions: dict[str, str] = {
         "python": platform.python_version(),
         "sqlite": apsw.sqlite_lib_version(),
         "openssl": ssl.OPENSSL_VERSION,
@@ -246,23 +247,23 @@ def check_versions(patient: ExaminedDevice) -> list[Diagnosis]:
         if match is None or "extra ==" in requirement:
             continue
         try:
-            found[match[0]] = version(match[0])
+            versions[match[0]] = version(match[0])
         except PackageNotFoundError:
             missing.append(match[0])
-    text = f"tapmesh {found['tapmesh']}, Python {found['python']}, SQLite {found['sqlite']}, {found['openssl']}"
-    facts: dict[str, Json] = {"versions": found, "missing": missing}
+    text = f"tapmesh {versions['tapmesh']}, Python {versions['python']}, SQLite {versions['sqlite']}, {versions['openssl']}"
+    facts: dict[str, Json] = {"versions": versions, "missing": missing}
     if missing:
-        said = f"{text}; missing: {', '.join(missing)}"
-        return [Diagnosis("versions", Severity.BAD, said, "install the program again, with its dependencies", facts)]
+        message = f"{text}; missing: {', '.join(missing)}"
+        return [Diagnosis("versions", Severity.BAD, message, "install the program again, with its dependencies", facts)]
     return [Diagnosis("versions", Severity.GOOD, text, facts=facts)]
 
 
-def check_running(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Whether a program has the device open now, and the warnings that it reports."""
-    process = patient.running
+def check_running(device: ExaminedDevice) -> list[Diagnosis]:
+    """Report the process that has the device open, and its warnings."""
+    process = device.running
     text = "no program has this device open" if process is None else f"process {process} runs with this device"
     check = Diagnosis("running", Severity.GOOD, text, facts={"process": process})
-    return [check] if process is None else [check, *_program_warnings(patient.directory)]
+    return [check] if process is None else [check, *_program_warnings(device.directory)]
 
 
 def _program_warnings(directory: Path) -> list[Diagnosis]:
@@ -275,9 +276,12 @@ def _program_warnings(directory: Path) -> list[Diagnosis]:
         return [Diagnosis("warnings", Severity.REMARK, str(error))]
     return [
         Diagnosis(
-            one["code"], Severity.BAD if one["blocking"] else Severity.REMARK, printable(one["text"]), one["todo"]
+            warning["code"],
+            Severity.BAD if warning["blocking"] else Severity.REMARK,
+            printable(warning["text"]),
+            warning["todo"],
         )
-        for one in warnings
+        for warning in warnings
     ]
 
 

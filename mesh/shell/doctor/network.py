@@ -1,7 +1,7 @@
-"""What the doctor looks at around the device: interfaces, multicast, who announces themselves, who can be reached.
+"""The network checks of `tapmesh doctor`: interfaces, multicast, discovery and peer reachability.
 
-A network that keeps its devices apart (client isolation) lets a device hear itself and nobody else, or hear others and
-not reach them. Both are told apart from a network on which multicast does not work at all, and from being alone.
+Under client isolation, a device either discovers only itself, or discovers peers that it cannot reach. The checks
+distinguish these cases from blocked multicast and from an empty network.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from zeroconf import BadTypeInNameException, ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
+from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.zone import plain_zone
@@ -24,7 +24,7 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.limits import DISCOVERED_NAMES_MAX
 from mesh.shell.doctor.checks import Diagnosis, ExaminedDevice, Severity
 from mesh.shell.identity.keys import Identity
-from mesh.shell.net.discovery import SERVICE_TYPE, NodeAnnouncement, PeerFound, parse_peer
+from mesh.shell.net.discovery import SERVICE_TYPE, NodeAnnouncement, PeerFound, parse_peer, request_service
 from mesh.shell.net.duplicate_identity import duplicate_alert
 from mesh.shell.net.mdns import (
     MDNS_ERRORS,
@@ -42,7 +42,7 @@ from mesh.shell.system.output import Json
 
 PROBE_TYPE: Final = "_tapmesh-probe._tcp.local."
 LISTEN_S: Final = 3.0
-"""A node that starts is heard within 1.3 s; one that runs answers a question at once."""
+"""A starting node is discovered within 1.3 s; a running node responds to a query immediately."""
 PROBES_AT_ONCE: Final = 8
 """Discovered devices are tested in batches of this size, until a batch has a usable one."""
 STATUS_S_MAX: Final = 3.0
@@ -60,120 +60,125 @@ _REMEDIES: Final = {
 }
 _RESOLVE_MS: Final = 1_000
 _PROBE_PORT: Final = 9
-"""Nobody is meant to connect to the probe (RFC 863)."""
+"""The discard port (RFC 863): the test announcement expects no connections."""
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkSurvey:
-    """What was heard and reached. `reached` has an entry for every peer that was tried, by its address."""
+    """The results of discovery, and of the link test for each address tried."""
 
     hears_itself: bool
     discovered: tuple[PeerFound, ...]
     probes: dict[str, ProbeResult]
 
 
-def check_network(patient: ExaminedDevice) -> list[Diagnosis]:
-    """Interfaces, multicast, peers; a device without any network sells, so being alone is a remark."""
-    identity, settings = patient.identity, patient.settings
+def check_network(device: ExaminedDevice) -> list[Diagnosis]:
+    """Check interfaces, multicast and peers. Finding no peers is only a remark, since a device can sell alone."""
+    identity, settings = device.identity, device.settings
     if not isinstance(identity, Identity) or isinstance(settings, LocalError):
         return []
     if settings.is_off("network"):
         return [Diagnosis("network", Severity.GOOD, "none: this device is set to sell without one")]
     wanted, peers = settings.text("interface"), settings.addresses("peer")
     interfaces = None if wanted is None else [wanted]
-    here = own_addresses(interfaces)
+    local_addresses = own_addresses(interfaces)
     # While no program runs here, whatever announces this device's name is another machine, and is tested too.
     own = NodeAnnouncement(
-        identity.root.venue_id.hex()[:16], identity.certificate.node if patient.running else "", "", 1
+        identity.root.venue_id.hex()[:16], identity.certificate.node if device.running else "", "", 1
     )
-    revoked = () if isinstance(patient.stored, TapmeshError) else patient.stored.trust.revocations.serials()
-    zone = _status(patient).get("zone") or settings.text("zone") or _only_zone(patient)
-    prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, patient))
-    lacking = no_network_reason(here, interfaces)
+    revoked = () if isinstance(device.stored, TapmeshError) else device.stored.trust.revocations.serials()
+    zone = _status(device).get("zone") or settings.text("zone") or _only_zone(device)
+    prober = Prober(identity, zone, frozenset(revoked), partial(_may_be_linked, device))
+    problem = no_network_reason(local_addresses, interfaces)
     try:
-        around = None if lacking else survey_network(own, here, peers, prober)
+        survey = None if problem else survey_network(own, local_addresses, peers, prober)
     except MDNS_ERRORS as error:
-        around, lacking = None, str(error)
-    if around is None:
+        survey, problem = None, str(error)
+    if survey is None:
         todo = "plug the cable in or join the bar's Wi-Fi; sales go on without, but nothing is shared"
-        return [Diagnosis("network", Severity.BAD, f"no network to find other devices on ({lacking})", todo)]
-    checks = [_check_addresses(here), _check_multicast(around, peers), _check_peers(around, peers)]
-    copies = [address for address, result in around.probes.items() if result.verdict is ProbeVerdict.OWN_IDENTITY]
-    if copies and not patient.running and not _status(patient):  # A running program reports duplicates itself.
-        alert = duplicate_alert(identity.certificate.name, f"the other is at {copies[0]}", is_own=True)
+        return [Diagnosis("network", Severity.BAD, f"no network to find other devices on ({problem})", todo)]
+    checks = [_check_addresses(local_addresses), _check_multicast(survey, peers), _check_peers(survey, peers)]
+    duplicates = [address for address, result in survey.probes.items() if result.verdict is ProbeVerdict.OWN_IDENTITY]
+    if duplicates and not device.running and not _status(device):  # A running program reports duplicates itself.
+        alert = duplicate_alert(identity.certificate.name, f"the other is at {duplicates[0]}", is_own=True)
         checks.append(Diagnosis(alert.code, Severity.BAD, alert.text, alert.todo))
     return checks
 
 
-def _status(patient: ExaminedDevice) -> dict[str, Any]:
+def _status(device: ExaminedDevice) -> dict[str, Any]:
     """Return the current status of the running program; empty if none answers."""
-    with suppress(TapmeshError), connect_status(patient.directory, STATUS_S_MAX) as program:
+    with suppress(TapmeshError), connect_status(device.directory, STATUS_S_MAX) as program:
         return program.request()
     return {}
 
 
-def _only_zone(patient: ExaminedDevice) -> str | None:
-    document = None if isinstance(patient.stored, TapmeshError) else patient.stored.document.document()
+def _only_zone(device: ExaminedDevice) -> str | None:
+    document = None if isinstance(device.stored, TapmeshError) else device.stored.document.document()
     return document.zones[0] if document is not None and len(document.zones) == 1 else None
 
 
-def _may_be_linked(patient: ExaminedDevice, peer: DeviceCertificate) -> bool:
-    linked = _status(patient).get("peers")
+def _may_be_linked(device: ExaminedDevice, peer: DeviceCertificate) -> bool:
+    linked = _status(device).get("peers")
     if linked is None:
-        return patient.running is not None
-    return any(one["serial"] == str(peer.serial) for one in linked)
+        return device.running is not None
+    return any(link["serial"] == str(peer.serial) for link in linked)
 
 
-def _check_addresses(here: Sequence[OwnAddress]) -> Diagnosis:
-    """Without IPv4 devices still meet; a gateway or a person at another machine may need it all the same."""
-    addresses = [str(own.ip) for own in here]
+def _check_addresses(local_addresses: Sequence[OwnAddress]) -> Diagnosis:
+    """Remark on a missing IPv4 address. The mesh works without one, but gateways and remote access may not."""
+    addresses = [str(own.ip) for own in local_addresses]
     text, facts = f"address {', '.join(addresses)}", {"addresses": list[Json](addresses)}
-    if any(own.ip.version == 4 for own in here):
+    if any(own.ip.version == 4 for own in local_addresses):
         return Diagnosis("network", Severity.GOOD, text, facts=facts)
     todo = (
-        "devices find each other all the same, but not those with an older version. See whether the router runs, which "
-        "gives out the addresses, or give each device a fixed one"
+        "devices still find each other, except those running an older version. Check the router's DHCP server, or "
+        "give each device a static address"
     )
     return Diagnosis("network", Severity.REMARK, f"{text}, and no IPv4 address", todo, facts)
 
 
-def _check_multicast(around: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
-    facts: dict[str, Json] = {"hears_itself": around.hears_itself, "heard": len(around.discovered)}
-    if around.hears_itself:
+def _check_multicast(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
+    facts: dict[str, Json] = {"hears_itself": survey.hears_itself, "heard": len(survey.discovered)}
+    if survey.hears_itself:
         return Diagnosis("multicast", Severity.GOOD, "this device hears its own announcement", facts=facts)
     text = "this device does not hear even its own announcement: multicast (UDP port 5353) is blocked on it"
-    if any(result.is_usable for address, result in around.probes.items() if address in peers):
-        said = f"{text}; the peers that are set are reached all the same"
-        return Diagnosis("multicast", Severity.REMARK, said, None, facts)
+    if any(result.is_usable for address, result in survey.probes.items() if address in peers):
+        message = f"{text}; the configured peers are still reachable"
+        return Diagnosis("multicast", Severity.REMARK, message, None, facts)
     todo = 'open it in the firewall, or name a device of its zone: --peer ADDRESS:PORT, or peer = ["..."] in its file'
     return Diagnosis("multicast", Severity.BAD, text, todo, facts)
 
 
-def _check_peers(around: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
+def _check_peers(survey: NetworkSurvey, peers: Sequence[str]) -> Diagnosis:
     results = {
         address: result
-        for address, result in sorted(around.probes.items())
+        for address, result in sorted(survey.probes.items())
         if result.verdict is not ProbeVerdict.OWN_IDENTITY
         and (result.verdict is not ProbeVerdict.OTHER_ZONE or address in peers)
     }
     reached = [address for address, result in results.items() if result.is_usable]
     facts: dict[str, Json] = {
-        "heard": [_peer_fields(peer) for peer in around.discovered],
+        "heard": [_peer_fields(peer) for peer in survey.discovered],
         "reached": reached,
         "unreached": [address for address in results if address not in reached],
-        "probes": {at: {"verdict": one.verdict.value, "detail": one.detail} for at, one in around.probes.items()},
+        "probes": {
+            address: {"verdict": probe.verdict.value, "detail": probe.detail}
+            for address, probe in survey.probes.items()
+        },
     }
     if not results:
-        text = f"no other device of this {'zone' if around.discovered else 'venue'} announces itself here"
-        todo = f"if one is running beside this one: {_ISOLATION}. Alone it sells all the same"
+        text = f"no other device of this {'zone' if survey.discovered else 'venue'} announces itself here"
+        todo = f"if another device is running nearby: {_ISOLATION}. This device can still sell alone"
         return Diagnosis("peers", Severity.REMARK, text, todo, facts)
-    findings = [f"{address}: {one.detail}" for address, one in results.items() if one.verdict is not ProbeVerdict.OK]
-    remedies = "; ".join(dict.fromkeys(_REMEDIES[one.verdict] for one in results.values() if not one.is_usable))
+    findings = [
+        f"{address}: {probe.detail}" for address, probe in results.items() if probe.verdict is not ProbeVerdict.OK
+    ]
+    remedies = "; ".join(dict.fromkeys(_REMEDIES[probe.verdict] for probe in results.values() if not probe.is_usable))
     if not reached:
         return Diagnosis("peers", Severity.BAD, "; ".join(findings), remedies, facts)
-    text = f"{len(around.discovered)} devices of this venue announce themselves; reached: {', '.join(reached)}"
-    outcome = Severity.REMARK if findings else Severity.GOOD
-    return Diagnosis("peers", outcome, "; ".join([text, *findings]), remedies or None, facts)
+    text = f"{len(survey.discovered)} devices of this venue announce themselves; reached: {', '.join(reached)}"
+    severity = Severity.REMARK if findings else Severity.GOOD
+    return Diagnosis("peers", severity, "; ".join([text, *findings]), remedies or None, facts)
 
 
 def _peer_fields(peer: PeerFound) -> dict[str, Json]:
@@ -181,13 +186,13 @@ def _peer_fields(peer: PeerFound) -> dict[str, Json]:
 
 
 def survey_network(
-    own: NodeAnnouncement, here: Sequence[OwnAddress], peers: Sequence[str], prober: Prober
+    own: NodeAnnouncement, local_addresses: Sequence[OwnAddress], peers: Sequence[str], prober: Prober
 ) -> NetworkSurvey:
-    """Announce a probe and listen for it and for this venue's devices, then test links to them; takes a few seconds.
+    """Test multicast with a dummy service, discover the venue's devices and test links to them, in a few seconds.
 
-    Raises `MDNS_ERRORS` where that cannot be. Announces nothing under the device's own name: it may be running.
+    The device's own name is not announced, because it may be running. Raises `MDNS_ERRORS` if mDNS is unavailable.
     """
-    with _mdns(here) as speaker, _mdns(here) as listener:
+    with _mdns(local_addresses) as announcer, _mdns(local_addresses) as listener:
         names: queue.Queue[str] = queue.Queue(DISCOVERED_NAMES_MAX)
         probe = f"{secrets.token_hex(8)}.{PROBE_TYPE}"
 
@@ -198,30 +203,29 @@ def survey_network(
 
         ServiceBrowser(listener, [PROBE_TYPE, SERVICE_TYPE], handlers=[on_change])
         server = f"tapmesh-probe-{probe.split('.', maxsplit=1)[0]}.local."
-        addresses = [own.ip.packed for own in here]
-        register(speaker, ServiceInfo(PROBE_TYPE, probe, port=_PROBE_PORT, server=server, addresses=addresses))
-        heard = _collect_names(names, LISTEN_S)
-        found = [peer for name in sorted(heard) if (peer := _resolve(listener, name, own, here)) is not None]
-    return NetworkSurvey(probe in heard, tuple(found), _probe_all(prober, peers, found))
+        addresses = [own.ip.packed for own in local_addresses]
+        register(announcer, ServiceInfo(PROBE_TYPE, probe, port=_PROBE_PORT, server=server, addresses=addresses))
+        seen = _collect_names(names, LISTEN_S)
+        found = [peer for name in sorted(seen) if (peer := _resolve(listener, name, own, local_addresses)) is not None]
+    return NetworkSurvey(probe in seen, tuple(found), _probe_all(prober, peers, found))
 
 
 def _collect_names(names: queue.Queue[str], seconds: float) -> set[str]:
-    heard: set[str] = set()
-    latest = time.monotonic() + seconds
-    while (left := latest - time.monotonic()) > 0:
+    seen: set[str] = set()
+    deadline = time.monotonic() + seconds
+    while (remaining_s := deadline - time.monotonic()) > 0:
         with suppress(queue.Empty):
-            heard.add(names.get(timeout=left))
-    return heard
+            seen.add(names.get(timeout=remaining_s))
+    return seen
 
 
-def _resolve(zeroconf: Zeroconf, name: str, own: NodeAnnouncement, here: Sequence[OwnAddress]) -> PeerFound | None:
+def _resolve(
+    zeroconf: Zeroconf, name: str, own: NodeAnnouncement, local_addresses: Sequence[OwnAddress]
+) -> PeerFound | None:
     if not name.endswith(SERVICE_TYPE):
         return None
-    with suppress(*MDNS_ERRORS, BadTypeInNameException, ValueError):
-        info = ServiceInfo(SERVICE_TYPE, name)
-        if info.request(zeroconf, _RESOLVE_MS):
-            return parse_peer(info, own, here)
-    return None
+    info = request_service(zeroconf, name, timeout_ms=_RESOLVE_MS)
+    return None if info is None else parse_peer(info, own, local_addresses)
 
 
 def _probe_all(prober: Prober, configured: Sequence[str], found: Sequence[PeerFound]) -> dict[str, ProbeResult]:
@@ -245,7 +249,9 @@ def _probe_all(prober: Prober, configured: Sequence[str], found: Sequence[PeerFo
     near = [peer for peer in found if peer.node == own_node or peer.is_gateway or plain_zone(peer.zone) == zone]
     near.sort(key=lambda peer: (peer.node != own_node, not peer.is_gateway))
     groups = near, [peer for peer in found if peer not in near]
-    batches = [group[at : at + PROBES_AT_ONCE] for group in groups for at in range(0, len(group), PROBES_AT_ONCE)]
+    batches = [
+        group[start : start + PROBES_AT_ONCE] for group in groups for start in range(0, len(group), PROBES_AT_ONCE)
+    ]
     with ThreadPoolExecutor(PROBES_AT_ONCE) as pool:
         results.update(zip(configured, pool.map(probe_configured, configured), strict=True))
         for batch in batches:
@@ -257,8 +263,8 @@ def _probe_all(prober: Prober, configured: Sequence[str], found: Sequence[PeerFo
 
 
 @contextmanager
-def _mdns(here: Sequence[OwnAddress]) -> Iterator[Zeroconf]:
-    zeroconf = open_mdns(here)
+def _mdns(local_addresses: Sequence[OwnAddress]) -> Iterator[Zeroconf]:
+    zeroconf = open_mdns(local_addresses)
     try:
         yield zeroconf
     finally:

@@ -1,4 +1,4 @@
-"""The device's side of enrolment: make keys and a request, accept the authority's answer (mesh.core.enrolment)."""
+"""The device's side of enrolment: create keys and a signing request, then install the authority's response."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ REQUEST_FILE: Final = "request.cbor"
 
 
 class BadName(LocalError):
-    """A device cannot be called that; nothing was made."""
+    """The device name is invalid; nothing was created."""
 
 
 class AlreadyEnrolled(LocalError):
@@ -26,24 +26,24 @@ class AlreadyEnrolled(LocalError):
 
 
 class VenueMismatch(LocalError):
-    """The device's directory belongs to another venue than the answer; nothing was changed."""
+    """The device and the enrolment response belong to different venues; nothing was changed."""
 
 
 def make_device(directory: Path, name: str, *, token: TokenUri | None = None) -> EnrolmentRequest:
-    """Make a device's keys and its request in a new directory; the request's bytes are in `request.cbor`.
+    """Create a new directory with a device's keys and its signing request, `request.cbor`.
 
-    With `token` the log key is made inside that token and never leaves it; the token is tried before anything is made.
+    With `token`, the log key is generated inside that token. The token is checked before anything is created.
     """
     problem = check_device_name(name)
     if problem is not None:
         raise BadName(f"{name!r} cannot be a device's name: {problem}")
-    named = None if token is None else keys.name_token_key(token, f"tapmesh {name}")
+    key_uri = None if token is None else keys.name_token_key(token, f"tapmesh {name}")
     make_new_directory(directory)
     link = keys.create_key_file(directory / keys.LINK_KEY_FILE)
     log = (
         keys.create_key_file(directory / keys.LOG_KEY_FILE)
-        if named is None
-        else keys.create_token_key(directory, named)
+        if key_uri is None
+        else keys.create_token_key(directory, key_uri)
     )
     data = make_request(name, link.public_key, log.public_key, sign_link=link.sign, sign_log=log.sign)
     write_new_file(directory / REQUEST_FILE, data)
@@ -56,16 +56,15 @@ def read_request(path: Path) -> EnrolmentRequest:
 
 
 def require_no_certificate(directory: Path) -> None:
-    """Raise :class:`AlreadyEnrolled` if the device in `directory` has its certificate already."""
     if (directory / keys.CERTIFICATE_FILE).exists():
         raise AlreadyEnrolled(
-            f"the device in {directory} is enrolled already and was not touched; "
-            f"'tapmesh device load' takes newer starters"
+            f"the device in {directory} is enrolled already and was not touched; 'tapmesh device load' imports newer "
+            f"bootstrap bundles"
         )
 
 
 def validate_response(directory: Path, data: bytes) -> EnrolmentResponse:
-    """Check an authority's answer against the keys in `directory`; writes nothing."""
+    """Parse an enrolment response and check it against the keys in `directory`, without writing anything."""
     if not any((directory / name).exists() for name in (keys.LOG_KEY_FILE, keys.LOG_TOKEN_FILE)):
         raise CannotRead(f"there is no device in {directory}: run 'tapmesh device request' first")
     require_no_certificate(directory)
@@ -73,15 +72,15 @@ def validate_response(directory: Path, data: bytes) -> EnrolmentResponse:
     return parse_response(data, link.public_key, log.public_key)
 
 
-def install_certificate(directory: Path, answer: EnrolmentResponse) -> DeviceCertificate:
-    """Write root and certificate, the certificate last: with it there the device is whole. Can be run again."""
+def install_certificate(directory: Path, response: EnrolmentResponse) -> DeviceCertificate:
+    """Write the root certificate, then the device's, which completes enrolment. Safe to retry after a crash."""
     try:
-        keys.write_certificate(directory / keys.ROOT_FILE, answer.root.der)
+        keys.write_certificate(directory / keys.ROOT_FILE, response.root.der)
     except AlreadyExists as error:
-        # A power cut between the two files leaves the root alone; the same answer may finish what it began.
-        if keys.read_certificate(directory / keys.ROOT_FILE, "the venue's root certificate") != answer.root.der:
+        # An interrupted attempt may have written the root certificate already.
+        if keys.read_certificate(directory / keys.ROOT_FILE, "the venue's root certificate") != response.root.der:
             raise VenueMismatch(
-                f"{directory} belongs to another venue than this answer; nothing was changed"
+                f"{directory} belongs to another venue than this enrolment response; nothing was changed"
             ) from error
-    keys.write_certificate(directory / keys.CERTIFICATE_FILE, answer.certificate.der)
-    return answer.certificate
+    keys.write_certificate(directory / keys.CERTIFICATE_FILE, response.certificate.der)
+    return response.certificate

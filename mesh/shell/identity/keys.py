@@ -3,13 +3,13 @@
 ::
 
     DIR/link.key     PKCS #8 PEM, Ed25519, mode 0600: TLS
-    DIR/log.key      PKCS #8 PEM, Ed25519, mode 0600: signs entries (behind the Signer port); or instead of it
-    DIR/log.pkcs11   where that key is inside a token (RFC 7512), mode 0600
-    DIR/request.cbor what the authority signs (mesh.core.enrolment)
+    DIR/log.key      PKCS #8 PEM, Ed25519, mode 0600: signs log entries
+    DIR/log.pkcs11   instead of log.key: the key's URI in a token (RFC 7512), mode 0600
+    DIR/request.cbor the signing request (mesh.core.enrolment)
     DIR/root.pem     the venue's root certificate
-    DIR/device.pem   this device's certificate; written last, so it is there only when the device is whole
+    DIR/device.pem   this device's certificate; written last, so its presence means that enrolment is complete
 
-Private keys are made here and never leave.
+Private keys are generated on the device and never leave it.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ class NotEnrolled(LocalError):
 
 
 class KeysDoNotMatch(LocalError):
-    """The certificate in a device's directory binds other keys than the key files hold."""
+    """The device's private keys do not match its certificate."""
 
 
 class TwoLogKeys(LocalError):
-    """The directory names a key file and a token; which one the device is cannot be guessed."""
+    """The directory has both a log key file and a token URI."""
 
 
 class TokenLibraryMissing(LocalError):
@@ -82,7 +82,7 @@ class FileKey:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """An enrolled device as its directory holds it, keys and certificate checked against each other."""
+    """An enrolled device's certificates, and the signer for its log key. See :func:`load_identity`."""
 
     directory: Path
     root: VenueRoot
@@ -91,7 +91,7 @@ class Identity:
 
 
 def create_key_file(path: Path) -> LogSigner:
-    """Make a new Ed25519 key in `path` (0600, durable) and return its signer; never overwrites."""
+    """Durably create an Ed25519 key file (mode 0600) and return its signer. Raises `LocalError` if it exists."""
     key = Ed25519PrivateKey.generate()
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     write_new_file(path, pem, private=True)
@@ -104,19 +104,19 @@ def load_private_key(path: Path) -> Ed25519PrivateKey:
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise CannotRead(f"{path} does not hold a private key: restore it, or enrol the device anew") from error
+        raise CannotRead(f"{path} does not hold a private key: restore it, or enrol the device again") from error
     if not isinstance(key, Ed25519PrivateKey):
-        raise CannotRead(f"{path} holds a private key that is not Ed25519: restore it, or enrol the device anew")
+        raise CannotRead(f"{path} holds a private key that is not Ed25519: restore it, or enrol the device again")
     return key
 
 
 def load_signer(path: Path) -> LogSigner:
-    """The signer over a key file; same errors as :func:`load_private_key`."""
+    """Return a signer for a key file. Raises the same errors as :func:`load_private_key`."""
     return LogSigner(FileKey(load_private_key(path).private_bytes_raw()))
 
 
 def load_log_signer(directory: Path) -> LogSigner:
-    """The signer over the device's log key, in its file or in its token; the errors of either."""
+    """Return a signer for the device's log key, in a file or a token. Raises `LocalError` if it is unavailable."""
     token_file = directory / LOG_TOKEN_FILE
     if not token_file.exists():
         return load_signer(directory / LOG_KEY_FILE)
@@ -125,25 +125,25 @@ def load_log_signer(directory: Path) -> LogSigner:
             f"{directory} has a log key in a file ({LOG_KEY_FILE}) and one in a token ({LOG_TOKEN_FILE}). Nothing was "
             f"signed. Move away the one that is not in the device's certificate"
         )
-    text = read_private_file(token_file, bytes_max=TOKEN_URI_CHARS_MAX, meaning="where the log key's token is")
+    text = read_private_file(token_file, bytes_max=TOKEN_URI_CHARS_MAX, meaning="the log key's token URI")
     uri = parse_token_uri(text.decode("utf-8", "replace").strip())
     with _token_library():
-        from mesh.shell.identity.pkcs11 import open_key  # noqa: PLC0415  only where a token is
+        from mesh.shell.identity.pkcs11 import open_key  # noqa: PLC0415  optional dependency
     return LogSigner(open_key(uri))
 
 
 def name_token_key(uri: TokenUri, label: str) -> TokenUri:
-    """Check the token for a new log key and give that key its name; writes nothing, here or there."""
+    """Check that the token is suitable and return the URI for a new log key, without writing anything."""
     with _token_library():
-        from mesh.shell.identity.pkcs11 import make_key_uri  # noqa: PLC0415  only where a token is
+        from mesh.shell.identity.pkcs11 import make_key_uri  # noqa: PLC0415  optional dependency
     return make_key_uri(uri, label)
 
 
 def create_token_key(directory: Path, uri: TokenUri) -> LogSigner:
-    """Note the address from :func:`name_token_key` in the device's directory, then make the key in the token."""
+    """Save the URI from :func:`name_token_key` in `directory`, generate the key in the token and return its signer."""
     write_new_file(directory / LOG_TOKEN_FILE, f"{uri}\n".encode(), private=True)
     with _token_library():
-        from mesh.shell.identity.pkcs11 import make_key  # noqa: PLC0415  only where a token is
+        from mesh.shell.identity.pkcs11 import make_key  # noqa: PLC0415  optional dependency
     return LogSigner(make_key(uri))
 
 
@@ -165,7 +165,7 @@ def write_certificate(path: Path, der: bytes) -> None:
 
 
 def read_certificate(path: Path, meaning: str) -> bytes:
-    """Read a PEM certificate and return its DER, unchecked."""
+    """Return a PEM certificate as unverified DER. Raises :class:`CannotRead`, describing the file as `meaning`."""
     pem = read_file(path, bytes_max=_PEM_BYTES_MAX, meaning=meaning)
     try:
         return x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
@@ -174,10 +174,10 @@ def read_certificate(path: Path, meaning: str) -> bytes:
 
 
 def load_identity(directory: Path) -> Identity:
-    """Open an enrolled device's directory and check that it belongs together.
+    """Load an enrolled device's keys and certificates, and check that they match.
 
     Raises :class:`NotEnrolled`, :class:`KeysDoNotMatch`, :class:`CannotRead`, :class:`KeyFileExposed`, or a
-    `PeerError` where a certificate breaks a rule.
+    `PeerError` if a certificate is invalid.
     """
     if not (directory / CERTIFICATE_FILE).exists():
         raise NotEnrolled(
@@ -192,6 +192,6 @@ def load_identity(directory: Path) -> Identity:
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):
         raise KeysDoNotMatch(
             f"the keys in {directory} are not the ones its certificate binds: files of two devices were mixed. "
-            f"Restore the device's own files, or enrol it anew; its signed sales stay valid either way."
+            f"Restore the device's own files, or enrol it again; its signed sales stay valid either way."
         )
     return Identity(directory, root, certificate, signer)

@@ -1,19 +1,17 @@
-"""The log key inside a token (PKCS #11 2.40 with the Ed25519 of 3.0): made there, used there, never outside.
+"""A log key that is generated and used inside a hardware token (PKCS #11 2.40, with Ed25519 from 3.0).
 
-What this module knows about tokens, and the standard leaves to them or to us:
+Token behaviour that shapes this module:
 
-* Logging in counts for all sessions of a process and ends with any logout, so there is one session for each token, kept
-  until the process ends. Libraries are opened without locks of their own (`C_Initialize(NULL)`): one call at a time.
-* SoftHSM uses the OpenSSL that Python's `ssl` uses, and leaves errors in its queue, which `ssl` then takes for its own
-  ("no such engine" from a good certificate). The queue belongs to a thread, so tokens have a thread of their own.
-* Tokens lock themselves after a few wrong PINs. A program that is restarted again and again must not use them up: the
-  last try is left to people.
-* `CKA_EC_POINT` comes as an OCTET STRING (SoftHSM) or as 32 bare bytes (OP-TEE and others).
-* `CKA_EC_PARAMS` names the curve by its object identifier, or as text, which is all that a YubiHSM 2 takes.
-* Every signature is verified before it leaves here. A faulty one in a log is taken as proof against its author, and a
-  fault during Ed25519 signing gives the key away.
+* A login covers all sessions of a process and any logout ends it, so each token has one session until the process
+  exits. Libraries are initialised without locking (`C_Initialize(NULL)`), so calls are serialised.
+* SoftHSM shares OpenSSL with Python's `ssl` and leaves entries in its thread-local error queue, which `ssl` then raises
+  ("no such engine" for a valid certificate). All token calls therefore run on a dedicated thread.
+* Tokens lock after a few wrong PINs. A restart loop must not cause that, so the final attempt is left to the operator.
+* `CKA_EC_POINT` is an OCTET STRING (SoftHSM) or 32 raw bytes (OP-TEE and others).
+* `CKA_EC_PARAMS` names the curve by object identifier or by name; a YubiHSM 2 accepts only the name.
+* Every signature is verified before use. A faulty one would incriminate its author, and could leak the Ed25519 key.
 
-Used through :mod:`mesh.shell.identity.keys`; the library `python-pkcs11` is needed where a token is, and only there.
+:mod:`mesh.shell.identity.keys` imports this module lazily, because `python-pkcs11` is optional.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ import nacl.bindings
 import nacl.exceptions
 import pkcs11
 from pkcs11 import Attribute, KeyType, Mechanism, MechanismFlag, ObjectClass, TokenFlag
-from pkcs11 import exceptions as said
+from pkcs11 import exceptions as errors
 from pkcs11.types import SignMixin
 
 from mesh.errors import LocalError
@@ -46,16 +44,16 @@ _POINT_HEADER: Final = bytes.fromhex("0420")
 """DER of an OCTET STRING of 32 bytes."""
 _SELF_TEST: Final = b"tapmesh/token-self-test/1"
 _TOKEN_MISSING: Final = (
-    said.DeviceRemoved,
-    said.KeyHandleInvalid,
-    said.NoSuchToken,
-    said.ObjectHandleInvalid,
-    said.SessionClosed,
-    said.SessionHandleInvalid,
-    said.TokenNotPresent,
-    said.UserNotLoggedIn,
+    errors.DeviceRemoved,
+    errors.KeyHandleInvalid,
+    errors.NoSuchToken,
+    errors.ObjectHandleInvalid,
+    errors.SessionClosed,
+    errors.SessionHandleInvalid,
+    errors.TokenNotPresent,
+    errors.UserNotLoggedIn,
 )
-_WRONG_PIN: Final = (said.PinIncorrect, said.PinInvalid, said.PinLenRange)
+_WRONG_PIN: Final = (errors.PinIncorrect, errors.PinInvalid, errors.PinLenRange)
 _NOTHING_SIGNED: Final = (
     "Nothing was signed. A tap that was under way is finished from its stored intent when the program runs again"
 )
@@ -63,23 +61,23 @@ _NOTHING_SIGNED: Final = (
 _Result = TypeVar("_Result")
 _token_thread = ThreadPoolExecutor(1, "pkcs11")
 _sessions: dict[tuple[str, bytes], pkcs11.Session] = {}
-"""By library and serial number. A login belongs to the process (PKCS #11, 5.6), so this does too."""
+"""Sessions by (library, serial number). Global, because login state is per process (PKCS #11, 5.6)."""
 
 
 class TokenUnavailable(KeyFailed):
-    """The token is not there, or does not let us in; nothing was signed."""
+    """The token is absent or denies access; nothing was signed."""
 
 
 class TokenLocked(TokenUnavailable):
-    """The token takes no PIN any more, or has one last try left, which is for people."""
+    """The token is locked, or has only its final PIN attempt left."""
 
 
 class PinRefused(TokenUnavailable):
-    """The token says that the PIN is wrong."""
+    """The token rejected the PIN."""
 
 
 class PinMissing(LocalError):
-    """Nobody said what the token's PIN is."""
+    """No PIN is configured."""
 
 
 class NoKeyInToken(TokenUnavailable):
@@ -87,7 +85,7 @@ class NoKeyInToken(TokenUnavailable):
 
 
 class TokenUnsupported(LocalError):
-    """The token cannot hold a log key as it must be held; no key was left in it."""
+    """The token cannot provide a non-extractable Ed25519 key; no key was left in it."""
 
 
 class WrongSignature(KeyFailed):
@@ -95,8 +93,7 @@ class WrongSignature(KeyFailed):
 
 
 class TokenKey:
-    """An Ed25519 key in a token; implements :class:`mesh.shell.identity.signers.RawKey`. Safe to use from several
-    threads."""
+    """A thread-safe :class:`~mesh.shell.identity.signers.RawKey` inside a token."""
 
     __slots__ = ("_private", "_public_key", "_uri")
 
@@ -106,23 +103,22 @@ class TokenKey:
 
     @property
     def public_key(self) -> bytes:
-        """The 32-byte Ed25519 public key."""
         return self._public_key
 
     @property
     def uri(self) -> TokenUri:
-        """Where it is found again, for the device's directory."""
         return self._uri
 
     def sign(self, message: bytes) -> bytes:
-        """The 64-byte signature, verified; raises :class:`TokenUnavailable` or :class:`WrongSignature`."""
+        """Return a verified signature, or raise :class:`TokenUnavailable` or :class:`WrongSignature`."""
         signature = _call_token(self._uri, lambda: self._private.sign(message, mechanism=Mechanism.EDDSA))
         try:
             nacl.bindings.crypto_sign_open(signature + message, self._public_key)
         except (nacl.exceptions.BadSignatureError, nacl.exceptions.ValueError) as error:
             raise WrongSignature(
-                f"{self._uri.display_name} returned a signature that does not verify. {_NOTHING_SIGNED}. Do not use this token "
-                f"again: a faulty signature may have given its key away. Enrol the device anew with another one"
+                f"{self._uri.display_name} returned a signature that does not verify. {_NOTHING_SIGNED}. Do not use "
+                f"this token again: a faulty signature may have leaked its key. Enrol the device again with another "
+                f"one"
             ) from error
         return signature
 
@@ -131,22 +127,21 @@ class TokenKey:
 
 
 def open_key(uri: TokenUri) -> TokenKey:
-    """The key that a device's directory names, ready to sign; raises :class:`TokenUnavailable`, :class:`PinMissing`."""
+    """Log in and open an existing key. Raises :class:`TokenUnavailable` or :class:`PinMissing`."""
     pin = _read_pin(uri)
     private, point = _call_token(uri, lambda: _find_key(uri, pin))
     return TokenKey(uri, private, _public_key(uri, point))
 
 
 def make_key_uri(uri: TokenUri, label: str) -> TokenUri:
-    """Give a key that is still to be made its id and label, and name the token that is there now by its serial.
+    """Complete `uri` with the token's serial number, a label and a random key id, without writing anything.
 
-    Raises as :func:`open_key` does, and :class:`TokenUnsupported` if the token knows no Ed25519: before anything is
-    written.
+    Raises the errors of :func:`open_key`, and :class:`TokenUnsupported` if the token lacks Ed25519.
     """
     if uri.id is not None:
         raise LocalError(
             "the URI names a key (id=...), but a device makes a new one: a key that was used before may have signed "
-            "what nobody remembers. Leave the id out; nothing was done"
+            "unknown entries. Leave the id out; nothing was done"
         )
     pin = _read_pin(uri)
     serial = _call_token(uri, lambda: _check_token(uri, pin)) or uri.serial
@@ -154,13 +149,13 @@ def make_key_uri(uri: TokenUri, label: str) -> TokenUri:
 
 
 def make_key(uri: TokenUri) -> TokenKey:
-    """Make the key that :func:`make_key_uri` named: in the token, for ever, and so that it cannot be read."""
+    """Generate a persistent, non-extractable key at a URI from :func:`make_key_uri`."""
     pin = _read_pin(uri)
     _call_token(uri, lambda: _generate(uri, pin))
     return open_key(uri)
 
 
-# -- Inside: all on the one thread -------------------------------------------------------------------------------------
+# -- Token access ------------------------------------------------------------------------------------------------------
 
 
 def _check_token(uri: TokenUri, pin: str) -> str:
@@ -178,23 +173,23 @@ def _check_token(uri: TokenUri, pin: str) -> str:
 
 def _generate(uri: TokenUri, pin: str) -> None:
     _get_session(uri, pin)
-    # A session that may write, only for this: login is the process's, and closing a session would end it for all.
+    # This read-write session stays open, because closing it would log out the whole process.
     session = _find_token(uri).open(rw=True)
     by_identifier, by_name = ED25519_PARAMETERS
     try:
         public, private = _key_pair(session, uri, by_identifier)
-    except pkcs11.PKCS11Error as refused:
+    except pkcs11.PKCS11Error as first_error:
         try:
             public, private = _key_pair(session, uri, by_name)
         except pkcs11.PKCS11Error:
-            raise refused from None
-    stays = private[Attribute.SENSITIVE] and private[Attribute.LOCAL] and not private[Attribute.EXTRACTABLE]
-    if not stays:
+            raise first_error from None
+    is_protected = private[Attribute.SENSITIVE] and private[Attribute.LOCAL] and not private[Attribute.EXTRACTABLE]
+    if not is_protected:
         private.destroy()
         public.destroy()
         raise TokenUnsupported(
-            f"{uri.display_name} made a key that could be read out of it, against what it was asked for. The key was "
-            f"destroyed; use another token, or a key file"
+            f"{uri.display_name} made a key that could be read out of it, although a non-extractable key was "
+            f"requested. The key was destroyed; use another token, or a key file"
         )
 
 
@@ -215,12 +210,12 @@ def _find_key(uri: TokenUri, pin: str) -> tuple[SignMixin, object]:
     private = _find_object(session, uri, ObjectClass.PRIVATE_KEY)
     public = _find_object(session, uri, ObjectClass.PUBLIC_KEY)
     if not isinstance(private, SignMixin):
-        raise NoKeyInToken(f"the device's key in {uri.display_name} is not one that may sign. {_NOTHING_SIGNED}")
+        raise NoKeyInToken(f"the device's key in {uri.display_name} is not a signing key. {_NOTHING_SIGNED}")
     return private, public[Attribute.EC_POINT]
 
 
 def _call_token(uri: TokenUri, work: Callable[[], _Result]) -> _Result:
-    """Run `work` on the tokens' thread; what the library raises becomes an error that says what to do."""
+    """Run `work` on the token thread, translating library errors into actionable ones."""
     try:
         return _token_thread.submit(work).result()
     except pkcs11.PKCS11Error as error:
@@ -229,7 +224,7 @@ def _call_token(uri: TokenUri, work: Callable[[], _Result]) -> _Result:
 
 
 def _forget_sessions(uri: TokenUri) -> None:
-    """The next caller opens new ones: after an error nobody can tell what a session is still good for."""
+    """Drop a library's cached sessions, whose state is unknown after an error."""
     for key in [key for key in _sessions if key[0] == str(uri.module)]:
         del _sessions[key]
 
@@ -245,7 +240,7 @@ def _find_token(uri: TokenUri) -> pkcs11.Token:
             f"there are {len(found)} tokens like {uri.display_name}: name one by its serial. {_NOTHING_SIGNED}"
         )
     if not found:
-        raise said.NoSuchToken
+        raise errors.NoSuchToken
     return found[0]
 
 
@@ -256,7 +251,7 @@ def _get_session(uri: TokenUri, pin: str) -> pkcs11.Session:
         require_pin_may_be_tried(uri, token.flags)
         try:
             _sessions[key] = token.open(user_pin=pin)
-        except said.UserAlreadyLoggedIn:
+        except errors.UserAlreadyLoggedIn:
             _sessions[key] = token.open()
     return _sessions[key]
 
@@ -267,21 +262,21 @@ def require_pin_may_be_tried(uri: TokenUri, flags: TokenFlag) -> None:
         raise _locked_error(uri)
     if flags & TokenFlag.USER_PIN_FINAL_TRY:
         raise TokenLocked(
-            f"{uri.display_name} has one try left before it locks itself, so no PIN was tried. {_NOTHING_SIGNED}. Put the right "
-            f"PIN in its place, log in to the token once by hand, for example with pkcs11-tool --login, then start the "
-            f"program again"
+            f"{uri.display_name} has one try left before it locks itself, so no PIN was tried. {_NOTHING_SIGNED}. "
+            f"Correct the configured PIN, log in to the token once by hand, for example with pkcs11-tool --login, "
+            f"then start the program again"
         )
 
 
 def _find_object(session: pkcs11.Session, uri: TokenUri, kind: ObjectClass) -> pkcs11.Object:
     assert uri.id is not None, "a device's directory names its key by its id"
-    wanted = {Attribute.CLASS: kind, Attribute.KEY_TYPE: KeyType.EC_EDWARDS, Attribute.ID: uri.id}
-    found = list(session.get_objects(wanted))
+    template = {Attribute.CLASS: kind, Attribute.KEY_TYPE: KeyType.EC_EDWARDS, Attribute.ID: uri.id}
+    found = list(session.get_objects(template))
     if len(found) != 1:
-        half = kind.name.lower().replace("_", " ")
+        key_class = kind.name.lower().replace("_", " ")
         raise NoKeyInToken(
-            f"{uri.display_name} holds {len(found)} Ed25519 {half}s of id {uri.id.hex()}, where the device's one should be. "
-            f"{_NOTHING_SIGNED}. Put in the device's own token; if its key was deleted, enrol the device anew"
+            f"{uri.display_name} holds {len(found)} Ed25519 {key_class}s of id {uri.id.hex()}, instead of exactly "
+            f"one. {_NOTHING_SIGNED}. Insert the device's own token; if its key was deleted, enrol the device again"
         )
     return found[0]
 
@@ -293,7 +288,7 @@ def _public_key(uri: TokenUri, point: object) -> bytes:
         case bytes() if len(point) == 34 and point.startswith(_POINT_HEADER):
             return point[2:]
         case _:
-            raise TokenUnsupported(f"{uri.display_name} shows a public key in a form that is not known here: {point!r}")
+            raise TokenUnsupported(f"{uri.display_name} returned a public key in an unsupported format: {point!r}")
 
 
 def _read_pin(uri: TokenUri) -> str:
@@ -304,37 +299,37 @@ def _read_pin(uri: TokenUri) -> str:
         pin = os.environ.get(PIN_VARIABLE, "")
     if not pin:
         raise PinMissing(
-            f"{uri.display_name} needs its PIN: put it into a file of mode 0600 and name that in the URI (pin-source=/path), "
-            f"or set {PIN_VARIABLE}. Nothing was signed"
+            f"{uri.display_name} needs its PIN: put it into a file of mode 0600 and name that in the URI "
+            f"(pin-source=/path), or set {PIN_VARIABLE}. Nothing was signed"
         )
     return pin
 
 
 def _locked_error(uri: TokenUri) -> TokenLocked:
     return TokenLocked(
-        f"{uri.display_name} is locked after too many wrong PINs. {_NOTHING_SIGNED}. Whoever has its security officer's PIN can "
-        f"unlock it (pkcs11-tool --init-pin); what was signed before stays good"
+        f"{uri.display_name} is locked after too many wrong PINs. {_NOTHING_SIGNED}. Unlock it with the security "
+        f"officer's PIN (pkcs11-tool --init-pin); earlier signatures stay valid"
     )
 
 
 def _translate_error(uri: TokenUri, error: pkcs11.PKCS11Error) -> KeyFailed:
     name = type(error).__name__
     match error:
-        case said.PinLocked():
+        case errors.PinLocked():
             return _locked_error(uri)
         case _ if isinstance(error, _WRONG_PIN):
             where = f"in {uri.pin_source}" if uri.pin_source else f"in {PIN_VARIABLE}"
             return PinRefused(
-                f"{uri.display_name} refuses the PIN {where}. {_NOTHING_SIGNED}. Correct it before the next start: after a few "
-                f"wrong ones the token locks itself"
+                f"{uri.display_name} refuses the PIN {where}. {_NOTHING_SIGNED}. Correct it before the next start: "
+                f"after a few wrong ones the token locks itself"
             )
         case _ if isinstance(error, _TOKEN_MISSING):
             return TokenUnavailable(
-                f"{uri.display_name} is not there, or was logged out ({name}). {_NOTHING_SIGNED}. Put the token in, check that "
-                f"{uri.module} finds it, then start the program again"
+                f"{uri.display_name} is not there, or was logged out ({name}). {_NOTHING_SIGNED}. Insert the token, "
+                f"check that {uri.module} finds it, then start the program again"
             )
         case _:
             return TokenUnavailable(
-                f"{uri.display_name} cannot be used through {uri.module}: {name} {error}. {_NOTHING_SIGNED}. Check the library, "
-                f"its settings and the token, then start the program again"
+                f"{uri.display_name} cannot be used through {uri.module}: {name} {error}. {_NOTHING_SIGNED}. Check "
+                f"the library, its settings and the token, then start the program again"
             )

@@ -1,16 +1,16 @@
-"""Where a key inside a token is found: the part of RFC 7512 (PKCS #11 URIs) that a device needs.
+"""Parser for the subset of PKCS #11 URIs (RFC 7512) that locates a device's key.
 
 ::
 
     pkcs11:token=LABEL;serial=SERIAL;object=LABEL;id=%01%02?module-path=/usr/lib/softhsm/libsofthsm2.so&pin-source=...
 
-* `module-path` is required: the token's library, an absolute path. It runs inside this program, so whoever may write
-  the URI may do what the device may.
-* `token` or `serial` is required: which token; what is given must match.
-* `object` and `id` name the key; a device's directory always holds the id.
-* `pin-source` is a file (an absolute path or `file:` URI). `pin-value` is refused: a PIN on a command line is seen by
-  every user of the machine, and in a file beside the key's address it protects nothing.
-* Any other attribute is refused: it might have said that another key is meant.
+* `module-path` is required: the absolute path of the token's library. It is loaded into this process, so control of
+  the URI means control of the device.
+* `token` or `serial` is required. Each one given must match.
+* `object` and `id` identify the key. The URI in a device directory always has an id.
+* `pin-source` is an absolute path or a `file:` URI. `pin-value` is rejected: other users can see a command line, and a
+  PIN stored with the URI protects nothing.
+* Other attributes are rejected, because ignoring one could select the wrong key.
 """
 
 from __future__ import annotations
@@ -33,25 +33,24 @@ _BROKEN_PERCENT: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
 
 
 class BadTokenUri(LocalError):
-    """The text is not the address of a key in a token; nothing was done."""
+    """The text is not a supported PKCS #11 URI."""
 
 
 @dataclass(frozen=True, slots=True)
 class TokenUri:
-    """One token, and the key in it once there is one."""
+    """The location of a token and, optionally, of a key in it."""
 
     module: Path
     token: str | None = None
     serial: str | None = None
     label: str | None = None
-    """Attribute `object`: what tools show beside the key."""
+    """The `object` attribute: the key's display name."""
     id: bytes | None = None
     """CKA_ID, the same on the private and on the public key."""
     pin_source: Path | None = None
 
     @property
     def display_name(self) -> str:
-        """The token, for people."""
         parts = [] if self.token is None else [f"{self.token!r}"]
         parts += [] if self.serial is None else [f"(serial {self.serial})"]
         return " ".join(["the token", *parts])
@@ -68,7 +67,7 @@ class TokenUri:
 
 
 def parse_token_uri(text: str) -> TokenUri:
-    """Read a URI, or raise :class:`BadTokenUri` with what is wrong; a PIN in it is not repeated in the error."""
+    """Parse a URI, or raise :class:`BadTokenUri`. Error messages never contain a PIN."""
     scheme, colon, rest = text.partition(":")
     if len(text) > TOKEN_URI_CHARS_MAX or f"{scheme.lower()}{colon}" != SCHEME:
         raise BadTokenUri(f"a key in a token is named by a URI like {SCHEME}token=bar?module-path=/usr/lib/softhsm/…")
@@ -77,7 +76,7 @@ def parse_token_uri(text: str) -> TokenUri:
     query = dict(_attributes(query_text, "&", _QUERY_ATTRIBUTES))
     if "pin-value" in query:
         raise BadTokenUri(
-            "a PIN does not belong into a URI (pin-value): other users see it in the list of processes. Put it into a "
+            "a PIN does not belong in a URI (pin-value): other users see it in the list of processes. Put it into a "
             "file of mode 0600 and name that (pin-source=/path), or set TAPMESH_PKCS11_PIN; then change the PIN"
         )
     if "token" not in path and "serial" not in path:

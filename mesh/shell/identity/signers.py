@@ -1,7 +1,7 @@
-"""The Signer port over any key: what was signed is remembered here, wherever the key is kept.
+"""A signer that refuses to sign two entries at one log position, wherever its key is stored.
 
-The memory is shared by nobody: a copy of a signer could sign what the original signed already, so a signer cannot be
-copied, pickled, or used in a forked child (which has a copy of all of its parent's memory).
+That guard is in-memory state, which a duplicate would not share. A signer therefore cannot be copied, pickled or used
+in a forked child process.
 """
 
 from __future__ import annotations
@@ -16,28 +16,26 @@ from mesh.errors import LocalError
 
 
 class RawKey(Protocol):
-    """A bare Ed25519 key: a file's, or a token's. Only :class:`LogSigner` holds one."""
+    """An unguarded Ed25519 key in a file or a token, to be used only by :class:`LogSigner`."""
 
     @property
     def public_key(self) -> bytes:
-        """32 bytes."""
-        ...
+        """The 32-byte public key."""
 
     def sign(self, message: bytes) -> bytes:
-        """The 64-byte signature of any message, or a `LocalError` where the key cannot be used now."""
-        ...
+        """Return the 64-byte signature, or raise `LocalError` if the key is unavailable."""
 
 
 class KeyFailed(LocalError):
-    """The key gave something that is not a signature, or cannot be used any more; nothing was signed."""
+    """The key is unusable or returned a malformed signature; nothing was signed."""
 
 
 class SignerUsedAfterFork(RefusedToSign):
-    """The signer belongs to the process that made it, and this is another one."""
+    """The signer was created by another process."""
 
 
 class LogSigner:
-    """Implements :class:`mesh.ports.Signer` for one process; made by :func:`mesh.shell.identity.keys.load_identity`."""
+    """The thread-safe implementation of :class:`mesh.ports.Signer`."""
 
     __slots__ = ("_key", "_lock", "_memory", "_process")
 
@@ -49,7 +47,6 @@ class LogSigner:
 
     @property
     def public_key(self) -> bytes:
-        """The 32-byte Ed25519 public key."""
         return self._key.public_key
 
     def sign_entry(self, *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
@@ -61,12 +58,12 @@ class LogSigner:
             )
 
     def next_seq(self, log_id: bytes) -> int | None:
-        """The only seq that can be signed next in this log; `None` if nothing can."""
+        """Return the only seq that may be signed next in this log, or None if there is none."""
         with self._lock:
             return self._memory.next_seq(log_id)
 
     def sign(self, domain: Domain, message: bytes) -> bytes:
-        """Sign a card seal, a receipt or a request; anything else raises :class:`mesh.core.signing.NotAStatement`."""
+        """Sign a message other than a log entry, such as a wristband record, under a domain separation tag."""
         statement = encode_statement(domain, message)
         with self._lock:
             self._require_own_process()
@@ -84,13 +81,13 @@ class LogSigner:
     def _require_own_process(self) -> None:
         if os.getpid() != self._process:
             raise SignerUsedAfterFork(
-                f"process {os.getpid()} asked to sign with a signer of process {self._process}, which goes on by "
-                f"itself: both could sign one seq, and that is proof against this device. Nothing was signed. "
-                f"Let each process open its own device; please report it"
+                f"process {os.getpid()} asked to sign with a signer of process {self._process}, which may still use "
+                f"it: both could sign one seq, which would fork this device's log. Nothing was signed. Let each "
+                f"process open its own device; please report it"
             )
 
     def __reduce__(self) -> NoReturn:
-        raise TypeError("a signer is not copied: each copy would sign what the other one signed already")
+        raise TypeError("a signer is not copied: two copies could sign different entries with one seq")
 
     def __repr__(self) -> str:
         return f"LogSigner(public_key={self.public_key.hex()})"

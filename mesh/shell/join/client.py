@@ -1,12 +1,12 @@
-"""`tapmesh join CODE`: a device with nothing but its code becomes a member of its venue.
+"""The client of `tapmesh join CODE`, which enrols a device using only a one-time code.
 
-Steps, each durable before the next, so that the same command goes on wherever a crash or a lost connection left it:
+Each step is durable before the next, so repeating the command resumes after a crash or a lost connection:
 
-1. whoever answers shows a certificate that fits the code's pin; only then the secret is told (inside TLS),
-2. the device learns who it will be, makes its keys and its request in a new directory (whole or not at all),
-3. its certificate and the venue's root are written, the certificate last,
-4. the starter is stored: the venue document and the devices known so far,
-5. its settings file is written with its zone, unless there is one.
+1. Check the server's certificate against the pin in the code, and only then send the secret.
+2. Receive the assigned name, and atomically create the device directory with keys and a signing request.
+3. Write the venue's root certificate, then the device's certificate.
+4. Import the bootstrap bundle: the venue configuration and the devices enrolled so far.
+5. Write the zone to the settings file, unless that file exists.
 """
 
 from __future__ import annotations
@@ -48,21 +48,21 @@ from mesh.shell.system.files import CannotRead, read_file, rename_into_place
 from mesh.views.device_views import DeviceViews
 
 SEARCH_S: Final = 20.0
-"""How long an office is looked for on the local network."""
+"""Timeout for discovering the office."""
 _RESPONSE_S_MAX: Final = 120.0
-"""The office signs for one device at a time; forty that ask at once wait for each other."""
+"""Generous, because the office signs one request at a time and forty devices may be queued."""
 
 
 class NoOffice(LocalError):
-    """Nobody who takes devices in was found; nothing was sent."""
+    """No join server was found; nothing was sent."""
 
 
 class WrongOffice(PeerError):
-    """Who answered is not the office that this code is for; nothing was told to it."""
+    """The server is not the office that issued this code, or its response is inconsistent."""
 
 
 class DeviceMismatch(LocalError):
-    """The directory is another device's than the one this code is for."""
+    """The directory and the code belong to different devices."""
 
 
 class KeyNotInToken(LocalError):
@@ -71,7 +71,7 @@ class KeyNotInToken(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class JoinResult:
-    """What came of it. `entries` is how many the starter brought that were not here yet."""
+    """A completed join. `entries` is the number of entries imported from the bootstrap bundle."""
 
     certificate: DeviceCertificate
     venue_fingerprint: str
@@ -85,36 +85,36 @@ async def join_venue(
     *,
     at: Endpoint | None,
     interface: str | None,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
     token: TokenUri | None = None,
 ) -> JoinResult:
-    """Join with `code` as the device in `directory`; can be repeated after any failure. Errors say what to do.
+    """Enrol the device in `directory` with the office `at`, or one found by mDNS. Safe to retry after any failure.
 
-    With `token` the key that signs sales is made inside that token.
+    With `token`, the log key is generated inside that token.
     """
     if at is not None:
-        joined = await _try_endpoint(at, code, directory, token, tell)
-        if joined is None:
+        result = await _try_endpoint(at, code, directory, token, report)
+        if result is None:
             raise NoOffice(f"nobody answers at {at}: is 'tapmesh venue welcome' running there? Nothing was sent")
-        return joined
-    failed: PeerError | None = None
+        return result
+    last_error: PeerError | None = None
     async with discover_offices(interface) as announced:
-        latest = trio.current_time() + SEARCH_S
+        deadline = trio.current_time() + SEARCH_S
         while True:
-            with trio.move_on_at(latest) as search:
+            with trio.move_on_at(deadline) as search:
                 endpoints = await announced.receive()
             if search.cancelled_caught:
                 break
             for endpoint in endpoints:
                 try:
-                    joined = await _try_endpoint(endpoint, code, directory, token, tell)
+                    result = await _try_endpoint(endpoint, code, directory, token, report)
                 except (WrongOffice, ConnectionLost) as error:
-                    failed = error
+                    last_error = error
                 else:
-                    if joined is not None:
-                        return joined
-    if failed is not None:
-        raise failed
+                    if result is not None:
+                        return result
+    if last_error is not None:
+        raise last_error
     raise NoOffice(
         "no office of this code's venue was found on this network; nothing was sent. On the authority's machine run "
         "'tapmesh venue welcome'. If it runs there, this network keeps devices from finding each other: give its "
@@ -123,10 +123,10 @@ async def join_venue(
 
 
 async def _try_endpoint(
-    endpoint: Endpoint, code: JoinCode, directory: Path, token: TokenUri | None, tell: Callable[[str], None]
+    endpoint: Endpoint, code: JoinCode, directory: Path, token: TokenUri | None, report: Callable[[str], None]
 ) -> JoinResult | None:
-    """Join at one address; None where nobody answers."""
-    tell(f"asking {endpoint}")
+    """Join through one address, or return None if it is unreachable."""
+    report(f"asking {endpoint}")
     stream = await _connect(endpoint)
     if stream is None:
         return None
@@ -149,26 +149,26 @@ async def _connect(endpoint: Endpoint) -> JoinStream | None:
 async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None) -> JoinResult:
     venue_id = await _verify_office(stream, code)
     _require_no_other_venue(directory, venue_id)
-    await stream.send(encode_secret(code.secret), patience_s=JOIN_STEP_S_MAX)
-    place = parse_assignment(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX, patience_s=JOIN_STEP_S_MAX))
-    await trio.to_thread.run_sync(_prepare_directory, directory, place, token)
+    await stream.send(encode_secret(code.secret), timeout_s=JOIN_STEP_S_MAX)
+    assignment = parse_assignment(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX))
+    await trio.to_thread.run_sync(_prepare_directory, directory, assignment, token)
     request = read_file(directory / REQUEST_FILE, bytes_max=REQUEST_BYTES_MAX, meaning="this device's request")
-    await stream.send(request, patience_s=JOIN_STEP_S_MAX)
-    data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, patience_s=_RESPONSE_S_MAX)
-    answer = await trio.to_thread.run_sync(_validate_response, data, directory, place, venue_id)
-    return await trio.to_thread.run_sync(_install, directory, answer, place)
+    await stream.send(request, timeout_s=JOIN_STEP_S_MAX)
+    data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, timeout_s=_RESPONSE_S_MAX)
+    response = await trio.to_thread.run_sync(_validate_response, data, directory, assignment, venue_id)
+    return await trio.to_thread.run_sync(_install, directory, response, assignment)
 
 
 async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:
-    """The venue id that the office's certificate names, if it is the one whose pin the code carries."""
-    shown = stream.certificate
-    if not shown or await trio.to_thread.run_sync(welcome_pin, shown) != code.pin:
+    """Check the server's certificate against the code's pin, and return its venue id."""
+    certificate = stream.certificate
+    if not certificate or await trio.to_thread.run_sync(welcome_pin, certificate) != code.pin:
         raise WrongOffice(
-            "who answered is not the office that printed this code, and was told nothing. It is the office of another "
-            "event, or somebody who pretends to be one; or the code was mistyped: look at the paper again, and if it "
-            "is right, join over a cable to the authority's machine"
+            "the server is not the office that printed this code, and was told nothing. It belongs to another event "
+            "or is an impostor, or the code was mistyped. Check the code; if it is correct, join over a cable to the "
+            "authority's machine"
         )
-    return welcome_venue(shown)
+    return welcome_venue(certificate)
 
 
 def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
@@ -176,26 +176,26 @@ def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
         raise VenueMismatch(f"the device in {directory} belongs to another venue than this code; nothing was changed")
 
 
-def _prepare_directory(directory: Path, place: DeviceAssignment, token: TokenUri | None) -> None:
+def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: TokenUri | None) -> None:
     """Make the device's keys and request, unless an earlier try did."""
     if not directory.exists():
         directory.parent.mkdir(parents=True, exist_ok=True)
         partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
         try:
-            make_device(partial, place.name, token=token)
+            make_device(partial, assignment.name, token=token)
             rename_into_place(partial, directory)
         finally:
             shutil.rmtree(partial, ignore_errors=True)
     if not (directory / REQUEST_FILE).exists():
         raise CannotRead(
-            f"{directory} is there and holds no device that waits to be taken in; nothing was changed. Give a "
-            f"directory that does not exist yet"
+            f"{directory} exists but holds no device awaiting enrolment; nothing was changed. Give a directory that "
+            f"does not exist yet"
         )
     name = read_request(directory / REQUEST_FILE).name
-    if name != place.name:
+    if name != assignment.name:
         raise DeviceMismatch(
-            f"{directory} holds the device {name!r}, and this code is for {place.name!r}: use its own code, or give "
-            f"another --dir. Nothing was changed, and the code is still good"
+            f"{directory} holds the device {name!r}, and this code is for {assignment.name!r}: use its own code, or "
+            f"give another --dir. Nothing was changed, and the code is still good"
         )
 
     if token is not None and not (directory / LOG_TOKEN_FILE).exists():
@@ -206,33 +206,37 @@ def _prepare_directory(directory: Path, place: DeviceAssignment, token: TokenUri
         )
 
 
-def _validate_response(data: bytes, directory: Path, place: DeviceAssignment, venue_id: bytes) -> EnrolmentResponse:
+def _validate_response(
+    data: bytes, directory: Path, assignment: DeviceAssignment, venue_id: bytes
+) -> EnrolmentResponse:
     raise_refusal(decode_array(data, bytes_max=ENROLMENT_BYTES_MAX))
     link, log = load_signer(directory / LINK_KEY_FILE), load_log_signer(directory)
-    answer = parse_response(data, link.public_key, log.public_key)
-    if answer.root.venue_id != venue_id:
-        raise WrongOffice("the office answered for another venue than its certificate names; nothing was taken")
-    if (answer.certificate.name, answer.certificate.roles) != (place.name, place.roles):
-        raise WrongOffice("the office's certificate is for another name or other roles than it said; nothing was taken")
-    return answer
+    response = parse_response(data, link.public_key, log.public_key)
+    if response.root.venue_id != venue_id:
+        raise WrongOffice("the office's response is for another venue than its certificate; nothing was installed")
+    if (response.certificate.name, response.certificate.roles) != (assignment.name, assignment.roles):
+        raise WrongOffice(
+            "the office's certificate is for another name or other roles than it assigned; nothing was installed"
+        )
+    return response
 
 
-def _install(directory: Path, answer: EnrolmentResponse, place: DeviceAssignment) -> JoinResult:
+def _install(directory: Path, response: EnrolmentResponse, assignment: DeviceAssignment) -> JoinResult:
     if not (directory / CERTIFICATE_FILE).exists():
-        install_certificate(directory, answer)
+        install_certificate(directory, response)
     identity = load_identity(directory)
-    entries = import_bootstrap(identity, answer.starter)
-    zone = None if place.zone is None else _zone_display_name(place.zone, answer)
+    entries = import_bootstrap(identity, response.starter)
+    zone = None if assignment.zone is None else _zone_display_name(assignment.zone, response)
     if zone is not None and not (directory / SETTINGS_FILE).exists():
         write_initial_settings(directory, zone)
     return JoinResult(identity.certificate, identity.root.fingerprint, zone, entries)
 
 
-def _zone_display_name(plain: str, answer: EnrolmentResponse) -> str:
-    """What the venue document that came with the answer calls the zone with this plain name."""
-    views = DeviceViews(answer.root)
-    for brought in verify_bootstrap(answer.starter, answer.root):
-        views.fold(brought.run, brought.genesis, None)
+def _zone_display_name(plain: str, response: EnrolmentResponse) -> str:
+    """Map a normalised zone name to its spelling in the response's venue configuration."""
+    views = DeviceViews(response.root)
+    for imported in verify_bootstrap(response.starter, response.root):
+        views.fold(imported.run, imported.genesis, None)
     document = views.venue.document()
     zones = () if document is None else document.zones
     return next((zone for zone in zones if plain_zone(zone) == plain), plain)

@@ -1,7 +1,6 @@
-"""The page of join codes for the printer: one self-contained HTML file, a card for each device, QR code and text.
+"""The printable page of join codes: a self-contained HTML file with one slip per device, as QR code and text.
 
-Whoever has the page can join as these devices until they did: it is written for its owner's eyes only (0600), and the
-codes on it are good once.
+Anybody with the page can use its unused codes, so callers must write it with mode 0600.
 """
 
 from __future__ import annotations
@@ -26,29 +25,28 @@ code { display: block; margin-top: 2mm; font: 10.5pt/1.5 ui-monospace, monospace
 
 
 def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[DeviceAssignment, JoinCode]]) -> str:
-    """The page for these places, in their order."""
-    cards = "\n".join(_render_slip(place, code) for place, code in codes)
+    slips = "\n".join(_render_slip(assignment, code) for assignment, code in codes)
     return (
         f'<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         f"<title>Join codes: {_escape(venue)}</title>\n"
         f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{_escape(venue)}: join codes</h1>\n"
         f"<p>Venue fingerprint {_escape(fingerprint)}. Each code is good for one device, once. On the device: "
         f"<b>tapmesh join CODE</b>. Keep this page like a bunch of keys, and burn it when all have joined.</p>\n"
-        f"<ol>\n{cards}\n</ol>\n</body>\n</html>\n"
+        f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
 
 
-def _render_slip(place: DeviceAssignment, code: JoinCode) -> str:
+def _render_slip(assignment: DeviceAssignment, code: JoinCode) -> str:
     # Alphanumeric mode: upper case, digits and dashes, so the code stays small and a hand scanner types it as it is.
     svg = qr_svg(str(code), error="q")
-    what = ", ".join(sorted(role.value for role in place.roles))
-    where = f" in {place.zone}" if place.zone else ""
-    shown = "<br>".join(_escape(part) for part in _split_code(str(code)))
-    return f"<li>{svg}<div><strong>{_escape(place.name)}</strong>{_escape(what + where)}<code>{shown}</code></div></li>"
+    roles = ", ".join(sorted(role.value for role in assignment.roles))
+    zone = f" in {assignment.zone}" if assignment.zone else ""
+    code_html = "<br>".join(_escape(part) for part in _split_code(str(code)))
+    return f"<li>{svg}<div><strong>{_escape(assignment.name)}</strong>{_escape(roles + zone)}<code>{code_html}</code></div></li>"
 
 
 def _split_code(code: str) -> tuple[str, str]:
-    """Two lines that fit a card: three groups and two."""
+    """Split a code into lines of three and two groups, to fit a slip."""
     groups = code.split("-")
     return "-".join(groups[:3]) + "-", "-".join(groups[3:])
 

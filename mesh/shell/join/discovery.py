@@ -1,6 +1,6 @@
-"""Finding the office on the local network: `NAME._tapmesh-join._tcp.local.` over mDNS (RFC 6762, RFC 6763).
+"""mDNS discovery of the join server, as `NAME._tapmesh-join._tcp.local.` (RFC 6762, RFC 6763).
 
-A rumour, like every announcement: it says where to try. Whether it is the office is decided by the code's pin.
+Announcements are unauthenticated hints. The certificate pin in the join code authenticates the server.
 """
 
 from __future__ import annotations
@@ -12,25 +12,25 @@ from functools import partial
 from typing import Final
 
 import trio
-from zeroconf import BadTypeInNameException, IPVersion, ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
+from zeroconf import IPVersion, ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
 
 from mesh.errors import LocalError
 from mesh.limits import JOIN_OFFICES_MAX, PEER_ADDRESSES_MAX
+from mesh.shell.net.discovery import request_service
 from mesh.shell.net.mdns import MDNS_ERRORS, OwnAddress, close_mdns, nearest_first, open_mdns, own_addresses, register
 from mesh.shell.net.network import Endpoint
 
 JOIN_SERVICE_TYPE: Final = "_tapmesh-join._tcp.local."
-_RESOLVE_MS: Final = 2_000
 _NAME_DIGITS: Final = 16
 
 
 class NoNetworkInterface(LocalError):
-    """This machine has no network interface to look around on."""
+    """No network interface is usable for discovery."""
 
 
 @asynccontextmanager
 async def announce_office(welcome: bytes, port: int, interface: str | None) -> AsyncIterator[str | None]:
-    """Announce the office with this welcome certificate; yields None, or why it cannot be announced."""
+    """Announce the server under a name derived from its certificate. Yields None, or an error message."""
     name = hashlib.sha256(welcome).hexdigest()[:_NAME_DIGITS]
     info = ServiceInfo(
         JOIN_SERVICE_TYPE,
@@ -55,10 +55,10 @@ async def announce_office(welcome: bytes, port: int, interface: str | None) -> A
 
 @asynccontextmanager
 async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
-    """Yield a channel on which each announced office arrives, as its addresses; or :class:`NoNetworkInterface`."""
+    """Yield a channel that delivers the addresses of each announced server. Raises :class:`NoNetworkInterface`."""
     send, receive = trio.open_memory_channel[list[Endpoint]](JOIN_OFFICES_MAX)
     token = trio.lowlevel.current_trio_token()
-    heard: set[str] = set()
+    seen: set[str] = set()
     try:
         zeroconf = await trio.to_thread.run_sync(_open, interface)
     except MDNS_ERRORS as error:
@@ -67,8 +67,8 @@ async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryRe
         async with trio.open_nursery() as nursery:
 
             def follow(name: str) -> None:
-                if name not in heard and len(heard) < JOIN_OFFICES_MAX:
-                    heard.add(name)
+                if name not in seen and len(seen) < JOIN_OFFICES_MAX:
+                    seen.add(name)
                     nursery.start_soon(_resolve, zeroconf, name, send)
 
             def on_change(zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange) -> None:
@@ -86,7 +86,7 @@ async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryRe
 
 
 async def _resolve(zeroconf: Zeroconf, name: str, send: trio.MemorySendChannel[list[Endpoint]]) -> None:
-    info = await trio.to_thread.run_sync(partial(_request, zeroconf, name), abandon_on_cancel=True)
+    info = await trio.to_thread.run_sync(request_service, zeroconf, name, JOIN_SERVICE_TYPE, abandon_on_cancel=True)
     if info is None or info.port is None or not 0 < info.port < 2**16:
         return
     addresses = nearest_first(info.parsed_addresses(IPVersion.V4Only), own_addresses())[:PEER_ADDRESSES_MAX]
@@ -94,22 +94,14 @@ async def _resolve(zeroconf: Zeroconf, name: str, send: trio.MemorySendChannel[l
         await send.send([Endpoint(address, info.port) for address in addresses])
 
 
-def _request(zeroconf: Zeroconf, name: str) -> ServiceInfo | None:
-    try:
-        info = ServiceInfo(JOIN_SERVICE_TYPE, name)
-        return info if info.request(zeroconf, _RESOLVE_MS) else None
-    except (*MDNS_ERRORS, BadTypeInNameException, ValueError):
-        return None  # a name that cannot be a service's, or zeroconf was closed meanwhile
-
-
 def _ipv4_addresses(interface: str | None) -> list[OwnAddress]:
-    """Where this machine can be reached over IPv4, which is what the office listens at."""
+    """Return the local IPv4 addresses; the join server does not listen on IPv6."""
     return [own for own in own_addresses(None if interface is None else [interface]) if own.ip.version == 4]
 
 
 def _open(interface: str | None) -> Zeroconf:
-    here = _ipv4_addresses(interface)
-    if not here:
-        what = "an IPv4 address" if interface is None else f"the address {interface}"
-        raise OSError(f"no network interface has {what}")
-    return open_mdns(here)
+    addresses = _ipv4_addresses(interface)
+    if not addresses:
+        wanted = "an IPv4 address" if interface is None else f"the address {interface}"
+        raise OSError(f"no network interface has {wanted}")
+    return open_mdns(addresses)

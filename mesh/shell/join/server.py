@@ -1,7 +1,7 @@
-"""`tapmesh venue welcome`: the office takes devices in, over the local network, each by its own code.
+"""The join server (`tapmesh venue welcome`), which enrols devices that present a one-time code.
 
-One connection is one joining: ask, place, request, answer (mesh.core.join). Certificates are issued one at a time, and
-by the same function as in any enrolment: the register of issued certificates is what says that a code was used.
+A connection carries four messages (mesh.core.join): secret, assigned name and roles, signing request, and response.
+Certificates are issued one at a time through ordinary enrolment. The registry is the only record that a code was used.
 """
 
 from __future__ import annotations
@@ -36,17 +36,15 @@ from mesh.shell.system.output import Output
 
 WELCOME_PORT: Final = 7401
 _RESPONSE_S_MAX: Final = 600.0
-"""For an answer of a large event over a poor network."""
+"""Long enough to send a large event's bootstrap bundle over a poor network."""
 
 
 class TooManyWrongCodes(LocalError):
-    """Too many wrong codes: somebody guesses."""
+    """The server stops because of a suspected brute-force attack."""
 
 
 @dataclass(frozen=True, slots=True)
 class JoinServerOptions:
-    """How the office is offered to the network."""
-
     listen: Endpoint
     mdns: bool
     interface: str | None
@@ -55,100 +53,107 @@ class JoinServerOptions:
 
 @dataclass(slots=True)
 class JoinServer:
-    """One run of the office."""
+    """The state shared by all connections."""
 
     venue: Path
     office: JoinOffice
     output: Output
     guard: JoinGuard = field(default_factory=JoinGuard)
     changed: trio.Event = field(default_factory=trio.Event)
-    """Somebody joined."""
+    """Set when a device joins."""
     _issuing: trio.Lock = field(default_factory=trio.Lock)
 
     async def serve(self, stream: trio.SSLStream[trio.SocketStream]) -> None:
-        """One connection, to its end."""
         address: str = stream.transport_stream.socket.getpeername()[0]
-        joining = JoinStream(stream)
+        connection = JoinStream(stream)
         try:
             if self.guard.admit(address):
                 try:
-                    await joining.open()
-                    await self._join(joining, address)
+                    await connection.open()
+                    await self._join(connection, address)
                 finally:
                     self.guard.leave(address)
         except PeerError as error:
-            text = f"a joining from {address} came to nothing: {error}"
+            text = f"a join attempt from {address} failed: {error}"
             self.output.emit("failed", text, address=address, reason=str(error))
         finally:
-            await joining.aclose()
+            await connection.aclose()
 
     def waiting(self) -> list[str]:
-        """Names whose codes are open."""
+        """Return the names that have a valid, unused code."""
         issued = self.office.authority.active_devices()
-        lines = self.office.lines()
+        records = self.office.lines()
         return [
-            line.place.name for line in lines if join.code_status(line, issued, time.time()) is join.JoinCodeStatus.OPEN
+            record.place.name
+            for record in records
+            if join.code_status(record, issued, time.time()) is join.JoinCodeStatus.OPEN
         ]
 
-    async def _join(self, joining: JoinStream, address: str) -> None:
-        data = await joining.receive(bytes_max=JOIN_ASK_BYTES_MAX, patience_s=JOIN_STEP_S_MAX)
-        place = await self._check_code(joining, join.parse_secret(data), address)
-        await joining.send(join.encode_assignment(place), patience_s=JOIN_STEP_S_MAX)
-        data = await joining.receive(bytes_max=REQUEST_BYTES_MAX, patience_s=JOIN_STEP_S_MAX)
+    async def _join(self, connection: JoinStream, address: str) -> None:
+        data = await connection.receive(bytes_max=JOIN_ASK_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX)
+        assignment = await self._check_code(connection, join.parse_secret(data), address)
+        await connection.send(join.encode_assignment(assignment), timeout_s=JOIN_STEP_S_MAX)
+        data = await connection.receive(bytes_max=REQUEST_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX)
         request = parse_request(data)
         try:
             async with self._issuing:
-                certificate, answer, first = await self._issue(place, request)
-            if len(answer) > ENROLMENT_BYTES_MAX:
-                raise LocalError("what a device must hold before doors has grown beyond what one answer may carry")
+                certificate, response, first = await self._issue(assignment, request)
+            if len(response) > ENROLMENT_BYTES_MAX:
+                raise LocalError("the bootstrap bundle is too large for an enrolment response")
         except LocalError as error:
-            text = f"{place.name!r} at {address} was not taken in: {error}"
-            self.output.emit("refused", text, name=place.name, address=address, reason=str(error))
-            await joining.send(join.encode_refusal(str(error)), patience_s=JOIN_STEP_S_MAX)
+            text = f"{assignment.name!r} at {address} was not enrolled: {error}"
+            self.output.emit("refused", text, name=assignment.name, address=address, reason=str(error))
+            await connection.send(join.encode_refusal(str(error)), timeout_s=JOIN_STEP_S_MAX)
             return
-        await joining.send(answer, patience_s=_RESPONSE_S_MAX)
+        await connection.send(response, timeout_s=_RESPONSE_S_MAX)
         self._emit_joined(certificate, address, first=first)
 
-    async def _check_code(self, joining: JoinStream, secret: bytes, address: str) -> join.DeviceAssignment:
-        """The place that this secret gives, or a refusal, at once for the device and slowly for a guesser."""
-        line = join.find_line(self.office.lines(), self.office.authority.root.venue_id, secret)
-        # The register is read for good codes only: a guess must cost the office less than it costs the guesser.
-        reason = join.code_refusal(line, [] if line is None else self.office.authority.active_devices(), time.time())
-        if line is not None and reason is None:
-            return line.place
+    async def _check_code(self, connection: JoinStream, secret: bytes, address: str) -> join.DeviceAssignment:
+        """Return the name, roles and zone that a secret grants, or refuse. Unknown secrets are refused after a
+        delay.
+        """
+        record = join.find_line(self.office.lines(), self.office.authority.root.venue_id, secret)
+        # Read the registry only for known codes, so that a guess costs the server less than the attacker.
+        reason = join.code_refusal(
+            record, [] if record is None else self.office.authority.active_devices(), time.time()
+        )
+        if record is not None and reason is None:
+            return record.place
         assert reason is not None
-        if line is None:
+        if record is None:
             verdict = self.guard.wrong_code(address)
             text = f"WRONG CODE from {address}, {self.guard.wrong} so far: {verdict.value}"
             self.output.emit("wrong_code", text, address=address, wrong=self.guard.wrong, verdict=verdict.name)
             if verdict is GuardAction.CLOSE:
                 raise TooManyWrongCodes(
-                    f"somebody on this network guesses: {self.guard.wrong} wrong codes. None was right and nobody was "
-                    f"let in. Welcome the remaining devices on another network, or enrol them by file"
+                    f"somebody on this network is guessing codes: {self.guard.wrong} wrong codes. None was right and "
+                    f"nobody was let in. Join the remaining devices on another network, or enrol them by file"
                 )
             await trio.sleep(JOIN_WRONG_CODE_PAUSE_S)
-        await joining.send(join.encode_refusal(reason), patience_s=JOIN_STEP_S_MAX)
+        await connection.send(join.encode_refusal(reason), timeout_s=JOIN_STEP_S_MAX)
         raise ConnectionLost(reason)
 
     async def _issue(
-        self, place: join.DeviceAssignment, request: EnrolmentRequest
+        self, assignment: join.DeviceAssignment, request: EnrolmentRequest
     ) -> tuple[DeviceCertificate, bytes, bool]:
-        """Certificate and answer, and whether the certificate was issued now; a `LocalError` says why not."""
-        holder = join.find_name_holder(place, self.office.authority.active_devices())
-        reason = join.request_refusal(place, request, holder)
+        """Return the certificate, the response, and True if newly issued. Raises `LocalError` to refuse."""
+        holder = join.find_name_holder(assignment, self.office.authority.active_devices())
+        reason = join.request_refusal(assignment, request, holder)
         if reason is None and not self.guard.may_answer(request.log_key):
-            reason = f"{place.name!r} asked too often for its answer; start the office again to answer it once more"
+            reason = (
+                f"{assignment.name!r} asked too often for its response; restart the office to allow another attempt"
+            )
         if reason is not None:
             raise LocalError(reason)
         if holder is None:
-            return *await enrol(self.venue, request, place.roles), True
+            return *await enrol(self.venue, request, assignment.roles), True
         return *await repeat_response(self.venue, holder.name), False
 
     def _emit_joined(self, certificate: DeviceCertificate, address: str, *, first: bool) -> None:
         event = "joined" if first else "answered_again"
         done = "joined" if first else "was answered again"
-        left = self.waiting()
-        text = f"{certificate.name!r} {done} from {address}, fingerprint {certificate.fingerprint}; {len(left)} to come"
+        remaining = self.waiting()
+        text = f"{certificate.name!r} {done} from {address}, fingerprint {certificate.fingerprint}; {len(remaining)} to come"
         self.output.emit(
             event,
             text,
@@ -156,16 +161,16 @@ class JoinServer:
             address=address,
             fingerprint=certificate.fingerprint,
             serial=str(certificate.serial),
-            waiting=len(left),
+            waiting=len(remaining),
         )
         self.changed.set()
 
 
 async def run_join_server(venue: Path, options: JoinServerOptions, output: Output) -> None:
-    """Take devices in until cancelled, ended by a signal, or until every code was used if that was asked for."""
+    """Serve until cancelled or signalled or, with `until_all_joined`, until no unused code remains."""
     office = open_office(venue)
     office.authority.require_up_to_date()
-    welcome = JoinServer(venue, office, output)
+    server = JoinServer(venue, office, output)
     context = office_context(office.certificate_path, office.key_path)
     listeners = await _listen(options.listen)
     port: int = listeners[0].socket.getsockname()[1]
@@ -175,16 +180,16 @@ async def run_join_server(venue: Path, options: JoinServerOptions, output: Outpu
             with ConnectionGuard(
                 lambda text: output.emit("note", text, text=text), propagate=(StorageError, TooManyWrongCodes)
             ):
-                await welcome.serve(trio.SSLStream(stream, context, server_side=True))
+                await server.serve(trio.SSLStream(stream, context, server_side=True))
 
         nursery.start_soon(trio.serve_listeners, accept, listeners)
         nursery.start_soon(_end_on_signal, nursery.cancel_scope)
         if options.mdns:
             nursery.start_soon(_announce, office.welcome, port, options.interface, output)
-        waiting = welcome.waiting()
+        waiting = server.waiting()
         text = f"READY to take {len(waiting)} devices in, port {port}: {', '.join(waiting) or 'no code is open'}"
         output.emit("ready", text, port=port, waiting=waiting)
-        await _wait_until_done(welcome, all_joined=options.until_all_joined)
+        await _wait_until_done(server, all_joined=options.until_all_joined)
         nursery.cancel_scope.cancel()
 
 
@@ -194,16 +199,16 @@ async def _end_on_signal(scope: trio.CancelScope) -> None:
             scope.cancel()
 
 
-async def _wait_until_done(welcome: JoinServer, *, all_joined: bool) -> None:
-    while not all_joined or welcome.waiting():
-        await welcome.changed.wait()
-        welcome.changed = trio.Event()
+async def _wait_until_done(server: JoinServer, *, all_joined: bool) -> None:
+    while not all_joined or server.waiting():
+        await server.changed.wait()
+        server.changed = trio.Event()
 
 
 async def _announce(welcome: bytes, port: int, interface: str | None, output: Output) -> None:
     async with announce_office(welcome, port, interface) as problem:
         if problem is not None:
-            text = f"this office cannot be found by itself ({problem}): devices join with --at ADDRESS:{port}"
+            text = f"this office cannot be discovered automatically ({problem}): devices join with --at ADDRESS:{port}"
             output.emit("note", text, text=text)
         await trio.sleep_forever()
 
@@ -213,6 +218,6 @@ async def _listen(listen: Endpoint) -> list[trio.SocketListener]:
         return list(await trio.open_tcp_listeners(listen.port, host=listen.host))
     except OSError as error:
         raise LocalError(
-            f"cannot listen on {listen} ({error.strerror}); nobody was taken in. Another office may be open on this "
-            f"machine, or choose another address with --listen"
+            f"cannot listen on {listen} ({error.strerror}); no device was enrolled. Another office may be open on "
+            f"this machine, or choose another address with --listen"
         ) from error

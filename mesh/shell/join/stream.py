@@ -1,7 +1,7 @@
-"""What both ends of a joining share: TLS with the office's certificate only, and framed messages with deadlines.
+"""The transport of the join protocol: length-prefixed messages with timeouts, over TLS 1.3.
 
-TLS 1.3, one certificate, the office's; the device has none yet. The device checks it against its code's pin before it
-says anything; TLS proves that whoever shows it holds its key. No session is ever resumed.
+Only the server has a certificate. The client checks it against the pin in its code before sending anything. Sessions
+are never resumed.
 """
 
 from __future__ import annotations
@@ -22,67 +22,65 @@ _READ_BYTES: Final = 64 * 1024
 
 
 class ConnectionLost(PeerError):
-    """The connection ended or stalled in the middle of a joining; the same command goes on from there."""
+    """The connection ended or stalled. Repeating the command resumes the join."""
 
 
 class JoinStream:
-    """One connection of a joining. Any failure of it is a :class:`ConnectionLost`."""
+    """Either end of a join connection. Every failure raises :class:`ConnectionLost`."""
 
     def __init__(self, stream: trio.SSLStream[trio.SocketStream]) -> None:
         self._stream = stream
 
     async def open(self) -> None:
-        """Carry the TLS handshake out."""
+        """Perform the TLS handshake."""
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 await self._stream.do_handshake()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
-            raise ConnectionLost("no TLS came about with whoever answered") from error
+            raise ConnectionLost("the TLS handshake failed") from error
         if self._stream.selected_alpn_protocol() != APPLICATION_PROTOCOL:
-            raise ConnectionLost("whoever answered there is not an office that takes devices in")
+            raise ConnectionLost("the other end does not speak the join protocol")
 
     @property
     def certificate(self) -> bytes:
-        """The other end's certificate, DER; empty where it showed none."""
+        """The peer's DER certificate, or b"" if it presented none."""
         return self._stream.getpeercert(binary_form=True) or b""
 
-    async def send(self, message: bytes, *, patience_s: float) -> None:
-        """Send one message."""
+    async def send(self, message: bytes, *, timeout_s: float) -> None:
         try:
-            with trio.fail_after(patience_s):
+            with trio.fail_after(timeout_s):
                 await self._stream.send_all(len(message).to_bytes(_LENGTH_BYTES, "big") + message)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the connection was lost") from error
 
-    async def receive(self, *, bytes_max: int, patience_s: float) -> bytes:
-        """Receive one message of at most `bytes_max` bytes; `patience_s` is for each piece of it."""
-        length = int.from_bytes(await self._receive_exactly(_LENGTH_BYTES, patience_s), "big")
+    async def receive(self, *, bytes_max: int, timeout_s: float) -> bytes:
+        """Receive one message. `timeout_s` applies to each read, not to the whole message."""
+        length = int.from_bytes(await self._receive_exactly(_LENGTH_BYTES, timeout_s), "big")
         if not 0 < length <= bytes_max:
             raise ConnectionLost(f"a message of {length} bytes where at most {bytes_max} are allowed")
-        return await self._receive_exactly(length, patience_s)
+        return await self._receive_exactly(length, timeout_s)
 
     async def aclose(self) -> None:
         """Close without waiting for the other end."""
         with trio.CancelScope(shield=True):
             await trio.aclose_forcefully(self._stream)
 
-    async def _receive_exactly(self, count: int, patience_s: float) -> bytes:
+    async def _receive_exactly(self, count: int, timeout_s: float) -> bytes:
         data = bytearray()
         try:
             while len(data) < count:
-                with trio.fail_after(patience_s):
-                    piece = await self._stream.receive_some(min(_READ_BYTES, count - len(data)))
-                if not piece:
-                    raise ConnectionLost("the connection ended before all was said")
-                data += piece
+                with trio.fail_after(timeout_s):
+                    chunk = await self._stream.receive_some(min(_READ_BYTES, count - len(data)))
+                if not chunk:
+                    raise ConnectionLost("the connection ended before the exchange was complete")
+                data += chunk
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the connection was lost") from error
         return bytes(data)
 
 
 def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
-    """TLS for the office."""
-    read_private_file(key_path, bytes_max=KEY_FILE_BYTES_MAX, meaning="the key that devices meet when they join")
+    read_private_file(key_path, bytes_max=KEY_FILE_BYTES_MAX, meaning="the join server's key")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0
     try:
@@ -93,7 +91,7 @@ def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
 
 
 def device_context() -> ssl.SSLContext:
-    """TLS for a device that joins: no authority to ask, so the caller compares the certificate with its code's pin."""
+    """Return a client context without certificate verification. The caller must check the pin."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -65,8 +65,9 @@ class ConnectionGuard:
                 case _:
                     # `repr` escapes terminal control characters in untrusted input.
                     self._report(
-                        f"a connection was ended, because what came over it could not be handled "
-                        f"({repr(error)[:_ERROR_CHARS_MAX]}). Everything else goes on. Please report this line"
+                        f"a connection was ended, because its input could not be handled "
+                        f"({repr(error)[:_ERROR_CHARS_MAX]}). Other connections are unaffected. Please report this "
+                        f"line"
                     )
 
 

@@ -246,7 +246,7 @@ class Network:
             and ENOUGH_LINKS not in reason
             and NEWER_LINK not in reason
         ):
-            self.report(f"a link to {link.peer.name} did not come about: {reason}")
+            self.report(f"a link to {link.peer.name} could not be established: {reason}")
         self._notify_peer_manager(LinkClosed(link.number, self._is_refused(link.peer), wait_turn=TAKE_TURNS in reason))
         if not self.links:
             self._no_links.set()
@@ -382,7 +382,7 @@ class Network:
                     case discovery.NoNetwork(reason):
                         self.report(reason)
                     case discovery.TooManyNames(name):
-                        self.report(f"more devices announce themselves than are followed; {name} is not tried")
+                        self.report(f"too many devices are announced; {name} is ignored")
 
     async def _check_own_name(
         self, transport: LinkTransport, suspects: trio.MemoryReceiveChannel[discovery.OwnNameAnnounced]

@@ -87,7 +87,7 @@ class SilentDisconnect(HandshakeRefused):
 async def handshake(stream: trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
     """Return the authenticated peer, or raise `PeerError`. The caller sets the deadline and closes the stream."""
     if stream.server_side and not await _peek_first_byte(stream.transport_stream):
-        raise SilentDisconnect("whoever connected left without a word")
+        raise SilentDisconnect("the client disconnected without sending data")
     try:
         await stream.do_handshake()
     except trio.BrokenResourceError as error:
@@ -152,7 +152,7 @@ def _load_chain(context: ssl.SSLContext, certificate_path: Path, key_path: Path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(
             f"the device's certificate and link key in {certificate_path.parent} do not belong together ({error}); "
-            f"restore the device's own files, or enrol it anew"
+            f"restore the device's own files, or enrol it again"
         ) from error
 
 

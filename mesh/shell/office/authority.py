@@ -1,23 +1,23 @@
-"""The event's authority: the root key, kept off the mesh, and the register of every certificate it signed.
+"""The venue's certificate authority: the root key, kept off the mesh, and the registry of everything that it signed.
 
 ::
 
     DIR/authority/root.key       PKCS #8 PEM, Ed25519, mode 0600
     DIR/authority/root.pem       the venue's root certificate
-    DIR/authority/issued/*.pem   one certificate a device, named by serial number in hexadecimal
-    DIR/authority/released/*     empty, named like the certificate of a device that is gone: its name is free again
-    DIR/authority/revoked/*.cbor every revocation that the authority signed, by serial and number
-    DIR/authority/here/*         where the authority was used (mesh.shell.office.restore_detection)
-    DIR/manager/                 the first manager: a device like any other (mesh.shell.identity.keys)
+    DIR/authority/issued/*.pem   device certificates, named by hexadecimal serial number
+    DIR/authority/released/*     empty markers, by serial number, for devices whose names may be reused
+    DIR/authority/revoked/*.cbor revocations, by serial number and statement number
+    DIR/authority/here/*         markers for detecting a restore (mesh.shell.office.restore_detection)
+    DIR/manager/                 the first manager, an ordinary device (mesh.shell.identity.keys)
 
-Rules before a request is signed:
+A request is signed only if:
 
 * both proofs of possession verify (mesh.core.enrolment),
-* no device has that name, nor a name a person would confuse with it, unless it was retired or revoked,
-* no certificate was issued for either key, in either place: a key belongs to one device and one purpose.
+* no active device has that name or a confusingly similar one, and
+* neither key appears in any issued certificate: a key belongs to one device and one purpose.
 
-The certificate is in the register, durably, before the answer exists; a crash between leaves a name that is taken.
-A register that was put back from an old copy is made whole from the mesh (mesh.shell.office.registry_recovery).
+A certificate is durable in the registry before the response is built, so a crash in between leaves the name taken.
+A registry restored from an old backup catches up from the mesh (mesh.shell.office.registry_recovery).
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ REVOKED_DIRECTORY: Final = "revoked"
 
 
 class NoAuthority(LocalError):
-    """The directory holds no event's authority."""
+    """The directory has no root key."""
 
 
 class NameTaken(LocalError):
@@ -68,11 +68,11 @@ class KeyTaken(LocalError):
 
 
 class NoRoles(LocalError):
-    """A certificate without a role would let a device in that may do nothing; nothing was signed."""
+    """A certificate needs at least one role; nothing was signed."""
 
 
 class AuthorityRestored(LocalError):
-    """The authority is a copy that may not know all it did; nothing was signed."""
+    """The authority was restored or copied, so its registry may be stale; nothing was signed."""
 
 
 class AuthorityBusy(LocalError):
@@ -88,17 +88,17 @@ class Authority:
     key: Ed25519PrivateKey
 
     def issued(self) -> list[DeviceCertificate]:
-        """Every certificate in the register, by serial number."""
+        """Return all issued certificates, ordered by serial number."""
         paths = sorted((self.directory / ISSUED_DIRECTORY).glob("*.pem"))
         return [parse_device_certificate(read_certificate(path, "an issued certificate"), self.root) for path in paths]
 
     def active_devices(self) -> list[DeviceCertificate]:
-        """The devices that have their names now: all but those that were retired or revoked, by serial number."""
+        """Return the certificates of devices that are neither retired nor revoked, ordered by serial number."""
         released = self.directory / RELEASED_DIRECTORY
         return [certificate for certificate in self.issued() if not (released / _serial_name(certificate)).exists()]
 
     def release_name(self, certificate: DeviceCertificate) -> bool:
-        """Free the name of a device that is gone for good, durably; False if it was free already."""
+        """Durably allow a device's name to be reused. Return False if it was already released."""
         directory = self.directory / RELEASED_DIRECTORY
         if not directory.exists():
             make_new_directory(directory)
@@ -109,20 +109,20 @@ class Authority:
         return True
 
     def adopt(self, certificate: DeviceCertificate) -> None:
-        """Put a certificate into the register that this authority issued and does not remember."""
+        """Add a certificate that this authority issued but that is missing from the registry."""
         with suppress(AlreadyExists):
             write_certificate(self._issued_path(certificate), certificate.der)
 
     def revocations(self) -> list[RevocationStatement]:
-        """Every revocation in the register, by device and number."""
-        meaning = "a revocation in the authority's register"
+        """Return the registry's revocations, ordered by device and number."""
+        meaning = "a revocation in the authority's registry"
         return [
             parse_revocation(read_file(path, bytes_max=ENTRY_BODY_BYTES_MAX, meaning=meaning), self.root)
             for path in sorted((self.directory / REVOKED_DIRECTORY).glob("*.cbor"))
         ]
 
     def store_revocation(self, statement: RevocationStatement) -> None:
-        """Put a revocation into the register, or raise `AlreadyExists` where its number was used for that device."""
+        """Add a revocation to the registry, or raise `AlreadyExists` if the device has one with that number."""
         directory = self.directory / REVOKED_DIRECTORY
         if not directory.exists():
             make_new_directory(directory)
@@ -130,23 +130,21 @@ class Authority:
 
     @property
     def is_restored(self) -> bool:
-        """Whether this authority may have done something, elsewhere, that it does not remember."""
+        """True if this directory is a backup or copy that has not caught up with the original yet."""
         return detect_origin(self.directory / ROOT_KEY_FILE) is AuthorityOrigin.COPY
 
     def require_up_to_date(self) -> None:
-        """Raise :class:`AuthorityRestored` where this authority may have enrolled devices that it does not remember."""
         if self.is_restored:
             venue = self.directory.parent
             raise AuthorityRestored(
-                f"{venue} was put back from a copy, or moved. Which devices were enrolled and which join codes were "
-                f"used after that copy was made is not known here: a device could get a name that another one has, and "
-                f"a used code could let a stranger in. Nothing was done. Let the manager ask a device that runs: "
-                f"'tapmesh venue publish --venue {venue}'. If nothing was done with the event since: 'tapmesh venue "
-                f"moved --venue {venue}'"
+                f"{venue} was restored from a backup, or moved. Later enrolments and used join codes are unknown "
+                f"here, so a name could be issued twice or a used code accepted again. Nothing was done. Sync with a "
+                f"running device: 'tapmesh venue publish --venue {venue}'. If the original was not used after it was "
+                f"copied: 'tapmesh venue moved --venue {venue}'"
             )
 
     def sign_request(self, request: EnrolmentRequest, roles: frozenset[Role]) -> DeviceCertificate:
-        """Issue a certificate and put it in the register, or raise a `LocalError` having signed nothing."""
+        """Issue a certificate and add it to the registry, or raise `LocalError` without signing."""
         if not roles:
             raise NoRoles("give the device at least one role: without one it is let in and may do nothing")
         self.require_up_to_date()
@@ -169,7 +167,7 @@ class Authority:
 
     @contextmanager
     def _lock(self) -> Iterator[None]:
-        """Two commands at once would each find the name free; the kernel drops the lock with the process."""
+        """Lock the registry, so that two concurrent commands cannot both find a name free."""
         descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -182,13 +180,13 @@ class Authority:
             os.close(descriptor)
 
 
-def find_device(authority: Authority, words: str) -> list[DeviceCertificate]:
-    """The devices that these words mean: a name, who has it now first, or a fingerprint in full, spaced or not."""
-    holding = {certificate.serial for certificate in authority.active_devices()}
-    digits = words.replace(" ", "").lower()
-    name = plain_name(words)
+def find_device(authority: Authority, query: str) -> list[DeviceCertificate]:
+    """Return the devices with this name or full fingerprint (spaces optional), active devices first."""
+    active = {certificate.serial for certificate in authority.active_devices()}
+    digits = query.replace(" ", "").lower()
+    name = plain_name(query)
     found = [c for c in authority.issued() if name == c.name or digits == c.fingerprint.replace(" ", "")]
-    return sorted(found, key=lambda certificate: (certificate.serial not in holding, certificate.serial))
+    return sorted(found, key=lambda certificate: (certificate.serial not in active, certificate.serial))
 
 
 def _serial_name(certificate: DeviceCertificate) -> str:
@@ -196,16 +194,16 @@ def _serial_name(certificate: DeviceCertificate) -> str:
 
 
 def check_not_issued(
-    request: EnrolmentRequest, issued: list[DeviceCertificate], holders: list[DeviceCertificate]
+    request: EnrolmentRequest, issued: list[DeviceCertificate], active: list[DeviceCertificate]
 ) -> None:
-    """Refuse a key that any issued certificate has, or a name that a device has now; see the rules of this module."""
+    """Reject a request that reuses any issued key or the name of an active device."""
     for certificate in issued:
         if {request.link_key, request.log_key} & {certificate.link_key, certificate.log_key}:
             raise KeyTaken(
                 f"{certificate.name!r} ({certificate.fingerprint}) was enrolled with a key of this request. A device "
                 f"that is enrolled stays so; to enrol the hardware again, make new keys in a new directory."
             )
-    for certificate in holders:
+    for certificate in active:
         if same_device_name(request.name, certificate.name):
             raise NameTaken(
                 f"{certificate.name!r} ({certificate.fingerprint}) is enrolled under that name already, and two "

@@ -1,13 +1,12 @@
-"""The office's side of joining, on disk: its welcome key, and the sheets of codes it gave out.
+"""The office's stored state for joining by code: its TLS identity, and records of the codes that it issued.
 
 ::
 
-    DIR/authority/welcome.key      PKCS #8 PEM, Ed25519, mode 0600: TLS towards devices that join, nothing else
-    DIR/authority/welcome.pem      its certificate, which every code's pin names; lost, all open codes are void
-    DIR/authority/sheets/0001.cbor the lines of one list (mesh.core.join), mode 0600; later sheets override earlier ones
+    DIR/authority/welcome.key      PKCS #8 PEM, Ed25519, mode 0600; used only for TLS with joining devices
+    DIR/authority/welcome.pem      its certificate, which every code pins; losing it voids all unused codes
+    DIR/authority/sheets/0001.cbor one batch of records (mesh.core.join), mode 0600; later sheets override earlier ones
 
-A sheet is on the disk, whole, before any of its codes is shown. Codes themselves are written nowhere but where they are
-shown: of each the office keeps a digest, and whoever lost the paper makes new codes.
+A sheet is durable before any of its codes is shown. Only digests are stored, so lost codes must be reissued.
 """
 
 from __future__ import annotations
@@ -40,23 +39,23 @@ class NoCode(LocalError):
 
 
 class TooManySheets(LocalError):
-    """More lists than one event may have."""
+    """The event has reached `JOIN_SHEETS_MAX`."""
 
 
 @dataclass(frozen=True, slots=True)
 class InvitationResult:
-    """One place of a list: its code if one was made now; else None and what the name's code has become."""
+    """The result for one listed device. `code` is None if it has already joined or has a valid code."""
 
     place: join.DeviceAssignment
     code: JoinCode | None
     standing: join.JoinCodeStatus
     joined_as: join.DeviceAssignment | None = None
-    """What a device that joined already is, as far as the office knows; its place where nothing differs."""
+    """The actual name, roles and zone of a device that has already joined."""
 
 
 @dataclass(frozen=True, slots=True)
 class JoinOffice:
-    """An opened office: the authority, and the certificate that devices which join are to meet."""
+    """The authority and its welcome certificate (DER), which it presents to joining devices."""
 
     authority: Authority
     welcome: bytes
@@ -70,69 +69,74 @@ class JoinOffice:
         return self.authority.directory / WELCOME_FILE
 
     def lines(self) -> list[join.JoinSheetLine]:
-        """The line that holds for each name that was ever on a sheet."""
+        """Return the latest code record for each name."""
         sheets = (self.authority.directory / SHEETS_DIRECTORY).glob("[0-9]*.cbor")
         return join.newest_lines(join.parse_sheet(_read_sheet(path)) for path in sorted(sheets))
 
     def invite(
-        self, places: Sequence[join.DeviceAssignment], *, until_s: int | None, now_s: float, anew: bool
+        self, assignments: Sequence[join.DeviceAssignment], *, until_s: int | None, now_s: float, anew: bool
     ) -> list[InvitationResult]:
-        """Make codes for places that need one. Names that are enrolled are left alone, and so are those with an open
-        code unless `anew`: then their old codes are void. The codes are good when this returns."""
+        """Issue codes to the devices that need one. With `anew`, also replace codes that are still valid."""
         self.authority.require_up_to_date()
         issued = self.authority.active_devices()
-        known = {line.place.name: line for line in self.lines()}
+        known = {record.place.name: record for record in self.lines()}
         pin = welcome_pin(self.welcome)
-        invited: list[InvitationResult] = []
-        lines: list[join.JoinSheetLine] = []
-        for place in places:
-            state = _standing(place, known.get(place.name), issued, now_s)
+        results: list[InvitationResult] = []
+        records: list[join.JoinSheetLine] = []
+        for assignment in assignments:
+            state = _standing(assignment, known.get(assignment.name), issued, now_s)
             if state is join.JoinCodeStatus.JOINED or (state is join.JoinCodeStatus.OPEN and not anew):
-                invited.append(InvitationResult(place, None, state, _joined_as(place, known.get(place.name), issued)))
+                results.append(
+                    InvitationResult(
+                        assignment, None, state, _joined_as(assignment, known.get(assignment.name), issued)
+                    )
+                )
                 continue
             secret = secrets.token_bytes(SECRET_BYTES)
-            lines.append(join.JoinSheetLine(place, secret_digest(self.authority.root.venue_id, secret), until_s))
-            invited.append(InvitationResult(place, JoinCode(pin, secret), join.JoinCodeStatus.OPEN))
-        if lines:
-            self._write_sheet(lines)
-        return invited
+            records.append(join.JoinSheetLine(assignment, secret_digest(self.authority.root.venue_id, secret), until_s))
+            results.append(InvitationResult(assignment, JoinCode(pin, secret), join.JoinCodeStatus.OPEN))
+        if records:
+            self._write_sheet(records)
+        return results
 
     def withdraw(self, name: str, now_s: float) -> None:
-        """Make the open code for a name void, or raise :class:`NoCode`."""
-        for line in self.lines():
+        """Void the unused code for a name, or raise :class:`NoCode`."""
+        for record in self.lines():
             if (
-                line.place.name == name
-                and join.code_status(line, self.authority.active_devices(), now_s) is join.JoinCodeStatus.OPEN
+                record.place.name == name
+                and join.code_status(record, self.authority.active_devices(), now_s) is join.JoinCodeStatus.OPEN
             ):
-                self._write_sheet([join.JoinSheetLine(line.place, None, None)])
+                self._write_sheet([join.JoinSheetLine(record.place, None, None)])
                 return
         raise NoCode(f"there is no open code for {name!r}; 'tapmesh venue codes' lists them. Nothing was changed")
 
     def void_codes(self, name: str) -> None:
-        """Make whatever code was ever given out for this name void, used or not: it must not be good once more."""
-        lines = [line for line in self.lines() if same_device_name(line.place.name, name) and line.digest is not None]
-        if lines:
-            self._write_sheet([join.JoinSheetLine(line.place, None, None) for line in lines])
+        """Void every code for a name. A used code would otherwise become valid again when the name is released."""
+        records = [
+            record for record in self.lines() if same_device_name(record.place.name, name) and record.digest is not None
+        ]
+        if records:
+            self._write_sheet([join.JoinSheetLine(record.place, None, None) for record in records])
 
     def free_name(self, certificate: DeviceCertificate) -> bool:
-        """Free a device's name for another one, its join code being void first; False if it was free already."""
+        """Void a device's join code, then release its name. Return False if it was already released."""
         if any(holder.serial == certificate.serial for holder in self.authority.active_devices()):
             self.void_codes(certificate.name)
         return self.authority.release_name(certificate)
 
     def void_unused(self) -> tuple[str, ...]:
-        """Make every code void that no known device has joined with; returns whose they were."""
+        """Void every code that no known device has used, and return the affected names."""
         holders = self.authority.active_devices()
-        lines = [
-            line
-            for line in self.lines()
-            if line.digest is not None and join.find_name_holder(line.place, holders) is None
+        records = [
+            record
+            for record in self.lines()
+            if record.digest is not None and join.find_name_holder(record.place, holders) is None
         ]
-        if lines:
-            self._write_sheet([join.JoinSheetLine(line.place, None, None) for line in lines])
-        return tuple(sorted(line.place.name for line in lines))
+        if records:
+            self._write_sheet([join.JoinSheetLine(record.place, None, None) for record in records])
+        return tuple(sorted(record.place.name for record in records))
 
-    def _write_sheet(self, lines: list[join.JoinSheetLine]) -> None:
+    def _write_sheet(self, records: list[join.JoinSheetLine]) -> None:
         directory = self.authority.directory / SHEETS_DIRECTORY
         directory.mkdir(mode=0o700, exist_ok=True)
         numbers = [int(path.stem) for path in directory.glob("[0-9]*.cbor")]
@@ -140,48 +144,48 @@ class JoinOffice:
         if number > JOIN_SHEETS_MAX:
             raise TooManySheets(f"{JOIN_SHEETS_MAX} lists of codes were made for this event; no code was made")
         try:
-            write_new_file(directory / f"{number:04}.cbor", join.encode_sheet(lines), private=True)
+            write_new_file(directory / f"{number:04}.cbor", join.encode_sheet(records), private=True)
         except AlreadyExists as error:
             raise LocalError("another command made codes at this moment; none was made here: run it again") from error
 
 
 def open_office(venue: Path) -> JoinOffice:
-    """Open the office of an event, making its welcome key at the first time; errors as of `open_authority`."""
+    """Open the office, creating its welcome key on first use. Raises the errors of `open_authority`."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     directory, venue_id = authority.directory, authority.root.venue_id
     if not (directory / WELCOME_FILE).exists():
-        # A crash between the two files leaves a key that no code names yet: it is used now.
+        # A key left by a crash is not pinned by any code yet, and can be reused.
         if not (directory / WELCOME_KEY_FILE).exists():
             create_key_file(directory / WELCOME_KEY_FILE)
-        made = issue_welcome(
+        certificate = issue_welcome(
             load_private_key(directory / WELCOME_KEY_FILE), venue_id, serial=x509.random_serial_number()
         )
-        write_certificate(directory / WELCOME_FILE, made)
-    welcome = read_certificate(directory / WELCOME_FILE, "the certificate that devices meet when they join")
+        write_certificate(directory / WELCOME_FILE, certificate)
+    welcome = read_certificate(directory / WELCOME_FILE, "the join server's certificate")
     if welcome_venue(welcome) != venue_id:
         raise CannotRead(f"{directory / WELCOME_FILE} belongs to another event; restore the authority's own files")
     return JoinOffice(authority, welcome)
 
 
 def _joined_as(
-    place: join.DeviceAssignment, known: join.JoinSheetLine | None, issued: list[DeviceCertificate]
+    assignment: join.DeviceAssignment, known: join.JoinSheetLine | None, issued: list[DeviceCertificate]
 ) -> join.DeviceAssignment | None:
-    """The roles of a certificate are certain; the zone is the one that the device was told when it joined, if any."""
-    holder = join.find_name_holder(place, issued)
+    """Describe an enrolled device, with the roles from its certificate and the zone from its code, if any."""
+    holder = join.find_name_holder(assignment, issued)
     return (
         None
         if holder is None
-        else join.DeviceAssignment(holder.name, holder.roles, place.zone if known is None else known.place.zone)
+        else join.DeviceAssignment(holder.name, holder.roles, assignment.zone if known is None else known.place.zone)
     )
 
 
 def _standing(
-    place: join.DeviceAssignment, known: join.JoinSheetLine | None, issued: list[DeviceCertificate], now_s: float
+    assignment: join.DeviceAssignment, known: join.JoinSheetLine | None, issued: list[DeviceCertificate], now_s: float
 ) -> join.JoinCodeStatus:
-    if join.find_name_holder(place, issued) is not None:
+    if join.find_name_holder(assignment, issued) is not None:
         return join.JoinCodeStatus.JOINED
-    if known is None or known.place != place:
-        # Never invited, or as somebody else: a code for other roles or another zone must not stay good.
+    if known is None or known.place != assignment:
+        # Never invited, or invited with other roles or another zone, so a new code is needed.
         return join.JoinCodeStatus.WITHDRAWN
     return join.code_status(known, issued, now_s)
 

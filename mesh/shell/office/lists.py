@@ -65,7 +65,7 @@ async def known_prices(venue: Path) -> KnownPrices:
     async with open_manager(venue) as device:
         document = device.venue.document()
         if document is None:
-            raise NoDocument(f"{venue} has no readable venue document: {device.venue.problem()}")
+            raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
         return KnownPrices(document.currency, tuple(device.views.catalogue.rivals()), document.fiscal)
 
 
@@ -196,8 +196,8 @@ async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int]
             if available + quantity < 0:
                 name = product_name(catalogue, product)
                 raise ListRejected(
-                    f"{-quantity} {name} cannot be moved away from {bar}: {available} were delivered there. Nothing was "
-                    f"recorded: correct the list and give it again"
+                    f"{-quantity} {name} cannot be moved away from {bar}: {available} were delivered there. Nothing "
+                    f"was recorded: correct the list and give it again"
                 )
         body = Delivery(quantities, max(repeats, default=-1) + 1).encode()
         await _publish(device, Kind.STOCK, body, _DELIVERY_TOO_LARGE)

@@ -23,13 +23,13 @@ from mesh.shell.net.network import Endpoint, Network
 from mesh.views.config.history import all_zones
 
 _FIRST_S: Final = 10.0
-"""How long to wait for the first device of a zone; discovery takes two or three seconds."""
+"""Timeout for the first device of a zone; discovery takes two or three seconds."""
 _NEXT_S: Final = 3.0
-"""How long to wait for a further device."""
+"""Timeout for each further device."""
 _DIRECT_S: Final = 5.0
-"""How long to wait for a device whose address is known."""
+"""Timeout for a device whose address is known."""
 _COMPARE_S: Final = 2.0
-"""How long a peer that is not in step has for offering the entries that the manager lacks."""
+"""The time that an out-of-sync peer gets to offer entries that the manager lacks."""
 _POLL_S: Final = 0.1
 
 
@@ -40,7 +40,7 @@ class PublishingRound:
         self.reached: dict[str, DeviceCertificate] = {}
         """Devices that confirmed holding the manager's entries, by node name."""
         self.was_in_sync = False
-        """Whether the manager also held everything that one of them held."""
+        """True if the manager also received all entries of at least one of them."""
         self.discovered: dict[str, PeerFound] = {}
         """The latest announcement of each node."""
         self._network = network
@@ -72,7 +72,9 @@ class PublishingRound:
         """A settlement service is not expected: it is outside the mesh, and hears from gateways."""
         excluded = {self._device.certificate.serial, *self._retired, *self._device.trust.revocations.serials()}
         return [
-            one for one in self._device.devices.all() if one.serial not in excluded and one.roles - {Role.SETTLEMENT}
+            device
+            for device in self._device.devices.all()
+            if device.serial not in excluded and device.roles - {Role.SETTLEMENT}
         ]
 
     def _zones(self) -> Iterator[str]:
@@ -95,7 +97,7 @@ class PublishingRound:
         return node in self.reached and self._confirmed_versions[node] == self._version()
 
     def _version(self) -> object:
-        """Identify what there is to publish: the venue document and the manager's own entries."""
+        """Identify what there is to publish: the venue configuration and the manager's own entries."""
         logs = self._device.node.frontier.logs
         heads = {log_id: logs[log_id].heads() for log_id in self._device.own_logs if log_id in logs}
         document = self._device.venue.document()
@@ -116,11 +118,11 @@ class PublishingRound:
         confirmed: set[str] = set()
         deadline = trio.current_time() + first_s
         while not is_done() or self._device.node.pending_logs:
-            held = self._device.entries_held
+            stored = self._device.entries_held
             with trio.move_on_at(deadline) as waiting:
                 node = await self._next_confirmation()
             if waiting.cancelled_caught:
-                if self._device.entries_held == held or not self._device.node.status(deadline).coming.entries:
+                if self._device.entries_held == stored or not self._device.node.status(deadline).coming.entries:
                     return
             elif node in confirmed:
                 continue
@@ -150,10 +152,10 @@ class PublishingRound:
         """
         now = trio.current_time()
         status = self._device.node.status(now)
-        for one in status.peers:
-            has_all = status.own_logs and all(one.link in log.acknowledged_on for log in status.own_logs)
-            if has_all and now - one.met_at >= _COMPARE_S and not self._is_current(one.peer.node):
-                yield one.peer
+        for progress in status.peers:
+            has_all = status.own_logs and all(progress.link in log.acknowledged_on for log in status.own_logs)
+            if has_all and now - progress.met_at >= _COMPARE_S and not self._is_current(progress.peer.node):
+                yield progress.peer
 
 
 def _batches(peers: Sequence[PeerFound]) -> Iterator[list[PeerFound]]:

@@ -1,17 +1,14 @@
-"""What the office learns from the mesh: its own register, where that was put back from an old copy.
+"""Recovery of the authority's registry from the mesh, after a restore from an old backup.
 
-The register of the authority is the truth while its directory lives on. A copy that was put back lacks what was done
-after it was made; but every device was given the certificates of those enrolled before it, and hears each revocation.
-Both prove themselves, so whatever the manager's device holds and the register does not is put into the register:
+Certificates and revocations are signed by the root key and replicated to devices. Those that the manager device has
+and the registry lacks can therefore be added to it:
 
-* a certificate: then the device can be revoked, its name is taken, and the join code for that name was used,
-* a revocation: then its number is not given to another one, and the device's name is free.
+* A recovered certificate makes the device revocable, reserves its name and marks its join code as used.
+* A recovered revocation reserves its statement number and releases the device's name.
 
-What no device that the manager met can tell stays unknown. So a copy (mesh.shell.office.restore_detection) signs for no
-new device
-until the manager has met one, or a person answers for it (:func:`confirm_moved`). Codes that were printed before are
-void
-then, unless that person says otherwise: a device may have joined with one and met nobody since.
+A restored authority (mesh.shell.office.restore_detection) enrols no device until its manager has synced with a peer.
+All unused join codes are then voided, because a device may have used one and never synced. Alternatively, the operator
+can confirm that the directory was only moved (:func:`confirm_moved`), which keeps the codes valid.
 """
 
 from __future__ import annotations
@@ -38,20 +35,20 @@ from mesh.shell.system.lock import StoreInUse
 
 @dataclass(frozen=True, slots=True)
 class RegistryRecovery:
-    """What the register did not know until now."""
+    """The changes that one recovery made to the registry."""
 
     devices: tuple[DeviceCertificate, ...] = ()
     revoked: tuple[RevocationStatement, ...] = ()
     voided_codes: tuple[str, ...] = ()
-    """Names whose open codes are good no more, because it cannot be known whether they were used."""
+    """Names whose join codes were voided because they may have been used."""
     was_restored: bool = False
-    """The register was an old copy until now; what no device that was met knows is still unknown."""
+    """True if the registry came from a backup. It may still lack data that no reached peer had."""
     name_clashes: tuple[DeviceCertificate, ...] = ()
-    """Devices that have the name of one that was learned: the copy gave it away again, or the first was retired."""
+    """Devices that share a name, because the restored authority reissued it or forgot a retirement."""
 
 
 async def recover_from_manager(venue: Path) -> RegistryRecovery:
-    """Learn what the manager's device has heard; nothing while another program runs with it."""
+    """Recover from the manager's stored entries. Does nothing if another process has the manager open."""
     open_authority(venue / AUTHORITY_DIRECTORY)
     try:
         async with open_manager(venue) as device:
@@ -60,61 +57,61 @@ async def recover_from_manager(venue: Path) -> RegistryRecovery:
         return RegistryRecovery()
 
 
-def recover_registry(venue: Path, device: Device, *, has_met: bool = False) -> RegistryRecovery:
-    """Put into the register what the manager's opened device holds; `has_met`: it was in step with another just now."""
+def recover_registry(venue: Path, device: Device, *, has_synced: bool = False) -> RegistryRecovery:
+    """Recover from an open manager device. Pass `has_synced` if it has just synced fully with a peer."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     issued = {certificate.serial for certificate in authority.issued()}
     devices = tuple(certificate for certificate in device.devices.all() if certificate.serial not in issued)
     for certificate in devices:
         authority.adopt(certificate)
-    learned = RegistryRecovery(
+    recovery = RegistryRecovery(
         devices, _recover_revocations(venue, authority, device), name_clashes=_find_name_clashes(authority, devices)
     )
     key_file = authority.directory / ROOT_KEY_FILE
     origin = detect_origin(key_file)
     if origin is AuthorityOrigin.HERE or (
-        origin is AuthorityOrigin.COPY and not (has_met or _has_forgotten_logs(device))
+        origin is AuthorityOrigin.COPY and not (has_synced or _has_forgotten_logs(device))
     ):
-        return learned
+        return recovery
     if origin is AuthorityOrigin.COPY or _has_forgotten_logs(device):
-        learned = replace(learned, voided_codes=open_office(venue).void_unused(), was_restored=True)
+        recovery = replace(recovery, voided_codes=open_office(venue).void_unused(), was_restored=True)
     record_location(key_file)
-    return learned
+    return recovery
 
 
 def confirm_moved(venue: Path) -> None:
-    """A person says that nothing was done with the event since this copy was made: it is as good as the original."""
+    """Mark the authority as up to date, on the operator's assurance that the original was not used after copying."""
     record_location(open_authority(venue / AUTHORITY_DIRECTORY).directory / ROOT_KEY_FILE)
 
 
 def _recover_revocations(venue: Path, authority: Authority, device: Device) -> tuple[RevocationStatement, ...]:
     revocations = device.trust.revocations
     known = {(statement.serial, statement.number) for statement in authority.revocations()}
-    heard = [statement for serial in revocations.serials() for statement in revocations.holding(serial)]
-    new = {(statement.serial, statement.number): statement for statement in heard}
-    for place in new.keys() - known:
-        authority.store_revocation(new[place])
+    replicated = [statement for serial in revocations.serials() for statement in revocations.holding(serial)]
+    new = {(statement.serial, statement.number): statement for statement in replicated}
+    for key in new.keys() - known:
+        authority.store_revocation(new[key])
     for holder in authority.active_devices():
         if holder.serial in revocations:
             open_office(venue).free_name(holder)
-    return tuple(statement for place, statement in sorted(new.items()) if place not in known)
+    return tuple(statement for key, statement in sorted(new.items()) if key not in known)
 
 
-def _find_name_clashes(authority: Authority, learned: Sequence[DeviceCertificate]) -> tuple[DeviceCertificate, ...]:
-    """Every device that shares its name with one that was just learned, and that one."""
-    holders = authority.active_devices() if learned else []
+def _find_name_clashes(authority: Authority, recovered: Sequence[DeviceCertificate]) -> tuple[DeviceCertificate, ...]:
+    """Return the active devices in every name clash that involves a recovered device."""
+    active = authority.active_devices() if recovered else []
     pairs = (
-        {one, other}
-        for one in learned
-        if one in holders
-        for other in holders
-        if one.link_key != other.link_key and same_device_name(one.name, other.name)
+        {device, other}
+        for device in recovered
+        if device in active
+        for other in active
+        if device.link_key != other.link_key and same_device_name(device.name, other.name)
     )
     return tuple(sorted(set[DeviceCertificate]().union(*pairs), key=lambda certificate: certificate.serial))
 
 
 def _has_forgotten_logs(device: Device) -> bool:
-    """Whether the mesh holds logs of this manager that it does not remember: it did more after this copy was made."""
+    """Return True if peers supplied logs that this manager wrote after the backup was taken."""
     logs = device.node.frontier.logs
     serial = device.certificate.serial
     return any(

@@ -1,12 +1,11 @@
-"""Whether an authority's directory was put back from a copy: then the mesh may know more of the event than it does.
+"""Detection of an authority directory that was restored or copied, and whose registry may therefore be stale.
 
 ::
 
-    DIR/authority/here/TIME    empty: the authority was used here, its key file having been made at TIME (nanoseconds)
+    DIR/authority/here/TIME    empty marker; TIME is the birth time of the root key file, in nanoseconds
 
-A file system remembers when a file was made, and no program that copies or unpacks files can give that back. So an
-authority whose key file was made at a time that is not noted was copied, moved to another disk, or put back from a
-backup. A copy of a whole disk looks like the original, and so does a directory that was made before there were notes.
+Copying or unpacking a file cannot preserve its birth time, so a key file without a matching marker is a copy. Images
+of a whole disk are not detected, nor are directories that predate these markers.
 """
 
 from __future__ import annotations
@@ -26,32 +25,29 @@ _STATX_BTIME: Final = 0x800
 _AT_FDCWD: Final = -100
 _STATX_BYTES: Final = 256
 _BTIME_OFFSET: Final = 80
-"""In `struct statx` (statx(2)): seconds in 8 bytes, then nanoseconds in 4. Python 3.12 does not show it."""
+"""In `struct statx` (statx(2)): seconds in 8 bytes, then nanoseconds in 4. Python 3.12 does not expose it."""
 
 
 class AuthorityOrigin(Enum):
-    """What is known of where an authority lies."""
-
-    HERE = "it has been used here before, or has been settled here"
-    COPY = "it was used elsewhere: what it did there since this copy was made is not in it"
-    UNKNOWN = "it is older than these notes"
+    HERE = "the original, or a copy that has caught up"
+    COPY = "a copy that may be stale"
+    UNKNOWN = "created before markers were introduced"
 
 
 def detect_origin(key_file: Path) -> AuthorityOrigin:
-    """Look at the authority whose root key this is."""
-    noted = _recorded_times(key_file)
-    if not noted:
+    recorded = _recorded_times(key_file)
+    if not recorded:
         return AuthorityOrigin.UNKNOWN
-    return AuthorityOrigin.HERE if _birth_time(key_file) in noted else AuthorityOrigin.COPY
+    return AuthorityOrigin.HERE if _birth_time(key_file) in recorded else AuthorityOrigin.COPY
 
 
 def was_copied(key_file: Path) -> bool:
-    """Whether this authority, or one that it was copied from, is or ever was a copy."""
+    """Return True if this authority was ever restored or copied, even if it has caught up since."""
     return detect_origin(key_file) is AuthorityOrigin.COPY or len(_recorded_times(key_file)) > 1
 
 
 def record_location(key_file: Path) -> None:
-    """The authority goes on here: what it does not know of its past it has learned, or a person answers for."""
+    """Mark this instance of the authority as up to date."""
     with suppress(AlreadyExists):
         make_new_directory(key_file.parent / LOCATIONS_DIRECTORY)
     with suppress(AlreadyExists):
@@ -63,13 +59,13 @@ def _recorded_times(key_file: Path) -> set[str]:
 
 
 def _birth_time(path: Path) -> str:
-    """When a file was made, in nanoseconds; 0 where the file system does not say: there a copy is not noticed."""
+    """Return a file's birth time in nanoseconds, or "0" if unsupported, which disables detection."""
     libc = ctypes.CDLL(None)
-    found = ctypes.create_string_buffer(_STATX_BYTES)
-    if not hasattr(libc, "statx") or libc.statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, found) != 0:
+    buffer = ctypes.create_string_buffer(_STATX_BYTES)
+    if not hasattr(libc, "statx") or libc.statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, buffer) != 0:
         return "0"
-    if not int.from_bytes(found.raw[:4], sys.byteorder) & _STATX_BTIME:
+    if not int.from_bytes(buffer.raw[:4], sys.byteorder) & _STATX_BTIME:
         return "0"
-    seconds = int.from_bytes(found.raw[_BTIME_OFFSET : _BTIME_OFFSET + 8], sys.byteorder)
-    nanoseconds = int.from_bytes(found.raw[_BTIME_OFFSET + 8 : _BTIME_OFFSET + 12], sys.byteorder)
+    seconds = int.from_bytes(buffer.raw[_BTIME_OFFSET : _BTIME_OFFSET + 8], sys.byteorder)
+    nanoseconds = int.from_bytes(buffer.raw[_BTIME_OFFSET + 8 : _BTIME_OFFSET + 12], sys.byteorder)
     return f"{seconds * 1_000_000_000 + nanoseconds}"

@@ -1,17 +1,17 @@
-"""What the venue's office does to take a device out: sign a statement, publish it, give its bundles another key.
+"""Revocation and retirement of devices.
 
-Rules:
+Revoking signs and publishes a numbered statement with a cutoff (the last trusted entry of each of the device's logs),
+then rotates the bundle key. Rules:
 
-* A statement is in the register, durably and under a number that no other has, before it is published: so a command
-  that was broken off cannot make the authority contradict itself. What was left unpublished the next one publishes.
-* What the manager's device heard of is in the register first (mesh.shell.office.registry_recovery). A register that was
-ever put back
-  from a copy may still lack statements, so it leaves a random gap before each number: none is signed twice.
-* The first statement about a device cuts where its entries, as the office's manager holds them, stop counting now. What
-  is contested then (a fork, a bad signature) stays outside, unless a place in it is named.
-* Places that a later statement does not name stay where the one before it put them, as far as there is room.
-* The name of a revoked device is free for another one, and its join code is void before it is.
-* A name means the device that has it now. Where several had it and a cut is given, only a fingerprint is clear enough.
+* A statement is durable in the registry, under a unique number, before it is published. An interrupted command thus
+  cannot make the authority equivocate, and the next command publishes what it left.
+* The registry is first updated from the manager device (mesh.shell.office.registry_recovery). A registry that was ever
+  restored may still lack statements, so it skips a random range of numbers to avoid reusing one.
+* By default, the first cutoff covers the entries that the manager stores and trusts. Entries after a fork or a bad
+  signature are excluded unless a position among them is named.
+* A later statement keeps the earlier positions that it does not name, as far as they fit.
+* A revoked device's join code is voided, and then its name is released.
+* A name refers to the active device. If several devices have had it, an explicit cutoff requires a fingerprint.
 """
 
 from __future__ import annotations
@@ -49,19 +49,19 @@ from mesh.shell.office.restore_detection import was_copied
 from mesh.shell.office.venue import NotIssued
 
 _GAP_MAX: Final = 1 << 16
-"""Between two statements' numbers of an authority that was put back from a copy."""
+"""The most statement numbers that a restored authority skips."""
 
 
 class CannotRemoveOwnManager(LocalError):
-    """The office's own manager was to be revoked; nothing was signed."""
+    """The office cannot revoke or retire its own manager; nothing was signed."""
 
 
 class BadCutoffPosition(LocalError):
-    """A cut names a place that the office does not hold, or that is not the device's; nothing was signed."""
+    """A cutoff position is unknown, ambiguous or in another device's log; nothing was signed."""
 
 
 class AmbiguousDeviceName(LocalError):
-    """A cut for one of several devices that had one name; nothing was signed."""
+    """Several devices match the name; nothing was signed."""
 
 
 class RevocationNumbersExhausted(LocalError):
@@ -69,17 +69,15 @@ class RevocationNumbersExhausted(LocalError):
 
 
 class CutoffPreset(Enum):
-    """A cut that is not named place by place."""
-
     HELD = "held"
-    """Everything that the office's manager holds of the device now."""
+    """Trust the entries that the manager currently stores."""
     NONE = "none"
-    """Nothing of the device counts."""
+    """Trust none of the device's entries."""
 
 
 @dataclass(frozen=True, slots=True)
 class CutoffPosition:
-    """One place of a cut as a person names it: LOG:SEQ, or LOG:SEQ:ID. Hexadecimal digits, as many as are needed."""
+    """A position as typed on the command line, LOG:SEQ[:ID]. LOG and ID are hexadecimal prefixes."""
 
     log: str
     seq: int
@@ -94,51 +92,48 @@ CutoffRequest: TypeAlias = CutoffPreset | Sequence[CutoffPosition] | None
 
 @dataclass(frozen=True, slots=True)
 class RevocationResult:
-    """What a command has done, as the office's manager sees it; amounts are in the venue's currency."""
+    """The effect of a revocation, according to the entries that the manager stores."""
 
     device: DeviceCertificate
     statement: RevocationStatement
     is_new: bool
-    """False where the same was said before, and only published again."""
+    """False if an existing statement already had this effect."""
     invalidated: tuple[Transaction, ...]
-    """Taps that counted and do not any more."""
     reinstated: tuple[Transaction, ...]
-    """Taps that did not count and do now."""
     left_out: int
-    """Logs that the cut has no room for; nothing of them counts."""
+    """The number of logs that did not fit into the cutoff, and are therefore entirely untrusted."""
     rotated: KeyRotation | None
     recovery: RegistryRecovery = field(default_factory=RegistryRecovery)
-    """What the register did not know before."""
 
 
-async def revoke(venue: Path, name: str, wish: CutoffRequest) -> RevocationResult:
-    """End the trust in an enrolled device, or move its cut; without a wish a revoked device stays as it is."""
+async def revoke(venue: Path, name: str, request: CutoffRequest) -> RevocationResult:
+    """Revoke a device or move its cutoff. Without a `request`, an already revoked device is left unchanged."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as device:
-        learned = recover_registry(venue, device)
+        recovery = recover_registry(venue, device)
         try:
-            certificate = _resolve_device(authority, venue, name, wish)
+            certificate = _resolve_device(authority, venue, name, request)
             _require_not_own_manager(device.certificate, certificate)
         except LocalError as error:
-            refused = error  # Raised below: from in here it would come in a group.
+            refused = error  # Raised below, so that the device's nursery does not wrap it in a group.
         else:
-            outcome = await _revoke(authority, device, certificate, wish)
-            for twin in _duplicate_certificates(authority, certificate):
-                await _revoke(authority, device, twin, None)
-            return replace(outcome, recovery=learned)
+            result = await _revoke(authority, device, certificate, request)
+            for duplicate in _duplicate_certificates(authority, certificate):
+                await _revoke(authority, device, duplicate, None)
+            return replace(result, recovery=recovery)
     raise refused
 
 
-def _require_not_own_manager(manager: DeviceCertificate, meant: DeviceCertificate) -> None:
-    if meant.serial == manager.serial:
+def _require_not_own_manager(manager: DeviceCertificate, target: DeviceCertificate) -> None:
+    if target.serial == manager.serial:
         raise CannotRemoveOwnManager(
-            f"{meant.name!r} is the manager that publishes what this authority says, so it cannot revoke itself; "
+            f"{target.name!r} is the manager that publishes this authority's decisions, so it cannot revoke itself; "
             f"nothing was signed. If its keys are lost, keep the authority's directory and make another manager first"
         )
 
 
 def _duplicate_certificates(authority: Authority, revoked: DeviceCertificate) -> list[DeviceCertificate]:
-    """Its other certificates: an office that was put back may have signed for a device that it did not remember."""
+    """Return other certificates for the same link key, which a restored authority may have issued."""
     return [
         certificate
         for certificate in authority.issued()
@@ -147,27 +142,27 @@ def _duplicate_certificates(authority: Authority, revoked: DeviceCertificate) ->
 
 
 async def _revoke(
-    authority: Authority, device: Device, certificate: DeviceCertificate, wish: CutoffRequest
+    authority: Authority, device: Device, certificate: DeviceCertificate, request: CutoffRequest
 ) -> RevocationResult:
     office = open_office(authority.directory.parent)
-    said = await _publish_revocations(authority, device)
-    holding = said.holding(certificate.serial)
+    revocations = await _publish_revocations(authority, device)
+    current = revocations.holding(certificate.serial)
     rotated = None
-    if holding:
+    if current:
         office.free_name(certificate)
         if device.bundle_keys.current() is None:  # An earlier command was interrupted before it rotated the key.
             rotated = await rotate(device)
-    if holding and wish is None:
-        return RevocationResult(certificate, holding[0], False, (), (), 0, rotated)
-    cut, left_out = await _build_cutoff(device, certificate, wish, holding)
-    if len(holding) == 1 and dict(holding[0].cut) == cut:
-        return RevocationResult(certificate, holding[0], False, (), (), left_out, rotated)
+    if current and request is None:
+        return RevocationResult(certificate, current[0], False, (), (), 0, rotated)
+    cutoff, left_out = await _build_cutoff(device, certificate, request, current)
+    if len(current) == 1 and dict(current[0].cut) == cutoff:
+        return RevocationResult(certificate, current[0], False, (), (), left_out, rotated)
     before = device.cards.counted()
-    statement = _sign(authority, certificate.serial, said.number(certificate.serial), cut)
+    statement = _sign(authority, certificate.serial, revocations.number(certificate.serial), cutoff)
     await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
     office.free_name(certificate)
     after = device.cards.counted()
-    rotated = rotated if holding else await rotate(device)
+    rotated = rotated if current else await rotate(device)
     return RevocationResult(
         certificate,
         statement,
@@ -180,7 +175,7 @@ async def _revoke(
 
 
 async def rotate_bundle_key(venue: Path) -> KeyRotation:
-    """Give the venue a new bundle key, as the office's manager; what the register holds is published first."""
+    """Publish pending revocations and certificates, then rotate the bundle key."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as device:
         await _publish_revocations(authority, device)
@@ -192,49 +187,49 @@ async def rotate_bundle_key(venue: Path) -> KeyRotation:
 
 
 def retire(venue: Path, name: str) -> tuple[DeviceCertificate, bool]:
-    """Free the name of a device that is gone for good; False if it was free already. What it signed counts on."""
+    """Release a device's name; its entries stay valid. Return its certificate, and False if already released."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     certificate = _resolve_device(authority, venue, name, None)
     if certificate.serial == load_identity(venue / MANAGER_DIRECTORY).certificate.serial:
-        raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is not gone, it would publish this")
+        raise CannotRemoveOwnManager(f"{name!r} is this office's own manager: it is still in use and cannot be retired")
     return certificate, open_office(venue).free_name(certificate)
 
 
-def _resolve_device(authority: Authority, venue: Path, words: str, wish: CutoffRequest) -> DeviceCertificate:
-    found = find_device(authority, words)
+def _resolve_device(authority: Authority, venue: Path, query: str, request: CutoffRequest) -> DeviceCertificate:
+    found = find_device(authority, query)
     if not found:
         raise NotIssued(
-            f"no device called {words!r} is enrolled in {venue}, as far as it knows; 'tapmesh venue show' lists those "
-            f"that are. If this office was put back from a copy, let its manager ask a device that runs: 'tapmesh "
-            f"venue publish --venue {venue}'. Nothing was changed"
+            f"no device called {query!r} is enrolled in {venue}, as far as it knows; 'tapmesh venue show' lists those "
+            f"that are. If this office was restored from a backup, sync it with a running device: 'tapmesh venue "
+            f"publish --venue {venue}'. Nothing was changed"
         )
-    holders = {holder.serial for holder in authority.active_devices()}
-    several = {certificate.fingerprint: certificate for certificate in found}
-    having = {certificate.fingerprint for certificate in found if certificate.serial in holders}
-    if len(several) > 1 and (wish is not None or len(having) > 1):
-        now = "have that name now" if len(having) > 1 else "were called that"
+    active = {holder.serial for holder in authority.active_devices()}
+    by_fingerprint = {certificate.fingerprint: certificate for certificate in found}
+    active_matches = {certificate.fingerprint for certificate in found if certificate.serial in active}
+    if len(by_fingerprint) > 1 and (request is not None or len(active_matches) > 1):
+        now = "have that name now" if len(active_matches) > 1 else "were called that"
         raise AmbiguousDeviceName(
-            f"{len(several)} devices {now}, {words!r}; nothing was signed. Say which one by its fingerprint, the "
-            f"one that has the name now first: {', '.join(several)}"
+            f"{len(by_fingerprint)} devices {now}, {query!r}; nothing was signed. Select one by its fingerprint (the "
+            f"active device is listed first): {', '.join(by_fingerprint)}"
         )
     return found[0]
 
 
 async def _publish_revocations(authority: Authority, device: Device) -> Revocations:
-    """Publish what a command that was broken off left in the register; returns everything that was ever said."""
-    said = Revocations(authority.revocations())
-    for serial in said.serials():
-        for statement in said.holding(serial):
+    """Publish statements that an interrupted command left in the registry, and return all known revocations."""
+    revocations = Revocations(authority.revocations())
+    for serial in revocations.serials():
+        for statement in revocations.holding(serial):
             if device.trust.revocations.number(serial) < statement.number:
                 await device.append(Lane.CONTROL, Kind.REVOCATION, statement.body)
     for serial in device.trust.revocations.serials():
         for statement in device.trust.revocations.holding(serial):
-            said.add(statement)
-    return said
+            revocations.add(statement)
+    return revocations
 
 
-def _sign(authority: Authority, serial: int, last: int, cut: Mapping[bytes, Position]) -> RevocationStatement:
-    """Sign the statement after number `last`, and put it into the register."""
+def _sign(authority: Authority, serial: int, last: int, cutoff: Mapping[bytes, Position]) -> RevocationStatement:
+    """Sign the statement after number `last`, and store it in the registry."""
     number = last + 1
     if was_copied(authority.directory / ROOT_KEY_FILE):
         number += 1 + secrets.randbelow(_GAP_MAX)
@@ -242,94 +237,94 @@ def _sign(authority: Authority, serial: int, last: int, cut: Mapping[bytes, Posi
         raise RevocationNumbersExhausted(
             "this device's statements have used up their numbers; it stays revoked as it is"
         )
-    body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cut)
+    body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cutoff)
     statement = parse_revocation(body, authority.root)
     authority.store_revocation(statement)
     return statement
 
 
-# -- The cut -----------------------------------------------------------------------------------------------------------
+# -- Cutoffs -----------------------------------------------------------------------------------------------------------
 
 
 async def _build_cutoff(
-    device: Device, certificate: DeviceCertificate, wish: CutoffRequest, holding: Sequence[RevocationStatement]
+    device: Device, certificate: DeviceCertificate, request: CutoffRequest, current: Sequence[RevocationStatement]
 ) -> tuple[dict[bytes, Position], int]:
-    """The places of a wish, and how many logs had no room in the cut."""
-    match wish:
+    """Return the requested cutoff and the number of logs that did not fit."""
+    match request:
         case CutoffPreset.NONE:
             return {}, 0
         case None | CutoffPreset.HELD:
             return await stored_cutoff(device, certificate.serial)
-        case places:
-            cut = dict(holding[0].cut) if len(holding) == 1 else {}
-            named = dict([await _resolve_position(device, certificate, place) for place in places])
-            cut |= named
-            # A flood may have filled the cutoff. Named places displace held logs, those with the lowest priority first.
+        case positions:
+            cutoff = dict(current[0].cut) if len(current) == 1 else {}
+            named = dict([await _resolve_position(device, certificate, position) for position in positions])
+            cutoff |= named
+            # A flood may have filled the cutoff. Named positions displace stored logs, lowest priority first.
             logs = device.node.frontier.logs
-            others = sorted((logs[log_id] for log_id in (cut.keys() & logs.keys()) - named.keys()), key=_priority)
+            others = sorted((logs[log_id] for log_id in (cutoff.keys() & logs.keys()) - named.keys()), key=_priority)
             left_out = 0
-            while others and len(cut) > REVOCATION_CUT_LOGS_MAX:
-                left_out += cut.pop(others.pop().log_id).seq > 0
-            if len(cut) > REVOCATION_CUT_LOGS_MAX:
-                raise BadCutoffPosition(f"a cut names at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
-            return cut, left_out
+            while others and len(cutoff) > REVOCATION_CUT_LOGS_MAX:
+                left_out += cutoff.pop(others.pop().log_id).seq > 0
+            if len(cutoff) > REVOCATION_CUT_LOGS_MAX:
+                raise BadCutoffPosition(f"a cutoff names at most {REVOCATION_CUT_LOGS_MAX} logs; nothing was signed")
+            return cutoff, left_out
 
 
 async def stored_cutoff(device: Device, serial: int) -> tuple[dict[bytes, Position], int]:
-    """Where each log of the device stops counting here; and how many logs with entries had no room."""
+    """Return the last trusted position in each of a device's logs, and how many non-empty logs did not fit."""
     logs = device.node.frontier.logs
-    held = sorted(logs.keys() & device.trust.logs_of(serial), key=lambda log_id: _priority(logs[log_id]))
-    cut: dict[bytes, Position] = {}
-    for log_id in held[:REVOCATION_CUT_LOGS_MAX]:
-        contested_from = device.trust.contested_from(log_id)
+    log_ids = sorted(logs.keys() & device.trust.logs_of(serial), key=lambda log_id: _priority(logs[log_id]))
+    cutoff: dict[bytes, Position] = {}
+    for log_id in log_ids[:REVOCATION_CUT_LOGS_MAX]:
+        untrusted_from = device.trust.contested_from(log_id)
         heads = logs[log_id].heads()
-        if contested_from is None and heads:
-            cut[log_id] = heads[-1]
-        elif contested_from:
-            (data, *others) = await device.read_entry(log_id, contested_from - 1)
+        if untrusted_from is None and heads:
+            cutoff[log_id] = heads[-1]
+        elif untrusted_from:
+            (data, *others) = await device.read_entry(log_id, untrusted_from - 1)
             if others:
-                raise StorageError(f"log {log_id.hex()} forks before the place where it is known to; check the store")
-            cut[log_id] = Position(contested_from - 1, entry_id(data))
-    return cut, sum(bool(logs[log_id].height) for log_id in held[REVOCATION_CUT_LOGS_MAX:])
+                raise StorageError(f"log {log_id.hex()} forks before its recorded fork position; check the store")
+            cutoff[log_id] = Position(untrusted_from - 1, entry_id(data))
+    return cutoff, sum(bool(logs[log_id].height) for log_id in log_ids[REVOCATION_CUT_LOGS_MAX:])
 
 
 def _priority(log: LogState) -> tuple[int, int, bytes]:
-    """Sort key for a place in the cutoff: money logs by length, control logs by age, telemetry, then empty logs."""
+    """Sort key for inclusion in a cutoff: money logs by length, control logs by age, telemetry, then empty logs."""
     if not log.height:
         return 3, 0, log.log_id
     if log.genesis.lane is Lane.MONEY:
         return 0, -log.height, log.log_id
-    # Oldest first, because changes to the venue document depend on earlier ones.
+    # Oldest first, because changes to the venue configuration depend on earlier ones.
     return (1 if log.genesis.lane is Lane.CONTROL else 2), len(log.genesis.known_heads), log.log_id
 
 
 async def _resolve_position(
-    device: Device, certificate: DeviceCertificate, place: CutoffPosition
+    device: Device, certificate: DeviceCertificate, position: CutoffPosition
 ) -> tuple[bytes, Position]:
-    """Find the one entry that a place means among what is held; one named in full need not be held here."""
+    """Expand prefixes to a single stored entry. A position with complete ids need not be stored."""
     logs = device.node.frontier.logs
-    found = [log_id for log_id in device.trust.logs_of(certificate.serial) if log_id.hex().startswith(place.log)]
-    if len(place.log) == 2 * LOG_ID_BYTES and len(place.id) == 2 * ID_BYTES and not found:
-        return bytes.fromhex(place.log), Position(place.seq, bytes.fromhex(place.id))
+    found = [log_id for log_id in device.trust.logs_of(certificate.serial) if log_id.hex().startswith(position.log)]
+    if len(position.log) == 2 * LOG_ID_BYTES and len(position.id) == 2 * ID_BYTES and not found:
+        return bytes.fromhex(position.log), Position(position.seq, bytes.fromhex(position.id))
     if len(found) != 1:
-        many = "not one log" if not found else "more than one log"
+        many = "no log" if not found else "more than one log"
         raise BadCutoffPosition(
-            f"{place.log!r} begins {many} of {certificate.name!r} that this office holds; nothing was signed. Give "
-            f"more digits, or let the manager's device meet one that holds it"
+            f"{position.log!r} matches {many} of {certificate.name!r} that this office holds; nothing was signed. Give "
+            f"more digits, or sync the manager with a device that has the log"
         )
     (log_id,) = found
-    entries = await device.read_entry(log_id, place.seq) if log_id in logs else []
-    ids = [identifier for identifier in map(entry_id, entries) if identifier.hex().startswith(place.id)]
-    if not ids and len(place.id) == 2 * ID_BYTES:
-        return log_id, Position(place.seq, bytes.fromhex(place.id))
+    entries = await device.read_entry(log_id, position.seq) if log_id in logs else []
+    ids = [identifier for identifier in map(entry_id, entries) if identifier.hex().startswith(position.id)]
+    if not ids and len(position.id) == 2 * ID_BYTES:
+        return log_id, Position(position.seq, bytes.fromhex(position.id))
     if len(ids) != 1:
         choice = ", ".join(identifier.hex() for identifier in ids) or "none is held"
         raise BadCutoffPosition(
-            f"{place} does not name one entry ({choice}); nothing was signed. Where the log forked, say which one: "
+            f"{position} does not name one entry ({choice}); nothing was signed. Where the log forked, say which one: "
             f"LOG:SEQ:ID"
         )
-    return log_id, Position(place.seq, ids[0])
+    return log_id, Position(position.seq, ids[0])
 
 
-def _sort_by_position(facts: set[Transaction]) -> tuple[Transaction, ...]:
-    return tuple(sorted(facts, key=lambda fact: (fact.log, fact.seq, fact.entry_id)))
+def _sort_by_position(transactions: set[Transaction]) -> tuple[Transaction, ...]:
+    return tuple(sorted(transactions, key=lambda tap: (tap.log, tap.seq, tap.entry_id)))

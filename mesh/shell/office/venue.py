@@ -1,8 +1,8 @@
-"""What the venue's office does: make an event, enrol devices, edit the venue document, hand out starters.
+"""Venue administration: create an event, enrol devices, edit the venue configuration and build bootstrap bundles.
 
-The office holds `DIR/authority` (the root key, off the mesh) and `DIR/manager` (a device that publishes what the
-authority decided). Certificates are published as DEVICE entries, so that every reader knows every seal before doors.
-Publishing goes by the register of issued certificates: what a command left undone is done by the next one.
+Each `venue` argument is a directory with `authority/` (the root key, off the mesh) and `manager/` (the device that
+publishes the authority's decisions). Certificates are published as DEVICE entries, so that every reader can verify
+other devices' wristband signatures. Publishing follows the registry, so the next command completes an interrupted one.
 """
 
 from __future__ import annotations
@@ -50,41 +50,42 @@ class NotIssued(LocalError):
 
 
 class HasMacKey(LocalError):
-    """The venue document has a key for small chips: a new one would make every record under it worthless."""
+    """The venue already has a MAC key for small chips; replacing it would invalidate their records."""
 
 
 class HasRules(LocalError):
-    """The event goes by these rules already."""
+    """The event already uses the newest accounting rules."""
 
 
 class OlderDevices(LocalError):
-    """Some selling devices are not known to know the newest rules."""
+    """Some selling devices have not announced support for the newest accounting rules."""
 
 
 class NoDocument(LocalError):
-    """The manager's device holds no venue document that can be read."""
+    """The manager device has no readable venue configuration."""
 
 
 async def create_venue(directory: Path, manager: str, fields: ConfigFields, *, is_test: bool = False) -> VenueRoot:
-    """Make an event in a new directory: authority, first manager, first venue document. All of it or nothing.
+    """Atomically create a venue directory with an authority, a manager called `manager` and a configuration.
 
-    `fields.event` and the two keys for cards are drawn here, whatever they hold. `is_test` makes it a test event.
+    The event id and both wristband keys in `fields` are replaced with random ones. `is_test` marks a test event.
+    Returns the root certificate. Raises `LocalError` if the directory exists.
     """
-    card_key = secrets.token_bytes(KEY_BYTES)
-    drawn = replace(
+    wristband_key = secrets.token_bytes(KEY_BYTES)
+    generated = replace(
         fields,
         event=secrets.token_bytes(EVENT_BYTES),
         card_id_key=secrets.token_bytes(CARD_ID_KEY_BYTES),
         card_mac_key=None,
-        card_key_id=key_id(card_key),
+        card_key_id=key_id(wristband_key),
         rules=RULES_LATEST,
     )
-    check_fields(drawn)
+    check_fields(generated)
     require_absent(directory)
     partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
     make_new_directory(partial)
     try:
-        root = await _fill_venue(partial, manager, drawn, card_key, is_test=is_test)
+        root = await _fill_venue(partial, manager, generated, wristband_key, is_test=is_test)
         rename_into_place(partial, directory)
     finally:
         shutil.rmtree(partial, ignore_errors=True)
@@ -92,30 +93,33 @@ async def create_venue(directory: Path, manager: str, fields: ConfigFields, *, i
 
 
 async def _fill_venue(
-    directory: Path, manager: str, fields: ConfigFields, card_key: bytes | None = None, *, is_test: bool = False
+    directory: Path, manager: str, fields: ConfigFields, wristband_key: bytes | None = None, *, is_test: bool = False
 ) -> VenueRoot:
     authority = create_authority(directory / AUTHORITY_DIRECTORY, fields.name, is_test=is_test)
     request = make_device(directory / MANAGER_DIRECTORY, manager)
     certificate = authority.sign_request(request, frozenset({Role.MANAGER}))
-    answer = EnrolmentResponse(authority.root, certificate, ())
-    install_certificate(directory / MANAGER_DIRECTORY, answer)
+    response = EnrolmentResponse(authority.root, certificate, ())
+    install_certificate(directory / MANAGER_DIRECTORY, response)
     async with open_device(directory / MANAGER_DIRECTORY) as device:
         log_id = await device.open_lane(Lane.CONTROL)
         await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(log_id, fields))
-        if card_key is not None:
-            await publish_wristband_key(device, card_key)
+        if wristband_key is not None:
+            await publish_wristband_key(device, wristband_key)
     return authority.root
 
 
 async def enrol(venue: Path, request: EnrolmentRequest, roles: frozenset[Role]) -> tuple[DeviceCertificate, bytes]:
-    """Sign a request, publish the certificate, and return it with the answer for the device."""
+    """Issue and publish a certificate, and return it with the encoded response for :func:`accept_response`.
+
+    Raises `LocalError` if the name or a key is taken, `roles` is empty, or the authority is a stale backup.
+    """
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     certificate = authority.sign_request(request, roles)
     return certificate, await _build_response(venue, authority, certificate)
 
 
 async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, bytes]:
-    """The answer for a device that is in the register already: its file was lost, or the command ended halfway."""
+    """Return an enrolled device's certificate and a new response for it, or raise :class:`NotIssued`."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     for certificate in authority.active_devices():
         if certificate.name == name:
@@ -128,7 +132,7 @@ async def _build_response(venue: Path, authority: Authority, certificate: Device
 
 
 async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
-    """The newest starter: the venue document and every certificate in the register, published first where needed."""
+    """Publish pending certificates and keys, and return the encoded batches of a current bootstrap bundle."""
     manager = venue / MANAGER_DIRECTORY
     issued = open_authority(venue / AUTHORITY_DIRECTORY).issued()
     async with open_device(manager) as device:
@@ -141,7 +145,7 @@ async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
 
 
 async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
-    """Change the venue document as the manager; returns it as it is then."""
+    """Apply `edit`, which may be empty, and return the venue configuration. Raises :class:`NoDocument`."""
     async with open_manager(venue) as device:
         if edit != ConfigEdit():
             log_id = await device.open_lane(Lane.CONTROL)
@@ -149,12 +153,12 @@ async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
             await device.append(Lane.CONTROL, Kind.VENUE_CHANGE, body)
         document = device.venue.document()
     if document is None:
-        raise NoDocument(f"{venue} has no readable venue document: {device.venue.problem()}")
+        raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
     return document
 
 
 async def allow_small_chips(venue: Path) -> VenueConfig:
-    """Give a document that is older than them the key that records on NTAG wristbands need."""
+    """Add the MAC key for NTAG wristbands to an older configuration and return that, or raise :class:`HasMacKey`."""
     document = await edit_document(venue, ConfigEdit())
     if document.takes_small_chips:
         raise HasMacKey(f"{document.name} takes NTAG wristbands already; its key stays as it is")
@@ -162,25 +166,29 @@ async def allow_small_chips(venue: Path) -> VenueConfig:
 
 
 async def upgrade_rules(venue: Path) -> None:
-    """Count money by the newest rules, once every reader and till has said that it knows them."""
+    """Switch to the newest accounting rules. Raises :class:`HasRules` or :class:`OlderDevices`."""
     document = await edit_document(venue, ConfigEdit())
     if document.rules >= RULES_LATEST:
-        raise HasRules(f"{document.name} counts by these rules already; nothing was changed")
-    holders = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
+        raise HasRules(f"{document.name} uses these rules already; nothing was changed")
+    active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     async with open_manager(venue) as device:
-        behind = device.views.rules.behind(holders, RULES_LATEST)
-    if behind:
-        names = ", ".join(one.name for one in behind)
+        outdated = device.views.rules.behind(active, RULES_LATEST)
+    if outdated:
+        names = ", ".join(certificate.name for certificate in outdated)
         raise OlderDevices(
-            f"not known to have this version: {names}. They would go on counting by the old rules, so nothing was "
-            f"changed. Update each, and a gateway's settlement service too. Start it, let this office hear of it "
-            f"('tapmesh venue publish'), then try again. One that is gone for good: 'tapmesh venue retire'"
+            f"not known to have this version: {names}. They would keep using the old accounting rules, so nothing was "
+            f"changed. Update each, and a gateway's settlement service too. Start them, sync this office with them "
+            f"('tapmesh venue publish'), then try again. For a device that is permanently gone, run 'tapmesh venue "
+            f"retire'"
         )
     await edit_document(venue, ConfigEdit(rules=RULES_LATEST))
 
 
 def accept_response(directory: Path, data: bytes) -> tuple[EnrolmentResponse, int]:
-    """Make the device in `directory` whole with an authority's answer; returns it and how many entries it brought."""
-    answer = validate_response(directory, data)
-    install_certificate(directory, answer)
-    return answer, import_bootstrap(load_identity(directory), answer.starter)
+    """Complete a device's enrolment. Return the parsed response and the number of entries imported from it.
+
+    Raises `PeerError` for an invalid response, and `LocalError` if the device is already enrolled.
+    """
+    response = validate_response(directory, data)
+    install_certificate(directory, response)
+    return response, import_bootstrap(load_identity(directory), response.starter)

@@ -1,12 +1,12 @@
-"""News by hand for a program that runs: a starter that somebody carried to a bar that goes on selling.
+"""Import of a bootstrap bundle into a running program, through a spool directory.
 
 ::
 
-    DIR/brought/NAME.starter    what `tapmesh device load` leaves there, whole
-    DIR/brought/NAME.answer     what the program says to it, for the command that waits: `[entries]` or `[0, sentence]`
+    DIR/brought/NAME.starter    the bundle, placed atomically by `tapmesh device load`
+    DIR/brought/NAME.answer     the program's response, in CBOR: `[new entries]` or `[0, error message]`
 
-The program takes a file as it takes what a peer sends: every run passes the rules of its log and every signature is
-verified before one of them counts. What it took is on its disk before it answers, and its neighbours hear of it.
+The program verifies every batch and signature first, then handles the entries like those from a peer: they are
+stored before it responds, and are replicated.
 """
 
 from __future__ import annotations
@@ -39,31 +39,29 @@ if TYPE_CHECKING:
 
 SPOOL_DIRECTORY: Final = "brought"
 _POLL_S: Final = 1.0
-"""How often a running program looks whether something was brought."""
 _RESPONSE_TIMEOUT_S: Final = 60.0
-"""How long `tapmesh device load` waits for its answer; a large starter takes some seconds."""
 _RESPONSE_BYTES_MAX: Final = 4096
 
 
 class BootstrapRejected(LocalError):
-    """The running program took nothing of a starter."""
+    """The running program did not import the bundle."""
 
 
-# -- Who brings --------------------------------------------------------------------------------------------------------
+# -- Client ------------------------------------------------------------------------------------------------------------
 
 
 def submit_bootstrap(directory: Path, data: bytes) -> int:
-    """Give a starter to the program that runs with this device; returns how many entries were new, or says why not."""
-    place = directory / SPOOL_DIRECTORY
-    place.mkdir(mode=0o700, exist_ok=True)
-    path = place / f"{secrets.token_hex(8)}.starter"
-    aside = path.with_suffix(".partial")
-    write_new_file(aside, data, private=True)
-    if os.geteuid() == 0:  # The program may run as another user, whose the directory is.
+    """Pass a bundle to the running program. Return the number of new entries, or raise :class:`BootstrapRejected`."""
+    spool = directory / SPOOL_DIRECTORY
+    spool.mkdir(mode=0o700, exist_ok=True)
+    path = spool / f"{secrets.token_hex(8)}.starter"
+    temporary = path.with_suffix(".partial")
+    write_new_file(temporary, data, private=True)
+    if os.geteuid() == 0:  # The program probably runs as the directory's owner.
         owner = directory.stat()
-        for made in (place, aside):
-            os.chown(made, owner.st_uid, owner.st_gid)
-    aside.rename(path)
+        for created in (spool, temporary):
+            os.chown(created, owner.st_uid, owner.st_gid)
+    temporary.rename(path)
     try:
         return _wait_for_response(path.with_suffix(".answer"))
     finally:
@@ -71,111 +69,110 @@ def submit_bootstrap(directory: Path, data: bytes) -> int:
 
 
 def _wait_for_response(path: Path) -> int:
-    latest = time.monotonic() + _RESPONSE_TIMEOUT_S
+    deadline = time.monotonic() + _RESPONSE_TIMEOUT_S
     while not path.exists():
-        if time.monotonic() > latest:
+        if time.monotonic() > deadline:
             raise BootstrapRejected(
-                "the program that runs with this device does not take files while it runs; nothing was changed. Stop "
-                "it, load the file, and start it again: it loses nothing by that"
+                "the running program did not pick up the file; nothing was changed. Stop it, load the file, and "
+                "start it again; no data is lost"
             )
         time.sleep(_POLL_S / 10)
-    answer = decode_array(read_file(path, bytes_max=_RESPONSE_BYTES_MAX, meaning="a program's answer"), bytes_max=4096)
+    response = decode_array(
+        read_file(path, bytes_max=_RESPONSE_BYTES_MAX, meaning="the program's response"), bytes_max=4096
+    )
     path.unlink()
-    match answer:
+    match response:
         case [int(entries)]:
             return entries
-        case [_, str(sentence)]:
-            raise BootstrapRejected(f"the program that runs with this device took nothing of it: {sentence}")
+        case [_, str(message)]:
+            raise BootstrapRejected(f"the running program rejected the file: {message}")
         case _:
-            raise BootstrapRejected("the program that runs with this device gave an answer that is none")
+            raise BootstrapRejected("the running program sent an invalid response")
 
 
-# -- The program's side ------------------------------------------------------------------------------------------------
+# -- Server ------------------------------------------------------------------------------------------------------------
 
 
 async def watch_bootstrap_spool(device: Device, output: Output) -> None:
-    """Take whatever is brought, until cancelled. No file, and no directory that cannot be written, ends the program."""
-    place = device.identity.directory / SPOOL_DIRECTORY
+    """Import spooled bundles until cancelled. Invalid files and an unwritable directory are not fatal."""
+    spool = device.identity.directory / SPOOL_DIRECTORY
     in_thread = device.surroundings.in_thread
-    await in_thread(partial(_remove_stale_responses, place))
-    taken: set[Path] = set()
+    await in_thread(partial(_remove_stale_responses, spool))
+    handled: set[Path] = set()
     while True:
-        for path in await in_thread(partial(_list_pending, place)):
-            if path not in taken:
-                taken.add(path)
+        for path in await in_thread(partial(_list_pending, spool)):
+            if path not in handled:
+                handled.add(path)
                 await in_thread(partial(_respond, path, await _import_file(device, path, output)))
         await trio.sleep(_POLL_S)
 
 
 async def _import_file(device: Device, path: Path, output: Output) -> bytes:
     try:
-        data, runs = await device.surroundings.in_thread(partial(_read_bundle, path, device.root))
+        data, batches = await device.surroundings.in_thread(partial(_read_bundle, path, device.root))
     except (PeerError, CannotRead) as error:
-        output.emit("not_loaded", f"a file that was brought holds nothing for this device: {error}", reason=str(error))
+        output.emit("not_loaded", f"a bootstrap bundle was rejected: {error}", reason=str(error))
         return encode([0, str(error)])
     entries = 0
-    for run in runs:
+    for batch in batches:
         await device.precedence.yield_to_tap()
         entries -= device.entries_held
-        device.post(run)
+        device.post(batch)
         entries += device.entries_held
     await device.replica.flushed()
     if entries:
         await device.surroundings.in_thread(
             partial(_save_bundle, data, device.identity.directory / SAVED_BOOTSTRAP_FILE)
         )
-    output.emit("loaded", f"{entries} new entries of the venue were brought in a file", entries=entries)
+    output.emit("loaded", f"{entries} new entries were imported from a bootstrap bundle", entries=entries)
     return encode([entries])
 
 
-def _remove_stale_responses(place: Path) -> None:
-    """Remove answers that nobody waited for."""
+def _remove_stale_responses(spool: Path) -> None:
     with suppress(OSError):
-        for path in place.glob("*.answer"):
+        for path in spool.glob("*.answer"):
             path.unlink(missing_ok=True)
 
 
-def _list_pending(place: Path) -> list[Path]:
-    """What was brought and not taken yet."""
+def _list_pending(spool: Path) -> list[Path]:
     with suppress(OSError):
-        return sorted(place.glob("*.starter"))
+        return sorted(spool.glob("*.starter"))
     return []
 
 
-def _save_bundle(data: bytes, copy: Path) -> None:
-    """The newest starter stays with the device, as after any other loading (mesh.shell.storage.bootstrap)."""
+def _save_bundle(data: bytes, path: Path) -> None:
+    """Keep the newest bundle for rebuilding replica.db; see :mod:`mesh.shell.storage.bootstrap`."""
     with suppress(OSError, TapmeshError):
-        copy.unlink(missing_ok=True)
-        write_new_file(copy, data, private=True)
+        path.unlink(missing_ok=True)
+        write_new_file(path, data, private=True)
 
 
-def _respond(path: Path, answer: bytes) -> None:
-    """The file is done with, whether or not somebody waits for the answer."""
+def _respond(path: Path, response: bytes) -> None:
     with suppress(OSError, TapmeshError):
-        write_new_file(path.with_suffix(".answer"), answer, private=True)
+        write_new_file(path.with_suffix(".answer"), response, private=True)
         path.unlink(missing_ok=True)
 
 
 def _read_bundle(path: Path, root: VenueRoot) -> tuple[bytes, list[BatchImported]]:
-    data = read_file(path, bytes_max=ENROLMENT_BYTES_MAX, meaning="a starter")
+    data = read_file(path, bytes_max=ENROLMENT_BYTES_MAX, meaning="a bootstrap bundle")
     return data, verify_bootstrap(parse_bootstrap_bundle(data), root)
 
 
-def verify_bootstrap(starter: Iterable[bytes], root: VenueRoot) -> list[BatchImported]:
-    """Every run of a starter, each checked with all its signatures; or a `PeerError`."""
-    begun: dict[bytes, Genesis] = {}
-    runs: list[BatchImported] = []
-    for data in starter:
+def verify_bootstrap(bundle: Iterable[bytes], root: VenueRoot) -> list[BatchImported]:
+    """Verify every batch and signature of a bundle, and return them as node events. Raises `PeerError`."""
+    genesis_by_log: dict[bytes, Genesis] = {}
+    batches: list[BatchImported] = []
+    for data in bundle:
         match decode_array(data, bytes_max=FRAME_BYTES_MAX):
             case [bytes(log_id), int(count), bytes(blob)]:
-                run = validate_batch(log_id, split_batch(count, blob))
+                batch = validate_batch(log_id, split_batch(count, blob))
             case _:
-                raise BadBootstrapBundle("a run of a starter is [log_id, count, entries]")
-        if run.first_seq == 0:
-            begun[log_id] = parse_genesis(run.entries[0], root)
-        if log_id not in begun:
-            raise BadBootstrapBundle("a starter holds each log from its beginning")
-        if first_bad_signature(run, begun[log_id].certificate.log_key) is not None:
-            raise BadSignature("an entry of the starter has a bad signature: ask the authority for a new file")
-        runs.append(BatchImported(begun[log_id], run))
-    return runs
+                raise BadBootstrapBundle("a batch in a bootstrap bundle must be [log_id, count, entries]")
+        if batch.first_seq == 0:
+            genesis_by_log[log_id] = parse_genesis(batch.entries[0], root)
+        if log_id not in genesis_by_log:
+            raise BadBootstrapBundle("a bootstrap bundle must contain each log from its beginning")
+        if first_bad_signature(batch, genesis_by_log[log_id].certificate.log_key) is not None:
+            raise BadSignature("an entry of the bootstrap bundle has a bad signature: ask the authority for a new file")
+        batches.append(BatchImported(genesis_by_log[log_id], batch))
+    return batches

@@ -1,4 +1,4 @@
-"""The option for a device's directory."""
+"""The click parameter type for a device directory."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import click
 
 
 class DeviceDirectory(click.Path[Path]):
-    """Like `click.Path`; one that this user may not read is told with whose it is, and the command that changes that.
+    """A `click.Path` that reports an unreadable directory's owner and the `chown` command that fixes it.
 
-    A device that joined as root and runs as the user tapmesh is the usual case.
+    The usual cause is a device that joined as root but runs as the user tapmesh.
     """
 
     def __init__(self) -> None:
@@ -23,7 +23,7 @@ class DeviceDirectory(click.Path[Path]):
         try:
             owner = _user_name(directory.stat().st_uid)
         except OSError:
-            return directory  # not there, as far as this user can see: the command says what that means to it
+            return directory  # The command itself reports a missing directory.
         if not os.access(directory, os.R_OK | os.X_OK):
             user = _user_name(os.geteuid())
             self.fail(
@@ -35,8 +35,8 @@ class DeviceDirectory(click.Path[Path]):
         return directory
 
 
-def _user_name(number: int) -> str:
+def _user_name(uid: int) -> str:
     try:
-        return pwd.getpwuid(number).pw_name
+        return pwd.getpwuid(uid).pw_name
     except KeyError:
-        return str(number)
+        return str(uid)

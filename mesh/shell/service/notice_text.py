@@ -1,4 +1,4 @@
-"""What surfaces on a device, told to people in one paragraph and to programs in full."""
+"""Rendering of device notices as human-readable text and JSON events."""
 
 from __future__ import annotations
 
@@ -23,24 +23,23 @@ from mesh.shell.system.output import Json, Output
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
 
 DOWNLOAD_SHOWN_ENTRIES_MIN: Final = 500
-"""People are told of what arrives in bulk; programs are told of everything."""
+"""Smaller downloads appear only in JSON output."""
 
 
 def unix_ms() -> int:
-    """Milliseconds since 1970 by this device's clock: for people, and never for deciding anything."""
+    """Return the wall-clock time, for display only."""
     return time.time_ns() // 1_000_000
 
 
 def emit_notice(notice: DeviceNotice, device: Device, output: Output) -> None:
-    """Say one notice."""
     match notice:
         case DoubleSpendDetected():
             _emit_double_spend(notice, device, output)
         case ForkDetected(log_id, from_seq):
             author = author_name(device, log_id)
             text = (
-                f"FORK in a log of {author}: from entry {from_seq} on it counts for nothing until somebody rules. "
-                f"Its sales are kept and the bar is paid; take that device aside (log {log_id.hex()})"
+                f"FORK in a log of {author}: from entry {from_seq} on it is untrusted until the office decides. Its "
+                f"sales are kept and the bar is paid; take that device out of service (log {log_id.hex()})"
             )
             output.emit("fork", text, log=log_id.hex(), device=author, from_seq=from_seq)
         case RevocationReceived():
@@ -63,13 +62,13 @@ def emit_notice(notice: DeviceNotice, device: Device, output: Output) -> None:
 
 
 def author_name(device: Device, log_id: bytes) -> str:
-    """Whose log it is, or the log's id where its beginning is not held yet."""
+    """Return the name of a log's author, or the log id if its genesis has not arrived."""
     log = device.node.frontier.logs.get(log_id)
     return log_id.hex() if log is None else log.genesis.certificate.name
 
 
 def device_name(device: Device, serial: int) -> str:
-    """What people call the device with this certificate, or its serial number where it was never heard of here."""
+    """Return a device's name, or a description by serial number if it is unknown."""
     certificate = device.devices.by_serial(serial)
     return f"the device with serial number {serial:x}" if certificate is None else certificate.name
 
@@ -77,13 +76,15 @@ def device_name(device: Device, serial: int) -> str:
 def _emit_revocation(notice: RevocationReceived, device: Device, output: Output) -> None:
     statement = notice.statement
     name, own = device_name(device, statement.serial), statement.serial == device.certificate.serial
-    places = ", ".join(f"log {log_id.hex()} to entry {place.seq}" for log_id, place in statement.cut.items())
-    who = f"THIS DEVICE, {name}," if own else name
-    held = ". The authority signed two different statements with that number: what both let count, counts"
+    cutoff = ", ".join(f"log {log_id.hex()} to entry {position.seq}" for log_id, position in statement.cut.items())
+    subject = f"THIS DEVICE, {name}," if own else name
+    caveat = (
+        ". The authority signed two different statements with that number: only entries within both cutoffs are valid"
+    )
     text = (
-        f"REVOKED: {who} is trusted no more, by statement {statement.number} of the venue's authority. Of its entries "
-        f"there count: {places or 'none'}. Its other sales are kept and the bar is paid"
-        f"{held if len(device.node.revocations.holding(statement.serial)) > 1 else ''}"
+        f"REVOKED: {subject} is no longer trusted, by statement {statement.number} of the venue's authority. Entries "
+        f"that stay valid: {cutoff or 'none'}. Its other sales are kept and the bar is "
+        f"paid{caveat if len(device.node.revocations.holding(statement.serial)) > 1 else ''}"
     )
     output.emit(
         "revoked",
@@ -92,19 +93,22 @@ def _emit_revocation(notice: RevocationReceived, device: Device, output: Output)
         serial=str(statement.serial),
         number=statement.number,
         own=own,
-        cut=[{"log": log_id.hex(), "seq": place.seq, "id": place.id.hex()} for log_id, place in statement.cut.items()],
+        cut=[
+            {"log": log_id.hex(), "seq": position.seq, "id": position.id.hex()}
+            for log_id, position in statement.cut.items()
+        ],
     )
 
 
 def _emit_double_spend(notice: DoubleSpendDetected, device: Device, output: Output) -> None:
     amount = amount_formatter(device)
     at_risk = notice.conflict.at_risk_minor
-    # From the proof itself, not from what the view remembers: what is shown is what anyone can check.
+    # Use the proof rather than the view, so that everything shown is independently verifiable.
     taps = verify_proof(notice.case, device.root).taps
     places = " and ".join(_describe_tap(tap, amount) for tap in taps)
     text = (
         f"DOUBLE SPEND of card {notice.conflict.card.hex()}: {amount(at_risk)} at risk. One record was spent at "
-        f"{places}. The card is held here from now on; both bars are paid"
+        f"{places}. The wristband is now blocked here; both bars are paid"
     )
     output.emit(
         "conflict",
@@ -138,16 +142,14 @@ def _tap_fields(tap: SignedTap) -> dict[str, Json]:
 
 
 def amount_formatter(device: Device) -> Callable[[int], str]:
-    """How amounts are written here: in the venue's currency, or in minor units where its document is not held."""
+    """Return a formatter for the venue's currency, or for minor units if the currency is unknown."""
     document = device.venue.document()
     return (lambda amount: f"{amount} minor units") if document is None else document.currency.format
 
 
 def roles_text(certificate: DeviceCertificate) -> str:
-    """A device's roles, for people."""
     return ", ".join(roles(certificate)) or "no role"
 
 
 def roles(certificate: DeviceCertificate) -> list[str]:
-    """A device's roles, for programs."""
     return sorted(role.value for role in certificate.roles)

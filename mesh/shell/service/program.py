@@ -1,10 +1,10 @@
-"""What every long-running program of a device shares: reader, courier, gateway and plain node.
+"""The scaffolding shared by long-running device programs: reader, courier, gateway and plain node.
 
 A command takes its options from :func:`device_options` and hands them to :func:`run_program` with a body::
 
     @command.command()
     @device_options
-    def run(options: Options) -> None:
+    def run(options: ProgramOptions) -> None:
         with errors_shown():
             run_program(options, body)
 
@@ -12,9 +12,9 @@ A command takes its options from :func:`device_options` and hands them to :func:
         async for line in program.typed:
             ...
 
-The frame opens the device, takes part in the mesh, says READY and tells people and programs what surfaces. SIGTERM and
-SIGINT end what is typed, so that a body ends as it does when staff types `quit`. Errors come out of it, alone or in
-groups; `mesh.commands.output.exit_on_error` gives each a paragraph and an exit code.
+:func:`run_program` opens the device, starts networking, prints READY and reports notices. SIGTERM and SIGINT close the
+input channel, so that the body shuts down as if staff had typed `quit`. Errors propagate, possibly in exception
+groups; `mesh.commands.output.exit_on_error` turns them into messages and an exit code.
 """
 
 from __future__ import annotations
@@ -50,31 +50,29 @@ from mesh.shell.system.standard_input import input_lines
 from mesh.shell.system.standard_output import queue_standard_output
 
 RELEASE_YEAR: Final = 2026
-"""A clock that shows an earlier year than this program was made in is wrong, and only that one surely is."""
+"""A clock that shows an earlier year is certainly wrong."""
 ENTRY_COUNT_INTERVAL_S: Final = 0.25
-"""Between two lines that say how much is held."""
 SHUTDOWN_GRACE_S: Final = 10.0
-"""What a program has for its last words after a signal."""
 EVERY_INTERFACE: Final = "0.0.0.0"
 UPSTREAM_HELP: Final = (
-    "Forward what is held here: to a settlement service, https://HOST:PORT, or to a backend of your own, "
+    "Forward stored entries to a settlement service, https://HOST:PORT, or to a backend of your own, "
     "json+https://HOST/PATH or postgresql://USER@HOST/DATABASE; repeatable."
 )
 ACCESS_POINT: Final = ("192.168.84.1", 80)
-"""Where phones find every zone's page: one address everywhere, or a browser takes each zone for another site."""
+"""The courier page's address. It is the same in every zone, so that browsers see a single origin."""
 
 
 class UnknownZone(LocalError):
-    """Nobody said in which zone this device is, and the venue document leaves a choice."""
+    """The device's zone is invalid, or is neither configured nor implied by the venue configuration."""
 
 
 class WrongRole(LocalError):
-    """The device is not enrolled for what this program does."""
+    """The device's certificate lacks the role that this program requires."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProgramOptions:
-    """The options that all these programs take; see :func:`device_options` for what they mean."""
+    """The values of the options that :func:`device_options` defines."""
 
     directory: Path
     zone: str | None
@@ -87,17 +85,17 @@ class ProgramOptions:
     phones: Endpoint | None = None
     upstreams: tuple[str, ...] = ()
     network: bool = True
-    """False: no other device of the venue is listened to, looked for or dialled."""
+    """False disables listening, discovery and dialling."""
 
     def settings(self, *, zone_bound: bool) -> NetworkSettings:
-        """How the network is to be used; without --listen on any port of the chosen interface, or of all."""
+        """Return the network settings. Without --listen, use a free port on the chosen interface or on all."""
         listen = self.listen or Endpoint(self.interface or EVERY_INTERFACE, 0)
         interfaces = None if self.interface is None else (self.interface,)
         return NetworkSettings(listen, self.peers, self.mdns, interfaces, zone_bound)
 
 
 class EndpointType(click.ParamType[Endpoint]):
-    """HOST:PORT on a command line; an IPv6 address stands in brackets, and may stand without."""
+    """The click type for HOST:PORT. Brackets around an IPv6 address are optional."""
 
     name = "HOST:PORT"
 
@@ -113,16 +111,18 @@ class EndpointType(click.ParamType[Endpoint]):
 
 
 def device_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Give a click command the options of a long-running program; it receives them as `options: Options`."""
+    """Add the common options to a click command, which receives them as `options: ProgramOptions`."""
     endpoint = EndpointType()
     directory = DeviceDirectory()
     decorators = (
         click.option("--dir", "directory", type=directory, required=True, help="The device's directory."),
         click.option("--zone", help="The bar area this device is in; may be left out where the venue has only one."),
-        click.option("--listen", type=endpoint, help="Where to listen [default: any port, on --interface or on all]."),
+        click.option(
+            "--listen", type=endpoint, help="Address to listen on [default: any port, on --interface or on all]."
+        ),
         click.option("--peer", "peers", type=endpoint, multiple=True, help="Dial this address too; repeatable."),
         click.option(
-            "--network/--no-network", default=True, help="Take part in the venue's network at all [default: yes]."
+            "--network/--no-network", default=True, help="Connect to other devices of the venue [default: yes]."
         ),
         click.option("--mdns/--no-mdns", default=True, help="Find other devices on the local network [default: yes]."),
         click.option("--interface", help="Use only the network interface with this IPv4 address."),
@@ -131,17 +131,17 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
             type=endpoint,
             is_flag=False,
             flag_value=Endpoint(*ACCESS_POINT),
-            help=f"Serve the page for staff phones at HOST:PORT [an access point's: {ACCESS_POINT[0]}].",
+            help=f"Serve the page for staff phones at HOST:PORT [without a value: {ACCESS_POINT[0]}].",
         ),
         click.option("--upstream", "upstreams", multiple=True, help=UPSTREAM_HELP),
-        click.option("--json", "as_json", is_flag=True, help="Say what happens as one JSON object a line."),
-        click.option("--until-eof", is_flag=True, help="End when standard input ends, as a started helper should."),
+        click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line."),
+        click.option("--until-eof", is_flag=True, help="Exit when standard input closes; for use as a subprocess."),
     )
 
-    @wraps(command)  # which also keeps the options that were put on the command below this decorator
-    def collect(**given: Any) -> object:
-        options = ProgramOptions(**{field.name: given.pop(field.name) for field in fields(ProgramOptions)})
-        return command(options=options, **given)
+    @wraps(command)  # Also preserves the command's own click options.
+    def collect(**values: Any) -> object:
+        options = ProgramOptions(**{field.name: values.pop(field.name) for field in fields(ProgramOptions)})
+        return command(options=options, **values)
 
     for decorator in reversed(decorators):
         decorator(collect)
@@ -150,21 +150,20 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
 
 @dataclass(slots=True)
 class Program:
-    """What the body of a program works with."""
+    """The context passed to a program's body."""
 
     device: Device
     network: Network
     output: Output
     options: ProgramOptions
     typed: trio.MemoryReceiveChannel[str]
-    """Lines typed at the program, without empty ones. They end with a signal, and with the input if --until-eof."""
+    """Non-empty lines from standard input. The channel closes on a signal, or at EOF with --until-eof."""
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
-        """Say something: `text` to people, or `event` and `fields` as JSON where that was asked for."""
         self.output.emit(event, text, **fields)
 
     def emit_ready(self, **fields: Json) -> None:
-        """Say that the program does its work now; once, and with `fields` of its own for programs."""
+        """Print the READY line, adding `fields` to its JSON form. Call once."""
         certificate, zone = self.device.certificate, self.device.node.zone
         where = f"port {self.network.port}" if self.options.network else "without a network"
         is_test = self.device.identity.root.is_test
@@ -187,7 +186,7 @@ PrepareHook = Callable[[Device, Output], Awaitable[object]]
 
 
 async def _nothing_to_prepare(device: Device, output: Output) -> None:
-    """Most programs begin with the network."""
+    """The default `prepare` hook."""
 
 
 def run_program(
@@ -196,22 +195,25 @@ def run_program(
     *,
     role: Role | None = None,
     zone_bound: bool = False,
-    tells_ready: bool = True,
+    emit_ready: bool = True,
     prepare: PrepareHook = _nothing_to_prepare,
     output: Output | None = None,
     one_shot: bool = False,
 ) -> None:
-    """Run a device with its network until `body` returns or a signal ends it; errors of ours come out.
+    """Run a device and its network until `body` returns or a signal ends it.
 
-    `role` is what the device must be enrolled as; `zone_bound` is for devices that are in one place at a time. A body
-    that has more to prepare says :meth:`Program.emit_ready` itself: then `tells_ready` is False. `prepare` is for what
-    should be done before anybody is near: the device is open, and there is no network yet. `output` is for programs
-    that speak in other words. A `one_shot` command waits for its output to be written; all others queue it.
+    Args:
+        role: The role that the device must have.
+        zone_bound: Link only within the current zone, as a courier does.
+        emit_ready: False if the body calls :meth:`Program.emit_ready` itself.
+        prepare: A hook that runs after the device is opened and before networking starts.
+        output: A replacement for the default event writer.
+        one_shot: Write output synchronously instead of queueing it.
     """
     if not one_shot:
         queue_standard_output(as_json=options.as_json)
-    said = output or Output(options.as_json)
-    trio.run(partial(_run, options, body, said, role=role, zone_bound=zone_bound, ready=tells_ready, prepare=prepare))
+    output = output or Output(options.as_json)
+    trio.run(partial(_run, options, body, output, role=role, zone_bound=zone_bound, ready=emit_ready, prepare=prepare))
 
 
 async def _run(
@@ -225,10 +227,10 @@ async def _run(
     prepare: PrepareHook,
 ) -> None:
     if zone_bound and not options.network:
-        raise LocalError("what is carried from zone to zone needs the network that is switched off here; see --network")
-    remark = clock_warning(time.time())
-    if remark is not None:
-        output.emit("note", remark, text=remark)
+        raise LocalError("a device that moves between zones needs the network, which is switched off; see --network")
+    warning = clock_warning(time.time())
+    if warning is not None:
+        output.emit("note", warning, text=warning)
     async with open_device(options.directory, zone=options.zone or "") as device:
         freeze_loaded_objects()
         if role is not None and role not in device.certificate.roles:
@@ -263,14 +265,14 @@ async def _run(
 
 
 def _load_service(name: str) -> Callable[..., Awaitable[None]]:
-    """What runs beside a program where it was asked for; found by its name, as the shell knows no kind of node."""
+    """Load an optional background service by entry point, since this layer must not import its package."""
     (found,) = entry_points(group="tapmesh.services", name=name)
     loaded: Callable[..., Awaitable[None]] = found.load()
     return loaded
 
 
 async def _run_status_server(device: Device, output: Output, *, task_status: trio.TaskStatus[None]) -> None:
-    """Let `tapmesh status` ask; a program whose socket cannot be made sells all the same."""
+    """Serve `tapmesh status`. Failure to create the socket is not fatal."""
     try:
         async with serve_status(device.identity.directory, StatusReporter(device).report):
             task_status.started()
@@ -283,8 +285,7 @@ async def _run_status_server(device: Device, output: Output, *, task_status: tri
 async def _handle_input_and_signals(
     typed: trio.MemorySendChannel[str], options: ProgramOptions, program: trio.CancelScope
 ) -> None:
-    """Pass on what is typed until a signal comes; a second one, or :data:`SHUTDOWN_GRACE_S`, ends a body that does not
-    end."""
+    """Forward input until a signal arrives. Cancel the program on a second signal, or after the grace period."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with typed, trio.open_nursery() as nursery:
             nursery.start_soon(_forward_input, typed, options, nursery.cancel_scope)
@@ -312,18 +313,18 @@ async def _emit_notices(notices: trio.MemoryReceiveChannel[DeviceNotice], device
 
 
 async def _emit_entry_counts(device: Device, output: Output) -> None:
-    """Tell programs what is held, whenever it changed, a few times a second at most."""
-    told = None
+    """Emit a rate-limited `held` JSON event whenever the set of stored entries changes."""
+    previous = None
     while True:
         digest = device.node.frontier.digest()
-        if digest != told:
-            told = digest
+        if digest != previous:
+            previous = digest
             output.emit("held", None, entries=device.entries_held, digest=digest.hex())
         await trio.sleep(ENTRY_COUNT_INTERVAL_S)
 
 
 def clock_warning(unix_s: float) -> str | None:
-    """What to say about a clock that shows this time; nothing unless it is surely wrong.
+    """Return a warning if this time is certainly wrong.
 
     >>> clock_remark(0.0)
     "this device's clock shows the year 1970: times it writes are wrong until it is set; money is not affected"
@@ -336,26 +337,27 @@ def clock_warning(unix_s: float) -> str | None:
     )
 
 
-def _choose_zone(device: Device, asked: str | None, output: Output) -> None:
-    """Take the zone that was asked for, or the only one of the venue."""
+def _choose_zone(device: Device, requested: str | None, output: Output) -> None:
+    """Use the requested zone, or else the venue's only zone."""
     zones = _zones(device)
-    if asked is not None:
-        check_zone(device, asked, output)
+    if requested is not None:
+        check_zone(device, requested, output)
     elif len(zones) == 1:
         device.node.zone = zones[0]
     else:
-        choice = f"the venue has {', '.join(zones)}" if zones else "no venue document is held here yet"
-        raise UnknownZone(f"in which zone is this device? Say --zone NAME ({choice}); nothing was started")
+        choice = f"the venue has {', '.join(zones)}" if zones else "this device has no venue configuration yet"
+        raise UnknownZone(f"no zone is configured for this device. Pass --zone NAME ({choice}); nothing was started")
 
 
 def check_zone(device: Device, zone: str, output: Output) -> None:
-    """Raise :class:`UnknownZone` for what cannot be a zone's name; say so where the venue does not know the zone."""
+    """Raise :class:`UnknownZone` for an invalid name, and warn about a zone that the venue does not define."""
     if not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
         raise UnknownZone(f"a zone's name has 1 to {ZONE_CHARS_MAX} printable characters; nothing was changed")
     zones = _zones(device)
     if zones and zone not in zones:
         text = (
-            f"zone {zone!r} is not in the venue document ({', '.join(zones)}): a typing error leaves this device alone"
+            f"zone {zone!r} is not in the venue configuration ({', '.join(zones)}): if it is a typing error, this "
+            f"device will find no peers"
         )
         output.emit("note", text, text=text)
 

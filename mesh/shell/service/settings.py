@@ -4,11 +4,11 @@
 
     tapmesh reader run --zone north          the flag
     TAPMESH_ZONE=north                       the environment
-    DIR/device.toml:  zone = "north"         one TOML file a device
+    DIR/device.toml:  zone = "north"         the device's file
     /etc/tapmesh/device.toml                 for all devices of a machine; another path with TAPMESH_SETTINGS
 
-Every key is the name of the option without its dashes. A key that is not known is refused, with the one that was
-probably meant: a typing error must not leave a reader in the wrong zone without a word.
+Every key is the name of the option without its dashes. An unknown key is rejected with a suggestion, so that a typo
+cannot silently leave a reader in the wrong zone.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class BadSettings(LocalError):
 
 
 class SettingType(Enum):
-    """What a setting's value may be; the text is for people."""
+    """The type of a setting. Values are used in error messages."""
 
     TEXT = "a text in quotes"
     YES_NO = "true or false"
@@ -56,7 +56,7 @@ class SettingType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SettingSpec:
-    """One setting: its key in the file, the option's parameter, and what it is for."""
+    """The definition of a setting: `key` in the TOML file supplies the click `parameter`."""
 
     key: str
     parameter: str
@@ -72,10 +72,10 @@ SETTING_SPECS: Final = (
     SettingSpec("zone", "zone", SettingType.TEXT, "the bar area this device is in"),
     SettingSpec("listen", "listen", SettingType.ADDRESS, "where to listen"),
     SettingSpec("peer", "peers", SettingType.ADDRESSES, "addresses to dial, where devices cannot find each other"),
-    SettingSpec("network", "network", SettingType.YES_NO, "take part in the venue's network; a stall alone does not"),
+    SettingSpec("network", "network", SettingType.YES_NO, "connect to other devices; off for a standalone stall"),
     SettingSpec("mdns", "mdns", SettingType.YES_NO, "find other devices on the local network"),
     SettingSpec("interface", "interface", SettingType.TEXT, "use only the network interface with this IPv4 address"),
-    SettingSpec("json", "as_json", SettingType.YES_NO, "say what happens as JSON lines"),
+    SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
     SettingSpec("device", "device_path", SettingType.TEXT, "the NFC device, as nfcpy names it"),
     SettingSpec("screen", "screen_port", SettingType.TEXT, "the port of a reader's page for this machine's browser"),
     SettingSpec(
@@ -91,47 +91,43 @@ SETTING_SPECS: Final = (
     SettingSpec("printer", "printer", SettingType.TEXT, "the receipt printer's address or device file"),
     SettingSpec("phones", "phones", SettingType.ADDRESS, "where the page for staff phones is served"),
     SettingSpec("shop", "shop_port", SettingType.TEXT, "the port where the settlement service answers the online shop"),
-    SettingSpec(
-        "patience", "patience_s", SettingType.TEXT, "the seconds for which the fiscal agent waits for an answer"
-    ),
+    SettingSpec("patience", "patience_s", SettingType.TEXT, "the fiscal agent's response timeout in seconds"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
 )
-BY_PARAMETER: Final = {known.parameter: known for known in SETTING_SPECS}
-_BY_KEY: Final = {known.key: known for known in SETTING_SPECS}
+BY_PARAMETER: Final = {spec.parameter: spec for spec in SETTING_SPECS}
+_BY_KEY: Final = {spec.key: spec for spec in SETTING_SPECS}
 
 
 @dataclass(frozen=True, slots=True)
 class DeviceSettings:
-    """What the files say: values by key, and the file that each one is from."""
+    """The merged settings files: each key's value, and the file that it came from."""
 
     values: Mapping[str, SettingValue]
     sources: Mapping[str, Path]
 
     def value(self, key: str) -> SettingValue | None:
-        """What a program would take without a flag: the environment's value, else the files'."""
-        known = _BY_KEY[key]
-        written = os.environ.get(known.variable)
-        if not written:
+        """Return the value from the environment, or else from the files."""
+        spec = _BY_KEY[key]
+        raw = os.environ.get(spec.variable)
+        if not raw:
             return self.values.get(key)
-        return written.split() if known.value_type in {SettingType.ADDRESSES, SettingType.TEXTS} else written
+        return raw.split() if spec.value_type in {SettingType.ADDRESSES, SettingType.TEXTS} else raw
 
     def text(self, key: str) -> str | None:
-        """The value of a setting that is a text."""
         value = self.value(key)
         return value if isinstance(value, str) else None
 
     def addresses(self, key: str) -> list[str]:
-        """The value of a setting that is a list of addresses."""
         value = self.value(key)
         return value if isinstance(value, list) else []
 
     def is_off(self, key: str) -> bool:
-        """Whether a setting that is yes where nothing is said was set to no, in a file or as click reads a variable."""
+        """Return True if a boolean setting is explicitly false, in any spelling that click accepts."""
         value = self.value(key)
         return value is False or (isinstance(value, str) and value.lower() in _FALSE_WORDS)
 
     def by_parameter(self) -> dict[str, SettingValue]:
-        """The values under the names of the options' parameters; of one that can be repeated, always a list."""
+        """Return the values by click parameter name. Repeatable options always get a list."""
         return {
             _BY_KEY[key].parameter: [value]
             if _BY_KEY[key].value_type is SettingType.TEXTS and isinstance(value, str)
@@ -146,7 +142,7 @@ def machine_file() -> Path:
 
 
 def read_settings(directory: Path) -> DeviceSettings:
-    """What the machine's file and then the device's say, or :class:`BadSettings`; none of them need be there."""
+    """Merge the machine's and the device's files, both optional. Raises :class:`BadSettings`."""
     values: dict[str, SettingValue] = {}
     sources: dict[str, Path] = {}
     for path in (machine_file(), directory / SETTINGS_FILE):
@@ -157,13 +153,12 @@ def read_settings(directory: Path) -> DeviceSettings:
 
 
 def write_initial_settings(directory: Path, zone: str) -> None:
-    """Write the settings of a device that just joined; never over others."""
-    written = json.dumps(zone, ensure_ascii=False)  # JSON's escapes of an emoji are no TOML
-    text = f"# Settings of this device; 'tapmesh device settings' shows them all.\nzone = {written}\n"
+    """Create the settings file of a newly joined device, unless it exists."""
+    quoted = json.dumps(zone, ensure_ascii=False)  # TOML does not allow JSON's surrogate-pair escapes.
+    text = f"# Settings of this device; 'tapmesh device settings' shows them all.\nzone = {quoted}\n"
     try:
         write_new_file(directory / SETTINGS_FILE, text.encode("utf-8"))
     except AlreadyExists:
-        # Somebody wrote one meanwhile: theirs counts.
         return
 
 
@@ -185,18 +180,18 @@ def _read(path: Path) -> dict[str, SettingValue]:
 
 
 def _problems(key: str, value: object) -> list[str]:
-    known = _BY_KEY.get(key)
-    if known is None:
-        close = difflib.get_close_matches(key, _BY_KEY, n=1)
-        meant = f"did you mean {close[0]!r}?" if close else f"there are {', '.join(_BY_KEY)}"
-        return [f"{key!r} is not a setting ({meant})"]
-    if not _has_type(known.value_type, value):
-        return [f"{key!r} must be {known.value_type.value}"]
+    spec = _BY_KEY.get(key)
+    if spec is None:
+        similar = difflib.get_close_matches(key, _BY_KEY, n=1)
+        hint = f"did you mean {similar[0]!r}?" if similar else f"there are {', '.join(_BY_KEY)}"
+        return [f"{key!r} is not a setting ({hint})"]
+    if not _has_type(spec.value_type, value):
+        return [f"{key!r} must be {spec.value_type.value}"]
     return []
 
 
-def _has_type(shape: SettingType, value: object) -> bool:
-    match shape:
+def _has_type(value_type: SettingType, value: object) -> bool:
+    match value_type:
         case SettingType.TEXT:
             return isinstance(value, str) and bool(value)
         case SettingType.YES_NO:

@@ -1,8 +1,7 @@
-"""One JSON document that says where a device stands: what it holds, its peers, what is missing, what is here only.
+"""A device's JSON status: stored entries, peers, sync backlog and unreplicated money (docs/spec/status.md).
 
-The same shape for a device that runs (:class:`StatusReporter`) and for one whose files are looked at
-(`status_on_disk`):
-there `running` is false, and what only its program would know is null. docs/spec/status.md has the fields.
+:class:`StatusReporter` describes a running device, and :func:`status_on_disk` a stopped one. Both produce the same
+fields; those that need a running program are null in the latter.
 """
 
 from __future__ import annotations
@@ -46,12 +45,12 @@ from mesh.views.wristbands.number import wristband_number
 
 STATUS_VERSION: Final = 1
 _READ_ENTRIES: Final = 1024
-"""Own entries that one visit to the store sums up."""
+"""The number of entries summed per read from the store."""
 
 
 @dataclass(slots=True)
 class _CachedTotals:
-    """Own entries of one log that were summed up: from after `safe_seq` to `last_seq`."""
+    """The totals of a log's entries with `safe_seq < seq <= last_seq`."""
 
     safe_seq: int
     last_seq: int
@@ -59,14 +58,13 @@ class _CachedTotals:
 
 
 class StatusReporter:
-    """Reports on one open device; remembers the sums, so that a long night alone is not read again each second."""
+    """Status source for an open device. Totals are cached, so polling does not reread a long offline backlog."""
 
     def __init__(self, device: Device) -> None:
         self._device = device
         self._cache: dict[bytes, _CachedTotals] = {}
 
     async def report(self) -> dict[str, Json]:
-        """What is known at this moment."""
         device = self._device
         node = device.node.status(trio.current_time())
         own = await self._own(node.own_logs)
@@ -94,62 +92,63 @@ class StatusReporter:
         }
 
     async def _upstreams(self) -> list[Json]:
-        """To whom this program forwards, and how far it is."""
         found = () if self._device.upstreams is None else await self._device.upstreams()
         return [
             {
-                "upstream": one.upstream,
-                "reached": one.reached,
-                "remaining": one.remaining,
-                "refused": list(one.refused[:STATUS_UNFINISHED_MAX]),
-                "trouble": one.trouble,
+                "upstream": health.upstream,
+                "reached": health.reached,
+                "remaining": health.remaining,
+                "refused": list(health.refused[:STATUS_UNFINISHED_MAX]),
+                "trouble": health.trouble,
             }
-            for one in found
+            for health in found
         ]
 
     async def money_at_risk(self) -> MoneyAtRisk:
-        """What money is on this device only."""
-        alone = MoneyAtRisk()
+        """Sum the transactions that exist only on this device."""
+        at_risk = MoneyAtRisk()
         for log in self._device.node.status(trio.current_time()).own_logs:
             if self._device.node.frontier.logs[log.log_id].genesis.lane is Lane.MONEY:
-                alone += await self._sum_unreplicated(log, self._safe_seq(log))
-        return alone
+                at_risk += await self._sum_unreplicated(log, self._safe_seq(log))
+        return at_risk
 
     def _safe_seq(self, log: OwnLogReplicas) -> int:
-        """Up to here somebody else keeps it, or a receipt covers it."""
-        receipt = self._device.views.receipts.safe_seq(log.log_id)
-        contested = self._device.node.untrusted_from.get(log.log_id)
-        return max(log.kept_by_one, receipt if contested is None else min(receipt, contested - 1))
+        """Return the highest seq that is replicated on another device or acknowledged by the settlement service."""
+        acknowledged_seq = self._device.views.receipts.safe_seq(log.log_id)
+        untrusted_from = self._device.node.untrusted_from.get(log.log_id)
+        return max(
+            log.kept_by_one, acknowledged_seq if untrusted_from is None else min(acknowledged_seq, untrusted_from - 1)
+        )
 
     async def _own(self, logs: Iterable[OwnLogReplicas]) -> dict[str, Json]:
-        alone, shown = MoneyAtRisk(), []
+        at_risk, log_fields = MoneyAtRisk(), []
         for log in logs:
             lane = self._device.node.frontier.logs[log.log_id].genesis.lane
             if lane is Lane.MONEY:
-                alone += await self._sum_unreplicated(log, self._safe_seq(log))
-            shown.append(_own_log(log, lane, self._device.views.receipts.safe_seq(log.log_id)))
+                at_risk += await self._sum_unreplicated(log, self._safe_seq(log))
+            log_fields.append(_own_log(log, lane, self._device.views.receipts.safe_seq(log.log_id)))
         document = self._device.venue.document()
-        return _own_fields(alone, None if document is None else document.currency, self._now_ms(), shown)
+        return _own_fields(at_risk, None if document is None else document.currency, self._now_ms(), log_fields)
 
     async def _sum_unreplicated(self, log: OwnLogReplicas, safe_seq: int) -> MoneyAtRisk:
-        summed = self._cache.get(log.log_id)
-        if summed is None or summed.safe_seq != safe_seq:
-            summed = self._cache[log.log_id] = _CachedTotals(safe_seq, safe_seq, MoneyAtRisk())
-        while summed.last_seq < log.head_seq:
-            last = min(log.head_seq, summed.last_seq + _READ_ENTRIES)
-            segment = Segment(OWN_BRANCH, summed.last_seq + 1, last)
+        cached = self._cache.get(log.log_id)
+        if cached is None or cached.safe_seq != safe_seq:
+            cached = self._cache[log.log_id] = _CachedTotals(safe_seq, safe_seq, MoneyAtRisk())
+        while cached.last_seq < log.head_seq:
+            last = min(log.head_seq, cached.last_seq + _READ_ENTRIES)
+            segment = Segment(OWN_BRANCH, cached.last_seq + 1, last)
             read = partial(_sum_segment, log_id=log.log_id, segment=segment)
-            summed.totals += await self._device.read_store(log.log_id, read)
-            summed.last_seq = last
-        return summed.totals
+            cached.totals += await self._device.read_store(log.log_id, read)
+            cached.last_seq = last
+        return cached.totals
 
     def _missing(self, node: NodeStatus) -> dict[str, Json]:
         names = {peer.link: peer.peer.name for peer in node.peers}
-        newest_first = sorted(node.missing, key=lambda one: -one.entries)[:STATUS_MISSING_LOGS_MAX]
+        largest_first = sorted(node.missing, key=lambda log: -log.entries)[:STATUS_MISSING_LOGS_MAX]
         return {
             "logs": len(node.missing),
-            "entries": sum(one.entries for one in node.missing),
-            "named": [self._missing_log(one, names) for one in newest_first],
+            "entries": sum(log.entries for log in node.missing),
+            "named": [self._missing_log(log, names) for log in largest_first],
         }
 
     def _missing_log(self, missing: IncompleteLog, names: Mapping[int, str]) -> dict[str, Json]:
@@ -218,14 +217,14 @@ def _backlog(amount: EntryDeficit) -> dict[str, Json]:
     return {"logs": amount.logs, "entries": amount.entries}
 
 
-def _own_log(log: OwnLogReplicas, lane: Lane, receipt_seq: int) -> dict[str, Json]:
+def _own_log(log: OwnLogReplicas, lane: Lane, acknowledged_seq: int) -> dict[str, Json]:
     return {
         "log": log.log_id.hex(),
         "lane": lane.name,
         "head_seq": log.head_seq,
         "kept_by_one": log.kept_by_one,
         "kept_by_two": log.kept_by_two,
-        "receipt_seq": receipt_seq,
+        "receipt_seq": acknowledged_seq,
         "holders": [holder.name for holder in log.holders],
     }
 
@@ -235,26 +234,26 @@ def _money(minor: int, currency: Currency | None) -> dict[str, Json]:
 
 
 def _own_fields(
-    alone: MoneyAtRisk, currency: Currency | None, now_ms: int, logs: list[dict[str, Json]]
+    at_risk: MoneyAtRisk, currency: Currency | None, now_ms: int, logs: list[dict[str, Json]]
 ) -> dict[str, Json]:
     sums: list[Json] = [
         {
             "operation": operation.name.lower(),
-            "count": one.count,
-            **_money(one.amount_minor, currency),
+            "count": total.count,
+            **_money(total.amount_minor, currency),
         }
-        for operation, one in alone.sums
+        for operation, total in at_risk.sums
     ]
-    oldest = alone.oldest_ms
+    oldest = at_risk.oldest_ms
     return {
         "currency": None if currency is None else {"code": currency.code, "exponent": currency.exponent},
         "here_only": {
-            "entries": alone.entries,
-            "taps": alone.taps,
+            "entries": at_risk.entries,
+            "taps": at_risk.taps,
             "sums": sums,
             "register": [
-                {"type": name, "count": one.count, **_money(one.amount_minor, currency)}
-                for name, one in (*alone.payments, *alone.drawer)
+                {"type": name, "count": total.count, **_money(total.amount_minor, currency)}
+                for name, total in (*at_risk.payments, *at_risk.drawer)
             ],
             "oldest_ms": oldest,
             "oldest_s": None if oldest is None else max(0, now_ms - oldest) // 1000,
@@ -264,41 +263,45 @@ def _own_fields(
 
 
 def _stopped_readers(views: DeviceViews) -> dict[str, Json]:
-    """Readers that stopped in good order, and taps that they left open: nobody knows whether those were charged."""
+    """Describe the readers that shut down cleanly, and their unfinished taps, which may or may not have been
+    charged.
+    """
     document, ended = views.venue.document(), views.ends.ended(views.trust.counts)
-    left = sorted(((one, tap) for one in ended for tap in one.unfinished), key=lambda both: -both[1].amount_minor)
+    unfinished = sorted(
+        ((reader, tap) for reader in ended for tap in reader.unfinished), key=lambda pair: -pair[1].amount_minor
+    )
     currency = None if document is None else document.currency
     named: list[Json] = [
         {
-            "device": one.device.name,
+            "device": reader.device.name,
             "operation": tap.operation.name.lower(),
             **_money(tap.amount_minor, currency),
             "wristband": wristband_number(tap.card),
             "tap_id": tap.tap_id.hex(),
         }
-        for one, tap in left[:STATUS_UNFINISHED_MAX]
+        for reader, tap in unfinished[:STATUS_UNFINISHED_MAX]
     ]
-    return {"readers": len(ended), "unfinished": len(left), "named": named}
+    return {"readers": len(ended), "unfinished": len(unfinished), "named": named}
 
 
 def _beyond_caps(views: DeviceViews) -> list[Json]:
-    """Devices that put more on wristbands, or paid out more, than the venue document allows."""
+    """List the devices whose top-ups or payouts exceed the venue's caps."""
     document = views.venue.document()
     found = [] if document is None else views.cash.beyond(document.caps, document.limits.period)
     return [
         {
-            "device": one.device.name,
-            "cap": one.cap.value,
-            "period": one.period,
-            "signed_minor": one.signed_minor,
-            "cap_minor": one.cap_minor,
+            "device": excess.device.name,
+            "cap": excess.cap.value,
+            "period": excess.period,
+            "signed_minor": excess.signed_minor,
+            "cap_minor": excess.cap_minor,
         }
-        for one in found
+        for excess in found
     ]
 
 
 def _courier_loads(views: DeviceViews) -> list[Json]:
-    """Phones that have taps of which no receipt is known here, and whose."""
+    """List the phones that carry unacknowledged taps, with the devices that those taps came from."""
 
     def name(log_id: bytes) -> str:
         device = views.devices.by_serial(views.trust.author(log_id) or 0)
@@ -306,17 +309,17 @@ def _courier_loads(views: DeviceViews) -> list[Json]:
 
     return [
         {
-            "phone": one.phone.hex(),
-            "since_ms": one.since_ms,
-            "devices": sorted({name(log_id) for log_id, _ in one.logs}),
+            "phone": load.phone.hex(),
+            "since_ms": load.since_ms,
+            "devices": sorted({name(log_id) for log_id, _ in load.logs}),
         }
-        for one in views.carried.carrying(views.receipts.covers)[:STATUS_UNFINISHED_MAX]
+        for load in views.carried.carrying(views.receipts.covers)[:STATUS_UNFINISHED_MAX]
     ]
 
 
 def _open_bars(views: DeviceViews, own: Container[int], peers: Iterable[PeerProgress], now_ms: int) -> dict[str, Json]:
-    """Other selling devices that did not close: what they sold since they were last heard of may be on them only."""
-    ended = {one.device.serial for one in views.ends.ended(views.trust.counts)}
+    """Describe other selling devices that have not closed, and may therefore have unreplicated sales."""
+    ended = {reader.device.serial for reader in views.ends.ended(views.trust.counts)}
     linked = {peer.peer.serial for peer in peers}
     bars = views.open_bars.open_bars(views.devices.all(), ended | set(views.trust.revocations.serials()))
     others = [bar for bar in bars if bar.device.serial not in own]
@@ -340,41 +343,41 @@ def _open_bars(views: DeviceViews, own: Container[int], peers: Iterable[PeerProg
 
 
 def _disk_usage(directory: Path) -> int:
-    """What both stores take on the disk, with what belongs to them."""
+    """Return the size in bytes of both stores and their auxiliary files."""
     total = 0
     for path in (path for name in (OWN_FILE, REPLICA_FILE) for path in directory.glob(f"{name}*")):
-        with suppress(FileNotFoundError):  # a log that was written into its file meanwhile
+        with suppress(FileNotFoundError):  # A WAL can disappear at any time.
             total += path.stat().st_size
     return total
 
 
-# -- Without its program -------------------------------------------------------------------------------------------
+# -- Stopped devices -----------------------------------------------------------------------------------------------
 
 
 def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
-    """What the files of a device say that no program runs; reads them only."""
+    """Compute the status of a stopped device from its files, read-only."""
     certificate_file = directory / CERTIFICATE_FILE
     if not certificate_file.exists():
         raise NotEnrolled(
-            f"there is no enrolled device in {directory}: nothing can be said about its money. Give the directory that "
-            f"'tapmesh reader run --dir' or the like is given"
+            f"there is no enrolled device in {directory}. Pass the directory that the device's program uses, as in "
+            f"'tapmesh reader run --dir'"
         )
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
-    seen = _DiskState(certificate, root)
+    state = _DiskState(certificate, root)
     for name in (OWN_FILE, REPLICA_FILE):
         if (directory / name).exists():
             with closing(BatchStore(directory / name, Durability.PROCESS, read_only=True)) as store:
-                seen.read(store, is_own=name == OWN_FILE)
-    alone = MoneyAtRisk()
-    if seen.money_heads:
+                state.read(store, is_own=name == OWN_FILE)
+    at_risk = MoneyAtRisk()
+    if state.money_heads:
         with closing(BatchStore(directory / OWN_FILE, Durability.PROCESS, read_only=True)) as store:
-            for log_id, head_seq in seen.money_heads.items():
-                segment = Segment(OWN_BRANCH, seen.views.receipts.safe_seq(log_id) + 1, head_seq)
-                alone += _sum_segment(store, log_id=log_id, segment=segment)
-    document = seen.views.venue.document()
-    own = _own_fields(alone, None if document is None else document.currency, now_ms, list(seen.own_logs()))
-    alerts = quota_alerts(seen.quotas, seen.views.trust.revocations, certificate.serial)
+            for log_id, head_seq in state.money_heads.items():
+                segment = Segment(OWN_BRANCH, state.views.receipts.safe_seq(log_id) + 1, head_seq)
+                at_risk += _sum_segment(store, log_id=log_id, segment=segment)
+    document = state.views.venue.document()
+    own = _own_fields(at_risk, None if document is None else document.currency, now_ms, list(state.own_logs()))
+    alerts = quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
     ledger: dict[str, Json] = {}
     if Role.SETTLEMENT in certificate.roles:
         for point in entry_points(group="tapmesh.status", name="settlement"):  # `mesh` does not import `gateway`.
@@ -383,12 +386,12 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
     return {
         **_header(root, certificate, now_ms, running=False),
         "zone": None,
-        "held": {"entries": seen.entries, "logs": seen.logs, "bytes": _disk_usage(directory), "digest": None},
+        "held": {"entries": state.entries, "logs": state.logs, "bytes": _disk_usage(directory), "digest": None},
         **dict.fromkeys(("peers", "coming", "missing", "upstreams")),
-        "stopped": _stopped_readers(seen.views),
+        "stopped": _stopped_readers(state.views),
         "beyond_caps": None,
-        "carried": _courier_loads(seen.views),
-        "open": _open_bars(seen.views, {certificate.serial}, (), now_ms),
+        "carried": _courier_loads(state.views),
+        "open": _open_bars(state.views, {certificate.serial}, (), now_ms),
         "own": own,
         "warnings": alerts_json(alerts),
         **ledger,
@@ -396,7 +399,7 @@ def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
 
 
 class _DiskState:
-    """What is in a device's files. A node finds forks and revocations in them, as it does when the device starts."""
+    """Views rebuilt from a device's files. A temporary node detects forks and revocations, as it does at startup."""
 
     def __init__(self, certificate: DeviceCertificate, root: VenueRoot) -> None:
         self._root = root
@@ -416,12 +419,12 @@ class _DiskState:
         for log in store.logs():
             self.logs += 1
             self.entries += sum(branch.head.seq - branch.from_seq + 1 for branch in log.branches)
-            with suppress(PeerError):  # 'tapmesh log verify' names it; here it only counts for nothing
+            with suppress(PeerError):  # Skip invalid logs; 'tapmesh log verify' reports them.
                 genesis = parse_genesis(log.genesis, self._root)
                 if is_own:
                     self._add_own(log, genesis.lane)
                 self._apply_effects(self._node.restore(log.log_id, genesis, log.branches, own=is_own))
-                segments = [Segment(one.number, 1, one.head.seq) for one in log.branches if one.head.seq]
+                segments = [Segment(branch.number, 1, branch.head.seq) for branch in log.branches if branch.head.seq]
                 self.quotas.charge(genesis, log.log_id, store.measure(log.log_id, segments))
                 if genesis.lane is Lane.CONTROL:
                     self._fold(store, log, genesis)
@@ -429,13 +432,13 @@ class _DiskState:
                     self._record_activity(store, log, genesis)
 
     def _fold(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
-        for run in read_validated_batches(store, log):
-            self.views.fold(run, genesis, self._node.untrusted_from.get(log.log_id))
-            self._apply_effects(self._node.restore_control(run))
+        for batch in read_validated_batches(store, log):
+            self.views.fold(batch, genesis, self._node.untrusted_from.get(log.log_id))
+            self._apply_effects(self._node.restore_control(batch))
 
-    def _apply_effects(self, findings: Iterable[Effect]) -> None:
-        for finding in findings:
-            match finding:
+    def _apply_effects(self, effects: Iterable[Effect]) -> None:
+        for effect in effects:
+            match effect:
                 case Revoked(statement):
                     self.views.cards.revoke(statement)
                 case LogUntrusted(log_id, from_seq) if log_id in self._node.frontier.logs:
@@ -444,7 +447,7 @@ class _DiskState:
                     pass
 
     def _record_activity(self, store: BatchStore, log: StoredLog, genesis: Genesis) -> None:
-        """Only when its first and its last entry were signed: the night's taps are not read for that."""
+        """Record the times of a log's first and last entries without reading those in between."""
         head = max(log.branches, key=lambda branch: branch.head.seq)
         (last,) = store.read_entries(log.log_id, Segment(head.number, head.head.seq, head.head.seq))
         self.views.devices.add(genesis.certificate)

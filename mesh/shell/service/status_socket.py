@@ -1,9 +1,8 @@
-"""Asking a running program where it stands: a Unix socket in its device's directory, a line there, a line back.
+"""Server and client for the Unix socket through which `tapmesh status` queries a running program.
 
-Whoever may write to the directory may ask, and nobody else: the socket has mode 0600 from its first moment. A question
-is the word `status` and a newline; the answer is one JSON document on one line. Nobody who asks can hold the program
-up: questions and clients are bounded, an answer that is not taken is dropped with the client, and questions in a hurry
-get the answer of a moment ago (docs/spec/status.md).
+The socket is in the device directory and has mode 0600. A request is the line `status`, and the response is one line of
+JSON (docs/spec/status.md). Clients cannot stall the program: their number and request size are limited, slow readers
+are disconnected, and responses are briefly cached.
 """
 
 from __future__ import annotations
@@ -36,13 +35,13 @@ SOCKET_FILE: Final = "status.sock"
 _REQUEST: Final = b"status\n"
 _MODE: Final = 0o600
 _ADDRESS_BYTES_MAX: Final = 107
-"""Of a path in a socket's address, its end mark not counted (unix(7))."""
+"""The length of `sun_path` without its terminating NUL (unix(7))."""
 _READ_BYTES: Final = 64 * 1024
-_HUNG_UP: Final = "it ended, or as many others are asking as it answers at once"
+_HUNG_UP: Final = "it exited, or has too many status clients"
 
 
 class StatusSocketError(LocalError):
-    """The socket cannot be there: the program runs and sells without it."""
+    """The socket cannot be created. The program can run without it."""
 
 
 class NotRunning(LocalError):
@@ -50,21 +49,20 @@ class NotRunning(LocalError):
 
 
 class NoStatusResponse(LocalError):
-    """A program has the device open, and does not say where it stands."""
+    """A program has the device open but gave no valid response."""
 
 
 StatusSource = Callable[[], Awaitable[dict[str, Json]]]
 
 
-# -- The program's side --------------------------------------------------------------------------------------------
+# -- Server --------------------------------------------------------------------------------------------------------
 
 
 @asynccontextmanager
 async def serve_status(directory: Path, report: StatusSource) -> AsyncIterator[None]:
-    """Answer whoever asks for as long as the block lasts; raises :class:`StatusSocketError` before it where that cannot
-    be.
+    """Serve status requests for the duration of the block, or raise :class:`StatusSocketError` on entry.
 
-    Only for the process that has the device open (mesh.shell.system.lock): what lies there from before was left behind.
+    The caller must hold the directory lock, because an existing socket is assumed to be stale and is removed.
     """
     listener = _listen(directory)
     try:
@@ -82,16 +80,16 @@ def _listen(directory: Path) -> trio.socket.SocketType:
     path = directory / SOCKET_FILE
     try:
         _remove_stale_socket(path)
-        plain = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
         try:
-            # Before it has a name: so it never is open to others, whatever the umask.
-            os.fchmod(plain.fileno(), _MODE)
+            # Set the mode before binding, so that other users never have access, whatever the umask.
+            os.fchmod(sock.fileno(), _MODE)
             with _address(path) as address:
-                plain.bind(address)
-            plain.listen(STATUS_CLIENTS_MAX)
-            return trio.socket.from_stdlib_socket(plain)
+                sock.bind(address)
+            sock.listen(STATUS_CLIENTS_MAX)
+            return trio.socket.from_stdlib_socket(sock)
         except BaseException:
-            plain.close()
+            sock.close()
             raise
     except OSError as error:
         raise StatusSocketError(
@@ -106,13 +104,13 @@ def _remove_stale_socket(path: Path) -> None:
     except FileNotFoundError:
         return
     if not stat.S_ISSOCK(mode):
-        raise FileExistsError(None, "something else is there that is no socket")
+        raise FileExistsError(None, "the path exists and is not a socket")
     path.unlink()
 
 
 @contextmanager
 def _address(path: Path) -> Iterator[str]:
-    """The path, or another that is short enough for a socket's address and leads to the same place."""
+    """Yield `path`, or an equivalent under /proc if it is too long for a socket address."""
     if len(os.fsencode(path)) <= _ADDRESS_BYTES_MAX:
         yield str(path)
         return
@@ -124,7 +122,7 @@ def _address(path: Path) -> Iterator[str]:
 
 
 class _Responder:
-    """Gives answers, the same one to those who ask at nearly the same time."""
+    """The response cache and client count, shared by all connections."""
 
     def __init__(self, report: StatusSource) -> None:
         self._report = report
@@ -142,49 +140,49 @@ class _Responder:
             return self._line
 
 
-async def _accept(listener: trio.socket.SocketType, desk: _Responder) -> None:
+async def _accept(listener: trio.socket.SocketType, responder: _Responder) -> None:
     async with trio.open_nursery() as nursery:
         while True:
             try:
                 client, _ = await listener.accept()
             except OSError:
-                # Out of file descriptors, or whoever came has gone: the program itself goes on.
+                # Out of file descriptors, or the client disconnected. Neither is fatal.
                 await trio.sleep(STATUS_PAUSE_S)
                 continue
-            if desk.clients >= STATUS_CLIENTS_MAX:
+            if responder.clients >= STATUS_CLIENTS_MAX:
                 client.close()
                 continue
-            desk.clients += 1
-            nursery.start_soon(_serve, trio.SocketStream(client), desk)
+            responder.clients += 1
+            nursery.start_soon(_serve, trio.SocketStream(client), responder)
 
 
-async def _serve(stream: trio.SocketStream, desk: _Responder) -> None:
+async def _serve(stream: trio.SocketStream, responder: _Responder) -> None:
     try:
         with ConnectionGuard():
             async with stream:
                 while await _receive_request(stream):
-                    line = await desk.line()
-                    with trio.move_on_after(STATUS_SEND_S_MAX) as patience:
+                    line = await responder.line()
+                    with trio.move_on_after(STATUS_SEND_S_MAX) as timeout:
                         await stream.send_all(line)
-                    if patience.cancelled_caught:
+                    if timeout.cancelled_caught:
                         return
     finally:
-        desk.clients -= 1
+        responder.clients -= 1
 
 
 async def _receive_request(stream: trio.SocketStream) -> bool:
-    """Whether the next line is a question; False at the end, for anything else, and after a long silence."""
-    said = b""
+    """Read a line and return True if it is a valid request; False on EOF, timeout or any other input."""
+    request = b""
     with trio.move_on_after(STATUS_IDLE_S_MAX):
-        while not said.endswith(b"\n"):
+        while not request.endswith(b"\n"):
             more = await stream.receive_some(STATUS_REQUEST_BYTES_MAX)
-            said += more
-            if not more or len(said) > STATUS_REQUEST_BYTES_MAX:
+            request += more
+            if not more or len(request) > STATUS_REQUEST_BYTES_MAX:
                 return False
-    return said == _REQUEST
+    return request == _REQUEST
 
 
-# -- Who asks ------------------------------------------------------------------------------------------------------
+# -- Client --------------------------------------------------------------------------------------------------------
 
 
 @dataclass(slots=True)
@@ -195,7 +193,7 @@ class StatusClient:
     _directory: Path
 
     def request(self) -> dict[str, Any]:
-        """Where it stands now; :class:`NoStatusResponse` if it ended or is stuck."""
+        """Return the current status, or raise :class:`NoStatusResponse`."""
         try:
             self._socket.sendall(_REQUEST)
             line = self._read_line()
@@ -206,9 +204,9 @@ class StatusClient:
         try:
             document = json.loads(line)
         except ValueError as error:
-            raise self._error("it said what is no status") from error
+            raise self._error("its response is not a status document") from error
         if not isinstance(document, dict) or document.get("event") != "status":
-            raise self._error("it said what is no status")
+            raise self._error("its response is not a status document")
         return document
 
     def _read_line(self) -> bytes:
@@ -222,31 +220,31 @@ class StatusClient:
             if part.endswith(b"\n"):
                 return b"".join(parts)
             if size > STATUS_ANSWER_BYTES_MAX:
-                raise self._error("it said too much")
+                raise self._error("its response is too large")
 
-    def _error(self, why: str) -> NoStatusResponse:
+    def _error(self, reason: str) -> NoStatusResponse:
         return NoStatusResponse(
-            f"the program that runs with the device in {self._directory} did not say where it stands: {why}. That says "
-            f"nothing about its money: what it showed as done is on its disk. Ask again, or look at its own output"
+            f"the program using {self._directory} did not report its status: {reason}. Completed transactions are "
+            f"safe on its disk. Try again, or check its output"
         )
 
 
 @contextmanager
-def connect_status(directory: Path, patience_s: float) -> Iterator[StatusClient]:
-    """Connect to the program that runs with this device; `NotRunning` or `NoStatusResponse` where none answers."""
+def connect_status(directory: Path, timeout_s: float) -> Iterator[StatusClient]:
+    """Connect to the device's running program, or raise :class:`NotRunning` or :class:`NoStatusResponse`."""
     path = directory / SOCKET_FILE
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC) as plain:
-        plain.settimeout(patience_s)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC) as sock:
+        sock.settimeout(timeout_s)
         try:
             with _address(path) as address:
-                plain.connect(address)
+                sock.connect(address)
         except (FileNotFoundError, ConnectionRefusedError) as error:
             raise NotRunning(f"no program runs with the device in {directory}") from error
         except PermissionError as error:
             raise NoStatusResponse(
-                f"{path} belongs to another user, who alone may ask: nothing was changed, and no money is affected. "
-                f"Ask as the user that the program runs as, for example with sudo -u"
+                f"{path} belongs to another user; nothing was changed, and no money is affected. Run this command as "
+                f"the program's user, for example with sudo -u"
             ) from error
         except OSError as error:
-            raise NoStatusResponse(f"{path} cannot be asked: {error.strerror}; nothing was changed") from error
-        yield StatusClient(plain, directory)
+            raise NoStatusResponse(f"{path} cannot be queried: {error.strerror}; nothing was changed") from error
+        yield StatusClient(sock, directory)

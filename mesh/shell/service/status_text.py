@@ -1,4 +1,4 @@
-"""A status document for people: short, and no line wider than 80 columns. Pure: a document in, lines out."""
+"""Rendering of a JSON status document as text, at most 80 columns wide."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from typing import Any, Final, TypeAlias
 from mesh.core.text import printable
 
 StatusDocument: TypeAlias = "dict[str, Any]"
-"""As mesh.shell.service.status makes it, read from JSON."""
 
 TEST_EVENT: Final = "TEST EVENT: nothing that is sold here is sold for real"
 LINE_CHARS: Final = 80
@@ -21,16 +20,15 @@ _TAPS_SHOWN: Final = 5
 _BARS_SHOWN: Final = 5
 _NO_STOPPED_READERS: Final[StatusDocument] = {"named": [], "unfinished": 0}
 _NO_BARS: Final[StatusDocument] = {"bars": 0, "named": [], "run_twice": []}
-"""Both for a program that was started before an update and does not say."""
+"""Defaults for fields that an older running program does not report."""
 
 
 def format_status(status: StatusDocument) -> list[str]:
-    """What `tapmesh status` shows."""
     return [truncate(line, LINE_CHARS) for line in _lines(status)]
 
 
 def _lines(status: StatusDocument) -> Iterator[str]:
-    if status.get("test_event"):  # a program that was started before an update does not say
+    if status.get("test_event"):  # An older running program does not report it.
         yield TEST_EVENT
     where = f", zone {status['zone']}" if status["zone"] else ""
     yield f"{truncate(status['name'], 40)} ({', '.join(status['roles'])}){where}"
@@ -58,24 +56,24 @@ def _settlement(settlement: StatusDocument, *, running: bool) -> Iterator[str]:
 
 
 def _mesh(status: StatusDocument) -> Iterator[str]:
-    held = status["held"]
-    yield f"holds {held['entries']:,} entries of {_count(held['logs'], 'log')} ({format_size(held['bytes'])} on disk)"
+    stored = status["held"]
+    yield f"holds {stored['entries']:,} entries of {_count(stored['logs'], 'log')} ({format_size(stored['bytes'])} on disk)"
     if status["running"]:
         yield from _peers(status["peers"], status.get("upstreams") or ())
         yield from _missing(status["missing"], status["coming"])
     else:
         yield "peers: unknown, because no program runs with this device"
     yield from _open_bars(status.get("open", _NO_BARS))
-    for one in status.get("beyond_caps") or ():
-        yield f"BEYOND ITS CAPS: {truncate(one['device'], _NAME_CHARS)}; 'tapmesh settlement show' says more"
-    for one in status.get("carried", ()):
-        away = format_duration(max(0, status["unix_ms"] - one["since_ms"]) / 1000)
-        whose = truncate(" and ".join(one["devices"]), 2 * _NAME_CHARS)
-        yield f"phone {one['phone'][:4]} carries what {whose} sold, for {away}"
-    for one in status.get("upstreams") or ():
-        refused = f", {len(one['refused'])} refused" if one["refused"] else ""
-        how = "" if one["reached"] else " NOT REACHED"
-        yield f"upstream{how}: {one['remaining']:,} to go{refused}, {one['upstream']}"
+    for item in status.get("beyond_caps") or ():
+        yield f"BEYOND ITS CAPS: {truncate(item['device'], _NAME_CHARS)}; 'tapmesh settlement show' says more"
+    for item in status.get("carried", ()):
+        age = format_duration(max(0, status["unix_ms"] - item["since_ms"]) / 1000)
+        authors = truncate(" and ".join(item["devices"]), 2 * _NAME_CHARS)
+        yield f"phone {item['phone'][:4]} carries what {authors} sold, for {age}"
+    for item in status.get("upstreams") or ():
+        refused = f", {len(item['refused'])} refused" if item["refused"] else ""
+        state = "" if item["reached"] else " NOT REACHED"
+        yield f"upstream{state}: {item['remaining']:,} to go{refused}, {item['upstream']}"
     yield from _unfinished(status.get("stopped", _NO_STOPPED_READERS))
     yield from _money_at_risk(status["own"], running=status["running"])
     if "fiscal" in status:
@@ -95,7 +93,7 @@ def _wrapped(prefix: str, text: str) -> list[str]:
 
 def _peers(peers: Sequence[StatusDocument], upstreams: Sequence[StatusDocument]) -> Iterator[str]:
     if not peers:
-        forwards = any(one["reached"] for one in upstreams)
+        forwards = any(upstream["reached"] for upstream in upstreams)
         yield f"peers: nobody is linked; what is sold now {'goes upstream' if forwards else 'is on this device only'}"
         return
     yield f"{'peer':<{_NAME_CHARS}} {'zone':<{_ZONE_CHARS}} {'linked':>8} {'they lack':>10} {'we lack':>9}  coming"
@@ -103,8 +101,9 @@ def _peers(peers: Sequence[StatusDocument], upstreams: Sequence[StatusDocument])
         coming = peer["coming"]
         planned = f"{coming['entries']:,} ({format_size(coming['bytes'])})" if coming["entries"] else "-"
         yield (
-            f"{truncate(peer['name'], _NAME_CHARS):<{_NAME_CHARS}} {truncate(peer['zone'], _ZONE_CHARS):<{_ZONE_CHARS}} "
-            f"{format_duration(peer['linked_s']):>8} {peer['they_lack']['entries']:>10,} {peer['we_lack']['entries']:>9,}  "
+            f"{truncate(peer['name'], _NAME_CHARS):<{_NAME_CHARS}} "
+            f"{truncate(peer['zone'], _ZONE_CHARS):<{_ZONE_CHARS}} {format_duration(peer['linked_s']):>8} "
+            f"{peer['they_lack']['entries']:>10,} {peer['we_lack']['entries']:>9,}  "
             f"{'in step' if peer['in_step'] else planned}"
         )
 
@@ -117,9 +116,9 @@ def _missing(missing: StatusDocument, coming: StatusDocument) -> Iterator[str]:
         f"known to exist, not held: {missing['entries']:,} entries of {_count(missing['logs'], 'log')}; "
         f"on the way: {coming['entries']:,} ({format_size(coming['bytes'])})"
     )
-    for one in missing["named"][:_LOGS_SHOWN]:
-        whose = truncate(one["device"], _NAME_CHARS) if one["device"] else f"log {one['log'][:12]}"
-        yield f"  {one['entries']:,} of {whose}, from {' or '.join(one['from']) or 'nobody who is linked now'}"
+    for log in missing["named"][:_LOGS_SHOWN]:
+        authors = truncate(log["device"], _NAME_CHARS) if log["device"] else f"log {log['log'][:12]}"
+        yield f"  {log['entries']:,} of {authors}, from {' or '.join(log['from']) or 'nobody who is linked now'}"
     if missing["logs"] > _LOGS_SHOWN:
         yield f"  and {_count(missing['logs'] - _LOGS_SHOWN, 'log')} more"
 
@@ -128,21 +127,21 @@ def _open_bars(bars: StatusDocument) -> Iterator[str]:
     for name in bars["run_twice"]:
         yield f"TWO MACHINES RUN AS {truncate(name, _NAME_CHARS)}: stop the copy, and keep both directories"
     for name in bars.get("older", ()):
-        yield f"AN OLDER VERSION RUNS AT {truncate(name, _NAME_CHARS)}: it counts otherwise; update it"
-    away = [one for one in bars["named"] if not one["linked"]]
-    if away:
+        yield f"AN OLDER VERSION RUNS AT {truncate(name, _NAME_CHARS)}: its rules differ; update it"
+    unlinked = [bar for bar in bars["named"] if not bar["linked"]]
+    if unlinked:
         yield "not closed and not linked here; what they sold since may be on them only:"
-    for one in away[:_BARS_SHOWN]:
-        heard = "never heard of" if one["silent_s"] is None else f"last heard of {format_duration(one['silent_s'])} ago"
-        yield f"  {truncate(one['device'], _NAME_CHARS)}, {heard}"
-    if len(away) > _BARS_SHOWN:
-        yield f"  and {len(away) - _BARS_SHOWN:,} more, heard of later"
+    for bar in unlinked[:_BARS_SHOWN]:
+        heard = "never heard of" if bar["silent_s"] is None else f"last heard of {format_duration(bar['silent_s'])} ago"
+        yield f"  {truncate(bar['device'], _NAME_CHARS)}, {heard}"
+    if len(unlinked) > _BARS_SHOWN:
+        yield f"  and {len(unlinked) - _BARS_SHOWN:,} more, heard of later"
 
 
 def _unfinished(stopped: StatusDocument) -> Iterator[str]:
-    for one in stopped["named"][:_TAPS_SHOWN]:
-        what = f"{one['operation'].replace('_', '-')} of {one['amount'] or one['amount_minor']}"
-        yield f"unfinished at {truncate(one['device'], _NAME_CHARS)}: {what}, wristband {one['wristband']}"
+    for tap in stopped["named"][:_TAPS_SHOWN]:
+        label = f"{tap['operation'].replace('_', '-')} of {tap['amount'] or tap['amount_minor']}"
+        yield f"unfinished at {truncate(tap['device'], _NAME_CHARS)}: {label}, wristband {tap['wristband']}"
     if stopped["unfinished"]:
         more = stopped["unfinished"] - _TAPS_SHOWN
         others = f"and {more:,} more; " if more > 0 else ""
@@ -150,19 +149,19 @@ def _unfinished(stopped: StatusDocument) -> Iterator[str]:
 
 
 def _money_at_risk(own: StatusDocument, *, running: bool) -> Iterator[str]:
-    alone = own["here_only"]
-    records = [(one["operation"].replace("_", "-"), one) for one in alone["sums"]]
-    records += [(one["type"].replace("_", " "), one) for one in alone.get("register", ())]
+    at_risk = own["here_only"]
+    records = [(total["operation"].replace("_", "-"), total) for total in at_risk["sums"]]
+    records += [(total["type"].replace("_", " "), total) for total in at_risk.get("register", ())]
     if not records:
         yield "on this device only: no money"
-    for name, one in records:
-        amount = one["amount"] or f"{one['amount_minor']:,} minor units"
-        what = name + ("" if one["count"] == 1 else "s")
-        yield f"on this device only: {one['count']:,} {what}, {amount}"
+    for name, total in records:
+        amount = total["amount"] or f"{total['amount_minor']:,} minor units"
+        label = name + ("" if total["count"] == 1 else "s")
+        yield f"on this device only: {total['count']:,} {label}, {amount}"
     if records:
-        yield f"  the oldest {format_duration(alone['oldest_s'])} ago; keep this device safe until they are elsewhere"
+        yield f"  the oldest {format_duration(at_risk['oldest_s'])} ago; keep this device safe until they are elsewhere"
         if not running:
-            yield "  (start its program: until a peer says again what it keeps, nothing counts as kept)"
+            yield "  (start its program: replicas are counted only after peers confirm them)"
     yield from _replicas(own["logs"])
 
 
@@ -184,16 +183,16 @@ def _replicas(logs: Sequence[StatusDocument]) -> Iterator[str]:
     money = [log for log in logs if log["lane"] == "MONEY" and log["head_seq"] >= 0]
     holders = list(dict.fromkeys(name for log in money for name in log["holders"]))
     if holders:
-        at_two = sum(log["head_seq"] > max(log["kept_by_two"], log["receipt_seq"]) for log in money)
-        more = "" if at_two == 0 else f"; not yet on a second one: {_count(at_two, 'log')}"
+        under_replicated = sum(log["head_seq"] > max(log["kept_by_two"], log["receipt_seq"]) for log in money)
+        more = "" if under_replicated == 0 else f"; not yet on a second one: {_count(under_replicated, 'log')}"
         yield f"copies on disk at {' and '.join(truncate(name, _NAME_CHARS) for name in holders[:2])}{more}"
-    receipts = sum(log["receipt_seq"] + 1 for log in money)
-    if receipts:
-        yield f"settled: {receipts:,} of {sum(log['head_seq'] + 1 for log in money):,} own money entries have a receipt"
+    acknowledged = sum(log["receipt_seq"] + 1 for log in money)
+    if acknowledged:
+        yield f"settled: {acknowledged:,} of {sum(log['head_seq'] + 1 for log in money):,} own money entries have a receipt"
 
 
 def truncate(text: str, chars: int) -> str:
-    """A text that fits.
+    """Shorten text to at most `chars` characters.
 
     >>> cut("The bar behind the stage", 12)
     'The bar beh…'
@@ -202,7 +201,7 @@ def truncate(text: str, chars: int) -> str:
 
 
 def format_size(count: int) -> str:
-    """Bytes for people.
+    """Format a number of bytes in kB or MB.
 
     >>> size(3_140_000)
     '3.1 MB'
@@ -211,7 +210,7 @@ def format_size(count: int) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """A length of time for people.
+    """Format a duration as `[Nd ]HH:MM:SS`.
 
     >>> span(3725)
     '01:02:05'
@@ -222,5 +221,5 @@ def format_duration(seconds: float) -> str:
     return f"{days}d {clock}" if days else clock
 
 
-def _count(count: int, what: str) -> str:
-    return f"{count:,} {what}" if count == 1 else f"{count:,} {what}s"
+def _count(count: int, label: str) -> str:
+    return f"{count:,} {label}" if count == 1 else f"{count:,} {label}s"

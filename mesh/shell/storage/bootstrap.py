@@ -80,7 +80,7 @@ def seed_missing_replica(directory: Path, root: VenueRoot) -> None:
 def import_saved_bootstrap(directory: Path, replica: Path, root: VenueRoot) -> None:
     saved = directory / SAVED_BOOTSTRAP_FILE
     if saved.exists():
-        data = read_file(saved, bytes_max=ENROLMENT_BYTES_MAX, meaning="the starter that this device was given")
+        data = read_file(saved, bytes_max=ENROLMENT_BYTES_MAX, meaning="the saved bootstrap bundle")
         with suppress(PeerError):  # The saved bundle is damaged too; peers will resend its entries.
             _import_batches(parse_bootstrap_bundle(data), replica, root)
 
@@ -127,18 +127,20 @@ def _group_by_log(batches: Iterable[bytes]) -> dict[bytes, list[bytes]]:
             case [bytes(log_id), int(count), bytes(blob)] if len(log_id) == LOG_ID_BYTES and count is not True:
                 by_log.setdefault(log_id, []).extend(chain.split_batch(count, blob))
             case _:
-                raise BadBootstrapBundle("a run of a starter is [log_id, count, entries]")
+                raise BadBootstrapBundle("a batch in a bootstrap bundle must be [log_id, count, entries]")
     return by_log
 
 
 def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _VerifiedLog:
     batch = chain.validate_batch(log_id, entries)
     if batch.first_seq != 0:
-        raise BadBootstrapBundle("a starter holds each log from its beginning")
+        raise BadBootstrapBundle("a bootstrap bundle must contain each log from its beginning")
     genesis = chain.parse_genesis(entries[0], root)
     bad = chain.first_bad_signature(batch, genesis.certificate.log_key)
     if bad is not None:
-        raise BadSignature(f"the starter's entry at seq {bad} has a bad signature: ask the authority for a new file")
+        raise BadSignature(
+            f"the bootstrap bundle's entry at seq {bad} has a bad signature: ask the authority for a new file"
+        )
     return _VerifiedLog(genesis, batch)
 
 
@@ -163,7 +165,8 @@ def _select_new_entries(store: BatchStore, stored: StoredLog | None, batch: chai
             return batch.tail(len(batch.entries))
     if any(local != bundled for local, bundled in zip(local_entries, batch.entries, strict=False)):
         raise BootstrapConflict(
-            f"this device and the starter hold different entries for one place of log {batch.log_id.hex()}: the "
-            f"manager's key signed twice. Nothing was stored; let the device sync, it keeps the proof."
+            f"this device and the bootstrap bundle have different entries at one position of log "
+            f"{batch.log_id.hex()}: the manager's key signed twice. Nothing was stored; sync the device so that it "
+            f"records the fork proof."
         )
     return batch.tail(min(len(local_entries), len(batch.entries)))

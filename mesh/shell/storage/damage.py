@@ -29,8 +29,8 @@ def open_own_store(path: Path, *, vfs: str | None = None) -> BatchStore:
     if marker.exists() and is_missing_or_empty(path):
         raise StoreMissing(
             f"{path} is gone or empty, though this device has sold or signed before. It holds every sale that has not "
-            f"reached another device yet: put the file back, with the one that ends in -wal. If it is lost for good, "
-            f"delete {marker.name}: the device then begins anew, and what other devices hold of its sales still counts"
+            f"reached another device yet: restore it together with its -wal file. If it is lost for good, delete "
+            f"{marker.name}: the device then starts with an empty store, and its replicated sales stay valid"
         )
     with explain_own_damage(path):
         store = BatchStore(path, Durability.POWER_CUT, vfs=vfs)
@@ -55,9 +55,9 @@ def explain_own_damage(path: Path) -> Iterator[None]:
         yield
     except StoreDamaged as error:
         raise StoreDamaged(
-            f"{error}. It holds what this device sold, so nothing replaces it by itself. What reached another device "
-            f"is safe there. Keep the whole directory as it is; 'tapmesh log ls --dir {path.parent}' shows what can "
-            f"still be read. Sell on with another device"
+            f"{error}. It contains this device's sales, so it is never replaced automatically. Replicated sales are "
+            f"safe on other devices. Keep the whole directory as it is; 'tapmesh log ls --dir {path.parent}' shows "
+            f"what can still be read. Continue selling on another device"
         ) from error
 
 
@@ -68,8 +68,8 @@ def explain_replica_damage(path: Path) -> Iterator[None]:
         yield
     except StoreDamaged as error:
         raise StoreDamaged(
-            f"{error}. Nothing that this device sold is in it, and no sale is lost here. To sell on, run 'tapmesh "
-            f"device set-aside --dir {path.parent}' and start again: it keeps all that can be read, and the other "
-            f"devices send the rest. Keep the file that is set aside until the venue is settled: it may hold the only "
+            f"{error}. Nothing that this device sold is in it, and no sale is lost here. To continue selling, run "
+            f"'tapmesh device set-aside --dir {path.parent}' and start again: it keeps all that can be read, and the "
+            f"other devices send the rest. Keep the quarantined file until the venue is settled: it may hold the only "
             f"copy of what a lost device sold"
         ) from error

@@ -102,7 +102,7 @@ def _load_revocations(device: LoadTarget, own: LoadableStore) -> list[Effect]:
             effects += device.node.restore_revocation(body)
         except PeerError as error:
             raise StoreDamaged(
-                f"{own.path}: a stored revocation does not hold ({error}); the file was left as it is"
+                f"{own.path}: a stored revocation is invalid ({error}); the file was left as it is"
             ) from error
     return effects
 
@@ -120,7 +120,7 @@ def _load_log(device: LoadTarget, store: LoadableStore, log: StoredLog, *, is_ow
                 effects += device.node.restore_control(batch)
     except PeerError as error:
         raise StoreDamaged(
-            f"{store.path}: log {log.log_id.hex()} does not hold together ({error}); the file was left as it is"
+            f"{store.path}: log {log.log_id.hex()} is corrupt ({error}); the file was left as it is"
         ) from error
     return effects
 
@@ -148,7 +148,7 @@ class _ChainValidator:
 
     def __init__(self, log: StoredLog) -> None:
         if entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
-            raise BrokenStoredChain("its genesis is another log's")
+            raise BrokenStoredChain("its genesis belongs to another log")
         self._log = log
         self._tips = {branch.number: frozenset(branch.tips) for branch in log.branches}
         self._positions = {branch.number: Position(branch.from_seq - 1, branch.prev) for branch in log.branches}
@@ -170,21 +170,21 @@ class _ChainValidator:
             ancestor = found
             if ancestor.from_seq <= seq <= ancestor.head.seq:
                 return ancestor.number, seq
-        raise BrokenStoredChain(f"the branch from seq {branch.from_seq} leaves one that is not there")
+        raise BrokenStoredChain(f"the branch from seq {branch.from_seq} has no parent branch")
 
     def advance(self, stored: StoredBatch, batch: EntryBatch) -> None:
         """Validate the next batch of a branch. Batches must come in seq order."""
         before = self._positions.get(stored.branch)
         if before is None or (batch.first_seq, batch.prev) != (before.seq + 1, before.id):
-            raise BrokenStoredChain(f"the run at seq {batch.first_seq} follows nothing that is stored")
+            raise BrokenStoredChain(f"the batch at seq {batch.first_seq} has no stored predecessor")
         tip = Position(batch.last_seq, batch.tip_id)
         if stored.first_seq != batch.first_seq or tip not in self._tips[stored.branch]:
-            raise BrokenStoredChain(f"the run at seq {batch.first_seq} is not what it is filed as")
+            raise BrokenStoredChain(f"the batch at seq {batch.first_seq} does not match its row's metadata")
         self._positions[stored.branch] = tip
         for (branch, seq), prev in list(self._fork_points.items()):
             if branch == stored.branch and batch.first_seq <= seq <= batch.last_seq:
                 if batch.ids[seq - batch.first_seq] != prev:
-                    raise BrokenStoredChain(f"a branch says that it follows another entry than the one at seq {seq}")
+                    raise BrokenStoredChain(f"a branch does not link to the entry at seq {seq}")
                 del self._fork_points[branch, seq]
 
     def require_complete(self) -> None:
@@ -194,7 +194,7 @@ class _ChainValidator:
                     f"it ends at seq {self._positions[branch.number].seq}, not at {branch.head.seq}"
                 )
         if self._fork_points:
-            raise BrokenStoredChain("a branch leaves an entry that is not stored")
+            raise BrokenStoredChain("a branch forks from an entry that is not stored")
 
 
 def _load_proofs(device: LoadTarget, own: LoadableStore, effects: list[Effect]) -> list[DoubleSpendProof]:
@@ -208,7 +208,7 @@ def _load_proofs(device: LoadTarget, own: LoadableStore, effects: list[Effect]) 
             proof = verify_proof(body, device.root)
         except PeerError as error:
             raise StoreDamaged(
-                f"{own.path}: a stored case does not hold ({error}); the file was left as it is"
+                f"{own.path}: a stored double-spend proof is invalid ({error}); the file was left as it is"
             ) from error
         proofs.append(proof)
         for tap in proof.taps:

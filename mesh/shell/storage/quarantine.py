@@ -64,11 +64,12 @@ def quarantine_replica(directory: Path, root: VenueRoot) -> QuarantineResult:
     path = directory / REPLICA_FILE
     with lock_directory(directory):
         if not path.exists():
-            raise NothingToQuarantine(f"{path} is not there; a start makes it, and other devices fill it")
+            raise NothingToQuarantine(
+                f"{path} does not exist; the next start creates it and syncs it from other devices"
+            )
         if _is_intact(path, root):
             raise NothingToQuarantine(
-                f"{path} is whole, so it stays: every entry in it was read and follows the one before it. Nothing was "
-                f"changed"
+                f"{path} is intact: every entry is readable and correctly linked. Nothing was changed"
             )
         used_numbers = [
             int(found[1])

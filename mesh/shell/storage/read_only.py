@@ -166,7 +166,7 @@ class StoreInspector:
         try:
             return parse_genesis(log.genesis, self.root)
         except PeerError as error:
-            self.problems.append(f"{name}: the beginning of log {log.log_id.hex()} does not hold together: {error}")
+            self.problems.append(f"{name}: the beginning of log {log.log_id.hex()} is corrupt: {error}")
             return None
 
     def _decode_entries(self, batch: StoredBatch, first_seq: int, last_seq: int | None) -> Iterator[InspectedEntry]:

@@ -89,11 +89,11 @@ def read_journals(directory: Path, name: str | None) -> RegisterJournals:
     document = views.venue.document()
     if document is None and inspector.problems:
         raise StorageError(
-            f"{inspector.problems[0]}. Is this a copy on a disk that takes no write? Then copy it to one that does, and ask "
-            f"there"
+            f"{inspector.problems[0]}. If this directory is on a read-only disk, copy it to a writable one and try "
+            f"again"
         )
     if document is None:
-        raise LocalError(f"{directory} holds no venue document, so the currency is not known: let it meet its venue")
+        raise LocalError(f"{directory} has no venue configuration, so the currency is unknown: sync it first")
     by_device: defaultdict[int, list[_ReadableLog]] = defaultdict(list)
     for log in readable:
         by_device[log.genesis.certificate.serial].append(log)
@@ -109,8 +109,8 @@ def read_journals(directory: Path, name: str | None) -> RegisterJournals:
             ", ".join(sorted({repr(seller.name) for seller in sellers.values() if seller.roles & SELLING})) or "none"
         )
         raise UnknownRegister(
-            f"nothing of a register called {name!r} is held in {directory} (there are {known}). If it sold, it has met "
-            f"no device yet that told this one: look there"
+            f"no log of a register called {name!r} is stored in {directory} (there are {known}). If it has made "
+            f"sales, they have not been replicated here yet: run this on the register itself"
         )
     journals = tuple(
         _read_journal(inspector, seller, by_device[seller.serial], trust)

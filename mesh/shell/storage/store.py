@@ -188,7 +188,7 @@ class BatchStore:
             try:
                 return entry_id(split_batch(count, blob)[0])
             except PeerError as error:
-                raise StoreDamaged(f"{self.path} holds a run that is none ({error}); it was left as it is") from error
+                raise StoreDamaged(f"{self.path} contains a malformed batch ({error}); it was left as it is") from error
         return None
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:

@@ -58,7 +58,7 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
     except apsw.Error as error:
         raise StorageError(
             f"{path} cannot be opened ({error}). That is no sign of damage: nothing that it holds was lost. Check the "
-            f"disk, its free space and who may write there, then start again"
+            f"disk, its free space and its permissions, then start again"
         ) from error
 
 

@@ -124,9 +124,7 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | 
 
 def _cutoff_finding(found: LogPastCutoff) -> StoreFinding:
     first = 0 if found.trusted_to is None else found.trusted_to + 1
-    counted = (
-        "nothing of this log counts" if first == 0 else f"of this log only what is up to seq {found.trusted_to} counts"
-    )
+    counted = "no entry of this log is valid" if first == 0 else f"this log is valid only up to seq {found.trusted_to}"
     text = f"REVOKED: {counted}; what follows, up to seq {found.last_seq}, is kept, and its bar is paid"
     return StoreFinding(found.file, found.log_id, found.device, first, Blame.AUTHOR, text)
 
@@ -150,17 +148,17 @@ def _verify_file(
         _walk_log(walk, locations.pop(log.number, []))
         report.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))
     for number, orphans in locations.items():
-        faults.append(in_file(f"{len(orphans)} runs belong to log {number} of the file, which is not there"))
+        faults.append(in_file(f"{len(orphans)} batches belong to log {number} of the file, which is not there"))
     for _digest, body in rows.evidence():
         try:
             verify_proof(body, cutoffs.root)
         except PeerError as error:
-            faults.append(in_file(f"a stored case of a double spend does not hold: {error}"))
+            faults.append(in_file(f"a stored double-spend proof is invalid: {error}"))
     for body in rows.revocations():
         cutoffs.add_revocation(body)
     faults += [in_file(text) for text in dict.fromkeys(rows.unreadable)]
     if rows.was_opened_concurrently:
-        faults = [in_file("a program opened the file while it was looked at: run this again"), *faults]
+        faults = [in_file("a program opened the file during verification: run this again"), *faults]
     report.add(faults)
 
 
@@ -169,13 +167,13 @@ def _verify_genesis(walk: _LogWalk) -> None:
     log = walk.log
     walk.report.logs += 1
     if entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
-        walk.add_finding(0, Blame.FILE, "the beginning of the log is not the one that its id names")
+        walk.add_finding(0, Blame.FILE, "the genesis entry does not match the log id")
         return
     try:
         walk.genesis = parse_genesis(log.genesis, walk.root)
         verify_signature(log.genesis, walk.genesis.certificate.log_key)
     except PeerError as error:
-        walk.add_finding(0, Blame.AUTHOR, f"the log does not begin as one of this venue: {error}")
+        walk.add_finding(0, Blame.AUTHOR, f"the genesis entry is not valid for this venue: {error}")
 
 
 def _walk_log(walk: _LogWalk, locations: list[tuple[int, int, int]]) -> None:
@@ -186,16 +184,16 @@ def _walk_log(walk: _LogWalk, locations: list[tuple[int, int, int]]) -> None:
     for number, group in groupby(locations, key=lambda location: location[0]):
         branch = branches.get(number)
         if branch is None:
-            walk.add_finding(None, Blame.FILE, f"entries lie on branch {number}, which the file does not know")
+            walk.add_finding(None, Blame.FILE, f"entries refer to the missing branch {number}")
         _walk_branch(walk, branch, [(first_seq, row) for _, first_seq, row in group])
     for branch in forks:
         if walk.fork_point_seqs.get(branch.prev) != branch.from_seq - 1:
-            walk.add_finding(branch.from_seq, Blame.FILE, "a branch hangs from an entry that is not in the file")
+            walk.add_finding(branch.from_seq, Blame.FILE, "a branch forks from an entry that is not in the file")
         walk.add_finding(
             branch.from_seq,
             Blame.AUTHOR,
-            "FORK: two different entries at this seq are signed with one key. From here on the log is contested: its "
-            "sales are kept and the bars are paid, but no card is debited by it until somebody rules",
+            "FORK: two different entries at this seq are signed with one key. From here on the log is untrusted: its "
+            "sales are kept and the bars are paid, but no wristband is debited until the office decides",
         )
 
 
@@ -225,7 +223,7 @@ def _read_branch(walk: _LogWalk, chain: _ChainCursor, locations: list[tuple[int,
     for first_seq, number in locations:
         row = walk.rows.batch(number)
         if row is None:
-            walk.add_finding(first_seq, Blame.FILE, "the entries that begin here lie where the file cannot be read")
+            walk.add_finding(first_seq, Blame.FILE, "the batch that starts here cannot be read")
             chain.prev = chain.next_seq = None
             continue
         if chain.next_seq is None:
@@ -235,7 +233,7 @@ def _read_branch(walk: _LogWalk, chain: _ChainCursor, locations: list[tuple[int,
             walk.add_finding(chain.next_seq, Blame.FILE, f"the entries from here to seq {last} are missing")
             chain.prev = None
         elif row.first_seq < chain.next_seq:
-            walk.add_finding(row.first_seq, Blame.FILE, "the entries from here on lie in the file twice")
+            walk.add_finding(row.first_seq, Blame.FILE, "the entries from here on are stored twice")
             chain.prev = None
         chain.next_seq = row.last_seq + 1
         yield from _read_row(walk, chain, row)
@@ -250,7 +248,7 @@ def _read_row(walk: _LogWalk, chain: _ChainCursor, row: BatchRow) -> Iterator[_L
         chain.prev = None
         return
     if entry_id(raw[-1]) != row.tip:
-        walk.add_finding(row.last_seq, Blame.FILE, "the entry is not the one whose id was noted when it was accepted")
+        walk.add_finding(row.last_seq, Blame.FILE, "the entry does not match the id recorded when it was accepted")
     for seq, data in enumerate(raw, row.first_seq):
         try:
             entry = decode_entry(data)
@@ -259,7 +257,7 @@ def _read_row(walk: _LogWalk, chain: _ChainCursor, row: BatchRow) -> Iterator[_L
             chain.prev = None
             continue
         if entry.log_id != walk.log.log_id or entry.seq != seq:
-            walk.add_finding(seq, Blame.FILE, f"in its place lies entry {entry.seq} of log {entry.log_id.hex()}")
+            walk.add_finding(seq, Blame.FILE, f"this position contains entry {entry.seq} of log {entry.log_id.hex()}")
             chain.prev = None
             continue
         if chain.prev is not None and entry.prev != chain.prev:

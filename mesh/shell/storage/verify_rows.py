@@ -89,7 +89,7 @@ class RowReader:
                 case (int(number), bytes(log_id), bytes(genesis)):
                     found.append(LogRow(number, log_id, genesis))
                 case _:
-                    self.unreadable.append("a log's row has values that cannot be its own")
+                    self.unreadable.append("a log's row has values of the wrong type")
         return found
 
     def branches(self, log: int) -> list[BranchRow]:
@@ -100,7 +100,7 @@ class RowReader:
                 case (int(number), int(from_seq), bytes(prev), int(attached)):
                     found.append(BranchRow(number, from_seq, prev, bool(attached)))
                 case _:
-                    self.unreadable.append(f"a branch of log {log} has values that cannot be its own")
+                    self.unreadable.append(f"a branch of log {log} has values of the wrong type")
         return found
 
     def batch_locations(self) -> dict[int, list[tuple[int, int, int]]]:
@@ -111,7 +111,7 @@ class RowReader:
                 case (int(number), int(log), int(branch), int(first_seq)):
                     found.setdefault(log, []).append((branch, first_seq, number))
                 case _:
-                    self.unreadable.append("a run's row has values that cannot be its own")
+                    self.unreadable.append("a batch's row has values of the wrong type")
         for locations in found.values():
             locations.sort()
         return found
@@ -137,7 +137,7 @@ class RowReader:
                 case (bytes(digest), bytes(body)):
                     found.append((digest, body))
                 case _:
-                    self.unreadable.append("a stored case has values that cannot be its own")
+                    self.unreadable.append("a stored double-spend proof has values of the wrong type")
         return found
 
     def revocations(self) -> list[bytes]:
@@ -149,7 +149,7 @@ class RowReader:
                     case (bytes(body),):
                         found.append(body)
                     case _:
-                        self.unreadable.append("a stored statement has values that cannot be its own")
+                        self.unreadable.append("a stored statement has values of the wrong type")
         return found
 
     def _scan_table(self, table: str, columns: str, index: str | None = None) -> list[tuple[object, ...]]:

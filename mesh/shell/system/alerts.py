@@ -23,11 +23,11 @@ class Alert:
     code: str
     """A short, stable identifier for scripts, such as ``output``. `doctor` uses it as the name of the check."""
     text: str
-    """What is wrong, and what that means for the money."""
+    """The problem and its effect on money."""
     todo: str | None = None
-    """What the operator should do."""
+    """The recommended action."""
     blocking: bool = False
-    """Whether `doctor` reports NOT READY."""
+    """True if `doctor` should report NOT READY."""
 
 
 AlertSource: TypeAlias = Callable[[], Iterable[Alert]]

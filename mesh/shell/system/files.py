@@ -1,8 +1,8 @@
-"""Small files that must be there whole or not at all, and private ones that nobody else can read.
+"""Atomic creation and bounded reading of small files.
 
-* A file appears under its name only when its bytes are on the disk (fsync of the file, then of its directory).
-* No command overwrites: a name that is taken is refused, also when two processes try at once (`link` is atomic).
-* A private file is created with mode 0600 from its first byte, and refused when read if others could read it too.
+* A file gets its name only after its contents are durable (fsync of the file, then of its directory).
+* Existing files are never overwritten, even in a race between processes (`link` is atomic).
+* A private file is created with mode 0600, and is rejected on reading if other users have access.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ class CannotRead(LocalError):
 
 
 class KeyFileExposed(LocalError):
-    """A private file that others can read, or that belongs to somebody else: what it holds may be known already."""
+    """A private file is accessible to, or owned by, another user, so it may be compromised."""
 
 
 def write_new_file(path: Path, data: bytes, *, private: bool = False) -> None:
-    """Create `path` with `data`, durably and whole, or raise :class:`AlreadyExists` or :class:`StorageError`."""
+    """Create `path` with `data`, durably and atomically, or raise :class:`AlreadyExists` or :class:`StorageError`."""
     partial = path.with_name(f".{path.name}.{secrets.token_hex(8)}.partial")
     try:
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600 if private else 0o644)
@@ -60,7 +60,7 @@ def _link_into_place(partial: Path, path: Path) -> None:
     except OSError as error:
         if error.errno not in _NO_HARD_LINKS:
             raise
-        # A USB stick (FAT) has no hard links: take the name first, then put the finished file there.
+        # FAT, common on USB sticks, has no hard links. Reserve the name, then replace the placeholder.
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
         partial.replace(path)
 
@@ -77,13 +77,12 @@ def make_new_directory(path: Path, *, private: bool = True) -> None:
 
 
 def require_absent(path: Path) -> None:
-    """Raise :class:`AlreadyExists` before anything is done for a file or directory that must be new."""
     if path.exists() or path.is_symlink():
         raise AlreadyExists(f"{path} is there already and was not touched; give another name. Nothing was done")
 
 
 def rename_into_place(partial: Path, directory: Path) -> None:
-    """Give a finished directory its name, durably; one that holds something is never replaced."""
+    """Durably move a completed directory to its final name, which must not exist."""
     require_absent(directory)
     try:
         partial.rename(directory)
@@ -102,12 +101,12 @@ def sync_directory(path: Path) -> None:
 
 
 def read_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
-    """Read a small file; `meaning` says in the error what it is ("the device's certificate")."""
+    """Read a small regular file. Raises :class:`CannotRead`, describing the file as `meaning`."""
     return _read(path, bytes_max, meaning, private=False)
 
 
 def read_private_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
-    """Like :func:`read_file`, and refuse a link, another owner, or any permission for group and others."""
+    """Like :func:`read_file`, but reject a symlink, another owner, or any permission for group and others."""
     return _read(path, bytes_max, meaning, private=True)
 
 
@@ -135,5 +134,5 @@ def _require_private(path: Path, status: os.stat_result, meaning: str) -> None:
     if mode & 0o077:
         raise KeyFileExposed(
             f"{path} ({meaning}) has mode {mode:04o}: others on this machine may have read it and could sign sales as "
-            f"this device. If nobody else can log in here, run: chmod 600 {path}. Otherwise enrol the device anew."
+            f"this device. If nobody else can log in here, run: chmod 600 {path}. Otherwise enrol the device again."
         )

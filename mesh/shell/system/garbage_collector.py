@@ -1,7 +1,7 @@
-"""Python's garbage collector, set for programs that hold much for long and must answer a tap at any time.
+"""Garbage collector tuning for latency-sensitive programs with large, long-lived heaps.
 
-Measured (experiments/001_sync_ceiling): with the defaults it took a twelfth of the time in which a node catches up,
-half of it in collections of everything there is, each of which stopped the loop for 25 ms.
+With default settings, collection took a twelfth of the time of a bulk sync. Half of that was full collections, each
+blocking the event loop for 25 ms (experiments/001_sync_ceiling).
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ import time
 from typing import Final, Literal, Self
 
 _GEN0_THRESHOLD: Final = 20_000
-"""Containers made and not yet let go before a collection: a few megabytes at most, where there are cycles at all."""
+"""Net container allocations between collections: at most a few megabytes of cyclic garbage."""
 
 
 def freeze_loaded_objects() -> None:
-    """Call once the program is loaded: what is there now stays, and no collection looks through it again."""
+    """Exempt all existing objects from collection, and collect less often. Call after startup."""
     gc.freeze()
     gc.set_threshold(_GEN0_THRESHOLD)
 
 
 class GcPauseTimer:
-    """How long the collector worked while this was entered: nobody else got anywhere meanwhile."""
+    """Context manager that sums the time spent in garbage collection."""
 
     def __init__(self) -> None:
         self.total_us = 0

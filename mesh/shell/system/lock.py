@@ -1,4 +1,4 @@
-"""One process per device directory: two that append to one store would sign two entries at one seq."""
+"""The device directory lock. Two processes appending to one store could sign different entries with one seq."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class StoreInUse(LocalError):
 
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[None]:
-    """Hold the device in `directory` for this process; the kernel lets go when the process ends, however it ends."""
+    """Lock `directory`, or raise :class:`StoreInUse`. The kernel releases the lock if the process dies."""
     path = directory / "lock"
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -26,8 +26,8 @@ def lock_directory(directory: Path) -> Iterator[None]:
         except BlockingIOError as error:
             owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
             raise StoreInUse(
-                f"the device in {directory} is in use by process {owner}; nothing was changed. Stop that one first, or "
-                f"give this one its own directory: two programs on one store would accuse their own device"
+                f"the device in {directory} is in use by process {owner}; nothing was changed. Stop that one first, "
+                f"or give this one its own directory: two programs on one store would fork the device's logs"
             ) from error
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)

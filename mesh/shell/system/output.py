@@ -1,4 +1,4 @@
-"""What a long-running program says on standard output: a line for people, or one JSON object a line for programs."""
+"""Event output of long-running programs, as human-readable lines or JSON Lines."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ Json: TypeAlias = "str | int | float | bool | None | Sequence[Json] | Mapping[st
 
 @dataclass(slots=True)
 class Output:
-    """Says each thing once, in the one form or the other. A listener that has gone away stops nothing."""
+    """An event writer that tolerates a closed pipe."""
 
     as_json: bool
     use_stderr: bool = False
-    """Standard output is a screen now: lines go to standard error, and nowhere where that is the same terminal."""
+    """True if standard output shows a full-screen view. Lines then go to standard error, unless that is a terminal."""
     shows_text: Callable[[str, Mapping[str, Json]], bool] = lambda event, fields: True
-    """Whether people are told of an event with these fields; programs are told of every one."""
+    """Filter for human-readable output, given an event and its fields. JSON output is never filtered."""
     _pipe_closed: bool = False
 
     def emit(self, event: str, text: str | None, /, **fields: Json) -> None:
-        """Say that `event` happened: `text` to people (None: they need not know), `fields` to programs."""
+        """Print `event` and `fields` in JSON mode; otherwise print `text`, unless it is None."""
         line = text if self.shows_text(event, fields) else None
         if self.as_json:
             line = json.dumps({"event": event, **fields}, ensure_ascii=False)
@@ -34,10 +34,10 @@ class Output:
         try:
             click.echo(line, err=self.use_stderr)
         except BrokenPipeError:
-            # Whoever read this ended first; a bar goes on selling.
+            # The consumer exited, which must not stop sales.
             self._pipe_closed = True
 
 
 def log_to_stderr(text: str) -> None:
-    """For what has no `Output` at hand: standard error, unless that is a terminal, which may show a reader's screen."""
+    """Print to standard error, unless it is a terminal, which may be showing a reader's full-screen view."""
     Output(as_json=False, use_stderr=True).emit("note", text)

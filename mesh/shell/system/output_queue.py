@@ -30,7 +30,7 @@ class OutputQueue:
         self.dropped = 0
         """Lines dropped since the start."""
         self.error: OSError | None = None
-        """Why the latest write failed; None if it succeeded."""
+        """The error of the latest write; None if it succeeded."""
         self._descriptor = descriptor
         self._gap_notice = gap_notice
         self._bytes_max = bytes_max

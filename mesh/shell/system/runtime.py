@@ -1,9 +1,7 @@
-"""What a device's shell takes from the machine it runs on, besides files and links: threads, chance and clocks.
+"""Injectable dependencies on the machine: threads, randomness, clocks and the disk.
 
-One value, handed to :func:`mesh.shell.devices.device.open_device` and found again as `device.surroundings`. Its default
-is the
-real machine. The simulator hands in one of its own, in which nothing happens that its seed does not know of
-(docs/adr/0046-simulators.md).
+A :class:`Runtime` is passed to `open_device` and exposed as `device.surroundings`. The simulator supplies one that is
+fully determined by its seed (docs/adr/0046-simulators.md).
 """
 
 from __future__ import annotations
@@ -25,20 +23,18 @@ _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class ThreadRunner(Protocol):
-    """Runs what blocks, beside the loop: as `trio.to_thread.run_sync`, with its limiter and no arguments."""
+    """A function that runs blocking work off the event loop, like `trio.to_thread.run_sync`."""
 
     async def __call__(
         self,
         work: Callable[[], _Result],
         *,
         limiter: trio.CapacityLimiter | None = None,
-    ) -> _Result:
-        """Return what `work` returns, or raise what it raises."""
-        ...
+    ) -> _Result: ...
 
 
 class _EagerLimiter:
-    """A limiter that lets work begin at once where there is room: trio's own always takes a round of the loop first."""
+    """A `CapacityLimiter` adapter that skips trio's checkpoint when capacity is available, to cut latency."""
 
     def __init__(self, limiter: trio.CapacityLimiter) -> None:
         self._limiter = limiter
@@ -54,9 +50,9 @@ class _EagerLimiter:
 
 
 async def _in_thread(work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
-    # By its documentation `run_sync` takes whatever has these two methods; its annotation does not say so.
-    at_once = cast(trio.CapacityLimiter, _EagerLimiter(limiter or trio.to_thread.current_default_thread_limiter()))
-    return await trio.to_thread.run_sync(work, limiter=at_once)
+    # `run_sync` is documented to accept any object with these two methods, although its annotation is narrower.
+    eager = cast(trio.CapacityLimiter, _EagerLimiter(limiter or trio.to_thread.current_default_thread_limiter()))
+    return await trio.to_thread.run_sync(work, limiter=eager)
 
 
 def _unix_ms() -> int:
@@ -69,7 +65,7 @@ def _monotonic_us() -> int:
 
 @cache
 def _boot_id() -> str:
-    """Another text after each start of the machine; where that cannot be known, of the program."""
+    """Return an id that changes with each boot or, if the kernel has none, with each process."""
     try:
         return _BOOT_ID.read_text(encoding="ascii").strip()
     except OSError:
@@ -87,26 +83,24 @@ def _free_bytes(directory: Path) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Runtime:
-    """The machine under one device."""
+    """The defaults use the real machine."""
 
     in_thread: ThreadRunner = _in_thread
     cores: int = os.cpu_count() or 1
-    """How many pieces of work are worth doing at once."""
     random_bytes: Callable[[int], bytes] = os.urandom
-    """Nobody can guess them: nonces and tap ids."""
+    """Cryptographically secure randomness, for nonces and tap ids."""
     jitter: Callable[[float, float], float] = random.uniform
-    """A number between two others. It keeps devices out of step; nothing depends on its value."""
+    """A random number in a range, used only to desynchronise devices."""
     unix_ms: Callable[[], int] = _unix_ms
-    """The wall clock, which may show anything."""
+    """The wall clock, which may be wrong."""
     monotonic_us: Callable[[], int] = _monotonic_us
-    """Called in threads too."""
+    """Must be thread-safe."""
     since_start: Callable[[], tuple[str, int]] = _since_boot
-    """Names this start of the machine, and says how many milliseconds ago it was. Nobody can set that; it goes on while
-    the machine sleeps, and other programs see the same."""
+    """The boot id and the uptime in milliseconds. This clock is system-wide, cannot be set and runs during suspend."""
     vfs: str | None = None
-    """SQLite's name for the disk, or None for its default."""
+    """The name of the SQLite VFS, or None for the default."""
     free_bytes: Callable[[Path], int] = _free_bytes
-    """What this program may still write to the disk under a directory. May block."""
+    """The disk space available in a directory. May block."""
 
 
 SYSTEM_RUNTIME: Final = Runtime()

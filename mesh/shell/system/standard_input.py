@@ -1,4 +1,4 @@
-"""Standard input as lines, for programs that run until told otherwise: cancellable at once, and without a thread."""
+"""Cancellable line reading from standard input, without a thread."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _BACKLOG_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 async def input_lines(descriptor: int = STANDARD_INPUT) -> AsyncGenerator[str, None]:
-    """Yield each line without its end, up to the end of the input. What is longer than its bound is dropped.
+    """Yield stripped lines until EOF, each truncated to `COMMAND_BYTES_MAX`.
 
     The descriptor is left in blocking mode: it may be a terminal that the shell, and our own output, share with us.
     """
@@ -60,11 +60,11 @@ def _is_named_fifo(descriptor: int) -> bool:
 
 
 async def _read(descriptor: int) -> bytes:
-    """The next bytes; none at the end, and where this process was started without a standard input."""
+    """Return the next bytes, or b"" at EOF or if the process has no standard input."""
     try:
         await trio.lowlevel.wait_readable(descriptor)
     except PermissionError:
-        # A plain file and /dev/null can always be read, and epoll refuses them for that.
+        # epoll rejects regular files and /dev/null, which are always readable.
         await trio.lowlevel.checkpoint()
     except OSError:
         return b""

@@ -1,8 +1,6 @@
-"""What a tap waited for besides its own work, so that a slow one can be explained.
+"""Accounting of the time that a tap spends waiting, to explain slow taps.
 
-Whoever serves a tap puts a :class:`TapDelays` into :data:`TAP_DELAYS`. What is done for it adds to that one; what
-others do at
-the same moment counts only where the tap waits for it.
+The task that serves a tap sets the context variable :data:`TAP_DELAYS`. Only waits in that context are counted.
 """
 
 from __future__ import annotations
@@ -16,38 +14,38 @@ from typing import Final, Literal
 
 @dataclass(slots=True)
 class TapDelays:
-    """Microseconds of each kind so far, by the clock `now_us`."""
+    """Cumulative waiting times in microseconds, measured with `now_us`."""
 
     now_us: Callable[[], int]
     disk_us: int = 0
-    """Commits became durable."""
+    """Waiting for commits."""
     store_us: int = 0
-    """Something else was being written to the device's own store."""
+    """Waiting for the write lock of own.db."""
     views_us: int = 0
-    """What others had sent was being taken into the views, which a tap asks."""
+    """Waiting for the views while received entries were applied."""
     loop_us: int = 0
-    """What a thread had done was there, and the event loop was busy."""
+    """Waiting for the event loop to collect a thread's result."""
 
 
-TAP_DELAYS: Final[ContextVar[TapDelays | None]] = ContextVar("STALLS", default=None)
+TAP_DELAYS: Final[ContextVar[TapDelays | None]] = ContextVar("TAP_DELAYS", default=None)
 
 
 @contextmanager
-def timed_lock(lock: AbstractContextManager[object], waited_for: Literal["store_us", "views_us"]) -> Iterator[None]:
-    """Hold the lock of the device's own store, or of the views, and note what the tap waited for it."""
-    stalls = TAP_DELAYS.get()
-    asked_us = 0 if stalls is None else stalls.now_us()
+def timed_lock(lock: AbstractContextManager[object], counter: Literal["store_us", "views_us"]) -> Iterator[None]:
+    """Hold `lock`, adding the time taken to acquire it to the current tap's `counter`."""
+    delays = TAP_DELAYS.get()
+    began_us = 0 if delays is None else delays.now_us()
     with lock:
-        if stalls is not None:
-            setattr(stalls, waited_for, getattr(stalls, waited_for) + stalls.now_us() - asked_us)
+        if delays is not None:
+            setattr(delays, counter, getattr(delays, counter) + delays.now_us() - began_us)
         yield
 
 
 @contextmanager
 def timed_commit() -> Iterator[None]:
-    """Around a commit."""
-    stalls = TAP_DELAYS.get()
-    began_us = 0 if stalls is None else stalls.now_us()
+    """Add the duration of the block to the current tap's `disk_us`."""
+    delays = TAP_DELAYS.get()
+    began_us = 0 if delays is None else delays.now_us()
     yield
-    if stalls is not None:
-        stalls.disk_us += stalls.now_us() - began_us
+    if delays is not None:
+        delays.disk_us += delays.now_us() - began_us

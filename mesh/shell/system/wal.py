@@ -1,8 +1,8 @@
-"""Writing SQLite's log out before a store is used, and who is in the way of it.
+"""The checkpoint of SQLite's write-ahead log (WAL) at startup.
 
-After a commit that failed, the log may hold pages that were never synced, though SQLite shows them. Truncating it makes
-what is shown durable. A process that reads the file meanwhile prevents that. The store is used all the same, because
-only a disk error in the last run, and a power cut in this one, would together do harm; people are told who reads.
+After a failed commit, the WAL may have pages that are visible but were never synced. A truncating checkpoint makes them
+durable. A concurrent reader blocks the checkpoint; that only causes a warning, because losing data would take both a
+disk error in the previous run and a power cut in this one.
 """
 
 from __future__ import annotations
@@ -18,27 +18,26 @@ import apsw
 from mesh.shell.system.output import log_to_stderr
 
 _TRIES: Final = 2
-"""Each waits as long as the connection's busy timeout says."""
+"""Each attempt waits for the connection's busy timeout."""
 
 
 def checkpoint_wal(db: apsw.Connection, path: Path) -> None:
-    """Put everything from the log into the file, and truncate the log."""
     for _ in range(_TRIES):
         ((is_blocked, _, _),) = db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         if not is_blocked:
             return
     readers = ", ".join(_find_readers(path)) or "another process"
     log_to_stderr(
-        f"{path} is being read by {readers}, so its log could not be written out at this start. Everything works. If "
-        f"the last run ended with an error of the disk, end that process and start again"
+        f"{path} is being read by {readers}, so its write-ahead log could not be checkpointed. This is normally "
+        f"harmless. If the last run ended with a disk error, stop that process and start again"
     )
 
 
 def _find_readers(path: Path) -> Iterator[str]:
-    """Processes that have the file open, as far as this user may see them."""
+    """Describe the other processes that have the file open, if they are visible to this user."""
     real = path.resolve()
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             if process.name != str(os.getpid()) and any(link.resolve() == real for link in (process / "fd").iterdir()):
-                words = (process / "cmdline").read_bytes().split(b"\0")
-                yield f"process {process.name} ({b' '.join(words).decode(errors='replace').strip()[:100]})"
+                arguments = (process / "cmdline").read_bytes().split(b"\0")
+                yield f"process {process.name} ({b' '.join(arguments).decode(errors='replace').strip()[:100]})"

@@ -167,7 +167,7 @@ def test_seq_further_on_is_refused_and_leaves_no_hole(caller: Caller) -> None:
 def test_entry_after_another_than_the_last_is_refused(caller: Caller) -> None:
     log_id = caller.open()
     caller.append(log_id)
-    with pytest.raises(signing.NotTheLastEntry, match="nothing from there on would count"):
+    with pytest.raises(signing.NotTheLastEntry, match="all later entries would be invalid"):
         caller.ask(log_id, 2, entry_id(caller.logs[log_id][0]))
 
 
