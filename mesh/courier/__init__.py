@@ -1,0 +1,6 @@
+"""Store-and-forward replication between zones that have no network path to each other.
+
+A courier is either an enrolled device that replicates as usual while it is carried around (`cli`), or an untrusted
+staff phone that stores encrypted log chunks in its browser (`phone.js`). For phones, read `parcels` (the format),
+`exchange` (one visit) and `server` (HTTP). docs/spec/bundle.md is normative.
+"""

@@ -1,6 +1,6 @@
-"""How authors share a phone that cannot hold every piece. Pure. Normative text: docs/spec/bundle.md.
+"""Divide a full phone's capacity fairly between the authors of logs (docs/spec/bundle.md).
 
-The choice ignores amounts, which a stolen device can invent. Dropping a piece deletes nothing on any device.
+Amounts are ignored, because a stolen device can invent them. Dropping a chunk from a phone deletes nothing on a device.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.replication.node import Node
 
 URGENT_CHUNKS_PER_AUTHOR_MAX: Final = 512
-"""Further key pieces count against the manager's ordinary share."""
+"""Further key chunks count against the manager's ordinary share."""
 
 
 class _Tier(IntEnum):
@@ -27,9 +27,9 @@ class _Tier(IntEnum):
 
 
 def select_chunks(
-    names: set[ChunkName], urgent: Collection[ChunkName], node: Node, is_safe: Callable[[ChunkName], bool]
+    names: set[ChunkName], urgent: Collection[ChunkName], node: Node, is_settled: Callable[[ChunkName], bool]
 ) -> set[ChunkName]:
-    """Return the pieces that fit on a phone: tier by tier, and within a tier one of each author in turn."""
+    """Return the chunks that fit on a phone: by priority tier, and round-robin between authors within a tier."""
     if len(names) <= PARCELS_PER_PHONE_MAX:
         return names
     logs = node.frontier.logs
@@ -39,7 +39,9 @@ def select_chunks(
         lane = logs[name.log_id].genesis.lane if name.log_id in logs else Lane.MONEY
         if name.last_seq == 0:  # An empty log.
             return 3, 0, 0, name
-        if lane is Lane.MONEY and not is_safe(name):  # Oldest first: the ledger acknowledges a log from its beginning.
+        if lane is Lane.MONEY and not is_settled(
+            name
+        ):  # Oldest first: the ledger acknowledges a log from its beginning.
             return 0, name.first_seq, -name.last_seq, name
         return 1 if lane is Lane.CONTROL else 2, 0, -name.last_seq, name
 

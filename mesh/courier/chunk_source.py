@@ -1,4 +1,4 @@
-"""What a running device holds, as pieces for phones: kept up to date, and read from its stores."""
+"""Connect the chunk index to the storage of a running device."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from mesh.shell.storage.store import BatchStore
 
 
 class ChunkSource:
-    """The logs of one open device, cut into pieces."""
+    """Read access to one device's logs as chunks."""
 
     def __init__(self, device: Device) -> None:
         self._device = device
@@ -27,7 +27,7 @@ class ChunkSource:
         self._index_lock = trio.Lock()
 
     async def update_index(self) -> None:
-        """Cut what has come since the last time. At first that is everything, between taps."""
+        """Index the entries stored since the last call and verify their acknowledgements, pausing for taps."""
         async with self._index_lock:
             for log in list(self._device.node.frontier.logs.values()):
                 for chain, path in self.index.unindexed_segments(log):
@@ -37,20 +37,19 @@ class ChunkSource:
                     self._device.views.receipts.verify(log.log_id)
 
     def lane(self, name: ChunkName) -> Lane | None:
-        """None where nothing is held of the log."""
+        """Return the lane of the chunk's log, or None if the log is unknown."""
         log = self._device.node.frontier.logs.get(name.log_id)
         return None if log is None else log.genesis.lane
 
     def author_name(self, log_id: bytes) -> str:
-        """Whose log it is."""
         return self._device.node.frontier.logs[log_id].genesis.certificate.name
 
     def is_settled(self, name: ChunkName) -> bool:
-        """Whether the settlement service is known to have all of it."""
+        """Return True if the settlement service has acknowledged the whole chunk."""
         return self._device.views.receipts.covers(name.log_id, name.last_seq)
 
     async def is_stored(self, name: ChunkName) -> bool:
-        """Whether a piece is here already, judged by its last entry."""
+        """Return True if the device already has the chunk, as identified by the id of its last entry."""
         if not self.index.is_known(name) and has_seq_range(self._device.node.frontier, name):
             entries = await self._device.read_entry(name.log_id, name.last_seq)
             if any(entry_id(entry)[:TIP_BYTES] == name.tip for entry in entries):
@@ -58,7 +57,7 @@ class ChunkSource:
         return self.index.is_known(name)
 
     async def read(self, name: ChunkName) -> tuple[Genesis, list[bytes]] | None:
-        """The genesis of a piece's log, and the piece's entries; None where there is no such piece."""
+        """Return the log's genesis and the chunk's encoded entries, or None if the chunk cannot be served."""
         log = self._device.node.frontier.logs.get(name.log_id)
         if log is None:
             return None
@@ -71,7 +70,8 @@ class ChunkSource:
                     partial(verify_signature, entries[-1], log.genesis.certificate.log_key)
                 )
             except PeerError:
-                return None  # Only what follows vouches for it; the piece is offered again when that is here.
+                # Receivers would reject the bad last signature. The chunk is offered again once it has grown.
+                return None
             return log.genesis, entries
         return None
 

@@ -1,7 +1,7 @@
-"""`tapmesh courier`: a device that carries logs between zones that cannot reach each other.
+"""`tapmesh courier`: run a device that is carried between zones to replicate their logs.
 
-On foot it is in one zone at a time: it links only with who is there, takes what it lacks, gives what they lack, and
-says when it is in step with each. Then somebody carries it into the next zone and tells it so.
+A courier is in one zone at a time. It synchronises with the devices there and reports when it has caught up with each.
+The person who carries it then walks to the next zone and types `walk ZONE`.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ def run(options: ProgramOptions) -> None:
 
 @courier.command("poster")
 @click.argument("settings", type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="The page, as HTML.")
+@click.option("--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="HTML file to create.")
 def poster_command(settings: Path, out: Path) -> None:
-    """Make the poster that brings staff phones into the bars' Wi-Fi and to their page.
+    """Create a poster with QR codes for the bars' Wi-Fi and the courier page.
 
-    SETTINGS is the hostapd.conf of the bars' access points: name and password are read from it.
+    SETTINGS is the hostapd.conf of the bars' access points, which supplies the network name and password.
     """
     from mesh.courier.poster import render_poster  # noqa: PLC0415
 
@@ -63,7 +63,7 @@ async def _command_loop(program: Program) -> None:
 
 
 async def walk(program: Program, zone: str) -> None:
-    """Leave everybody here and meet who is in `zone`."""
+    """Disconnect from the current zone's peers and connect to those in `zone`."""
     try:
         check_zone(program.device, zone, program.output)
     except LocalError as error:
@@ -74,7 +74,7 @@ async def walk(program: Program, zone: str) -> None:
 
 
 async def emit_status(program: Program, event: str) -> None:
-    """Say where this courier is and how much it carries; what it says is on its disk."""
+    """Report the courier's zone, its peers and the amount of data on its disk."""
     device, zone = program.device, program.device.node.zone
     entries, size = await device.replica.read(lambda store: store.size())
     names = sorted(peer.name for peer in device.node.links.values())

@@ -1,8 +1,8 @@
-"""Envelopes: parcels that bring their own key, boxed for each recipient. Pure.
+"""Envelopes: hybrid encryption of a chunk under a random key, with one sealed box of that key per recipient.
 
-They are the fallback while no bundle key is both safe and held by every device (mesh.courier.keyring). An envelope has
-the shape of a parcel with a reserved key id, so an older device reports an unknown key and the phone keeps it.
-Normative text: docs/spec/bundle.md::
+Envelopes are the fallback while no uncompromised bundle key is shared by all devices (:mod:`mesh.courier.keyring`).
+An envelope looks like an ordinary encrypted chunk (a parcel) with a reserved key id, so an older device reports an
+unknown key and the phone keeps the data. Format (docs/spec/bundle.md)::
 
     envelope = [1, zeros(16), zeros(24), bytes of [[[serial, box(80)], ...], parcel]]
 """
@@ -44,12 +44,12 @@ class EnvelopeKey:
     boxes: list[Value]
 
     def wrap(self, parcel: bytes) -> bytes:
-        """Return the envelope for a parcel that is sealed under this key."""
+        """Return the envelope for a parcel that is encrypted under this key."""
         return encode([*_HEADER, encode([self.boxes, parcel])])
 
 
 def make_envelope_key(recipients: Iterable[DeviceCertificate], random_bytes: Callable[[int], bytes]) -> EnvelopeKey:
-    """Draw a key and box it for every recipient that has a valid link key."""
+    """Generate a key and encrypt it for every recipient that has a valid link key."""
     key = random_bytes(KEY_BYTES)
     boxes: list[Value] = []
     for recipient in recipients:
@@ -59,7 +59,6 @@ def make_envelope_key(recipients: Iterable[DeviceCertificate], random_bytes: Cal
 
 
 def is_envelope(data: bytes) -> bool:
-    """Whether the data has the reserved key id and nonce."""
     return data.startswith(_PREFIX)
 
 
@@ -71,11 +70,11 @@ def unwrap(envelope: bytes, serial: int, link_seed: bytes) -> tuple[bytes, dict[
             identifier, _, _ = split_parcel(parcel)
         case _:
             raise BadParcel(f"an envelope holds at most {ENVELOPE_RECIPIENTS_MAX} boxes and one parcel")
-    own = encode_serial(serial)
+    own_serial = encode_serial(serial)
     for pair in boxes:
         match pair:
             case [bytes(recipient), bytes(box)] if len(box) == BOX_BYTES:
-                if recipient == own:
+                if recipient == own_serial:
                     return parcel, {identifier: open_box(KeyName(0, identifier), box, link_seed)}
             case _:
                 raise BadParcel(f"a box is [serial, {BOX_BYTES} bytes]")

@@ -1,4 +1,4 @@
-"""What a device and a phone exchange on one visit. Pure; the page's server and the simulator both carry it out."""
+"""The device's decisions during a phone's visit. No I/O: the HTTP server and the simulator share this code."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesh.replication.node import Node
 
 @dataclass(frozen=True, slots=True)
 class VisitPlan:
-    """A device's response to the list of pieces on a phone: see docs/spec/bundle.md."""
+    """The chunks that a phone should upload (`want`), download (`take`) and delete (`drop`)."""
 
     want: list[ChunkName]
     take: list[Chunk]
@@ -25,52 +25,54 @@ class VisitPlan:
 
 def plan_visit(
     node: Node,
-    shelf: ChunkIndex,
+    index: ChunkIndex,
     keyring: Keyring,
     *,
-    held: Collection[ChunkName],
+    carried: Collection[ChunkName],
     missing: Collection[ChunkName],
-    is_safe: Callable[[ChunkName], bool],
+    is_settled: Callable[[ChunkName], bool],
 ) -> VisitPlan:
-    """Plan for a phone that holds the pieces `held`, of which the device lacks `missing`."""
-    key_pieces = {piece.name: piece for piece in shelf.key_chunks()}
-    pieces = chunks_to_offer(shelf.chunks(), held, shelf.forked_logs, is_safe)
-    keys = {name: piece for name, piece in key_pieces.items() if name not in held} if keyring.has_rotated else {}
+    """Plan the visit of a phone that has the chunks `carried`, of which this device lacks `missing`."""
+    key_chunks = {chunk.name: chunk for chunk in index.key_chunks()}
+    chunks = chunks_to_offer(index.chunks(), carried, index.forked_logs, is_settled)
+    offered_keys = (
+        {name: chunk for name, chunk in key_chunks.items() if name not in carried} if keyring.has_rotated else {}
+    )
     take = [
-        *(piece for piece in keys.values() if piece.is_urgent),
-        *(piece for piece in pieces if piece.name not in keys),
-        *(piece for piece in keys.values() if not piece.is_urgent),
+        *(chunk for chunk in offered_keys.values() if chunk.is_urgent),
+        *(chunk for chunk in chunks if chunk.name not in offered_keys),
+        *(chunk for chunk in offered_keys.values() if not chunk.is_urgent),
     ]
     if not keyring.can_encrypt:
         take = []
-    superseded = set(superseded_chunks(held, shelf.is_on_one_chain)) - key_pieces.keys()
-    urgent = {name for name, piece in key_pieces.items() if piece.is_urgent}
-    kept = select_chunks({*held, *(piece.name for piece in take)} - superseded, urgent, node, is_safe)
+    superseded = set(superseded_chunks(carried, index.is_on_one_chain)) - key_chunks.keys()
+    urgent = {name for name, chunk in key_chunks.items() if chunk.is_urgent}
+    kept = select_chunks({*carried, *(chunk.name for chunk in take)} - superseded, urgent, node, is_settled)
     return VisitPlan(
-        # Key pieces usually begin at seq 1, and unlock the others. Any other order costs one more round.
+        # Key chunks usually begin at seq 1, and unlock the others. Any other order costs one more round.
         want=sorted(missing, key=lambda name: (name.first_seq != 1, name)),
-        take=[piece for piece in take if piece.name in kept],
-        drop=[name for name in held if name not in kept],
+        take=[chunk for chunk in take if chunk.name in kept],
+        drop=[name for name in carried if name not in kept],
     )
 
 
 def store_chunk(
-    name: ChunkName, brought: BatchImported, node: Node, post: Callable[[BatchImported], None], keyring: Keyring
+    name: ChunkName, imported: BatchImported, node: Node, post: Callable[[BatchImported], None], keyring: Keyring
 ) -> bool:
-    """Post an opened parcel to the node. Return False if the node has no room for it yet, so it is still wanted.
+    """Pass a verified chunk to the node. Return False if the node has no room for it yet and needs it again.
 
-    A later revocation cutoff can admit what a quota refuses, and a node keeps only a few pieces beyond a gap in a log.
+    A later revocation cutoff can admit what a quota refuses, and a node keeps only a few chunks beyond a gap in a log.
     """
-    is_admitted = node.quotas.admit(brought.genesis, brought.run)
-    post(brought)
+    is_admitted = node.quotas.admit(imported.genesis, imported.run)
+    post(imported)
     if is_admitted and (name.log_id in node.frontier.quarantined or has_seq_range(node.frontier, name)):
         return True
-    keyring.learn_keys(brought)
+    keyring.learn_keys(imported)
     return False
 
 
 def has_seq_range(frontier: Frontier, name: ChunkName) -> bool:
-    """Whether a device has entries at all seqs of a piece. The last one alone may have come in a key piece."""
+    """Return True if the device has entries at all seqs of a chunk. A key chunk may have supplied only the last one."""
     log = frontier.logs.get(name.log_id)
     return log is not None and any(
         name.last_seq <= branch.head.seq and (branch.attached or branch.from_seq <= name.first_seq)

@@ -1,16 +1,17 @@
-"""Which key a device seals each parcel under, and which parcels it can open. Pure.
+"""Choose the keys for encrypting and decrypting the chunks that phones carry. No I/O.
 
-* A *key piece* (mesh.courier.chunk_index) is sealed under the *bootstrap key*, which every device derives from the
-venue
-  document. So a device can open it however many rotations it missed. A revoked device can too, and finds only
-  certificates, revocations and boxes for others.
-* An ordinary piece that holds a rotation and nothing confidential is sealed under the previous bundle key. Released
-  devices do not know the bootstrap key, and follow this chain one generation at a time.
-* Everything else is sealed under the current bundle key, and never under an older one.
-* Offices that rotate without knowing of each other can leave a device without a safe key. It then sends envelopes
-  (mesh.courier.envelopes). A device that receives one replies with envelopes until the office has repaired the key.
+Chunks are normally encrypted under the current *bundle key*, a venue-wide symmetric key that managers distribute in
+per-device sealed boxes and rotate after a revocation. There are three exceptions (docs/spec/bundle.md):
 
-Only a manager ever passes a bundle key on. Normative text: docs/spec/bundle.md.
+* A key chunk (:mod:`mesh.courier.chunk_index`) uses the *bootstrap key*, which every device derives from the venue
+  configuration, so that a device can catch up on any number of rotations. A revoked device can decrypt it too, but
+  finds only certificates, revocations and other devices' boxes.
+* An ordinary chunk with a rotation and nothing confidential uses the previous bundle key. Older releases do not know
+  the bootstrap key, and follow the rotations one generation at a time.
+* Concurrent rotations can leave a device without an uncompromised key. It then sends envelopes
+  (:mod:`mesh.courier.envelopes`), and their recipients reply with envelopes until a manager has repaired the key.
+
+Only managers ever pass a bundle key on.
 """
 
 from __future__ import annotations
@@ -37,15 +38,14 @@ _BOOTSTRAP_DOMAIN: Final = b"tapmesh/bootstrap-key/1"
 
 
 def bootstrap_key(card_id_key: bytes, venue_id: bytes) -> bytes:
-    """Derive the key for key pieces from a secret of the venue document that never changes."""
+    """Derive the key for key chunks from an immutable secret in the venue configuration."""
     return hmac.digest(card_id_key, _BOOTSTRAP_DOMAIN + venue_id, "sha256")
 
 
 class Keyring:
-    """One device's keys for parcels.
+    """One device's chunk encryption keys.
 
-    :meth:`encryptor` and :meth:`decryptor` read the views and return the expensive work as a function, to run in a
-    thread.
+    :meth:`encryptor` and :meth:`decryptor` read the views, and return the expensive work as a function for a thread.
     """
 
     def __init__(
@@ -58,8 +58,8 @@ class Keyring:
     ) -> None:
         self._views, self._root, self._certificate = views, root, certificate
         self._link_seed, self._random_bytes = link_seed, random_bytes
-        self._opened: dict[KeyName, bytes] = {}
-        self._tried: set[tuple[KeyName, bytes]] = set()
+        self._known_keys: dict[KeyName, bytes] = {}
+        self._tried_boxes: set[tuple[KeyName, bytes]] = set()
         self._envelope_seen_under: KeyName | None = None
         """The bundle key that was current when the last envelope arrived."""
         self._recipients: list[DeviceCertificate] = []
@@ -73,12 +73,12 @@ class Keyring:
 
     @property
     def has_rotated(self) -> bool:
-        """Whether another device may lack a key or a revocation, so that key pieces are worth carrying."""
+        """True if another device may lack a key or a revocation, so that key chunks are worth carrying."""
         return len(self._views.bundle_keys.names()) > 1 or bool(self._views.trust.revocations)
 
     @property
     def needs_repair(self) -> bool:
-        """Whether this device, or one that sent it an envelope, has no safe bundle key."""
+        """True if this device, or one that sent it an envelope, has no uncompromised bundle key."""
         view = self._views.bundle_keys
         current = view.current()
         if current is None or current not in self._keys():
@@ -86,17 +86,17 @@ class Keyring:
         return current == self._envelope_seen_under and bool(view.without_box(current, self._views.devices.all()))
 
     def encryptor(
-        self, name: ChunkName, genesis: Genesis, entries: Sequence[bytes], *, is_key_piece: bool
+        self, name: ChunkName, genesis: Genesis, entries: Sequence[bytes], *, is_key_chunk: bool
     ) -> Callable[[], bytes] | None:
-        """Return a function that makes the parcel of a piece, or None if this device cannot seal it."""
+        """Return a function that encrypts the chunk, or None if this device has no suitable key."""
         if not self.can_encrypt:
             return None
         nonce, venue_id = self._random_bytes(NONCE_BYTES), self._root.venue_id
-        seal_under = partial(
+        encrypt = partial(
             encrypt_chunk, name, genesis.entry, len(entries), encode_batch(entries), nonce=nonce, venue_id=venue_id
         )
-        if key := self._catch_up_key(genesis, entries, is_key_piece=is_key_piece) or self._current_key():
-            return partial(seal_under, key=key)
+        if key := self._catch_up_key(genesis, entries, is_key_chunk=is_key_chunk) or self._current_key():
+            return partial(encrypt, key=key)
         recipients = self._views.bundle_keys.entitled(self._views.devices.all())
         if len(recipients) > ENVELOPE_RECIPIENTS_MAX:
             return None
@@ -105,56 +105,58 @@ class Keyring:
             self._envelope_key = cache(partial(make_envelope_key, recipients, self._random_bytes))
         get_envelope_key = self._envelope_key
 
-        def seal_in_envelope() -> bytes:
+        def encrypt_in_envelope() -> bytes:
             envelope_key = get_envelope_key()
-            return envelope_key.wrap(seal_under(key=envelope_key.key))
+            return envelope_key.wrap(encrypt(key=envelope_key.key))
 
-        return seal_in_envelope
+        return encrypt_in_envelope
 
     def decryptor(self, name: ChunkName, parcel: bytes) -> Callable[[], BatchImported]:
-        """Return a function that opens and verifies a parcel or envelope, or raises a `PeerError`."""
+        """Return a function that decrypts and verifies a chunk, in an envelope or not, or raises `PeerError`."""
         if is_envelope(parcel):
             return partial(self._open_envelope, name, parcel, self._views.bundle_keys.current())
         keys = {key_id(key): key for key in (*self._keys().values(), self._bootstrap_key()) if key}
         return partial(decrypt_chunk, name, parcel, keys, self._root)
 
-    def learn_keys(self, brought: BatchImported) -> None:
-        """Keep the keys of a piece that the node could not store: they may open the parcel that fills the gap."""
-        serial, author = self._certificate.serial, brought.genesis.certificate.serial
-        if is_manager_log(brought.genesis) and author not in self._views.trust.revocations:
-            found = _bundle_keys(map(decode_entry, brought.run.entries))
-            boxes = [(sealed.name, sealed.boxes[serial]) for sealed in found if serial in sealed.boxes]
-            self._opened.update(open_boxes(boxes, self._link_seed))
+    def learn_keys(self, imported: BatchImported) -> None:
+        """Keep the keys from a chunk that the node could not store yet: they may decrypt the chunks before it."""
+        serial, author = self._certificate.serial, imported.genesis.certificate.serial
+        if is_manager_log(imported.genesis) and author not in self._views.trust.revocations:
+            key_entries = _decode_key_entries(map(decode_entry, imported.run.entries))
+            boxes = [(sealed.name, sealed.boxes[serial]) for sealed in key_entries if serial in sealed.boxes]
+            self._known_keys.update(open_boxes(boxes, self._link_seed))
 
     def _open_envelope(self, name: ChunkName, envelope: bytes, current: KeyName | None) -> BatchImported:
-        brought = decrypt_chunk(name, *unwrap(envelope, self._certificate.serial, self._link_seed), self._root)
+        imported = decrypt_chunk(name, *unwrap(envelope, self._certificate.serial, self._link_seed), self._root)
         self._envelope_seen_under = current
-        return brought
+        return imported
 
     def _keys(self) -> dict[KeyName, bytes]:
-        boxes = [box for box in self._views.bundle_keys.boxes_for(self._certificate.serial) if box not in self._tried]
-        self._tried.update(boxes)
-        self._opened.update(open_boxes(boxes, self._link_seed))
-        return self._opened
+        boxes = [
+            box for box in self._views.bundle_keys.boxes_for(self._certificate.serial) if box not in self._tried_boxes
+        ]
+        self._tried_boxes.update(boxes)
+        self._known_keys.update(open_boxes(boxes, self._link_seed))
+        return self._known_keys
 
     def _current_key(self) -> bytes | None:
         current = self._views.bundle_keys.current()
         return None if current is None or self.needs_repair else self._keys()[current]
 
     def _bootstrap_key(self) -> bytes | None:
-        document = self._views.venue.document()
-        return None if document is None else bootstrap_key(document.card_id_key, self._root.venue_id)
+        config = self._views.venue.document()
+        return None if config is None else bootstrap_key(config.card_id_key, self._root.venue_id)
 
-    def _catch_up_key(self, genesis: Genesis, entries: Sequence[bytes], *, is_key_piece: bool) -> bytes | None:
-        """Return a key that lagging devices hold. Revoked ones hold it too, so the content decides, not the name."""
+    def _catch_up_key(self, genesis: Genesis, entries: Sequence[bytes], *, is_key_chunk: bool) -> bytes | None:
+        """Return a key that lagging devices have, but only if the entries are safe for revoked devices to read."""
         if not is_manager_log(genesis):
             return None
         decoded = [entry for entry in map(decode_entry, entries) if entry.seq > 0]
         if any(entry.kind not in KEY_CHUNK_KINDS for entry in decoded):
             return None
-        if is_key_piece:
+        if is_key_chunk:
             return self._bootstrap_key()
-        for sealed in _bundle_keys(decoded):
+        for sealed in _decode_key_entries(decoded):
             if genesis.certificate.serial in sealed.boxes:  # Only a rotation has a box for its own author.
                 return self._key_before(sealed.name.generation)
         return None
@@ -165,7 +167,7 @@ class Keyring:
         return next((keys[name] for name in older), None)
 
 
-def _bundle_keys(entries: Iterable[Entry]) -> Iterator[SealedKeys]:
+def _decode_key_entries(entries: Iterable[Entry]) -> Iterator[SealedKeys]:
     for entry in entries:
         if entry.kind == Kind.BUNDLE_KEY:
             with suppress(PeerError):

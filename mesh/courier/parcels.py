@@ -1,12 +1,12 @@
-"""What a phone carries: pieces of logs, each sealed, and each provable from the venue's root. Pure.
+"""Parcels: the encrypted, self-verifying log chunks that phones carry.
 
-A phone holds no key. What it carries it can neither read nor change, and it cannot give one piece the name of another.
-Normative text: docs/spec/bundle.md::
+A phone has no key. Authenticated encryption keeps it from reading, changing or renaming a chunk, and the included
+genesis lets a receiver verify every entry against the venue's root certificate. Format (docs/spec/bundle.md)::
 
-    name   = LOG "." FIRST "." LAST "." TIP     log id, seqs, and 8 bytes of its last entry's id, as hex
-    parcel = [1, key_id(16), nonce(24), sealed]                                           strict CBOR
-    sealed = XChaCha20-Poly1305 of [genesis, count, entries] under the key that mesh.courier.keyring chooses;
-             additional data: "tapmesh/parcel/1" || venue_id(32) || name
+    name       = LOG "." FIRST "." LAST "." TIP     log id (hex), seqs, first 8 bytes of the last entry's id (hex)
+    parcel     = [1, key_id(16), nonce(24), ciphertext]                                   strict CBOR
+    ciphertext = XChaCha20-Poly1305 of [genesis, count, entries] under the key that mesh.courier.keyring chooses;
+                 associated data: "tapmesh/parcel/1" || venue_id(32) || name
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ _NAME: Final = re.compile(r"([0-9a-f]{32})\.(0|[1-9][0-9]{0,9})\.(0|[1-9][0-9]{0
 
 
 class BadParcel(PeerError):
-    """What a phone brought is no parcel of this venue, or was changed on the way; nothing of it was taken."""
+    """A phone's upload is malformed, corrupted or from another venue. Nothing was stored."""
 
 
 class UnknownKey(PeerError):
-    """A parcel is sealed under a key that this device was not given; another device may have it."""
+    """A chunk is encrypted under a key that this device lacks. Another device may have it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class ChunkName:
-    """Which entries are in a parcel; `tip` is what the id of the last one begins with."""
+    """The identity of a chunk: its log, its inclusive seq range, and a prefix (`tip`) of its last entry's id."""
 
     log_id: bytes
     first_seq: int
@@ -54,7 +54,7 @@ class ChunkName:
 
     @property
     def start(self) -> tuple[bytes, int]:
-        """Where it begins: pieces of one chain that begin alike are one piece at different times."""
+        """The position of the first entry, shared by all versions of a growing chunk."""
         return self.log_id, self.first_seq
 
     def __str__(self) -> str:
@@ -62,60 +62,63 @@ class ChunkName:
 
 
 def parse_chunk_name(text: str) -> ChunkName:
-    """Read a name, or raise :class:`BadParcel`."""
-    found = _NAME.fullmatch(text)
-    if found is None or not int(found[2]) <= int(found[3]) <= ENTRY_SEQ_MAX:
+    """Parse the result of `str(name)`, or raise :class:`BadParcel`."""
+    match = _NAME.fullmatch(text)
+    if match is None or not int(match[2]) <= int(match[3]) <= ENTRY_SEQ_MAX:
         raise BadParcel(f"{text[:80]!r} is not the name of a parcel")
-    return ChunkName(bytes.fromhex(found[1]), int(found[2]), int(found[3]), bytes.fromhex(found[4]))
+    return ChunkName(bytes.fromhex(match[1]), int(match[2]), int(match[3]), bytes.fromhex(match[4]))
 
 
 def encrypt_chunk(
     name: ChunkName, genesis: bytes, count: int, entries: bytes, *, key: bytes, nonce: bytes, venue_id: bytes
 ) -> bytes:
-    """One parcel. `entries` are `count` of them, encoded as a run; `nonce` are 24 fresh random bytes."""
-    plain = encode([genesis, count, entries])
-    sealed = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(
-        plain, _associated_data(name, venue_id), nonce, key
+    """Return the parcel for an encoded batch of `count` entries. `nonce` must be 24 fresh random bytes."""
+    plaintext = encode([genesis, count, entries])
+    ciphertext = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(
+        plaintext, _associated_data(name, venue_id), nonce, key
     )
-    return encode([PARCEL_VERSION, key_id(key), nonce, sealed])
+    return encode([PARCEL_VERSION, key_id(key), nonce, ciphertext])
 
 
 def split_parcel(parcel: bytes, bytes_max: int = PARCEL_BYTES_MAX) -> tuple[bytes, bytes, bytes]:
     """Return a parcel's key id, nonce and ciphertext, or raise a `PeerError`."""
     match decode_array(parcel, bytes_max=bytes_max):
-        case [1, bytes(key), bytes(nonce), bytes(sealed)] if len(key) == KEY_ID_BYTES and len(nonce) == NONCE_BYTES:
-            return key, nonce, sealed
+        case [1, bytes(key), bytes(nonce), bytes(ciphertext)] if len(key) == KEY_ID_BYTES and len(nonce) == NONCE_BYTES:
+            return key, nonce, ciphertext
         case _:
-            raise BadParcel("a parcel is [1, key id, nonce, sealed]")
+            raise BadParcel("an encrypted chunk must be [1, key id, nonce, ciphertext]")
 
 
 def decrypt_chunk(name: ChunkName, parcel: bytes, keys: Mapping[bytes, bytes], root: VenueRoot) -> BatchImported:
-    """What is in a parcel, with every signature in it checked; or a `PeerError`. `keys` are by their ids."""
-    key, nonce, sealed = split_parcel(parcel)
-    if key not in keys:
-        raise UnknownKey("it is sealed under a key that this device has not received")
+    """Decrypt a parcel and verify all its signatures. `keys` maps key ids to keys.
+
+    Raise `UnknownKey` if its key is not among them, and another `PeerError` if the parcel is invalid.
+    """
+    identifier, nonce, ciphertext = split_parcel(parcel)
+    if identifier not in keys:
+        raise UnknownKey("it is encrypted under a key that this device has not received")
     try:
-        plain = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
-            sealed, _associated_data(name, root.venue_id), nonce, keys[key]
+        plaintext = nacl.bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
+            ciphertext, _associated_data(name, root.venue_id), nonce, keys[identifier]
         )
     except nacl.exceptions.CryptoError as error:
         raise BadParcel("it was changed on the way, or is not what its name says") from error
-    match decode_array(plain, bytes_max=PARCEL_BYTES_MAX):
-        case [bytes(beginning), int(count), bytes(entries)] if len(beginning) <= ENTRY_BYTES_MAX:
-            return _verify_chunk(name, beginning, validate_batch(name.log_id, split_batch(count, entries)), root)
+    match decode_array(plaintext, bytes_max=PARCEL_BYTES_MAX):
+        case [bytes(genesis_entry), int(count), bytes(entries)] if len(genesis_entry) <= ENTRY_BYTES_MAX:
+            return _verify_chunk(name, genesis_entry, validate_batch(name.log_id, split_batch(count, entries)), root)
         case _:
-            raise BadParcel("what is sealed in a parcel is [genesis, count, entries]")
+            raise BadParcel("a decrypted chunk must be [genesis, count, entries]")
 
 
-def _verify_chunk(name: ChunkName, beginning: bytes, run: EntryBatch, root: VenueRoot) -> BatchImported:
-    genesis = parse_genesis(beginning, root)
-    if entry_id(beginning)[:LOG_ID_BYTES] != name.log_id:
-        raise BadParcel("the beginning in it is another log's")
-    if (run.first_seq, run.last_seq, run.tip_id[:TIP_BYTES]) != (name.first_seq, name.last_seq, name.tip):
-        raise BadParcel("it holds other entries than its name says")
-    if first_bad_signature(run, genesis.certificate.log_key) is not None:
+def _verify_chunk(name: ChunkName, genesis_entry: bytes, batch: EntryBatch, root: VenueRoot) -> BatchImported:
+    genesis = parse_genesis(genesis_entry, root)
+    if entry_id(genesis_entry)[:LOG_ID_BYTES] != name.log_id:
+        raise BadParcel("the chunk's genesis belongs to another log")
+    if (batch.first_seq, batch.last_seq, batch.tip_id[:TIP_BYTES]) != (name.first_seq, name.last_seq, name.tip):
+        raise BadParcel("the chunk's entries do not match its name")
+    if first_bad_signature(batch, genesis.certificate.log_key) is not None:
         raise BadSignature(f"an entry of {genesis.certificate.name!r} in it has a bad signature")
-    return BatchImported(genesis, run)
+    return BatchImported(genesis, batch)
 
 
 def _associated_data(name: ChunkName, venue_id: bytes) -> bytes:

@@ -1,6 +1,6 @@
-"""The poster for staff phones: two codes, one to join the bars' Wi-Fi, one to open the page, and what to tap.
+"""The printable poster for staff phones, with QR codes to join the bars' Wi-Fi and to open the courier page.
 
-Phones leave a Wi-Fi without internet, or ask for pages over mobile data, until somebody tells them otherwise, once.
+It also explains how to stop a phone from leaving a Wi-Fi without internet access, or from preferring mobile data.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _ESCAPED: Final = str.maketrans({character: f"\\{character}" for character in '\
 
 
 class BadAccessPointConfig(LocalError):
-    """A file does not say how the bars' Wi-Fi is called, or what its password is."""
+    """The hostapd.conf lacks the network name or the password."""
 
 
 def render_poster(settings: str) -> str:
-    """The page for the printer, from the text of a hostapd.conf; or :class:`BadAccessPointConfig`."""
+    """Return the poster's HTML for the text of a hostapd.conf, or raise :class:`BadAccessPointConfig`."""
     lines = [line.strip() for line in settings.splitlines()]
     values = dict(line.split("=", 1) for line in lines if "=" in line and not line.startswith("#"))
     name, password = values.get("ssid", ""), values.get("wpa_passphrase", "")

@@ -1,14 +1,11 @@
-"""The envelope of one Automerge change, read without Automerge (https://automerge.org/automerge-binary-format-spec/).
+"""Validate an untrusted Automerge change before the Automerge library sees it.
 
-What a venue document is made of must be known before the library sees a byte of it, because the library
+This module parses the framing (https://automerge.org/automerge-binary-format-spec/), because the library
 
-* drops changes whose dependencies are missing without a word, so hash and dependencies are read here,
-* expands run-length coding that says "a billion operations" in six bytes, so operations are counted here,
-* inflates compressed chunks and columns, so those are refused here,
-* takes any number of chunks in a row, whole documents among them, so exactly one change chunk is required here.
-
-Rules, one error each: one uncompressed change chunk and nothing after it; the checksum is the start of the hash; every
-count is within its bound; columns are uncompressed and hold at most `DOCUMENT_CHANGE_OPERATIONS_MAX` rows each.
+* silently drops changes with missing dependencies, so the hash and the dependencies are extracted here;
+* expands run-length encoding, in which six bytes can claim a billion operations, so rows are counted and bounded;
+* inflates compressed chunks and columns, so those are rejected;
+* accepts any sequence of chunks, even whole documents, so exactly one change chunk with a correct checksum is required.
 """
 
 from __future__ import annotations
@@ -40,16 +37,16 @@ _BOOLEAN, _STRING, _RAW = 4, 5, 7
 
 
 class BadChange(PeerError):
-    """The bytes are not one plain Automerge change; the entry counts for nothing."""
+    """The data is not a single uncompressed Automerge change."""
 
 
 class ChangeTooBig(BadChange):
-    """The change holds, or by run-length coding claims, more than is allowed."""
+    """The change exceeds a size limit, or would after run-length decoding."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change's envelope. `max_op` is the counter of its last operation, `start_op - 1` where it has none."""
+    """The header of a change. `max_op` is its last operation's counter, or `start_op - 1` if it has no operations."""
 
     hash: bytes
     actor: bytes
@@ -65,7 +62,7 @@ class Change:
 
 
 def parse_change(raw: bytes) -> Change:
-    """Read the envelope of `raw`, or raise :class:`BadChange`. What the operations say is not looked at."""
+    """Parse the header and check all limits, or raise :class:`BadChange`. The operations are not interpreted."""
     if len(raw) > ENTRY_BODY_BYTES_MAX:
         raise ChangeTooBig(f"a change of {len(raw)} bytes; at most {ENTRY_BODY_BYTES_MAX} are allowed")
     if raw[:4] != _MAGIC or raw[_CHUNK_TYPE_AT : _CHUNK_TYPE_AT + 1] != bytes([_CHANGE_CHUNK]):
@@ -73,39 +70,39 @@ def parse_change(raw: bytes) -> Change:
     digest = hashlib.sha256(raw[_CHUNK_TYPE_AT:]).digest()
     if raw[4:8] != digest[:4]:
         raise BadChange("the change's checksum does not match its content")
-    reader = _Cursor(raw, _CHUNK_TYPE_AT + 1)
-    if reader.unsigned() != reader.remaining:
+    cursor = _Cursor(raw, _CHUNK_TYPE_AT + 1)
+    if cursor.unsigned() != cursor.remaining:
         raise BadChange("not exactly one change")
-    count = reader.count(DOCUMENT_CHANGE_DEPENDENCIES_MAX, "dependencies")
-    dependencies = tuple(reader.take(HASH_BYTES) for _ in range(count))
-    actor = reader.sized(_ACTOR_BYTES_MAX)
-    seq, start_op = reader.unsigned(), reader.unsigned()
-    reader.signed()  # the author's clock: means nothing here
-    reader.sized(ENTRY_BODY_BYTES_MAX)  # the message
-    for _ in range(reader.count(_ACTORS_MAX, "actors")):
-        reader.sized(_ACTOR_BYTES_MAX)
-    operations = _count_operations(reader)
+    count = cursor.count(DOCUMENT_CHANGE_DEPENDENCIES_MAX, "dependencies")
+    dependencies = tuple(cursor.take(HASH_BYTES) for _ in range(count))
+    actor = cursor.sized(_ACTOR_BYTES_MAX)
+    seq, start_op = cursor.unsigned(), cursor.unsigned()
+    cursor.signed()  # timestamp, ignored
+    cursor.sized(ENTRY_BODY_BYTES_MAX)  # commit message, ignored
+    for _ in range(cursor.count(_ACTORS_MAX, "actors")):
+        cursor.sized(_ACTOR_BYTES_MAX)
+    operations = _count_operations(cursor)
     return Change(digest, actor, seq, start_op, operations, dependencies, raw)
 
 
-def _count_operations(reader: _Cursor) -> int:
-    """Walk every column, bound its rows, and return the rows of the action column: one an operation."""
-    count = reader.count(_COLUMNS_MAX, "columns")
-    columns = [(reader.unsigned(), reader.unsigned()) for _ in range(count)]
+def _count_operations(cursor: _Cursor) -> int:
+    """Check every column's row count, and return that of the action column, which has one row per operation."""
+    count = cursor.count(_COLUMNS_MAX, "columns")
+    columns = [(cursor.unsigned(), cursor.unsigned()) for _ in range(count)]
     operations = 0
     for specification, length in columns:
         if specification & _COMPRESSED_BIT:
             raise BadChange("a compressed column")
-        rows = _count_rows(_Cursor(reader.take(length), 0), specification & 7)
+        rows = _count_rows(_Cursor(cursor.take(length), 0), specification & 7)
         if specification == _ACTION_COLUMN:
             operations = rows
-    if reader.remaining:
+    if cursor.remaining:
         raise BadChange("bytes after the last column")
     return operations
 
 
 def _count_rows(column: _Cursor, kind: int) -> int:
-    """How many rows a column claims, never walking more than its bytes."""
+    """Count a column's rows without expanding it."""
     rows = 0
     while column.remaining and kind != _RAW:
         if kind == _BOOLEAN:
@@ -118,7 +115,7 @@ def _count_rows(column: _Cursor, kind: int) -> int:
 
 
 def _read_run_length(column: _Cursor, kind: int) -> int:
-    """One run: a positive count repeats one value, a negative one is that many values, zero is a run of nulls."""
+    """Skip one run and return its rows. A positive length repeats a value, a negative one lists values, 0 is nulls."""
     length = column.signed()
     if length == 0:
         return column.unsigned()
@@ -133,21 +130,21 @@ def _read_run_length(column: _Cursor, kind: int) -> int:
 class _Cursor:
     """A cursor over bytes; running out of them is a :class:`BadChange`."""
 
-    __slots__ = ("_at", "_data")
+    __slots__ = ("_data", "_offset")
 
-    def __init__(self, data: bytes, at: int) -> None:
+    def __init__(self, data: bytes, offset: int) -> None:
         self._data = data
-        self._at = at
+        self._offset = offset
 
     @property
     def remaining(self) -> int:
-        return len(self._data) - self._at
+        return len(self._data) - self._offset
 
     def take(self, length: int) -> bytes:
         if length > self.remaining:
             raise BadChange("the change ends too early")
-        self._at += length
-        return self._data[self._at - length : self._at]
+        self._offset += length
+        return self._data[self._offset - length : self._offset]
 
     def sized(self, bytes_max: int) -> bytes:
         length = self.unsigned()
@@ -155,10 +152,10 @@ class _Cursor:
             raise ChangeTooBig(f"{length} bytes where at most {bytes_max} are allowed")
         return self.take(length)
 
-    def count(self, count_max: int, what: str) -> int:
+    def count(self, count_max: int, noun: str) -> int:
         value = self.unsigned()
         if value > count_max:
-            raise ChangeTooBig(f"{value} {what} where at most {count_max} are allowed")
+            raise ChangeTooBig(f"{value} {noun} where at most {count_max} are allowed")
         return value
 
     def unsigned(self) -> int:

@@ -1,4 +1,9 @@
-"""CARRIED: which entries a phone took along."""
+"""CARRIED: a device's note that a courier phone picked up unsettled entries.
+
+::
+
+    body = [phone(8), [[log_id(16), last_seq], ...]]       ordered by log id
+"""
 
 from __future__ import annotations
 
@@ -10,6 +15,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.definition import DisplayValue, EntryDefinition
+from mesh.entries.fields import is_int_in
 from mesh.errors import PeerError
 from mesh.limits import CARRIED_LOGS_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
 
@@ -17,47 +23,44 @@ PHONE_ID_BYTES: Final = 8
 
 
 class BadPickup(PeerError):
-    """The body of a CARRIED entry does not have its shape; the entry counts for nothing."""
+    """Malformed CARRIED entry body."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pickup:
-    """What one phone took: each log up to a seq."""
+    """A phone's id, and the (log id, last seq) of each log that it downloaded."""
 
     phone: bytes
     logs: tuple[tuple[bytes, int], ...]
 
 
+def encode_pickup(pickup: Pickup) -> bytes:
+    return encode([pickup.phone, [[log_id, seq] for log_id, seq in sorted(pickup.logs)]])
+
+
 def decode_pickup(body: bytes) -> Pickup:
-    """Parse the body of a CARRIED entry strictly, or raise :class:`BadPickup` or a codec error (all `PeerError`)."""
+    """Decode and validate a CARRIED body, or raise :class:`BadPickup` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(phone), list(logs)] if len(phone) == PHONE_ID_BYTES and 1 <= len(logs) <= CARRIED_LOGS_MAX:
-            found = tuple(map(_parse_log_position, logs))
+            positions = tuple(map(_parse_log_position, logs))
         case _:
             raise BadPickup("what a phone carries is [phone(8), [[log, last seq], ...]]")
-    if any(after <= before for (before, _), (after, _) in pairwise(found)):
+    if any(after <= before for (before, _), (after, _) in pairwise(positions)):
         raise BadPickup("the logs that a phone carries are ordered by their ids, each once")
-    return Pickup(phone, found)
+    return Pickup(phone, positions)
 
 
 def _parse_log_position(value: object) -> tuple[bytes, int]:
     match value:
-        case [bytes(log_id), int(seq)] if (
-            len(log_id) == LOG_ID_BYTES and seq is not True and seq is not False and 0 <= seq <= ENTRY_SEQ_MAX
-        ):
+        case [bytes(log_id), seq] if len(log_id) == LOG_ID_BYTES and is_int_in(seq, 0, ENTRY_SEQ_MAX):
             return log_id, seq
         case _:
             raise BadPickup("a log that a phone carries is [log id(16), last seq]")
 
 
-def _show(load: Pickup) -> dict[str, DisplayValue]:
-    logs: list[DisplayValue] = [{"log": log_id.hex(), "last_seq": seq} for log_id, seq in load.logs]
-    return {"phone": load.phone.hex(), "logs": logs}
+def _show(pickup: Pickup) -> dict[str, DisplayValue]:
+    logs: list[DisplayValue] = [{"log": log_id.hex(), "last_seq": seq} for log_id, seq in pickup.logs]
+    return {"phone": pickup.phone.hex(), "logs": logs}
 
 
 CARRIED: Final = EntryDefinition(Kind.CARRIED, Lane.CONTROL, lambda body, root: decode_pickup(body), _show)
-
-
-def encode_pickup(load: Pickup) -> bytes:
-    """The body of a CARRIED entry."""
-    return encode([load.phone, [[log_id, seq] for log_id, seq in sorted(load.logs)]])

@@ -1,9 +1,7 @@
-"""What entries of one kind mean: where they count, who may write them, how a body is read and shown. Pure.
+"""The definition of an entry kind: its lane, the roles that may write it, and how its body is decoded and displayed.
 
-Each kind has a module beside this one, and :data:`mesh.entries.table.DEFINITIONS` has them all. Views, ledger, `log
-show`
-and `log verify` ask that table. An entry that breaks a rule is kept and replicated all the same; it counts for nothing,
-and the reason can be shown.
+:data:`mesh.entries.table.DEFINITIONS` lists all definitions for the ledger, `log show` and `log verify`. An invalid
+entry is still stored and replicated, but has no effect.
 """
 
 from __future__ import annotations
@@ -17,63 +15,55 @@ from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 
-DIGEST_BYTES = 32
-REPLACED_LISTS_MAX = 64
-
-
 DisplayValue: TypeAlias = "str | int | bool | None | Sequence[DisplayValue] | Mapping[str, DisplayValue]"
-"""Keys whose values have a unit name it last. Bytes are hexadecimal."""
+"""A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`."""
 Body = TypeVar("Body")
 
 
 class InvalidEntry(PeerError):
-    """An entry breaks a rule of its kind; the message says which."""
+    """An entry violates a rule of its kind. The ledger stores the message as the reason for quarantining it."""
 
 
 @dataclass(frozen=True, slots=True)
 class EntryDefinition(Generic[Body]):
-    """One kind."""
-
     kind: Kind
     lane: Lane | None
-    """The lane in which it counts; None: any."""
+    """The lane (priority class) in which the kind is valid; None for any."""
     read: Callable[[bytes, VenueRoot], Body]
-    """The body, with all that it claims to prove; raises a `PeerError` where it does not hold."""
+    """Decodes a body and verifies any signatures in it, or raises `PeerError`."""
     show: Callable[[Body], dict[str, DisplayValue]]
     writers: frozenset[Role] = frozenset(Role)
-    """Roles that may write it, one of them is enough. They are those of the log's genesis, for the log's life."""
+    """The certificate in the log's genesis must have at least one of these roles."""
     validate: Callable[[bytes, DeviceCertificate], str | None] = lambda body, author: None
-    """What else is wrong with a body that can be read."""
+    """Applies further rules to a decodable body, and returns an error message or None."""
 
     def lane_error(self, lane: Lane) -> str | None:
-        """Why it counts for nothing in a log of this lane; None where it is in its place."""
+        """Return an error message if this kind is not valid in `lane`."""
         if self.lane in {None, lane}:
             return None
         return f"a {self.kind.name} in the {lane.name.lower()} lane counts for nothing"
 
     def read_valid(self, body: bytes, genesis: Genesis, root: VenueRoot) -> Body:
-        """The body of an entry in this log, or :class:`InvalidEntry`; its place in the chain is not looked at."""
-        if (wrong := self.lane_error(genesis.lane)) is not None:
-            raise InvalidEntry(wrong)
+        """Return the decoded body of an entry in this log, or raise :class:`InvalidEntry`. Trust is not checked."""
+        if (problem := self.lane_error(genesis.lane)) is not None:
+            raise InvalidEntry(problem)
         if not self.writers & genesis.certificate.roles:
             names = " or ".join(sorted(role.value for role in self.writers))
             raise InvalidEntry(f"a {self.kind.name} counts only from a device enrolled as {names}, and this one is not")
         try:
-            found = self.read(body, root)
+            decoded = self.read(body, root)
         except PeerError as error:
             raise InvalidEntry(f"its body is no {self.kind.name}: {error}") from error
-        if (wrong := self.validate(body, genesis.certificate)) is not None:
-            raise InvalidEntry(wrong)
-        return found
+        if (problem := self.validate(body, genesis.certificate)) is not None:
+            raise InvalidEntry(problem)
+        return decoded
 
 
 def show_head(head: KnownHead) -> dict[str, DisplayValue]:
-    """A place in a log."""
     return {"log": head.log_id.hex(), "seq": head.seq, "id": head.id.hex()}
 
 
 def show_device(certificate: DeviceCertificate) -> dict[str, DisplayValue]:
-    """A device, as its certificate has it."""
     return {
         "device": certificate.name,
         "roles": sorted(role.value for role in certificate.roles),

@@ -1,4 +1,11 @@
-"""END: what a reader says last before it stops."""
+"""END: a reader's final entry at a clean shutdown.
+
+::
+
+    body       = [money, [unfinished, ...]]
+    money      = [log_id(16), seq, id(32)] or null
+    unfinished = [tap_id(16), operation, amount_minor, card(8)]
+"""
 
 from __future__ import annotations
 
@@ -10,6 +17,7 @@ from mesh.core.chain import KnownHead, parse_known_head
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane, Operation
 from mesh.entries.definition import DisplayValue, EntryDefinition, show_head
+from mesh.entries.fields import is_int_in
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.errors import PeerError
@@ -17,12 +25,12 @@ from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, UNFINISHED_PER_E
 
 
 class BadEnd(PeerError):
-    """The body of an END entry does not have its shape; the entry counts for nothing."""
+    """Malformed END entry body."""
 
 
 @dataclass(frozen=True, slots=True)
 class UnfinishedTap:
-    """A tap whose wristband never came back."""
+    """An interrupted tap whose wristband (`card`) was never presented again."""
 
     tap_id: bytes
     operation: Operation
@@ -32,10 +40,8 @@ class UnfinishedTap:
 
 @dataclass(frozen=True, slots=True)
 class EndBody:
-    """The last word of one process start. What has no room in one entry is in another one of the same log."""
-
     money: KnownHead | None
-    """Where the start's money log ends; `None` where nothing was sold."""
+    """The head of this process's money log; None if nothing was sold."""
     unfinished: tuple[UnfinishedTap, ...]
 
     def encode(self) -> bytes:
@@ -44,8 +50,14 @@ class EndBody:
         return encode([money, taps])
 
 
+def end_bodies(money: KnownHead | None, unfinished: Sequence[UnfinishedTap]) -> list[EndBody]:
+    """Split the unfinished taps over as many END bodies as needed, and at least one."""
+    starts = range(0, max(1, len(unfinished)), UNFINISHED_PER_END_MAX)
+    return [EndBody(money, tuple(unfinished[start : start + UNFINISHED_PER_END_MAX])) for start in starts]
+
+
 def decode_end(body: bytes) -> EndBody:
-    """Parse an END body strictly, or raise :class:`BadEnd` or what reads its parts (all `PeerError`)."""
+    """Decode and validate an END body, or raise :class:`BadEnd` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [money, list(taps)] if len(taps) <= UNFINISHED_PER_END_MAX:
             return EndBody(None if money is None else parse_known_head(money), tuple(map(_parse_unfinished_tap, taps)))
@@ -55,12 +67,11 @@ def decode_end(body: bytes) -> EndBody:
 
 def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
     match value:
-        case [bytes(tap_id), int(operation), int(amount), bytes(card)] if (
+        case [bytes(tap_id), operation, amount, bytes(card)] if (
             len(tap_id) == TAP_ID_BYTES
             and len(card) == WRISTBAND_ID_BYTES
-            and type(operation) is type(amount) is int  # a truth value would pass for one
-            and 0 <= operation <= max(Operation)
-            and 0 <= amount <= AMOUNT_MINOR_MAX
+            and is_int_in(operation, 0, max(Operation))
+            and is_int_in(amount, 0, AMOUNT_MINOR_MAX)
         ):
             return UnfinishedTap(tap_id, Operation(operation), amount, card)
         case _:
@@ -81,9 +92,3 @@ def _show(end: EndBody) -> dict[str, DisplayValue]:
 
 
 END: Final = EntryDefinition(Kind.END, Lane.CONTROL, lambda body, root: decode_end(body), _show, SELLING)
-
-
-def end_bodies(money: KnownHead | None, unfinished: Sequence[UnfinishedTap]) -> list[EndBody]:
-    """As many bodies as it takes; one at least."""
-    starts = range(0, max(1, len(unfinished)), UNFINISHED_PER_END_MAX)
-    return [EndBody(money, tuple(unfinished[at : at + UNFINISHED_PER_END_MAX])) for at in starts]

@@ -1,4 +1,7 @@
-"""LATENCY: how long the stages of a reader's taps took."""
+"""LATENCY: statistics over the tap timings that readers log (:mod:`mesh.entries.latency_body`).
+
+Histograms give the quantiles. Tail latency is explained from the slowest tap of each entry, which is logged in full.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ TAIL_QUANTILE: Final = 0.99
 
 @dataclass(frozen=True, slots=True)
 class TailCause:
-    """What made taps slow: how many of the tail, and by how much more than usual in all."""
+    """A stage or cause of delay, the number of slow taps attributed to it, and their total excess over the median."""
 
     measure: Measure
     taps: int
@@ -23,7 +26,7 @@ class TailCause:
 
 
 class LatencyStats:
-    """The taps of one reader, or of all: a distribution for each measure."""
+    """The merged timings of one or more readers."""
 
     def __init__(self) -> None:
         self.distributions: dict[Measure, Distribution] = {}
@@ -38,53 +41,56 @@ class LatencyStats:
 
     @property
     def taps(self) -> int:
-        """How many ended green."""
+        """The number of approved taps."""
         return self.count(Measure.TOTAL)
 
     def count(self, measure: Measure) -> int:
-        """How many taps have this measure."""
+        """Return the number of samples of this measure."""
         return self._distribution(measure).count
 
     def quantile_us(self, measure: Measure, quantile: float) -> float:
         return self._distribution(measure).quantile_us(quantile)
 
     def tail(self) -> list[TailCause]:
-        """What made the slowest taps slow, the most frequent first."""
-        usual = {measure: one.quantile_us(0.5) for measure, one in self.distributions.items()}
+        """Return the causes of the taps at or above `TAIL_QUANTILE`, most frequent first."""
+        medians = {measure: samples.quantile_us(0.5) for measure, samples in self.distributions.items()}
         slow_us = self.quantile_us(Measure.TOTAL, TAIL_QUANTILE)
-        found: dict[Measure, list[int]] = {}
-        # The median is of a bin, a tap is exact: one that is as slow as all others has no excess to explain.
+        excesses: dict[Measure, list[int]] = {}
+        # Quantiles are approximate, so a tap can reach the tail without exceeding the median. Skip those.
         for tap in self.slowest:
-            if tap.total_us >= slow_us and tap.total_us > usual.get(Measure.TOTAL, 0):
-                measure, excess_us = attribute_delay(tap, usual)
-                found.setdefault(measure, []).append(excess_us)
-        blamed = [TailCause(measure, len(excess), sum(excess)) for measure, excess in found.items()]
-        return sorted(blamed, key=lambda one: (-one.taps, -one.excess_us, one.measure))
+            if tap.total_us >= slow_us and tap.total_us > medians.get(Measure.TOTAL, 0):
+                measure, excess_us = attribute_delay(tap, medians)
+                excesses.setdefault(measure, []).append(excess_us)
+        causes = [TailCause(measure, len(excess), sum(excess)) for measure, excess in excesses.items()]
+        return sorted(causes, key=lambda cause: (-cause.taps, -cause.excess_us, cause.measure))
 
     def _distribution(self, measure: Measure) -> Distribution:
         return self.distributions.get(measure) or Distribution()
 
 
 def attribute_delay(tap: TapTimes, usual: Mapping[Measure, float]) -> tuple[Measure, int]:
-    """What one slow tap had more of than the median tap, and how many microseconds more."""
+    """Return the main reason why a tap was slower than the medians in `usual`, and its excess in microseconds.
+
+    A cause of delay is chosen if it explains at least half of the excess; otherwise the stage with the largest excess.
+    """
     excess_us = tap.total_us - usual.get(Measure.TOTAL, 0)
-    cause, more_us = _largest_excess(CAUSES, tap, usual)
-    if 2 * more_us < excess_us:
-        cause, more_us = _largest_excess(STAGES, tap, usual)
-    return cause, round(more_us)
+    cause, explained_us = _largest_excess(CAUSES, tap, usual)
+    if 2 * explained_us < excess_us:
+        cause, explained_us = _largest_excess(STAGES, tap, usual)
+    return cause, round(explained_us)
 
 
 def _largest_excess(
-    measures: Sequence[Measure], tap: TapTimes, usual: Mapping[Measure, float]
+    measures: Sequence[Measure], tap: TapTimes, medians: Mapping[Measure, float]
 ) -> tuple[Measure, float]:
-    more: Iterable[tuple[Measure, float]] = (
-        (measure, tap.durations_us.get(measure, 0) - usual.get(measure, 0)) for measure in measures
+    excesses: Iterable[tuple[Measure, float]] = (
+        (measure, tap.durations_us.get(measure, 0) - medians.get(measure, 0)) for measure in measures
     )
-    return max(more, key=lambda one: one[1])
+    return max(excesses, key=lambda pair: pair[1])
 
 
 def _show(body: LatencyBody) -> dict[str, DisplayValue]:
-    """Microseconds of each measure this program knows: of half the taps at most, and of the slowest tap."""
+    """Show the sample count, the median and the slowest tap's duration for each known measure."""
     latency = LatencyStats()
     latency.add(body)
     slowest = {} if body.slowest is None else body.slowest.durations_us

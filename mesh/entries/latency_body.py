@@ -1,14 +1,13 @@
-"""How long taps took, as one entry says it: a histogram for each stage and each cause of delay. Pure.
+"""The body of a LATENCY entry: a histogram for each stage of a tap and each cause of delay.
 
-The body of a LATENCY entry is a CBOR array::
+::
 
-    [1, [[measure, [bin, count, step, count, ...]], ...], slowest]
+    body    = [1, [[measure, [bin, count, step, count, ...]], ...], slowest]
+    slowest = [tap id, [[measure, microseconds], ...]] or null
 
-Measures rise, and so do the bins of one: the first is given, each later one as its distance from the one before. Bin
-`b` counts durations of more than g^(b-1) and at most g^b microseconds, where g = 1.02 / 0.98. These are the bins of a
-DDSketch (Masson, Rim and Lee, VLDB 2019) with a relative accuracy of 2 %: such sketches merge by adding counts, exactly
-and in any order. `slowest` is null or `[tap id, [[measure, microseconds], ...]]`: one tap whole, because histograms of
-stages cannot say what a slow tap waited for.
+Measures and bins are in ascending order, and bins are delta-encoded. Bin `b` counts durations in (g^(b-1), g^b]
+microseconds, where g = 1.02 / 0.98. This is a DDSketch (Masson, Rim and Lee, VLDB 2019) with 2 % relative accuracy, so
+histograms merge exactly by adding counts. The slowest tap is included because histograms cannot explain a single tap.
 """
 
 from __future__ import annotations
@@ -24,6 +23,7 @@ from ddsketch.mapping import LogarithmicMapping
 from ddsketch.store import DenseStore
 
 from mesh.core.codec import Value, decode_array, encode
+from mesh.entries.fields import is_int_in
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
 from mesh.limits import LATENCY_BODY_BYTES_MAX, LATENCY_MEASURES_MAX, LATENCY_TAPS_MAX, LATENCY_US_MAX
@@ -33,11 +33,11 @@ RELATIVE_ACCURACY: Final = 0.02
 
 
 class Measure(IntEnum):
-    """What is measured of a tap. These numbers are on disk for ever; an unknown one is kept and shown by nobody."""
+    """A timed part of a tap. The numbers are stored and must not change; unknown ones are kept but not displayed."""
 
-    # Stages, one after the other: together they are the whole tap.
+    # Consecutive stages, which add up to the whole tap.
     SENSE = 0
-    """From the poll that the wristband answered to its answer."""
+    """From the start of the successful poll to the wristband's response."""
     READ = 1
     VERIFY = 2
     RISK = 3
@@ -47,29 +47,29 @@ class Measure(IntEnum):
     READ_BACK = 7
     COMMIT = 8
     PAINTED = 9
-    """Until the screen showed it."""
+    """Until the screen displayed the result."""
 
-    # What held a tap up, inside its stages.
+    # Causes of delay, which overlap the stages.
     DISK = 32
-    """The disk made durable what the tap wrote: the intent and the entry."""
+    """Syncing the tap's intent and entry to disk."""
     STORE = 33
-    """Something else was being written to the device's own store."""
+    """Waiting for another write to the device's own store."""
     LOOP = 34
-    """A stage was done, and the program was busy with something else."""
+    """Waiting for the event loop after a stage had finished."""
     COLLECTOR = 35
-    """Python collected garbage."""
+    """Garbage collection."""
     VIEWS = 36
-    """Others' entries were being taken in."""
+    """Waiting while replicated entries were folded into the views."""
 
     # Sums.
     TOTAL = 64
-    """A tap that ended green."""
+    """An approved tap."""
     REFUSED = 65
-    """A tap that ended red."""
+    """A declined tap."""
     OWN = 66
-    """What this program adds: the total without the wristband's own time and without the disk's."""
+    """Software overhead: the total minus the time spent on the wristband and the disk."""
     UNFINISHED = 67
-    """A wristband was held for an order, which still waited afterwards: it was torn, or a check or staff is asked."""
+    """A tap that left its order pending: it was interrupted, or needs an online check or a staff decision."""
 
 
 STAGES: Final = tuple(measure for measure in Measure if measure < Measure.DISK)
@@ -80,36 +80,36 @@ _BIN_MAX: Final = int(_MAPPING.key(LATENCY_US_MAX))
 
 
 class BadLatency(PeerError):
-    """The body of a LATENCY entry that breaks a rule; it counts for nothing."""
+    """Malformed LATENCY entry body."""
 
 
 class Distribution:
-    """Durations, of which any quantile can be asked; 2 % off at most, whatever was merged into it."""
+    """A mergeable sketch of durations, whose quantiles have a relative error of at most 2 %."""
 
     def __init__(self) -> None:
         self._store = DenseStore()
         self._sketch = BaseDDSketch(_MAPPING, self._store, DenseStore(), 0.0)
 
     def add(self, microseconds: int, count: int = 1) -> None:
-        """Count a duration. What is below a microsecond or above `LATENCY_US_MAX` counts as that."""
+        """Record a duration, clamped to between 1 and `LATENCY_US_MAX` microseconds."""
         self._sketch.add(min(max(1, microseconds), LATENCY_US_MAX), count)
 
     def add_bins(self, bins: Mapping[int, int]) -> None:
-        """Merge what :meth:`bins` gave."""
-        for at, count in bins.items():
-            self._sketch.add(_MAPPING.value(at), count)
+        """Merge the :meth:`bins` of another distribution."""
+        for index, count in bins.items():
+            self._sketch.add(_MAPPING.value(index), count)
 
     def bins(self) -> dict[int, int]:
-        """How many durations are in each bin, by rising bin; without the empty ones."""
+        """Return the count of each non-empty bin, in ascending order."""
         counts = enumerate(self._store.bins, self._store.offset)
-        return {at: int(count) for at, count in counts if count}
+        return {index: int(count) for index, count in counts if count}
 
     @property
     def count(self) -> int:
         return int(self._sketch.count)
 
     def quantile_us(self, quantile: float) -> float:
-        """The duration that this part of all is not above; 0 where there are none.
+        """Return the duration at a quantile between 0 and 1, or 0 without samples.
 
         >>> taps = Distribution()
         >>> for milliseconds in range(1, 101):
@@ -122,7 +122,7 @@ class Distribution:
 
 @dataclass(frozen=True, slots=True)
 class TapTimes:
-    """One tap whole: microseconds of each stage and of each cause of delay inside them."""
+    """The durations of a single tap, by :class:`Measure`."""
 
     tap_id: bytes
     durations_us: Mapping[int, int]
@@ -134,24 +134,24 @@ class TapTimes:
 
 @dataclass(frozen=True, slots=True)
 class LatencyBody:
-    """What one LATENCY entry says."""
-
     bins: Mapping[int, Mapping[int, int]] = field(default_factory=dict)
-    """By measure: counts by bin."""
+    """Counts by measure and bin."""
     slowest: TapTimes | None = None
-    """Of the taps that ended green."""
+    """The slowest approved tap."""
 
     def encode(self) -> bytes:
-        """Deterministic CBOR; see the module's docstring."""
         measures: Value = [[int(measure), _flatten_bins(bins)] for measure, bins in sorted(self.bins.items())]
         slowest: Value = None
         if self.slowest is not None:
-            slowest = [self.slowest.tap_id, [[int(at), us] for at, us in sorted(self.slowest.durations_us.items())]]
+            slowest = [
+                self.slowest.tap_id,
+                [[int(measure_id), us] for measure_id, us in sorted(self.slowest.durations_us.items())],
+            ]
         return encode([LATENCY_VERSION, measures, slowest])
 
 
 def summarise_taps(taps: Iterable[TapTimes]) -> LatencyBody:
-    """The body that tells of these taps, `LATENCY_TAPS_MAX` at most."""
+    """Build a body from at most `LATENCY_TAPS_MAX` taps."""
     distributions: dict[int, Distribution] = {}
     slowest: TapTimes | None = None
     for tap in taps:
@@ -159,11 +159,11 @@ def summarise_taps(taps: Iterable[TapTimes]) -> LatencyBody:
             distributions.setdefault(measure, Distribution()).add(microseconds)
         if tap.total_us > (slowest.total_us if slowest else 0):
             slowest = tap
-    return LatencyBody({measure: one.bins() for measure, one in distributions.items()}, slowest)
+    return LatencyBody({measure: samples.bins() for measure, samples in distributions.items()}, slowest)
 
 
 def decode_latency(body: bytes) -> LatencyBody:
-    """Parse what :meth:`LatencyBody.encode` wrote, or raise a `PeerError`."""
+    """Decode and validate a LATENCY body, or raise `PeerError`."""
     match decode_array(body, bytes_max=LATENCY_BODY_BYTES_MAX):
         case [int(version), list(measures), slowest] if version == LATENCY_VERSION:
             pass
@@ -174,26 +174,26 @@ def decode_latency(body: bytes) -> LatencyBody:
 
 
 def _parse_measures(items: Sequence[Value]) -> list[tuple[int, Value]]:
-    """Pairs whose first parts are measures, in rising order."""
+    """Parse [measure, value] pairs, whose measures must be strictly ascending."""
     if len(items) > LATENCY_MEASURES_MAX:
         raise BadLatency(f"a latency entry has at most {LATENCY_MEASURES_MAX} measures")
-    found: list[tuple[int, Value]] = []
+    pairs: list[tuple[int, Value]] = []
     for item in items:
         match item:
             case [measure, value] if type(measure) is int and measure >= 0:
-                found.append((measure, value))
+                pairs.append((measure, value))
             case _:
                 raise BadLatency("a measure is a number and what was measured")
-    if any(measure >= following for (measure, _), (following, _) in pairwise(found)):
+    if any(measure >= following for (measure, _), (following, _) in pairwise(pairs)):
         raise BadLatency("measures rise")
-    return found
+    return pairs
 
 
 def _flatten_bins(bins: Mapping[int, int]) -> list[int]:
-    flat, before = [], 0
-    for at, count in sorted(bins.items()):
-        flat += [at - before, count]
-        before = at
+    flat, previous = [], 0
+    for index, count in sorted(bins.items()):
+        flat += [index - previous, count]
+        previous = index
     return flat
 
 
@@ -202,13 +202,13 @@ def _parse_bins(flat: Value) -> dict[int, int]:
         raise BadLatency("a histogram is a list of steps and counts")
     numbers = [number for number in flat if type(number) is int]
     bins: dict[int, int] = {}
-    at = 0
+    index = 0
     for step, count in zip(numbers[::2], numbers[1::2], strict=True):
         if count < 1 or step < 0 or (step == 0 and bins):
             raise BadLatency("bins of a histogram rise, and none is empty")
-        at += step
-        bins[at] = count
-    if at > _BIN_MAX or sum(bins.values()) > LATENCY_TAPS_MAX:
+        index += step
+        bins[index] = count
+    if index > _BIN_MAX or sum(bins.values()) > LATENCY_TAPS_MAX:
         raise BadLatency(f"a histogram counts at most {LATENCY_TAPS_MAX} taps of {LATENCY_US_MAX} microseconds")
     return bins
 
@@ -223,7 +223,7 @@ def _parse_slowest(value: Value) -> TapTimes | None:
             raise BadLatency("the slowest tap is [tap id, durations]")
     durations = {}
     for measure, microseconds in _parse_measures(items):
-        if type(microseconds) is not int or not 0 <= microseconds <= LATENCY_US_MAX:
+        if not is_int_in(microseconds, 0, LATENCY_US_MAX):
             raise BadLatency(f"a duration is 0 to {LATENCY_US_MAX} microseconds")
         durations[measure] = microseconds
     return TapTimes(tap_id, durations)

@@ -1,4 +1,4 @@
-"""What a manager's device decides for the venue: VENUE_CHANGE, DEVICE, BUNDLE_KEY and CARD_KEY."""
+"""Configuration, certificates and keys that only managers may publish: VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from mesh.messages import _
 
 
 class PaymentMethod(IntEnum):
-    """A way to pay for an order. The numbers are stored in SALE entries, and the names appear in JSON and CSV output."""
+    """A way to pay. The numbers are stored in SALE entries, and the names appear in JSON and CSV output."""
 
     WRISTBAND = 0
     CARD = 1

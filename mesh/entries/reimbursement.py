@@ -1,4 +1,12 @@
-"""BORNE: what the venue bears of a copy's purchases, signed by the till that helps the wristband's owner."""
+"""BORNE: a till's claim that the venue reimburses a guest for the purchases of a cloned wristband.
+
+::
+
+    body = [card(8), consumed(16), tap_id(16), amount_minor]
+
+`card` is the wristband id, `consumed` the hash prefix of the double-spent record, and `tap_id` the first tap of the
+disputed branch. :mod:`mesh.views.wristbands.reimbursements` decides how much is credited.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +16,7 @@ from typing import Final
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.entries.definition import DisplayValue, EntryDefinition
+from mesh.entries.fields import is_int_in
 from mesh.entries.tap_body import TAP_ID_BYTES, BadTapBody
 from mesh.entries.transaction import HASH_PREFIX_BYTES
 from mesh.entries.wristband_record import WRISTBAND_ID_BYTES
@@ -16,8 +25,6 @@ from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
 
 @dataclass(frozen=True, slots=True)
 class ReimbursementBody:
-    """The body of a BORNE entry; see the module's docstring."""
-
     card: bytes
     consumed: bytes
     tap_id: bytes
@@ -28,24 +35,24 @@ class ReimbursementBody:
 
 
 def decode_reimbursement(body: bytes) -> ReimbursementBody:
-    """Parse a BORNE body strictly, or raise :class:`BadTapBody` or a codec error (all `PeerError`)."""
+    """Decode and validate a BORNE body, or raise :class:`BadTapBody` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [bytes(card), bytes(consumed), bytes(tap_id), int(amount)] if (
-            (len(card), len(consumed), len(tap_id)) == (WRISTBAND_ID_BYTES, HASH_PREFIX_BYTES, TAP_ID_BYTES)
-            and amount is not True
-            and 0 < amount <= AMOUNT_MINOR_MAX
-        ):
+        case [bytes(card), bytes(consumed), bytes(tap_id), amount] if (len(card), len(consumed), len(tap_id)) == (
+            WRISTBAND_ID_BYTES,
+            HASH_PREFIX_BYTES,
+            TAP_ID_BYTES,
+        ) and is_int_in(amount, 1, AMOUNT_MINOR_MAX):
             return ReimbursementBody(card, consumed, tap_id, amount)
         case _:
             raise BadTapBody("what the venue bears is [card(8), consumed(16), tap_id(16), amount_minor]")
 
 
-def _show(borne: ReimbursementBody) -> dict[str, DisplayValue]:
+def _show(claim: ReimbursementBody) -> dict[str, DisplayValue]:
     return {
-        "card": borne.card.hex(),
-        "spent_twice": borne.consumed.hex(),
-        "tap": borne.tap_id.hex(),
-        "amount_minor": borne.amount_minor,
+        "card": claim.card.hex(),
+        "spent_twice": claim.consumed.hex(),
+        "tap": claim.tap_id.hex(),
+        "amount_minor": claim.amount_minor,
     }
 
 

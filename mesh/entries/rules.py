@@ -1,4 +1,7 @@
-"""RULES: which rules of money a device, or a gateway's settlement service, knows."""
+"""RULES: the newest version of the accounting rules that a device supports. The body is ``[version]``.
+
+A gateway reports the version of its settlement service. See :mod:`mesh.views.membership.rules_version`.
+"""
 
 from __future__ import annotations
 
@@ -7,32 +10,30 @@ from typing import Final
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.definition import EntryDefinition
+from mesh.entries.fields import is_int_in
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, MONEY_RULES_MAX
 
-RULES_CORROBORATION: Final = 2
-RULES_LATEST: Final = 2
-
-
-def encode_rules(newest: int) -> bytes:
-    """The body of a RULES entry."""
-    return encode([newest])
-
-
 RULES_INITIAL: Final = 1
-"""What a device that says nothing knows, and an event goes by whose document says nothing."""
+"""The default for a device without a RULES entry, and for a venue configuration without a version."""
+RULES_CORROBORATION: Final = 2
+"""Adds the rules of :mod:`mesh.views.wristbands.uncorroborated`."""
+RULES_LATEST: Final = 2
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
-"""Roles of devices that say which rules they know."""
 
 
 class BadRules(PeerError):
-    """The body of a RULES entry does not have its shape; the entry counts for nothing."""
+    """Malformed RULES entry body."""
+
+
+def encode_rules(newest: int) -> bytes:
+    return encode([newest])
 
 
 def decode_rules(body: bytes) -> int:
-    """Parse the body of a RULES entry strictly, or raise :class:`BadRules` or a codec error (all `PeerError`)."""
+    """Decode and validate a RULES body, or raise :class:`BadRules` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [int(newest)] if newest is not True and RULES_INITIAL <= newest <= MONEY_RULES_MAX:
+        case [newest] if is_int_in(newest, RULES_INITIAL, MONEY_RULES_MAX):
             return newest
         case _:
             raise BadRules("the rules that a device knows are [newest]")

@@ -1,4 +1,4 @@
-"""SALE: what was sold, line by line, and how it was paid. It stands right behind the TAP that paid it, in one commit.
+"""SALE: an order's lines and payments. It is committed together with the TAP that completes the payment, if any.
 
 ::
 
@@ -7,10 +7,8 @@
     line   = [kind, product, quantity, unit_minor, discount_minor, reason, rate, gross_minor, net_minor]
     tender = [kind, amount_minor, reference]
 
-What was charged is written down, never worked out again: it must not depend on a later version's arithmetic. A tap id
-is a hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`). Money is counted from TAP
-entries
-alone; this one moves none.
+Amounts are stored as charged and never recomputed, so they cannot depend on a later version's arithmetic. A tap id is a
+hash of the order, so the signed TAP commits to its lines (:func:`derive_tap_id`). A SALE changes no wristband balance.
 """
 
 from __future__ import annotations
@@ -25,6 +23,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.definition import DisplayValue, EntryDefinition
+from mesh.entries.fields import UINT32_MAX, is_int_in
 from mesh.entries.payment_methods import PaymentMethod as PaymentMethod  # noqa: PLC0414
 from mesh.entries.tap_body import TAP_ID_BYTES
 from mesh.errors import PeerError
@@ -32,18 +31,18 @@ from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, 
 
 SALE_VERSION: Final = 1
 NONCE_BYTES: Final = 16
-NUMBER_MAX: Final = 2**32 - 1
+NUMBER_MAX: Final = UINT32_MAX
 RATE_MAX: Final = 10_000
 TAP_ID_DOMAIN: Final = b"tapmesh/order/1"
 _BAD_LINE: Final = "a line of an order has nine fields, each within its range"
 
 
 class BadSale(PeerError):
-    """The body of a SALE entry does not have its shape; the entry counts for nothing."""
+    """Malformed SALE entry body."""
 
 
 class LineKind(IntEnum):
-    """What a line of an order is."""
+    """The type of an order line. `CUP_OUT` charges a deposit, and `CUP_BACK` returns one."""
 
     GOODS = 0
     CUP_OUT = 1
@@ -52,19 +51,18 @@ class LineKind(IntEnum):
 
 
 class DiscountReason(IntEnum):
-    """Why somebody pays less than the price; the numbers are on disk."""
+    """The reason for a discount. The numbers are stored and must not change."""
 
     NONE = 0
     STAFF = 1
     GIFT = 2
     ARTIST = 3
     SPILLED = 4
-    """Poured, and nobody drinks it."""
 
 
 ON_SITE: Final = 0
 TAKEAWAY: Final = 1
-"""Places of an order: what is taken away may have another VAT."""
+"""Values of `Order.place`. Takeaway orders may have a different VAT rate."""
 
 
 _METHOD_MAX: Final = int(max(PaymentMethod))
@@ -72,16 +70,16 @@ _METHOD_MAX: Final = int(max(PaymentMethod))
 
 @dataclass(frozen=True, slots=True)
 class OrderLine:
-    """One line. `net_minor` and `rate`, hundredths of a percent of VAT, are None where the venue stated none."""
+    """A line of an order. `rate` (VAT in hundredths of a percent) and `net_minor` are None if no VAT is stated."""
 
     kind: LineKind
     product: int
-    """Its number in the catalogue; 0: an amount that was typed."""
+    """The product's number in the price list; 0 for a manually entered amount."""
     quantity: int
     unit_minor: int
     discount_minor: int
     reason: int
-    """Of a discount: a :class:`DiscountReason`."""
+    """A :class:`DiscountReason`."""
     rate: int | None
     gross_minor: int
     net_minor: int | None
@@ -89,12 +87,10 @@ class OrderLine:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What was rung up."""
-
     catalogue: bytes
     """Digest of the price list, 32 bytes; empty where the venue has none."""
     cashier: int
-    """Their number in the venue's list of staff; 0: nobody signed in."""
+    """The cashier's number in the staff list; 0 if nobody signed in."""
     place: int
     """:data:`ON_SITE` or :data:`TAKEAWAY`."""
     begun_ms: int
@@ -107,7 +103,7 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class Tender:
-    """One way in which a part was paid. `reference` is the tap id, or what a card terminal answered."""
+    """A payment towards an order. `reference` is a tap id, a voucher number or a bank card terminal's response."""
 
     kind: PaymentMethod
     amount_minor: int
@@ -116,15 +112,13 @@ class Tender:
 
 @dataclass(frozen=True, slots=True)
 class SaleBody:
-    """The body of a SALE entry."""
-
     number: int
-    """Of the receipt, without a gap on this device, across restarts."""
+    """The receipt number, which is consecutive on each device, even across restarts."""
     nonce: bytes
     order: Order
     tenders: tuple[Tender, ...]
     about: bytes = b""
-    """The nonce of the sale that this one takes back or corrects; empty otherwise."""
+    """The nonce of the sale that this one refunds or corrects; otherwise empty."""
     reason: int = 0
 
     def encode(self) -> bytes:
@@ -134,26 +128,26 @@ class SaleBody:
 
 
 def open_amount_line(amount_minor: int) -> OrderLine:
-    """An amount that was typed, at a venue without a price list."""
+    """Return the line for a manually entered amount, without product or VAT."""
     return OrderLine(LineKind.GOODS, 0, 1, amount_minor, 0, 0, None, amount_minor, None)
 
 
 def derive_tap_id(nonce: bytes, order: Order, tender: int) -> bytes:
-    """The id of the tap that pays this order as its tender of that number, counted from 0."""
+    """Return the id of the order's tap with the zero-based index `tender`."""
     return hashlib.sha256(TAP_ID_DOMAIN + encode([nonce, order.as_value(), tender])).digest()[:TAP_ID_BYTES]
 
 
-@lru_cache(maxsize=1)  # Who judges a sale reads it right after who decoded it.
+@lru_cache(maxsize=1)  # `_validate` decodes the same body again immediately.
 def decode_sale(body: bytes) -> SaleBody:
-    """Parse a SALE body strictly, or raise :class:`BadSale` or a codec error (all `PeerError`)."""
+    """Decode and validate a SALE body, or raise :class:`BadSale` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [version, number, bytes(nonce), order, list(tenders), bytes(about), reason] if (
-            _is_within(version, SALE_VERSION, SALE_VERSION)
-            and _is_within(number, 1, NUMBER_MAX)
+            is_int_in(version, SALE_VERSION, SALE_VERSION)
+            and is_int_in(number, 1, NUMBER_MAX)
             and len(nonce) == NONCE_BYTES
             and len(tenders) <= SALE_TENDERS_MAX
             and len(about) in {0, NONCE_BYTES}
-            and _is_within(reason, 0, NUMBER_MAX)
+            and is_int_in(reason, 0, NUMBER_MAX)
         ):
             return SaleBody(number, nonce, parse_order(order), tuple(map(_parse_tender, tenders)), about, reason)
         case _:
@@ -161,13 +155,13 @@ def decode_sale(body: bytes) -> SaleBody:
 
 
 def parse_order(value: Value) -> Order:
-    """What :meth:`Order.as_value` gave, or :class:`BadSale`."""
+    """Parse the result of :meth:`Order.as_value`, or raise :class:`BadSale`."""
     match value:
         case [bytes(catalogue), cashier, place, begun_ms, list(lines)] if (
             len(catalogue) in {0, 32}
-            and _is_within(cashier, 0, NUMBER_MAX)
-            and _is_within(place, 0, NUMBER_MAX)
-            and _is_within(begun_ms, 0, TIME_MS_MAX)
+            and is_int_in(cashier, 0, NUMBER_MAX)
+            and is_int_in(place, 0, NUMBER_MAX)
+            and is_int_in(begun_ms, 0, TIME_MS_MAX)
             and 0 < len(lines) <= SALE_LINES_MAX
         ):
             return Order(catalogue, cashier, place, begun_ms, tuple(map(_parse_line, lines)))
@@ -180,22 +174,22 @@ def _parse_line(value: Value) -> OrderLine:
         raise BadSale(_BAD_LINE)
     try:
         return _parse_line_fields(*value)
-    except TypeError as error:  # A field that is an array cannot be looked up.
+    except TypeError as error:  # A nested array is unhashable, so the cache rejects it.
         raise BadSale(_BAD_LINE) from error
 
 
 @lru_cache(maxsize=4096, typed=True)
 def _parse_line_fields(*fields: Value) -> OrderLine:
-    """A bar sells the same few things all night: the ledger, which reads every sale, checks such a line once."""
+    """Validate a line. Cached, because the ledger reads every sale and the same few lines recur all night."""
     match fields:
         case [kind, product, quantity, unit, discount, reason, rate, gross, net] if (
-            _is_within(kind, 0, max(LineKind))
-            and _is_within(product, 0, NUMBER_MAX)
+            is_int_in(kind, 0, max(LineKind))
+            and is_int_in(product, 0, NUMBER_MAX)
             and _is_amount(quantity)
             and _is_amount(unit)
-            and _is_within(discount, 0, AMOUNT_MINOR_MAX)
-            and _is_within(reason, 0, NUMBER_MAX)
-            and (rate is None or _is_within(rate, 0, RATE_MAX))
+            and is_int_in(discount, 0, AMOUNT_MINOR_MAX)
+            and is_int_in(reason, 0, NUMBER_MAX)
+            and (rate is None or is_int_in(rate, 0, RATE_MAX))
             and _is_amount(gross)
             and (net is None or _is_amount(net))
         ):
@@ -206,19 +200,14 @@ def _parse_line_fields(*fields: Value) -> OrderLine:
 
 def _parse_tender(value: Value) -> Tender:
     match value:
-        case [kind, amount, bytes(reference)] if _is_within(kind, 0, _METHOD_MAX) and _is_amount(amount):
+        case [kind, amount, bytes(reference)] if is_int_in(kind, 0, _METHOD_MAX) and _is_amount(amount):
             return Tender(PaymentMethod(kind), amount, reference)
         case _:
             raise BadSale("a tender is [kind, amount_minor, reference]")
 
 
 def _is_amount(value: Value) -> TypeGuard[int]:
-    """Of money or of things, either way."""
-    return _is_within(value, -AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX)
-
-
-def _is_within(value: Value, least: int, most: int) -> TypeGuard[int]:
-    return type(value) is int and least <= value <= most
+    return is_int_in(value, -AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX)
 
 
 def _show(sale: SaleBody) -> dict[str, DisplayValue]:

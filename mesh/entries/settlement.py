@@ -1,5 +1,6 @@
 """Entries exchanged with the settlement service: RECEIPT, SUCCESSION, CHECK_REQUEST, CHECK_ANSWER and FISCAL_MARK.
 
+RECEIPT acknowledges settled entries, and FISCAL_MARK acknowledges sales submitted to the tax authority.
 The service signs all but the request, so the device that publishes them need not be trusted.
 """
 
@@ -17,14 +18,14 @@ from mesh.entries.definition import DisplayValue, EntryDefinition
 
 
 def _show_acknowledgement(verified: VerifiedAcknowledgement) -> dict[str, DisplayValue]:
-    receipt = verified.receipt
+    acknowledgement = verified.receipt
     return {
-        "log": receipt.log_id.hex(),
-        "head_seq": receipt.head_seq,
-        "count": receipt.count,
-        "sum_minor": receipt.sum_minor,
-        "verified_up_to": receipt.verified_up_to,
-        "set_aside": receipt.set_aside_count,
+        "log": acknowledgement.log_id.hex(),
+        "head_seq": acknowledgement.head_seq,
+        "count": acknowledgement.count,
+        "sum_minor": acknowledgement.sum_minor,
+        "verified_up_to": acknowledgement.verified_up_to,
+        "set_aside": acknowledgement.set_aside_count,
     }
 
 
@@ -41,32 +42,32 @@ def _show_check_request(request: CheckRequest) -> dict[str, DisplayValue]:
 
 
 def _show_check_response(verified: VerifiedCheckResponse) -> dict[str, DisplayValue]:
-    answer = verified.answer
+    response = verified.answer
     return {
-        "card": answer.card.hex(),
-        "record": answer.record_hash.hex(),
-        "verdict": answer.verdict.name,
-        "allowed_minor": answer.allowed_minor,
-        "ledger_entries": answer.entries,
+        "card": response.card.hex(),
+        "record": response.record_hash.hex(),
+        "verdict": response.verdict.name,
+        "allowed_minor": response.allowed_minor,
+        "ledger_entries": response.entries,
     }
 
 
 def _show_fiscal_acknowledgement(verified: VerifiedMark) -> dict[str, DisplayValue]:
-    mark = verified.mark
+    acknowledgement = verified.mark
     return {
-        "register": str(mark.register),
-        "receipt": mark.receipt,
-        "turn": mark.turn,
-        "system": mark.system,
-        "log": mark.log_id.hex(),
-        "seq": mark.seq,
-        "record_id": mark.record_id,
-        "signature": mark.signature,
-        "state": mark.state.name,
-        "acknowledged_ms": mark.acknowledged_ms,
-        "recorded_ms": mark.recorded_ms,
-        "begun": None if mark.begun is None else asdict(mark.begun),
-        "outage": None if mark.outage is None else asdict(mark.outage),
+        "register": str(acknowledgement.register),
+        "receipt": acknowledgement.receipt,
+        "turn": acknowledgement.turn,
+        "system": acknowledgement.system,
+        "log": acknowledgement.log_id.hex(),
+        "seq": acknowledgement.seq,
+        "record_id": acknowledgement.record_id,
+        "signature": acknowledgement.signature,
+        "state": acknowledgement.state.name,
+        "acknowledged_ms": acknowledgement.acknowledged_ms,
+        "recorded_ms": acknowledgement.recorded_ms,
+        "begun": None if acknowledgement.begun is None else asdict(acknowledgement.begun),
+        "outage": None if acknowledgement.outage is None else asdict(acknowledgement.outage),
     }
 
 

@@ -1,7 +1,7 @@
-"""The table of kinds: a new kind is a module beside this one and a row here.
+"""The registry of entry kinds. To add a kind, define it in a module of this package and list it in `_ROWS`.
 
-A GENESIS has no row: it is read with the log that it begins (:func:`mesh.core.chain.parse_genesis`). Nor has an unknown
-kind: it is carried for later versions, and breaks no rule.
+GENESIS is not listed, because :func:`mesh.core.chain.parse_genesis` reads it. Unknown kinds are not errors: they are
+replicated for the benefit of newer releases.
 """
 
 from __future__ import annotations
@@ -17,11 +17,9 @@ from mesh.entries.catalogue import CATALOGUE
 from mesh.entries.courier_pickup import CARRIED
 from mesh.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.entries.end import END
-from mesh.entries.fork_proof import FORK_PROOF
 from mesh.entries.latency import LATENCY
 from mesh.entries.manager import BUNDLE_KEY, CARD_KEY, DEVICE, VENUE_CHANGE
 from mesh.entries.reimbursement import BORNE
-from mesh.entries.revocation import REVOCATION
 from mesh.entries.rules import RULES
 from mesh.entries.sale import SALE
 from mesh.entries.settlement import CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
@@ -29,6 +27,7 @@ from mesh.entries.staff import STAFF
 from mesh.entries.stock import STOCK
 from mesh.entries.tap import ABORT, TAP
 from mesh.entries.till import TILL
+from mesh.entries.trust import FORK_PROOF, REVOCATION
 from mesh.errors import PeerError
 
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
@@ -41,28 +40,28 @@ DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row 
 
 
 def kind_name(kind: int) -> str:
-    """The name of a kind, or its number where this program does not know it."""
+    """Return the kind's name, or "kind N" if it is unknown."""
     return Kind(kind).name if kind in Kind.__members__.values() else f"kind {kind}"
 
 
 def lane_error(kind: int, lane: Lane) -> str | None:
-    """Why an entry of this kind counts for nothing in a log of this lane; None where it is in its place."""
-    meaning = DEFINITIONS.get(kind)
-    return None if meaning is None else meaning.lane_error(lane)
+    """Return an error message if this kind is not valid in `lane`."""
+    definition = DEFINITIONS.get(kind)
+    return None if definition is None else definition.lane_error(lane)
 
 
 def validation_error(entry: Entry, genesis: Genesis, root: VenueRoot) -> str | None:
-    """What is wrong with an entry, beside its place in the chain; None where every rule is kept."""
-    if (meaning := DEFINITIONS.get(entry.kind)) is not None:
+    """Return an error message if the entry violates a rule of its kind. Its hash link and signature are not checked."""
+    if (definition := DEFINITIONS.get(entry.kind)) is not None:
         try:
-            meaning.read_valid(entry.body, genesis, root)
+            definition.read_valid(entry.body, genesis, root)
         except InvalidEntry as error:
             return str(error)
     return None
 
 
 def entry_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
-    """Everything about one entry: position, time, kind, and its body as far as it can be read."""
+    """Return an entry's header and body for display."""
     return {
         "seq": entry.seq,
         "id": entry.id.hex(),
@@ -74,12 +73,12 @@ def entry_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
 
 
 def body_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
-    """The body's fields; for an unknown kind its bytes; for a body that breaks its rules its bytes and which rule."""
+    """Return a body's fields for display. An unknown or malformed body is shown in hexadecimal."""
     try:
         if entry.kind == Kind.GENESIS:
             return _genesis_fields(parse_genesis(entry.data, root))
-        meaning = DEFINITIONS.get(entry.kind)
-        return {"bytes": entry.body.hex()} if meaning is None else meaning.show(meaning.read(entry.body, root))
+        definition = DEFINITIONS.get(entry.kind)
+        return {"bytes": entry.body.hex()} if definition is None else definition.show(definition.read(entry.body, root))
     except PeerError as error:
         return {"malformed": str(error), "bytes": entry.body.hex()}
 

@@ -1,4 +1,4 @@
-"""TAP: what a reader did to a wristband. `mesh.entries.tap_validation` decides whether it counts, and as what."""
+"""TAP and ABORT: a write to a wristband, and its cancellation. See `tap_body` (format) and `tap_validation` (rules)."""
 
 from __future__ import annotations
 
@@ -23,28 +23,26 @@ def _show(tap: TapBody) -> dict[str, DisplayValue]:
     }
 
 
-def _show_record(sealed: bytes) -> dict[str, DisplayValue]:
-    record = decode_record(sealed[:RECORD_BYTES])
+def _show_record(data: bytes) -> dict[str, DisplayValue]:
+    record = decode_record(data[:RECORD_BYTES])
     return {
         "card": record.card.hex(),
         "card_seq": record.seq,
         "balance_minor": record.balance,
         "reader": record.reader.hex(),
         "parent": record.parent.hex(),
-        "hash": record_hash(sealed).hex(),
+        "hash": record_hash(data).hex(),
     }
 
 
 def _validate(body: bytes, author: DeviceCertificate) -> str | None:
-    judged = read_tap(body, author_of(author), entry_id=bytes(32), log=0, seq=0)
-    return f"the tap counts for nothing: {judged.value}" if isinstance(judged, TapRejection) else None
-
-
-TAP: Final = EntryDefinition(Kind.TAP, Lane.MONEY, lambda body, root: decode_tap(body), _show, validate=_validate)
+    result = read_tap(body, author_of(author), entry_id=bytes(32), log=0, seq=0)
+    return f"the tap counts for nothing: {result.value}" if isinstance(result, TapRejection) else None
 
 
 def _show_abort(abort: AbortBody) -> dict[str, DisplayValue]:
     return {"tap": abort.tap_id.hex(), "written_hash": abort.written_hash.hex()}
 
 
+TAP: Final = EntryDefinition(Kind.TAP, Lane.MONEY, lambda body, root: decode_tap(body), _show, validate=_validate)
 ABORT: Final = EntryDefinition(Kind.ABORT, Lane.MONEY, lambda body, root: decode_abort(body), _show_abort)

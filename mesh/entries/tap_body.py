@@ -1,16 +1,16 @@
-"""The bodies of money entries: what a reader signs about one tap.
+"""Encode and decode the bodies of TAP and ABORT entries.
 
-TAP body    = [tap_id(16), operation, amount_minor, witness, written, document(32)]
-              and in a void or a reissue one more: about
-ABORT body  = [tap_id(16), written_hash(32)]
+::
 
-* `tap_id` is minted once, with the basket, before the first write that mentions it; money posts once per tap id.
-* `witness` is the sealed card record as read, byte for byte; empty when the card was blank.
-* `written` is the sealed card record that was written and read back.
-* `document` is SHA-256 over the sorted heads of the venue document that the tap applied.
-* `about` of a void is the tap id of the sale that it takes back; of a reissue, the 42-byte record that the wristband
-  whose account is moved is known to have shown last.
-* `written_hash` names the record an aborted intent may have left on a card (SHA-256 of its 42 bytes).
+    TAP body   = [tap_id(16), operation, amount_minor, witness, written, document(32), about?]
+    ABORT body = [tap_id(16), written_hash(32)]
+
+* `tap_id` is the idempotency key. It is created with the order, before any write, and money is posted once per tap id.
+* `witness` is the wristband record exactly as read, with its signature or MAC; empty for a blank wristband.
+* `written` is the record that was written and read back, in the same form.
+* `document` is the digest of the venue configuration that the reader applied.
+* `about` occurs only in a void (the voided sale's tap id) and a reissue (the old wristband's last known record).
+* `written_hash` is the SHA-256 of the 42-byte record that an aborted tap may have left on the wristband.
 """
 
 from __future__ import annotations
@@ -28,13 +28,10 @@ from mesh.limits import AMOUNT_MINOR_MAX, CARD_SLOT_BYTES_MAX, ENTRY_BODY_BYTES_
 TAP_ID_BYTES: Final = 16
 
 TapValues: TypeAlias = tuple[bytes, int, int, bytes, bytes, bytes]
-"""tap_id, operation, amount_minor, witness, written, document; a list at run time, as it was decoded.
-
-The operations in `ABOUT_BYTES` have a seventh, see :func:`about_field`.
-"""
+"""The fields of a TAP body as decoded (a list at run time). :func:`about_field` reads the optional seventh."""
 
 ABOUT_BYTES: Final[dict[int, int]] = {Operation.VOID: TAP_ID_BYTES, Operation.REISSUE: RECORD_BYTES}
-"""Operations that say what they are about, and in how many bytes."""
+"""The length of `about`, for the operations that have it."""
 _BODY_HEADER: Final = 0x86
 """CBOR array of six."""
 _LONGER_HEADER: Final = 0x87
@@ -42,12 +39,12 @@ _OPERATION_MAX: Final = int(max(Operation))
 
 
 class BadTapBody(PeerError):
-    """The body of a money entry does not have the shape its kind requires; the entry counts for nothing."""
+    """Malformed TAP, ABORT or BORNE entry body."""
 
 
 @dataclass(frozen=True, slots=True)
 class TapBody:
-    """One value change of one card."""
+    """A change to the balance of one wristband."""
 
     tap_id: bytes
     operation: Operation
@@ -56,7 +53,6 @@ class TapBody:
     written: bytes
     document: bytes
     about: bytes = b""
-    """Empty but in a void and a reissue."""
 
     def encode(self) -> bytes:
         fields: list[Value] = [self.tap_id, int(self.operation), self.amount_minor]
@@ -66,7 +62,7 @@ class TapBody:
 
 @dataclass(frozen=True, slots=True)
 class AbortBody:
-    """One intent given up; if the record it names turns up on a card all the same, its amount is credited once."""
+    """An aborted tap. If its record appears on the wristband anyway, the amount is credited back once."""
 
     tap_id: bytes
     written_hash: bytes
@@ -76,19 +72,19 @@ class AbortBody:
 
 
 def decode_tap(body: bytes) -> TapBody:
-    """Parse a TAP body strictly, or raise :class:`BadTapBody` or a codec error (all `PeerError`)."""
+    """Decode and validate a TAP body, or raise :class:`BadTapBody` or another `PeerError`."""
     values = _strict_values(body)
     tap_id, operation, amount, witness, written, document = values[:6]
     return TapBody(tap_id, Operation(operation), amount, witness, written, document, about_field(values))
 
 
 def about_field(values: TapValues) -> bytes:
-    """The seventh value of a void or a reissue; empty for others."""
+    """Return the `about` field of a void or a reissue; otherwise empty bytes."""
     return b"".join(cast("tuple[bytes, ...]", values)[6:])
 
 
 def decode_taps(bodies: Sequence[bytes]) -> list[TapValues | None]:
-    """Parse many TAP bodies strictly and quickly: the values of each, or None where :func:`decode_tap` would raise."""
+    """Decode many TAP bodies in one fast pass. A result is None if :func:`decode_tap` would raise for that body."""
     try:
         decoded = decode_all_unchecked(bodies)
         for value in decoded:
@@ -102,12 +98,12 @@ def decode_taps(bodies: Sequence[bytes]) -> list[TapValues | None]:
 
 
 def _are_canonical_mixed(values: Sequence[Sequence[object]], bodies: Sequence[bytes]) -> bool:
-    """The same with voids and reissues among them: each length by itself."""
-    longer = [at for at, value in enumerate(values) if len(value) > 6]
-    shorter = [at for at, value in enumerate(values) if len(value) == 6]
+    """Check the encoding of a mix of six-field and seven-field bodies, one group at a time."""
+    longer = [index for index, value in enumerate(values) if len(value) > 6]
+    shorter = [index for index, value in enumerate(values) if len(value) == 6]
     return bool(longer) and all(
-        are_canonical([values[at] for at in places], [bodies[at] for at in places], header)
-        for places, header in ((longer, _LONGER_HEADER), (shorter, _BODY_HEADER))
+        are_canonical([values[index] for index in indices], [bodies[index] for index in indices], header)
+        for indices, header in ((longer, _LONGER_HEADER), (shorter, _BODY_HEADER))
     )
 
 
@@ -156,7 +152,7 @@ def _check_about(values: list[object]) -> None:
 
 
 def decode_abort(body: bytes) -> AbortBody:
-    """Parse an ABORT body strictly, or raise :class:`BadTapBody` or a codec error (all `PeerError`)."""
+    """Decode and validate an ABORT body, or raise :class:`BadTapBody` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(tap_id), bytes(written_hash)] if len(tap_id) == TAP_ID_BYTES and len(written_hash) == 32:
             return AbortBody(tap_id, written_hash)

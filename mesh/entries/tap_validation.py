@@ -1,6 +1,8 @@
-"""Whether a money entry counts, and as what. One function for readers, couriers, gateways and settlement.
+"""The validity rules for a single TAP entry, shared by all devices and the settlement service (docs/spec/tap.md).
 
-An entry that breaks a rule is kept and replicated all the same; it counts for nothing and its reason can be shown.
+The author's role must permit the operation. The written record must name the author, directly follow the record that
+was read, and change the balance by the tap's amount. A rejected entry is still stored and replicated, but moves no
+money. Rules that involve several taps are in :mod:`mesh.views.wristbands.account`.
 """
 
 from __future__ import annotations
@@ -32,13 +34,13 @@ from mesh.entries.wristband_record import (
 from mesh.limits import AMOUNT_MINOR_MAX
 
 _WRITTEN: Final = struct.Struct(">B12sIII5s4s8s")
-"""A card record with the fields that are only compared kept together (mesh.entries.wristband_record has them all)."""
+"""The wristband record layout, with adjacent fields merged if they are only compared together or ignored."""
 _READ: Final = struct.Struct(">B12sIII")
-"""Of the record that was read, what the rules ask for."""
+"""The leading fields, which are all that the rules need from the record that was read."""
 
 
 class TapRejection(Enum):
-    """Why a money entry counts for nothing."""
+    """The reason why a money entry is invalid."""
 
     MALFORMED = "its body is not a tap"
     ROLE = "its device's role does not allow this operation"
@@ -57,28 +59,26 @@ REQUIRED_ROLE: Final[dict[int, Role]] = {
     Operation.PAYOUT: Role.TILL,
     Operation.REISSUE: Role.TILL,
 }
-"""Whatever raises a balance needs `till`, and so does paying out; but a reader takes back what it sold itself."""
+"""Credits and payouts require the till role, except that a reader may void its own sales."""
 assert REQUIRED_ROLE.keys() == set(Operation)
 
 
 @dataclass(frozen=True, slots=True)
 class LogAuthor:
-    """Who writes a log, as its genesis says, for the log's life."""
+    """The identity and permissions of a log's author, fixed by the certificate in its genesis."""
 
     key_id: bytes
     operations: frozenset[int]
-    """The operations that count when this author signs them."""
     log_key: bytes
-    """Who it is. The key id is four bytes of its hash, which somebody who tries long enough can match."""
+    """The author's public key. Compare this for identity, because a 4-byte key id can be brute-forced."""
 
 
 def author_of(certificate: DeviceCertificate) -> LogAuthor:
-    """The part of a certificate that decides what an entry counts."""
     return LogAuthor(key_id(certificate.log_key), allowed_operations(certificate.roles), certificate.log_key)
 
 
 class MoneyLog(Protocol):
-    """What this module asks of a log: its id, who writes it, and the earlier logs that its genesis names."""
+    """A log's id, its author, and the heads of earlier logs that its genesis lists."""
 
     @property
     def log_id(self) -> bytes: ...
@@ -91,9 +91,9 @@ class MoneyLog(Protocol):
 
 
 def abort_applies(abort_log: MoneyLog, abort_seq: int, tap_log: MoneyLog, tap_seq: int) -> bool:
-    """Whether an abort stands later than a tap of the same device: in its log, or in one whose genesis knew of it.
+    """Return True if the abort is by the tap's own device and causally follows the tap.
 
-    So a device undoes what it did before, never what it will do, and nobody else undoes it.
+    It follows the tap if it comes later in the same log, or in a log whose genesis lists a head at or after the tap.
     """
     if abort_log.author.log_key != tap_log.author.log_key:
         return False
@@ -104,145 +104,149 @@ def abort_applies(abort_log: MoneyLog, abort_seq: int, tap_log: MoneyLog, tap_se
 
 @dataclass(frozen=True, slots=True)
 class ValidTap:
-    """A tap that counts: which card, and the fact for its account."""
+    """A validated tap: the wristband id (`card`) and the transaction (`fact`) for its account."""
 
     card: bytes
     fact: Transaction
     replaced: ValidTap | None = None
-    """Of a reissue: the same entry as a fact of the wristband that it replaces."""
+    """Reissues only: the matching debit of the old wristband."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoidOrReissue:
-    """What a void or a reissue comes to: as for other taps `card` and `consumed`, and what it is about."""
+    """The validation result of a void or a reissue. `operation` is VOID, REISSUE or CORRECTED."""
 
     card: bytes
     consumed: bytes
     operation: int
-    """As the account has it: VOID, REISSUE or CORRECTED."""
     voided: bytes = b""
-    """Of a void: the tap id that it takes back."""
+    """Voids only: the tap id of the voided sale."""
     replaced: tuple[bytes, bytes] | None = None
-    """Of a reissue onto another wristband: the old one, and what is consumed of it."""
+    """Reissues onto another wristband only: the old wristband's id and the hash prefix of its consumed record."""
 
 
 TapValidation: TypeAlias = "tuple[bytes, bytes] | VoidOrReissue | TapRejection"
-"""Card and what the tap consumed of it, or why it counts for nothing."""
+"""A valid ordinary tap yields the tuple (wristband id, hash prefix of the consumed record)."""
 
 
 def read_tap(body: bytes, author: LogAuthor, *, entry_id: bytes, log: int, seq: int) -> ValidTap | TapRejection:
-    """Apply every rule to one TAP entry. `log` is the caller's number for the entry's log."""
+    """Decode and validate one TAP body. `log` is the caller's local number for the entry's log."""
     taps = decode_taps([body])
-    (judged,) = validate_taps(taps, author)
-    if isinstance(judged, TapRejection):
-        return judged
+    (result,) = validate_taps(taps, author)
+    if isinstance(result, TapRejection):
+        return result
     (values,) = taps
     assert values is not None, "a body that cannot be read is refused as malformed"
     tap_id, operation, amount, _, written, _ = values[:6]
     written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
     identifier = entry_id[:HASH_PREFIX_BYTES]
 
-    def fact(consumed: bytes, operation: int, voided: bytes = b"") -> Transaction:
+    def transaction(consumed: bytes, operation: int, voided: bytes = b"") -> Transaction:
         return Transaction(
             consumed, written_hash, tap_id, identifier, log, seq, amount, operation, author.key_id, voided
         )
 
-    if isinstance(judged, tuple):
-        card, consumed = judged
-        return ValidTap(card, fact(consumed, operation))
+    if isinstance(result, tuple):
+        wristband, consumed = result
+        return ValidTap(wristband, transaction(consumed, operation))
     replaced = None
-    if judged.replaced is not None:
-        old_card, old_consumed = judged.replaced
-        replaced = ValidTap(old_card, fact(old_consumed, MOVED_AWAY))
-    return ValidTap(judged.card, fact(judged.consumed, judged.operation, judged.voided), replaced)
+    if result.replaced is not None:
+        old_wristband, old_consumed = result.replaced
+        replaced = ValidTap(old_wristband, transaction(old_consumed, MOVED_AWAY))
+    return ValidTap(result.card, transaction(result.consumed, result.operation, result.voided), replaced)
 
 
 def validate_taps(taps: Sequence[TapValues | None], author: LogAuthor) -> list[TapValidation]:
-    """The rules themselves, on decoded bodies of one author."""
+    """Validate one author's bodies from :func:`decode_taps`, and return one result for each."""
     return _validate(taps, author.operations - ABOUT_BYTES.keys(), author)
 
 
 def _validate(taps: Sequence[TapValues | None], operations: frozenset[int], author: LogAuthor) -> list[TapValidation]:
-    """One loop for many taps: a call for each would take as long as the rules. Few have another operation."""
-    judged: list[TapValidation] = []
-    say, unpack_written, unpack_read = judged.append, _WRITTEN.unpack_from, _READ.unpack_from
+    """Validate taps in one inlined loop, because a function call per tap would cost as much as the rules.
+
+    `operations` are those handled inline. The author's other operations, which are rare, take a slower path.
+    """
+    results: list[TapValidation] = []
+    append, unpack_written, unpack_read = results.append, _WRITTEN.unpack_from, _READ.unpack_from
     key = author.key_id
     for values in taps:
         if values is None:
-            say(TapRejection.MALFORMED)
+            append(TapRejection.MALFORMED)
             continue
         operation = values[1]
         if operation not in operations:
-            say(_validate_void_or_reissue(values, author) if operation in author.operations else TapRejection.ROLE)
+            append(_validate_void_or_reissue(values, author) if operation in author.operations else TapRejection.ROLE)
             continue
         _, _, amount, witness, written, _ = values
         if len(written) < RECORD_BYTES or (witness and len(witness) < RECORD_BYTES):
-            say(TapRejection.MALFORMED)
+            append(TapRejection.MALFORMED)
             continue
-        version, card_event, card_seq, balance, spent, _, reader, parent = unpack_written(written)
+        version, id_and_event, written_seq, balance, spent, _, reader, parent = unpack_written(written)
         if version != RECORD_VERSION and not _are_packed(witness, written):
-            say(TapRejection.MALFORMED)
+            append(TapRejection.MALFORMED)
             continue
         if balance > AMOUNT_MINOR_MAX or spent > AMOUNT_MINOR_MAX:
-            say(TapRejection.MALFORMED)
+            append(TapRejection.MALFORMED)
             continue
-        # The short fields of packed records are looked at only where the full ones differ: most records are full.
+        # Most records are full-size, so try the packed form's short fields only after a mismatch.
         if reader != key and (version == RECORD_VERSION or not is_writer(written, key)):
-            say(TapRejection.FOREIGN_RECORD)
+            append(TapRejection.FOREIGN_RECORD)
             continue
         if witness:
-            read_version, read_card_event, read_seq, before, spent = unpack_read(witness)
+            read_version, read_id_and_event, read_seq, before, spent = unpack_read(witness)
             if read_version != version or before > AMOUNT_MINOR_MAX or spent > AMOUNT_MINOR_MAX:
-                say(TapRejection.MALFORMED)
+                append(TapRejection.MALFORMED)
                 continue
-            if read_card_event != card_event:
-                say(TapRejection.FOREIGN_RECORD)
+            if read_id_and_event != id_and_event:
+                append(TapRejection.FOREIGN_RECORD)
                 continue
             consumed = sha256(witness[:RECORD_BYTES]).digest()[:HASH_PREFIX_BYTES]
-            is_next = card_seq == read_seq + 1
+            is_next = written_seq == read_seq + 1
             if not is_next or (
                 parent != consumed[:8] and (version == RECORD_VERSION or parent != _short_parent(consumed))
             ):
-                say(TapRejection.NOT_A_CHILD)
+                append(TapRejection.NOT_A_CHILD)
                 continue
         else:
             before, consumed = 0, BLANK
-            if card_seq != 1 or parent != NO_PARENT:
-                say(TapRejection.NOT_A_CHILD)
+            if written_seq != 1 or parent != NO_PARENT:
+                append(TapRejection.NOT_A_CHILD)
                 continue
         if balance != (before + amount if operation in CREDITS else before - amount):
-            say(TapRejection.WRONG_BALANCE)
+            append(TapRejection.WRONG_BALANCE)
             continue
-        say((card_event[:8], consumed))
-    return judged
+        append((id_and_event[:8], consumed))
+    return results
 
 
 def _validate_void_or_reissue(values: TapValues, author: LogAuthor) -> TapValidation:
-    """A void or a reissue: the rules for every tap, and what it says that it is about."""
+    """Apply the ordinary rules, then validate the `about` field."""
     operation, witness, about = values[1], values[3], about_field(values)
     if not about:
         return TapRejection.MALFORMED
-    (judged,) = _validate([values[:6]], author.operations, author)
-    if not isinstance(judged, tuple):
-        return judged
-    card, consumed = judged
+    (result,) = _validate([values[:6]], author.operations, author)
+    if not isinstance(result, tuple):
+        return result
+    wristband, consumed = result
     if operation == Operation.VOID:
-        return VoidOrReissue(card, consumed, operation, voided=about)
-    version, old_card_event, _, balance, spent, *_ = _WRITTEN.unpack_from(about)
+        return VoidOrReissue(wristband, consumed, operation, voided=about)
+    version, old_id_and_event, _, balance, spent, *_ = _WRITTEN.unpack_from(about)
     if version != RECORD_VERSION and not _are_packed(b"", about):
         return TapRejection.MALFORMED
     if balance > AMOUNT_MINOR_MAX or spent > AMOUNT_MINOR_MAX:
         return TapRejection.MALFORMED
-    old_card, event = old_card_event[:8], old_card_event[8:]
+    old_wristband, event = old_id_and_event[:8], old_id_and_event[8:]
     if event != values[4][9:13]:
         return TapRejection.BAD_REISSUE
-    if old_card != card:
-        return VoidOrReissue(card, consumed, operation, replaced=(old_card, consumed_hash(about)))
-    return VoidOrReissue(card, consumed, CORRECTED) if about == witness[:RECORD_BYTES] else TapRejection.BAD_REISSUE
+    if old_wristband != wristband:
+        return VoidOrReissue(wristband, consumed, operation, replaced=(old_wristband, consumed_hash(about)))
+    return (
+        VoidOrReissue(wristband, consumed, CORRECTED) if about == witness[:RECORD_BYTES] else TapRejection.BAD_REISSUE
+    )
 
 
 def _are_packed(witness: bytes, written: bytes) -> bool:
-    """Whether both records of a tap (the one read may be missing) are such as a small chip holds."""
+    """Return True if the written record, and the read one if any, are valid records for a small chip."""
     records = [written, witness] if witness else [written]
     return all(record[0] == PACKED_VERSION and fits_packed(record) for record in records)
 
@@ -252,11 +256,11 @@ def _short_parent(consumed: bytes) -> bytes:
 
 
 def consumed_hash(witness: bytes) -> bytes:
-    """What a tap with this witness consumes: the prefix of the record's hash, or BLANK."""
+    """Return the hash prefix of a record that was read, or `BLANK` for a blank wristband."""
     return sha256(witness[:RECORD_BYTES]).digest()[:HASH_PREFIX_BYTES] if witness else BLANK
 
 
 @cache
 def allowed_operations(roles: frozenset[Role]) -> frozenset[int]:
-    """The operations that count when a device with these roles signs them; one object for thousands of logs."""
+    """Return the operations that these roles permit. Cached, so that thousands of logs share one set."""
     return frozenset(operation for operation, role in REQUIRED_ROLE.items() if role in roles)

@@ -1,51 +1,51 @@
-"""TILL: what happened at a register besides sales.
+"""TILL: cashier sign-ins and cash drawer events at a register.
 
 ::
 
     TILL body = [1, what, cashier, amount_minor, note, closing]
     closing   = [] or [z, first_receipt, last_receipt, expected_minor, total_minor, absolute_minor]
 
-A close has the totals of its Z report, so nobody reads further back than to the one before: the sum of all receipts
-since the first one, and the sum of their absolute amounts, which nothing can lower.
+A close includes the running totals of its Z (end-of-day) report, so the next report needs no earlier entries: the sum
+of all receipts ever issued, and the sum of their absolute amounts, which never decreases.
 """
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from dataclasses import asdict, astuple, dataclass
 from enum import IntEnum
-from typing import Final, TypeGuard
+from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.entries.definition import DisplayValue, EntryDefinition
+from mesh.entries.fields import UINT32_MAX, is_int_in
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX
 
-_NUMBER_MAX: Final = 2**32 - 1
 _TOTAL_MAX: Final = 2**53
-"""Of all nights of a register together; the largest integer that every JSON reader keeps exact."""
+"""Bound on a register's lifetime totals: the largest integer that every JSON parser represents exactly."""
 
 
 class BadTill(PeerError):
-    """The body of a TILL entry does not have its shape; the entry counts for nothing."""
+    """Malformed TILL entry body."""
 
 
 class TillAction(IntEnum):
-    """What happened; the numbers are on disk."""
+    """The type of a TILL entry. The numbers are stored and must not change."""
 
     SIGN_IN = 0
-    """The cashier sells from here on; cashier 0: nobody."""
+    """A cashier signed in. Cashier 0 means signed out."""
     FLOAT = 1
-    """This much is in the drawer, and cash is taken from now on."""
+    """The drawer was opened with this amount, and cash is accepted from now on."""
     PUT_IN = 2
     TAKE_OUT = 3
     CLOSE = 4
-    """The drawer was counted, and has this much: the Z report."""
+    """The drawer was counted at this amount, which ends the business day."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClosingTotals:
-    """What a Z report signs; receipts are 0 where there was none."""
+    """The signed totals of Z report number `z`. The receipt numbers are 0 for a day without receipts."""
 
     z: int
     first_receipt: int
@@ -57,8 +57,6 @@ class ClosingTotals:
 
 @dataclass(frozen=True, slots=True)
 class TillBody:
-    """The body of a TILL entry."""
-
     what: TillAction
     cashier: int
     amount_minor: int = 0
@@ -71,12 +69,12 @@ class TillBody:
 
 
 def decode_till(body: bytes) -> TillBody:
-    """Parse a TILL body strictly, or raise :class:`BadTill` or a codec error (all `PeerError`)."""
+    """Decode and validate a TILL body, or raise :class:`BadTill` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [1, what, cashier, amount, str(note), list(closing)] if (
-            _is_within(what, 0, max(TillAction))
-            and _is_within(cashier, 0, _NUMBER_MAX)
-            and _is_within(amount, 0, AMOUNT_MINOR_MAX)
+            is_int_in(what, 0, max(TillAction))
+            and is_int_in(cashier, 0, UINT32_MAX)
+            and is_int_in(amount, 0, AMOUNT_MINOR_MAX)
             and len(note) <= TILL_NOTE_CHARS_MAX
             and bool(closing) is (what == TillAction.CLOSE)
         ):
@@ -88,38 +86,22 @@ def decode_till(body: bytes) -> TillBody:
 def _parse_closing(value: list[Value]) -> ClosingTotals:
     match value:
         case [z, first, last, expected, total, absolute] if (
-            _is_within(z, 1, _NUMBER_MAX)
-            and _is_within(first, 0, _NUMBER_MAX)
-            and _is_within(last, 0, _NUMBER_MAX)
-            and _is_within(expected, -_TOTAL_MAX, _TOTAL_MAX)
-            and _is_within(total, -_TOTAL_MAX, _TOTAL_MAX)
-            and _is_within(absolute, 0, _TOTAL_MAX)
+            is_int_in(z, 1, UINT32_MAX)
+            and is_int_in(first, 0, UINT32_MAX)
+            and is_int_in(last, 0, UINT32_MAX)
+            and is_int_in(expected, -_TOTAL_MAX, _TOTAL_MAX)
+            and is_int_in(total, -_TOTAL_MAX, _TOTAL_MAX)
+            and is_int_in(absolute, 0, _TOTAL_MAX)
         ):
             return ClosingTotals(z, first, last, expected, total, absolute)
         case _:
             raise BadTill("a close has six totals, each within its range")
 
 
-def _is_within(value: Value, least: int, most: int) -> TypeGuard[int]:
-    return type(value) is int and least <= value <= most
-
-
 def _show(till: TillBody) -> dict[str, DisplayValue]:
-    closing = till.closing
-    totals: dict[str, DisplayValue] = (
-        {}
-        if closing is None
-        else {
-            "z": closing.z,
-            "first_receipt": closing.first_receipt,
-            "last_receipt": closing.last_receipt,
-            "expected_minor": closing.expected_minor,
-            "total_minor": closing.total_minor,
-            "absolute_minor": closing.absolute_minor,
-        }
-    )
-    said: dict[str, DisplayValue] = {"what": till.what.name, "cashier": till.cashier, "amount_minor": till.amount_minor}
-    return {**said, "note": till.note, **totals}
+    totals = {} if till.closing is None else asdict(till.closing)
+    action: dict[str, DisplayValue] = {"what": till.what.name, "cashier": till.cashier}
+    return {**action, "amount_minor": till.amount_minor, "note": till.note, **totals}
 
 
 TILL: Final = EntryDefinition(Kind.TILL, Lane.MONEY, lambda body, root: decode_till(body), _show, SELLING)

@@ -8,21 +8,27 @@ from mesh.core.kinds import Operation
 
 HASH_PREFIX_BYTES: Final = 16
 BLANK: Final = bytes(HASH_PREFIX_BYTES)
-"""What an issuing tap consumes: a card without a record. So two issues of one card are a conflict like any other."""
+"""The hash consumed by a tap on a blank wristband, so that issuing a wristband twice is an ordinary double spend."""
 
 CREDITS: Final[frozenset[int]] = frozenset(
     {Operation.ISSUE, Operation.TOP_UP, Operation.VOID, Operation.REFUND, Operation.REISSUE}
 )
-"""What raises the balance of the wristband that is written."""
+"""Operations that increase the balance of the written wristband."""
 MOVED_AWAY: Final = 0x80 | Operation.REISSUE
-"""A reissue, as the wristband sees it that was replaced."""
+"""Pseudo-operation for the debit side of a reissue, on the old wristband."""
 CORRECTED: Final = 0x40 | Operation.REISSUE
-"""A reissue onto the wristband whose account it is."""
+"""Pseudo-operation for a reissue onto the same wristband, which rewrites its record and leaves its account
+unchanged.
+"""
 _OPERATION_MASK: Final = 0x3F
 
 
 class Transaction(NamedTuple):
-    """One well-formed, authorised tap, as far as accounts care. Hashes are the first 16 bytes of SHA-256."""
+    """A well-formed, authorised tap.
+
+    `consumed` and `written` identify the wristband records before and after it. They and `entry_id` are 16-byte SHA-256
+    prefixes. `log` is a number that the view or ledger assigns locally.
+    """
 
     consumed: bytes
     written: bytes
@@ -35,16 +41,16 @@ class Transaction(NamedTuple):
     author: bytes
     """Key id (4 bytes) of the device that signed it."""
     voided: bytes = b""
-    """Of a void: the tap id of the sale that it takes back."""
+    """Voids only: the tap id of the voided sale."""
 
     @property
     def delta_minor(self) -> int:
-        """What it does to the card's account: positive for credits, negative for debits."""
+        """The change to the balance: positive for credits, negative for debits."""
         if self.operation in CREDITS:
             return self.amount_minor
         return 0 if self.operation == CORRECTED else -self.amount_minor
 
     @property
     def named_operation(self) -> Operation:
-        """The operation that was signed, whichever side of it this is."""
+        """The operation in the signed entry: REISSUE for both pseudo-operations."""
         return Operation(self.operation & _OPERATION_MASK)

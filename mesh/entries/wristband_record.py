@@ -1,22 +1,19 @@
-"""The card record: 42 bytes that a wristband carries and the reader that wrote them vouches for.
+"""The wristband record: the 42 bytes of state on a wristband, authenticated by the device that wrote them.
 
 Layout, big-endian (docs/spec/card.md)::
 
     version(1) card(8) event(4) seq(4) balance(4) offline_spent(4) allowance_seq(4) period(1) reader(4) parent(8)
 
-* `card` is a keyed hash of the chip's serial number for this event, never the serial number itself.
-* `seq` rises by one with every value change; `balance` and `offline_spent` are in the currency's minor unit.
-* `reader` is the key id (first 4 bytes of SHA-256 of the log key) of the device that wrote the record.
-* `parent` is the first 8 bytes of the SHA-256 of the record before it, zeros in the first one: records form a chain.
+* `card` is the wristband id: a per-event keyed hash of the chip's serial number.
+* `seq` increases by one with every write. `balance` and `offline_spent` are in the currency's minor unit.
+* `allowance_seq` is the seq at which the offline limits were last renewed.
+* `reader` is the writer's key id: the first 4 bytes of the SHA-256 of its log key.
+* `parent` is the first 8 bytes of the previous record's SHA-256, or zeros, so the records form a hash chain.
 
-On ISO-DEP chips a record is sealed with Ed25519 over ``"tapmesh/card/1" || record`` by the writing device's log key:
-106 bytes a slot.
+On ISO-DEP chips the writer appends an Ed25519 signature over ``"tapmesh/card/1" || record``, for 106 bytes per slot.
 
-*Version 2* is the same 42 bytes, made from the 16 that a small chip has room for (mesh.entries.packed_record). Two
-fields
-are *short* there: `reader` has 2 bytes of the key id, `parent` 4 of the hash, and zeros behind them. So views, hashes,
-chains and evidence know one record only; the functions at the end of this module are the one place that knows of short
-fields.
+Version 2 has the same layout, expanded from a small chip's 16 bytes (:mod:`mesh.entries.packed_record`). Its `reader`
+is truncated to 2 bytes and its `parent` to 4, padded with zeros. The functions below hide that difference.
 """
 
 from __future__ import annotations
@@ -45,7 +42,7 @@ NO_PARENT: Final = bytes(8)
 _LAYOUT: Final = struct.Struct(">B8s4sIIIIB4s8s")
 assert _LAYOUT.size == RECORD_BYTES
 PERIOD_AT: Final = struct.calcsize(">B8s4sIIII")
-"""Where the venue period stands in a record."""
+"""Byte offset of `period`."""
 KEY_ID_BYTES: Final = 4
 _READER_AT: Final = RECORD_BYTES - len(NO_PARENT) - KEY_ID_BYTES
 
@@ -56,17 +53,17 @@ _PARENT_REST: Final = bytes(len(NO_PARENT) - SHORT_PARENT_BYTES)
 PACKED_AMOUNT_MINOR_MAX: Final = 2**24 - 1
 PACKED_SEQ_MAX: Final = 2**16 - 1
 PACKED_TAPS_MAX: Final = 2**8 - 1
-"""Between the tap that renewed the allowance and the newest one."""
+"""Maximum number of taps since the offline limits were renewed."""
 PACKED_PERIOD_MAX: Final = 2**6 - 1
 
 
 class BadWristbandRecord(PeerError):
-    """The bytes are not a card record of this version."""
+    """The data is not a valid wristband record of a known version."""
 
 
 @dataclass(frozen=True, slots=True)
 class WristbandRecord:
-    """One state of one card; see the module's docstring for units."""
+    """A decoded record. The module docstring describes the fields."""
 
     card: bytes
     event: bytes
@@ -110,7 +107,7 @@ def decode_record(data: bytes) -> WristbandRecord:
 
 
 def fits_packed(data: bytes) -> bool:
-    """Whether an encoded record is one that the packed form can say, to the last bit; its version is not looked at."""
+    """Return True if the packed form can represent an encoded record exactly. The version byte is ignored."""
     _, _, _, seq, balance, spent, allowance_seq, period, reader, parent = _LAYOUT.unpack_from(data)
     return bool(
         seq <= PACKED_SEQ_MAX
@@ -124,48 +121,47 @@ def fits_packed(data: bytes) -> bool:
 
 
 def record_hash(record: bytes) -> bytes:
-    """SHA-256 of the 42 bytes without the seal; `parent` fields hold its first 8 bytes."""
+    """Return the SHA-256 of the 42-byte record, excluding any signature or MAC."""
     return hashlib.sha256(record[:RECORD_BYTES]).digest()
 
 
 def parent_field(version: int, hashed: bytes) -> bytes:
-    """What a record of this version has in `parent` when the record with this hash is the one before it."""
+    """Return the `parent` field with which a record of this version refers to the record with this hash."""
     if version == PACKED_VERSION:
         return hashed[:SHORT_PARENT_BYTES] + _PARENT_REST
     return hashed[: len(NO_PARENT)]
 
 
 def reader_field(version: int, key: bytes) -> bytes:
-    """What a record of this version has in `reader` when the device with this key id wrote it."""
+    """Return the `reader` field with which a record of this version refers to this key id."""
     return key[:SHORT_READER_BYTES] + _READER_REST if version == PACKED_VERSION else key
 
 
 def is_parent(parent: bytes, hashed: bytes) -> bool:
-    """Whether the field `parent` of a record that is believed, of either version, names the record with this hash.
+    """Return True if an authenticated record's `parent` field, of either version, matches this hash.
 
-    A torn write can leave a full name that looks like a short one: what is not believed yet is compared with
-    :func:`parent_field`.
+    For unauthenticated data compare with :func:`parent_field`: a torn write can make a full field look truncated.
     """
     return parent == hashed[: len(NO_PARENT)] or parent == hashed[:SHORT_PARENT_BYTES] + _PARENT_REST
 
 
 def is_writer(record: bytes, key: bytes) -> bool:
-    """Whether an encoded record names the device with this key id as its writer; a short name is one in 65,536."""
+    """Return True if an encoded record names this key id as its writer. A truncated id matches 1 key in 65,536."""
     return writer_of(record) == reader_field(record[0], key)
 
 
 def writer_of(record: bytes) -> bytes:
-    """The key id in an encoded record, as long as it is there: which device wrote it."""
+    """Return the `reader` field of an encoded record."""
     return record[_READER_AT : _READER_AT + KEY_ID_BYTES]
 
 
 def key_id(log_key: bytes) -> bytes:
-    """The 4 bytes by which a record names the device that wrote it."""
+    """Return the 4-byte id by which wristband records name a device."""
     return hashlib.sha256(log_key).digest()[:KEY_ID_BYTES]
 
 
 def is_signed_by(sealed: bytes, log_key: bytes) -> bool:
-    """Whether the Ed25519 seal of these 106 bytes was made with the key whose public half is `log_key`."""
+    """Verify the Ed25519 signature of a 106-byte signed record against the public key `log_key`."""
     try:
         nacl.bindings.crypto_sign_open(sealed[RECORD_BYTES:] + RECORD_SIGNATURE_DOMAIN + sealed[:RECORD_BYTES], log_key)
     except nacl.exceptions.BadSignatureError:

@@ -1,6 +1,7 @@
-"""Every view that a device keeps, and which of them an entry of which lane and kind goes to.
+"""All views of one device, and the routing of log entries to them.
 
-One dispatch for whoever folds (a device, a start from the disk, the simulator): a new kind is a new line here.
+Running devices, start-up replay and the simulator all fold through :class:`DeviceViews`. A new view of control entries
+needs an attribute there and a row in `_CONTROL_FOLDS`.
 """
 
 from __future__ import annotations
@@ -8,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
+from typing import Final, NamedTuple
 
 from mesh.core.bundle_key import may_hold_card_key
-from mesh.core.certificate import VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.entries.catalogue import decode_catalogue
@@ -36,12 +38,14 @@ from mesh.views.wristbands.view import InternPool, WristbandsView
 
 
 class DeviceViews:
-    """What the merged logs mean, as far as they are held."""
+    """The state derived from all logs that a device stores.
+
+    Acknowledgements of `own_logs` are verified on arrival. That set is not copied, so the caller can add to it later.
+    """
 
     def __init__(
         self, root: VenueRoot, sharing: InternPool | None = None, *, own_logs: AbstractSet[bytes] = frozenset()
     ) -> None:
-        """`own_logs` are those that receipts are looked at for; the set is watched, not copied."""
         self.own_logs = own_logs
         self.trust = TrustView()
         self.cards = WristbandsView(self.trust, sharing)
@@ -50,8 +54,8 @@ class DeviceViews:
         self.devices = DevicesView(root)
         self.bundle_keys = BundleKeysView(self.trust)
         self.card_keys = BundleKeysView(self.trust, may_hold_card_key)
-        self.card_mac_key: Callable[[VenueConfig], bytes | None] = lambda document: document.card_mac_key
-        """The key for records on small chips, or None. A device sets what opens its box of it."""
+        self.card_mac_key: Callable[[VenueConfig], bytes | None] = lambda config: config.card_mac_key
+        """Hook that returns the MAC key for small chips, or None. A device replaces it to decrypt its own copy."""
         self.receipts = AcknowledgementsView(root, own_logs, self.trust)
         self.checks = OnlineChecksView(root, self.trust)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__)
@@ -63,26 +67,20 @@ class DeviceViews:
         self.vouchers = VouchersView(self.trust)
         self.open_bars = OpenBarsView()
         self.rules = RulesView()
-        self._published_by_managers: dict[int, Callable[[bytes, int, bytes, frozenset[Role], bytes], object]] = {
-            Kind.VENUE_CHANGE: self.venue.fold,
-            Kind.CATALOGUE: self.catalogue.fold,
-            Kind.STAFF: self.staff.fold,
-            Kind.STOCK: self.stock.fold,
-            Kind.BUNDLE_KEY: self.bundle_keys.fold,
-            Kind.CARD_KEY: self.card_keys.fold,
-        }
         self.cards.rules = self.money_rules
         self.cards.judged = self.cash.fold
         self.changing: AbstractContextManager[object] = nullcontext()
-        """Entered while entries are folded, and to look at several views at once. Who has threads puts a lock here."""
+        """Callers enter this to fold, or to read several views consistently. Threaded callers replace it with a
+        lock.
+        """
 
     def fold(self, run: EntryBatch, genesis: Genesis, contested_from: int | None) -> list[bytes]:
-        """Fold one run; returns the cards that have a conflict now and had none before.
+        """Add a batch of entries. Return the ids of the wristbands that have a new conflict.
 
-        `contested_from` is what the node says of this log so far (:attr:`mesh.replication.node.Node.untrusted_from`).
+        `contested_from` is the seq from which the log is untrusted (:attr:`mesh.replication.node.Node.untrusted_from`).
         """
         if run.first_seq == 0:
-            self.cards.open_log(run.log_id, genesis)  # which also tells the view of trust
+            self.cards.open_log(run.log_id, genesis)  # Also opens the log in `self.trust`.
             self.devices.add(genesis.certificate)
             self.ends.open_log(run.log_id, genesis)
             self.cash.open_log(run.log_id, genesis.certificate)
@@ -99,37 +97,58 @@ class DeviceViews:
         return []
 
     def money_rules(self) -> int:
-        """The rules of money that the event goes by."""
-        document = self.venue.document()
-        return RULES_INITIAL if document is None else document.rules
+        """Return the event's accounting rules version."""
+        config = self.venue.document()
+        return RULES_INITIAL if config is None else config.rules
 
     def contest(self, log_id: bytes, genesis: Genesis, from_seq: int) -> list[bytes]:
-        """Count nothing of a log from `from_seq` on; returns the cards that have a conflict now and had none before."""
+        """Distrust a log from `from_seq` on. Return the ids of the wristbands that have a new conflict."""
         self.cards.open_log(log_id, genesis)
         return self.cards.contest(log_id, from_seq)
 
-    def _fold_control(self, run: EntryBatch, genesis: Genesis) -> None:
-        for seq, (fields, identifier) in enumerate(zip(run.fields, run.ids, strict=True), run.first_seq):
-            body = fields[6]
-            assert isinstance(body, bytes)
-            match fields[5]:
-                case int(kind) if kind in self._published_by_managers:
-                    self._published_by_managers[kind](run.log_id, seq, identifier, genesis.certificate.roles, body)
-                case Kind.RECEIPT:
-                    self.receipts.fold(body, carrier=run.log_id)
-                case Kind.SUCCESSION:
-                    self.receipts.fold_succession(body)
-                case Kind.CHECK_ANSWER:
-                    self.checks.fold(body)
-                case Kind.FISCAL_MARK:
-                    self.fiscal_marks.fold(body)
-                case Kind.END:
-                    self.ends.fold(run.log_id, seq, identifier, genesis.certificate, body)
-                case Kind.RULES if genesis.certificate.roles & RULES_WRITERS:
-                    self.rules.fold(genesis.certificate, body)
-                case Kind.CARRIED:
-                    time_ms = fields[4]
-                    assert isinstance(time_ms, int)
-                    self.carried.fold(body, time_ms)
-                case Kind.DEVICE if Role.MANAGER in genesis.certificate.roles:
-                    self.devices.fold(body)
+    def _fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
+        for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+            if (fold := _CONTROL_FOLDS.get(kind)) is not None:
+                fold(self, _ControlEntry(batch.log_id, seq, entry_id, genesis.certificate, time_ms, body))
+
+
+class _ControlEntry(NamedTuple):
+    log_id: bytes
+    seq: int
+    id: bytes
+    author: DeviceCertificate
+    time_ms: int
+    body: bytes
+
+    @property
+    def with_roles(self) -> tuple[bytes, int, bytes, frozenset[Role], bytes]:
+        """The arguments for views that check the author's role and revocation cutoff themselves."""
+        return self.log_id, self.seq, self.id, self.author.roles, self.body
+
+
+def _fold_rules(views: DeviceViews, entry: _ControlEntry) -> None:
+    if entry.author.roles & RULES_WRITERS:
+        views.rules.fold(entry.author, entry.body)
+
+
+def _fold_device(views: DeviceViews, entry: _ControlEntry) -> None:
+    if Role.MANAGER in entry.author.roles:
+        views.devices.fold(entry.body)
+
+
+_CONTROL_FOLDS: Final[dict[int, Callable[[DeviceViews, _ControlEntry], object]]] = {
+    Kind.VENUE_CHANGE: lambda views, entry: views.venue.fold(*entry.with_roles),
+    Kind.CATALOGUE: lambda views, entry: views.catalogue.fold(*entry.with_roles),
+    Kind.STAFF: lambda views, entry: views.staff.fold(*entry.with_roles),
+    Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
+    Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
+    Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
+    Kind.RECEIPT: lambda views, entry: views.receipts.fold(entry.body, carrier=entry.log_id),
+    Kind.SUCCESSION: lambda views, entry: views.receipts.fold_succession(entry.body),
+    Kind.CHECK_ANSWER: lambda views, entry: views.checks.fold(entry.body),
+    Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
+    Kind.END: lambda views, entry: views.ends.fold(entry.log_id, entry.seq, entry.id, entry.author, entry.body),
+    Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms),
+    Kind.RULES: _fold_rules,
+    Kind.DEVICE: _fold_device,
+}

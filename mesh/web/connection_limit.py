@@ -1,4 +1,4 @@
-"""So many at once, and one more ends the one that has been there longest: a crowd costs itself, never the program."""
+"""Bound the number of concurrent connections by evicting the oldest, so that idle clients cannot lock others out."""
 
 from __future__ import annotations
 
@@ -10,16 +10,14 @@ import trio
 
 
 class ConnectionLimit:
-    """Connections of one kind."""
-
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, capacity: int) -> None:
+        self._capacity = capacity
         self._scopes: deque[trio.CancelScope] = deque()
 
     @contextmanager
     def slot(self, seconds: float) -> Iterator[trio.CancelScope]:
-        """Be one of them for so long; `trio.TooSlowError` once that is over, or one too many came."""
-        if len(self._scopes) >= self._most:
+        """Occupy a slot for the `with` block. Raise `trio.TooSlowError` after `seconds`, or on eviction."""
+        if len(self._scopes) >= self._capacity:
             self._scopes[0].cancel()
         with trio.fail_after(seconds) as scope:
             self._scopes.append(scope)

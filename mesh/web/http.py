@@ -1,7 +1,7 @@
-"""HTTP/1.1 over a trio stream, both ends: h11 does the protocol, this file carries the bytes and keeps the bounds.
+"""HTTP/1.1 client and server over a trio stream. h11 implements the protocol; this module adds I/O and limits.
 
-A body is refused by its announced length before any of it is read; without one, by what arrives. Deadlines are for
-silence, not for an exchange: over a weak line a large body takes minutes, and none of them is silent.
+An oversized body is rejected by its Content-Length before it is read, or else as soon as too much has arrived. Timeouts
+measure inactivity and not total duration, because a large body can take minutes over a slow link.
 """
 
 from __future__ import annotations
@@ -26,45 +26,41 @@ CBOR: Final = "application/cbor"
 JSON: Final = "application/json"
 _RECEIVE_BYTES: Final = 64 * 1024
 _SEND_BYTES: Final = 16 * 1024
-"""Sent at once: that the other end took so much is a sign of life."""
+"""Size of one write. Each completed write extends the inactivity timeout."""
 _QUERY_FIELDS_MAX: Final = 8
 _LINGER_S: Final = 2.0
-"""How long a refused body is read and thrown away, so that the client gets to read why it was refused."""
+"""Time spent discarding a rejected body, so that the client can read the error before the connection is reset."""
 
 
 class BadHttp(PeerError):
-    """The other end does not speak HTTP/1.1 as it should, or stopped in the middle."""
+    """The peer violated HTTP/1.1 or disconnected in the middle of a message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request with its whole body."""
-
     method: str
     path: str
     query: Mapping[str, str]
     body: bytes
     headers: Mapping[str, str] = field(default_factory=dict)
-    """By their names in lower case."""
+    """Header names are in lower case."""
 
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """One response with its whole body."""
-
     status: int
     content_type: str
     body: bytes
     allow: str = ""
-    """With status 405: the methods that there are."""
+    """The Allow header, for status 405."""
     busy_s: float = 0.0
-    """From the last byte of the request to the first of this: what a slow line is not to blame for."""
+    """The server's processing time, excluding transfer. It travels in the Server-Timing header."""
     headers: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class ProtocolSwitch:
-    """From here on the connection speaks another protocol: `speak` is given what came behind the request."""
+    """A handler's request to take over the connection. `run` receives any bytes that followed the HTTP request."""
 
     run: Callable[[bytes], Awaitable[None]]
 
@@ -81,19 +77,24 @@ async def serve_connection(
     body_bytes_max: int,
     reserve: Reserve = nullcontext,
 ) -> Callable[[], Awaitable[None]] | None:
-    """Answer requests on one connection until it ends, is idle for too long, or breaks a rule.
+    """Serve requests until the client disconnects, times out or violates the protocol. Call inside `ConnectionGuard`.
 
-    `refuse` makes the response to what never became a request. To be called inside
-    `mesh.shell.net.connection.ConnectionGuard`.
-    Where the connection is to speak another protocol, this returns what speaks it.
-    `reserve` is entered with the size of each request body before it is read, and exited when `handle` has returned.
+    Args:
+        stream: The connection. The caller closes it.
+        handle: Returns the response to a complete request.
+        refuse: Builds the response to a malformed or oversized request from a status and a reason.
+        body_bytes_max: The largest request body accepted.
+        reserve: Entered with the size of each body before it is read, and exited when `handle` has returned.
+
+    Returns:
+        A function that runs the new protocol if `handle` returned a :class:`ProtocolSwitch`, otherwise None.
     """
     connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HTTP_HEAD_BYTES_MAX)
     while True:
-        goes_on = await _serve_one(stream, connection, handle, refuse, body_bytes_max, reserve)
-        if isinstance(goes_on, ProtocolSwitch):
-            return partial(goes_on.run, connection.trailing_data[0])
-        if not goes_on:
+        keep_alive = await _serve_one(stream, connection, handle, refuse, body_bytes_max, reserve)
+        if isinstance(keep_alive, ProtocolSwitch):
+            return partial(keep_alive.run, connection.trailing_data[0])
+        if not keep_alive:
             return None
         connection.start_next_cycle()
 
@@ -106,7 +107,7 @@ async def _serve_one(
     body_bytes_max: int,
     reserve: Reserve,
 ) -> bool | ProtocolSwitch:
-    """One request and its response; True if another may follow."""
+    """Serve one request. Return True if the connection can be reused."""
     with_body = True
     try:
         with trio.fail_after(HTTP_IDLE_S_MAX):
@@ -115,14 +116,14 @@ async def _serve_one(
             return False
         with_body = head.method != b"HEAD"
         async with reserve(_body_bytes(head, body_bytes_max)):
-            with trio.fail_after(HTTP_SILENCE_S_MAX) as patience:
-                body = await _read_body(stream, connection, head, body_bytes_max, patience)
-            began = trio.current_time()
+            with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
+                body = await _read_body(stream, connection, head, body_bytes_max, idle_scope)
+            started = trio.current_time()
             response = await handle(_make_request(head, body))
             del body  # Its reservation ends here, and a slow client may take long to accept the response.
         if isinstance(response, ProtocolSwitch):
             return response
-        response = replace(response, busy_s=trio.current_time() - began)
+        response = replace(response, busy_s=trio.current_time() - started)
     except TooLarge as error:
         refusal = refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, str(error))
         await _send_response(stream, connection, refusal, with_body=with_body)
@@ -145,12 +146,12 @@ def _body_bytes(head: h11.Request, body_bytes_max: int) -> int:
 
 
 def _make_request(head: h11.Request, body: bytes) -> Request:
-    """HEAD asks for what GET would answer; only the body is left out (RFC 9110, 9.3.2)."""
+    """Build a `Request`. Handlers see HEAD as GET, and the response body is dropped later (RFC 9110, 9.3.2)."""
     try:
         url = urlsplit(head.target.decode("ascii"))
         query = dict(parse_qsl(url.query, keep_blank_values=True, max_num_fields=_QUERY_FIELDS_MAX))
     except ValueError as error:
-        raise BadHttp(f"its target is no address here ({error})") from error
+        raise BadHttp(f"invalid request target ({error})") from error
     method = head.method.decode("ascii")
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
     return Request("GET" if method == "HEAD" else method, url.path, query, body, headers)
@@ -159,9 +160,9 @@ def _make_request(head: h11.Request, body: bytes) -> Request:
 async def exchange(
     stream: trio.abc.Stream, connection: h11.Connection, request: Request, *, host: str, body_bytes_max: int
 ) -> Response:
-    """Client side: send one request and read its response whole, or raise a `PeerError` or a trio stream error.
+    """Send one request as a client, and return the complete response.
 
-    `trio.TooSlowError` comes after a silence, however long the exchange took before it.
+    Raise `PeerError` for an invalid or oversized response, `trio.TooSlowError` on inactivity, or a trio stream error.
     """
     headers = [("host", host), ("content-length", str(len(request.body))), *request.headers.items()]
     if request.body and "content-type" not in request.headers:
@@ -169,49 +170,49 @@ async def exchange(
     data = connection.send(h11.Request(method=request.method, target=request.path, headers=headers)) or b""
     data += connection.send(h11.Data(data=request.body)) or b""
     data += connection.send(h11.EndOfMessage()) or b""
-    outcome: Response | BadHttp | TooLarge | trio.BrokenResourceError | None = None
+    result: Response | BadHttp | TooLarge | trio.BrokenResourceError | None = None
     sent = trio.Event()
-    with trio.fail_after(HTTP_SILENCE_S_MAX) as patience:
+    with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
         async with trio.open_nursery() as nursery:
             # A server that refuses a body answers before it has read it all: send and read at the same time.
-            nursery.start_soon(_send_request, stream, data, sent, patience)
+            nursery.start_soon(_send_request, stream, data, sent, idle_scope)
             try:
-                outcome = await _read_response(stream, connection, body_bytes_max, patience)
+                result = await _read_response(stream, connection, body_bytes_max, idle_scope)
             except (BadHttp, TooLarge, trio.BrokenResourceError) as error:
-                outcome = error
+                result = error
             nursery.cancel_scope.cancel()
     if not sent.is_set():
         connection.send_failed()
-    if not isinstance(outcome, Response):
-        assert outcome is not None, "cancellation does not come this far"
-        raise outcome
-    return outcome
+    if not isinstance(result, Response):
+        assert result is not None, "cancellation does not come this far"
+        raise result
+    return result
 
 
-async def _send_request(stream: trio.abc.Stream, data: bytes, sent: trio.Event, patience: trio.CancelScope) -> None:
+async def _send_request(stream: trio.abc.Stream, data: bytes, sent: trio.Event, idle_scope: trio.CancelScope) -> None:
     try:
-        await _send(stream, data, patience)
+        await _send(stream, data, idle_scope)
     except (trio.BrokenResourceError, trio.ClosedResourceError):
-        return  # What the other end had to say about it is for the reader to find.
-    # The end of it may still be in this machine's buffers, and then the service has to book it.
-    _extend_deadline(patience, HTTP_REQUEST_S_MAX)
+        return  # The task that reads the response reports the failure.
+    # Allow extra time: the data may still be in local buffers, and the server has yet to process it.
+    _extend_deadline(idle_scope, HTTP_REQUEST_S_MAX)
     sent.set()
 
 
-async def _send(stream: trio.abc.Stream, data: bytes, patience: trio.CancelScope) -> None:
+async def _send(stream: trio.abc.Stream, data: bytes, idle_scope: trio.CancelScope) -> None:
     view = memoryview(data)
-    for at in range(0, len(data), _SEND_BYTES):
-        await stream.send_all(view[at : at + _SEND_BYTES])
-        _extend_deadline(patience, HTTP_SILENCE_S_MAX)
+    for offset in range(0, len(data), _SEND_BYTES):
+        await stream.send_all(view[offset : offset + _SEND_BYTES])
+        _extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
 
 
-def _extend_deadline(patience: trio.CancelScope, seconds: float) -> None:
-    """There was a sign of life: wait for so long from now on, or for as long as was to be waited anyway."""
-    patience.deadline = max(patience.deadline, trio.current_time() + seconds)
+def _extend_deadline(idle_scope: trio.CancelScope, seconds: float) -> None:
+    """Move the deadline to at least `seconds` from now."""
+    idle_scope.deadline = max(idle_scope.deadline, trio.current_time() + seconds)
 
 
 async def _read_response(
-    stream: trio.abc.Stream, connection: h11.Connection, body_bytes_max: int, patience: trio.CancelScope
+    stream: trio.abc.Stream, connection: h11.Connection, body_bytes_max: int, idle_scope: trio.CancelScope
 ) -> Response:
     try:
         head = await _next_event(stream, connection)
@@ -219,7 +220,7 @@ async def _read_response(
             head = await _next_event(stream, connection)
         if not isinstance(head, h11.Response):
             raise BadHttp("it broke off before it answered")
-        body = await _read_body(stream, connection, head, body_bytes_max, patience)
+        body = await _read_body(stream, connection, head, body_bytes_max, idle_scope)
     except h11.RemoteProtocolError as error:
         _, is_closed = connection.trailing_data
         raise BadHttp("it broke off" if is_closed else f"its answer is not HTTP: {error}") from error
@@ -229,23 +230,23 @@ async def _read_response(
 
 
 def _parse_server_timing(server_timing: str) -> float:
-    """Seconds from a header as :func:`_send_response` writes it (W3C Server Timing); 0 where it says nothing."""
+    """Return the total duration in a W3C Server-Timing header in seconds, or 0 if it has none."""
     _, _, milliseconds = server_timing.partition("total;dur=")
     return int(milliseconds) / 1000 if milliseconds.isascii() and milliseconds.isdecimal() else 0.0
 
 
 async def _next_event(
-    stream: trio.abc.Stream, connection: h11.Connection, at_once: int = HTTP_HEAD_BYTES_MAX
+    stream: trio.abc.Stream, connection: h11.Connection, receive_bytes: int = HTTP_HEAD_BYTES_MAX
 ) -> object:
-    """The next event of h11, or its PAUSED sentinel. h11 measures a head only while it is not complete."""
+    """Return h11's next event or PAUSED. Reads are small by default, because h11 bounds only incomplete headers."""
     while True:
         event = connection.next_event()
         if event is not h11.NEED_DATA:
             return event
         if connection.they_are_waiting_for_100_continue:
-            going_on = h11.InformationalResponse(status_code=HTTPStatus.CONTINUE, headers=[])
-            await stream.send_all(connection.send(going_on) or b"")
-        connection.receive_data(bytes(await stream.receive_some(at_once)))
+            interim = h11.InformationalResponse(status_code=HTTPStatus.CONTINUE, headers=[])
+            await stream.send_all(connection.send(interim) or b"")
+        connection.receive_data(bytes(await stream.receive_some(receive_bytes)))
 
 
 async def _read_body(
@@ -253,9 +254,9 @@ async def _read_body(
     connection: h11.Connection,
     head: h11.Request | h11.Response,
     body_bytes_max: int,
-    patience: trio.CancelScope,
+    idle_scope: trio.CancelScope,
 ) -> bytes:
-    """The whole body; whatever comes of it gives the other end more time."""
+    """Read the whole body, extending the timeout whenever data arrives."""
     for name, value in head.headers:
         if name == b"content-length" and int(value) > body_bytes_max:
             raise TooLarge(f"a body of {int(value)} bytes where at most {body_bytes_max} are allowed")
@@ -263,7 +264,7 @@ async def _read_body(
     while True:
         match await _next_event(stream, connection, _RECEIVE_BYTES):
             case h11.Data(data=data):
-                _extend_deadline(patience, HTTP_SILENCE_S_MAX)
+                _extend_deadline(idle_scope, HTTP_SILENCE_S_MAX)
                 body += data
                 if len(body) > body_bytes_max:
                     raise TooLarge(f"a body of more than the {body_bytes_max} bytes that are allowed")
@@ -290,8 +291,8 @@ async def _send_response(
     if with_body:
         data += connection.send(h11.Data(data=response.body)) or b""
     data += connection.send(h11.EndOfMessage()) or b""
-    with trio.fail_after(HTTP_SILENCE_S_MAX) as patience:
-        await _send(stream, data, patience)
+    with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
+        await _send(stream, data, idle_scope)
 
 
 async def _linger(stream: trio.abc.Stream) -> None:

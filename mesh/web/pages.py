@@ -1,6 +1,6 @@
-"""What every page of ours has in common: files from the package, headers that allow nothing from elsewhere, refusals.
+"""Static files, security headers and error responses shared by all web pages.
 
-Pages work without the internet, so each file comes from the program itself, and a browser is told to load no other.
+Pages must work offline, so every file ships in the package and the content security policy forbids other origins.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ _CONTENT_TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/jav
 
 
 STYLESHEET: Final = {"/look.css": "look.css"}
-"""The look of all pages, in this package."""
+"""The stylesheet of all pages, for ``load_files("mesh.web", STYLESHEET)``."""
 
 
 def load_files(package: str, names: Mapping[str, str]) -> dict[str, Response]:
-    """Answers by path, from the names of files in a package by path."""
-    found = {}
+    """Return a response for each URL path in `names`, which maps paths to the names of files in `package`."""
+    responses = {}
     for path, name in names.items():
         content_type = f"{_CONTENT_TYPES[name.rpartition('.')[2]]}; charset=utf-8"
         body = files(package).joinpath(name).read_bytes()
-        found[path] = Response(HTTPStatus.OK, content_type, body, headers=PAGE_HEADERS)
-    return found
+        responses[path] = Response(HTTPStatus.OK, content_type, body, headers=PAGE_HEADERS)
+    return responses
 
 
 def error_response(status: int, reason: str) -> Response:
-    """No, and why, in words for a person."""
+    """Return a plain-text error. The courier page recognises tapmesh errors by the prefix "Refused: "."""
     allow = "GET" if status == HTTPStatus.METHOD_NOT_ALLOWED else ""
     return Response(status, "text/plain; charset=utf-8", f"Refused: {reason}.\n".encode(), allow, headers=PAGE_HEADERS)

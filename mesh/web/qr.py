@@ -1,4 +1,4 @@
-"""QR codes for pages: on paper and on screens."""
+"""QR codes for printed and on-screen pages."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import segno
 
 
 def qr_svg(text: str, error: Literal["l", "m", "q"] = "m") -> str:
-    """An SVG element that is as large as its container; `error` is how much of the code may be damaged.
+    """Return a QR code as an SVG element that fills its container. `error` is the error correction level.
 
-    It brings the white around it (4 modules, ISO/IEC 18004, 9.1), because a page may be dark. Bytes are UTF-8, which
-    phones expect without being told.
+    The white quiet zone (4 modules, ISO/IEC 18004, 9.1) is included because a page may be dark. The text is encoded as
+    UTF-8, which phones assume by default.
     """
     code = segno.make(text, error=error, micro=False, encoding="utf-8")
     svg: str = code.svg_inline(border=4, light="#fff", omitsize=True)

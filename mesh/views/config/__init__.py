@@ -1,0 +1,1 @@
+"""The venue configuration, replicated as an Automerge CRDT document. Start with `document`."""

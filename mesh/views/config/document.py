@@ -1,19 +1,18 @@
-"""The venue document: what managers edit, also concurrently, and every device reads. Never money.
+"""The venue configuration ("venue document"), which managers edit concurrently and every device reads.
 
-Each VENUE_CHANGE entry carries one raw Automerge change. It is taken up when
+Each VENUE_CHANGE entry carries one Automerge change. The change is applied if
 
-* its author's genesis certificate has the role `manager`,
-* it is one plain change (:mod:`mesh.entries.automerge_change`) whose actor id is the log id of the entry,
+* its author is a manager;
+* it is well-formed (:mod:`mesh.entries.automerge_change`), and its actor id is the entry's log id;
+* at least one entry that carries it is not cut off by a revocation (:mod:`mesh.views.membership.trust`); and
+* it belongs to the causal closure of such changes (:mod:`mesh.views.config.causal_closure`).
 
-and it counts when some entry that carries it is not cut off by its author's revocation
-(:mod:`mesh.views.membership.trust`), and
-it belongs to the largest closed set of those (:mod:`mesh.views.config.causal_closure`). The document is the same on
-every device that holds the same entries, in whatever order they came. `digest` names its state: SHA-256 over its sorted
-heads.
+Devices that store the same entries therefore have the same configuration. It never contains balances.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -38,27 +37,27 @@ from mesh.views.membership.trust import TrustView
 
 @dataclass(frozen=True, slots=True)
 class VenueConfig:
-    """What a device needs to know about its venue. `zones` are sorted; `digest` is 32 bytes."""
+    """A venue's current settings. `zones` is sorted, and `digest` is the SHA-256 of the sorted Automerge heads."""
 
     name: str
     currency: Currency
     zones: tuple[str, ...]
     per_tap_cap_minor: int
     event: bytes
-    """4 bytes that every card record of this event carries."""
+    """The 4-byte event id in every wristband record."""
     card_id_key: bytes
-    """16 bytes; card ids in entries are hashes under this key, not chip serial numbers."""
+    """The 16-byte key under which chip serial numbers are hashed into wristband ids."""
     digest: bytes
     stated: ConfiguredLimits = DEFAULT_LIMITS
-    """What managers set of limits and caps; :attr:`limits` and :attr:`caps` are those that hold."""
+    """The limits that managers set explicitly. :attr:`limits` and :attr:`caps` fill in the defaults."""
     card_mac_key: bytes | None = None
-    """16 bytes under which records on small chips are sealed. None where the key is not in the document itself."""
+    """The 16-byte MAC key for small chips. Only older configurations contain the key itself."""
     rules: int = RULES_INITIAL
-    """The rules of money that this event goes by (mesh.views.membership.rules_version)."""
+    """The accounting rules version (:mod:`mesh.views.membership.rules_version`)."""
     card_key_id: bytes | None = None
-    """Names the key for small chips that devices which sell have in sealed boxes."""
+    """The id of the MAC key for small chips, which selling devices receive in CARD_KEY entries."""
     fiscal: FiscalCountry | None = None
-    """Whose fiscal API hears of each sale; None at most venues."""
+    """The country to whose fiscal API sales are reported; None if there is none, or this release does not know it."""
 
     @property
     def takes_small_chips(self) -> bool:
@@ -75,7 +74,7 @@ class VenueConfig:
 
 @dataclass(frozen=True, slots=True)
 class RefusedChange:
-    """An entry that counts for nothing in the document, for good."""
+    """A VENUE_CHANGE entry that is permanently invalid."""
 
     entry_id: bytes
     log_id: bytes
@@ -85,7 +84,7 @@ class RefusedChange:
 
 @dataclass(frozen=True, slots=True)
 class StrandedChange:
-    """An entry whose change does not count now; `missing` are hashes of changes that have not arrived."""
+    """An entry whose change is not currently applied. `missing` lists the hashes of its absent dependencies."""
 
     entry_id: bytes
     log_id: bytes
@@ -95,7 +94,7 @@ class StrandedChange:
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _EntryRef:
     entry_id: bytes
     log_id: bytes
     seq: int
@@ -103,61 +102,61 @@ class _Place:
 
 @dataclass(frozen=True, slots=True)
 class _State:
-    closed: CausalClosure
+    closure: CausalClosure
     document: VenueConfig | None
     problem: str | None
 
 
 class VenueConfigView:
-    """The fold. Folding an entry twice changes nothing; the answers are functions of the set of entries folded."""
+    """The configuration that results from a set of VENUE_CHANGE entries, evaluated lazily and cached."""
 
-    __slots__ = ("_changes", "_places", "_refused", "_state", "_trust", "_version")
+    __slots__ = ("_changes", "_entries", "_refused", "_state", "_trust", "_version")
 
     def __init__(self, trust: TrustView | None = None) -> None:
         self._trust = TrustView() if trust is None else trust
         self._version = self._trust.version
         self._changes: dict[bytes, Change] = {}
-        self._places: dict[bytes, set[_Place]] = {}
+        self._entries: dict[bytes, set[_EntryRef]] = {}
         self._refused: dict[bytes, RefusedChange] = {}
         self._state: _State | None = None
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
-        """Take up one VENUE_CHANGE entry. `roles` are those of the log's genesis certificate. Never raises."""
+        """Add a VENUE_CHANGE entry. `roles` come from the certificate in its log's genesis. Never raises."""
         try:
             change = _parse_authorised_change(log_id, roles, body)
         except PeerError as error:
             self._refused[entry_id] = RefusedChange(entry_id, log_id, seq, str(error))
             return
-        places, place = self._places.setdefault(change.hash, set()), _Place(entry_id, log_id, seq)
-        if place not in places:
-            # Also where the change is known: the entry that brought it before may have been cut off.
-            places.add(place)
+        entries, entry = self._entries.setdefault(change.hash, set()), _EntryRef(entry_id, log_id, seq)
+        if entry not in entries:
+            # Invalidate even for a known change: the entry that first carried it may have been cut off.
+            entries.add(entry)
             self._changes[change.hash] = change
             self._state = None
 
     def document(self) -> VenueConfig | None:
-        """The venue document, or None where none can be read: then :meth:`problem` says why."""
+        """Return the configuration, or None if there is no valid one. :meth:`problem` gives the reason."""
         return self._current().document
 
     def problem(self) -> str | None:
-        """Why there is no document, in words for people; None where there is one."""
+        """Return a message that explains why there is no configuration, or None if there is one."""
         return self._current().problem
 
     def changes(self) -> tuple[bytes, ...]:
-        """The raw changes that count, ancestors first: what :func:`make_change` edits."""
-        return tuple(change.raw for change in self._current().closed.order)
+        """Return the applied changes, encoded and in causal order, as `make_change` needs them."""
+        return tuple(change.raw for change in self._current().closure.order)
 
     def stranded(self) -> tuple[StrandedChange, ...]:
-        """Entries whose changes do not count now, by entry id. Their authors' devices issue them again."""
-        found = [
-            StrandedChange(place.entry_id, place.log_id, place.seq, why, self._missing(digest))
-            for digest, why in self._current().closed.stranded.items()
-            for place in self._places[digest]
+        """Return the entries that are not currently applied, ordered by id. Their authors can issue them again."""
+        changes = [
+            StrandedChange(entry.entry_id, entry.log_id, entry.seq, reason, self._missing(digest))
+            for digest, reason in self._current().closure.stranded.items()
+            for entry in self._entries[digest]
         ]
-        return tuple(sorted(found, key=lambda stranded: stranded.entry_id))
+        return tuple(sorted(changes, key=lambda stranded: stranded.entry_id))
 
     def refused(self) -> tuple[RefusedChange, ...]:
-        """Entries that can never count, by entry id."""
+        """Return the permanently invalid entries, ordered by id."""
         return tuple(self._refused[entry_id] for entry_id in sorted(self._refused))
 
     def _missing(self, digest: bytes) -> tuple[bytes, ...]:
@@ -171,15 +170,15 @@ class VenueConfigView:
         return self._state
 
     def _is_cut_off(self, digest: bytes) -> bool:
-        return all(self._trust.is_cut_off(p.log_id, p.seq, p.entry_id) for p in self._places[digest])
+        return all(self._trust.is_cut_off(entry.log_id, entry.seq, entry.entry_id) for entry in self._entries[digest])
 
 
 class NotAManager(PeerError):
-    """The author of a change may not edit the venue document."""
+    """The author of a change may not edit the venue configuration."""
 
 
 class WrongActor(PeerError):
-    """A change speaks for another author than the one who signed the entry."""
+    """A change's actor id is not the id of the log that contains it."""
 
 
 def _parse_authorised_change(log_id: bytes, roles: Collection[Role], body: bytes) -> Change:
@@ -194,47 +193,37 @@ def _parse_authorised_change(log_id: bytes, roles: Collection[Role], body: bytes
 
 
 def _evaluate(changes: dict[bytes, Change], cut_off: set[bytes], trust: TrustView) -> _State:
-    """Find the closed set that Automerge can apply. Each round takes one unreadable change out, so it ends."""
+    """Find the closure that Automerge can apply. Each retry excludes one unreadable change, so the loop terminates."""
     unreadable: set[bytes] = set()
     while True:
-        closed = causal_closure(changes, unreadable, cut_off, trust.author)
-        if not closed.order:
-            return _State(closed, None, "no venue document has arrived here yet")
-        raws = [change.raw for change in closed.order]
+        closure = causal_closure(changes, unreadable, cut_off, trust.author)
+        if not closure.order:
+            return _State(closure, None, "no venue document has arrived here yet")
+        encoded = [change.raw for change in closure.order]
         try:
-            fields = read_fields(load(raws))
+            fields = read_fields(load(encoded))
         except UnreadableChange:
-            unreadable.add(closed.order[_first_unreadable(raws)].hash)
+            unreadable.add(closure.order[_first_unreadable(encoded)].hash)
         except BadConfig as error:
-            return _State(closed, None, str(error))
+            return _State(closure, None, str(error))
         else:
-            return _State(closed, _make_config(closed, fields), None)
+            return _State(closure, _make_config(closure, fields), None)
 
 
-def _make_config(closed: CausalClosure, fields: ConfigFields) -> VenueConfig:
-    return VenueConfig(
-        name=fields.name,
-        currency=Currency(fields.currency, fields.exponent),
-        zones=fields.zones,
-        per_tap_cap_minor=fields.per_tap_cap_minor,
-        event=fields.event,
-        card_id_key=fields.card_id_key,
-        digest=hashlib.sha256(b"".join(closed.heads)).digest(),
-        stated=fields.limits,
-        card_mac_key=fields.card_mac_key,
-        rules=fields.rules,
-        card_key_id=fields.card_key_id,
-        fiscal=fields.fiscal,
-    )
+def _make_config(closure: CausalClosure, fields: ConfigFields) -> VenueConfig:
+    values = {field.name: getattr(fields, field.name) for field in dataclasses.fields(fields)}
+    values["currency"] = Currency(fields.currency, values.pop("exponent"))
+    values["stated"] = values.pop("limits")
+    return VenueConfig(digest=hashlib.sha256(b"".join(closure.heads)).digest(), **values)
 
 
-def _first_unreadable(raws: list[bytes]) -> int:
-    """Given that all of `raws` cannot be applied, return the index of a change after which a prefix no longer can."""
-    readable, broken = 0, len(raws)
+def _first_unreadable(encoded: list[bytes]) -> int:
+    """Bisect a history that fails to load, and return the index of a change that makes a loadable prefix fail."""
+    readable, broken = 0, len(encoded)
     while broken - readable > 1:
         middle = (readable + broken) // 2
         try:
-            load(raws[:middle])
+            load(encoded[:middle])
         except UnreadableChange:
             broken = middle
         else:

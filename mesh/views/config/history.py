@@ -1,4 +1,4 @@
-"""The history of the venue document: edits that lost to a concurrent edit, and zones that were removed. Pure.
+"""The history of the venue configuration: edits that lost to a concurrent edit, and zones that were removed.
 
 Automerge resolves concurrent writes to a field by operation counter, not by time, and its Python bindings do not
 expose the losing values. They are found by comparing the document before and after each change.
@@ -77,10 +77,10 @@ def lost_edits(changes: Sequence[bytes]) -> list[ReplacedValue]:
             continue
         if field.startswith(ZONE_PREFIX):
             # A lost removal leaves nothing in the document to overwrite, so any edit after the merge accepts it.
-            is_open = not any(writes.keys() <= known for known in ancestors)
+            is_unresolved = not any(writes.keys() <= known for known in ancestors)
         else:
-            is_open = _has_conflict(changes, field, current[field])
-        if is_open:
+            is_unresolved = _has_conflict(changes, field, current[field])
+        if is_unresolved:
             lost += [ReplacedValue(field, value, current.get(field)) for value in losers]
     return lost
 
@@ -110,7 +110,9 @@ def _latest_writes(
     for index, known in enumerate(ancestors):
         if index not in common:
             for write in differences(values_at(known), values_at(known | {index})):
-                concurrent = {at: value for at, value in latest.get(write.field, {}).items() if at not in known}
+                concurrent = {
+                    other: value for other, value in latest.get(write.field, {}).items() if other not in known
+                }
                 latest[write.field] = concurrent | {index: write.current}
     return latest
 

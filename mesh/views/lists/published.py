@@ -1,7 +1,7 @@
-"""Lists that managers publish whole: a new one takes the place of those that it names. Pure.
+"""A multi-value register for lists that managers publish whole. Each version names the versions that it replaces.
 
-Where two managers published at once neither list names the other's: until somebody publishes again, every device that
-holds both goes by the same one of them, the one with the smaller digest.
+Concurrent versions do not name each other. All devices then use the one with the smallest digest, until a manager
+publishes a version that replaces them all.
 """
 
 from __future__ import annotations
@@ -15,16 +15,14 @@ from mesh.views.membership.trust import TrustView
 
 
 class PublishedList(Protocol):
-    """One list."""
-
     @property
     def digest(self) -> bytes:
-        """SHA-256 of its entry's body, which names it."""
+        """The SHA-256 of the entry body."""
         ...
 
     @property
     def replaces(self) -> tuple[bytes, ...]:
-        """The digests of the lists that it takes the place of."""
+        """The digests of the versions that this one replaces."""
         ...
 
 
@@ -32,40 +30,47 @@ ListT = TypeVar("ListT", bound=PublishedList)
 
 
 class PublishedView(Generic[ListT]):
-    """The fold of the entries that publish lists of one kind, in any order."""
+    """All published versions of one kind of list."""
 
     def __init__(self, decode: Callable[[bytes], ListT], trust: TrustView) -> None:
         self._decode, self._trust = decode, trust
         self._lists: dict[bytes, tuple[ListT, set[tuple[bytes, int, bytes]]]] = {}
-        """By digest, with the places of the entries that publish it."""
+        """Each version by digest, with the (log id, seq, entry id) of the entries that published it."""
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
-        """Take up one entry; one that breaks a rule counts for nothing."""
+        """Add an entry. It is ignored if it is malformed or not from a manager."""
         if Role.MANAGER not in roles:
             return
         try:
-            found = self._decode(body)
+            version = self._decode(body)
         except PeerError:
             return
-        self._lists.setdefault(found.digest, (found, set()))[1].add((log_id, seq, entry_id))
+        self._lists.setdefault(version.digest, (version, set()))[1].add((log_id, seq, entry_id))
 
     def rivals(self) -> list[ListT]:
-        """The lists that no other one takes the place of, the one that holds first; usually one, or none."""
+        """Return the versions that are neither replaced nor revoked, the effective one first. Usually there is one."""
         lists = [
-            one for one, places in self._lists.values() if not all(self._trust.is_cut_off(*place) for place in places)
+            version
+            for version, entries in self._lists.values()
+            if not all(self._trust.is_cut_off(*entry) for entry in entries)
         ]
-        replaced = {digest for one in lists for digest in one.replaces}
-        return sorted((one for one in lists if one.digest not in replaced), key=lambda one: one.digest)
+        replaced = {digest for version in lists for digest in version.replaces}
+        return sorted(
+            (version for version in lists if version.digest not in replaced), key=lambda version: version.digest
+        )
 
     def current(self) -> ListT | None:
-        """The list that holds now; None where none was published."""
+        """Return the effective version, or None."""
         return next(iter(self.rivals()), None)
 
     def known(self) -> list[ListT]:
-        """Every list that was ever published here, those that hold first."""
-        return [*self.rivals(), *sorted((one for one, _ in self._lists.values()), key=lambda one: one.digest)]
+        """Return :meth:`rivals` followed by every version ever published."""
+        return [
+            *self.rivals(),
+            *sorted((version for version, _ in self._lists.values()), key=lambda version: version.digest),
+        ]
 
     def named(self, beginning: str) -> ListT | None:
-        """The list whose digest begins with these hexadecimal digits: one that a page still shows, for example."""
-        found = [one for digest, (one, _) in self._lists.items() if digest.hex().startswith(beginning)]
-        return found[0] if len(found) == 1 else None
+        """Return the only version whose hexadecimal digest has this prefix, or None."""
+        matches = [version for digest, (version, _) in self._lists.items() if digest.hex().startswith(beginning)]
+        return matches[0] if len(matches) == 1 else None

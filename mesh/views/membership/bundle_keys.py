@@ -1,11 +1,11 @@
-"""Who has a box of which key, and which bundle key is in use: a pure function of the entries and revocations held.
+"""The distribution and rotation of shared keys: the bundle key for courier phones, and the MAC key for small chips.
 
-* An entry counts when its author's genesis certificate has the role `manager`, and no revocation cuts it off.
-* A key is *exposed* once a device it was sealed for is revoked: it opens old bundles and protects no new one.
-* In use is the key with the highest generation that is not exposed. Where two managers rotated at once to the same
-  generation, the one with the smaller key id is used, at every device; the other stays readable.
+A manager publishes a key as one sealed *box* per device. Entries that a revocation cuts off are ignored.
 
-So of two rotations at one moment, of which one had not heard of a revocation, the one that had is used.
+* A key is *exposed* once any recipient is revoked. It still decrypts old data, but protects nothing new.
+* The current key is the unexposed one with the highest generation, with ties broken by the smallest key id.
+
+So if two managers rotate concurrently and only one knows of a revocation, all devices use that manager's key.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from mesh.views.membership.trust import TrustView
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _EntryRef:
     log_id: bytes
     seq: int
     entry_id: bytes
@@ -33,59 +33,58 @@ def _newest_first(name: KeyName) -> tuple[int, bytes]:
 
 
 class BundleKeysView:
-    """The fold of one kind of such keys. Folding an entry twice changes nothing."""
+    """The generations and recipients of one kind of shared key. `may_hold` selects the roles entitled to it."""
 
     def __init__(self, trust: TrustView, may_hold: Callable[[frozenset[Role]], bool] = may_hold_bundle_key) -> None:
-        """`may_hold` says for which roles a box is made."""
         self._trust = trust
         self._may_hold = may_hold
-        self._parts: dict[_Place, tuple[KeyName, dict[int, bytes]]] = {}
+        self._entries: dict[_EntryRef, tuple[KeyName, dict[int, bytes]]] = {}
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
-        """Take up one entry. `roles` are those of the log's genesis certificate. Never raises."""
+        """Add an entry. It is ignored if it is malformed or not from a manager."""
         if Role.MANAGER not in roles:
             return
         try:
             sealed = decode_sealed_keys(body)
         except PeerError:
             return
-        self._parts[_Place(log_id, seq, entry_id)] = (sealed.name, dict(sealed.boxes))
+        self._entries[_EntryRef(log_id, seq, entry_id)] = (sealed.name, dict(sealed.boxes))
 
     def current(self) -> KeyName | None:
-        """The key that new bundles are encrypted under; None where there is none, or the last one is exposed."""
+        """Return the key for new data, or None if there is no unexposed key."""
         revocations = self._trust.revocations
-        safe = [
+        unexposed = [
             name for name, serials in self._holders().items() if not any(serial in revocations for serial in serials)
         ]
-        return min(safe, key=_newest_first, default=None)
+        return min(unexposed, key=_newest_first, default=None)
 
     def names(self) -> list[KeyName]:
-        """Every key that counts, exposed or not, newest first."""
+        """Return all keys, including exposed ones, newest first."""
         return sorted(self._holders(), key=_newest_first)
 
     def generation(self) -> int:
-        """The highest generation that counts, exposed or not; 0 before the first."""
+        """Return the highest generation, including exposed keys, or 0 before the first key."""
         return max((name.generation for name in self._holders()), default=0)
 
     def boxes_for(self, serial: int) -> list[tuple[KeyName, bytes]]:
-        """Every box for one device, of all generations: what was encrypted once stays readable."""
-        found = {(name, boxes[serial]) for name, boxes in self._parts.values() if serial in boxes}
-        return sorted(found)
+        """Return a device's boxes of all generations, so that it can also decrypt old data."""
+        own_boxes = {(name, boxes[serial]) for name, boxes in self._entries.values() if serial in boxes}
+        return sorted(own_boxes)
 
     def without_box(self, name: KeyName, certificates: Iterable[DeviceCertificate]) -> list[DeviceCertificate]:
-        """The live devices among these that have no box of this key yet, by serial number."""
+        """Return the entitled devices that have no box of this key, ordered by serial number."""
         holders = self._holders().get(name, set())
-        lacking = [c for c in self.entitled(certificates) if c.serial not in holders]
+        lacking = [device for device in self.entitled(certificates) if device.serial not in holders]
         return sorted(lacking, key=lambda certificate: certificate.serial)
 
     def entitled(self, certificates: Iterable[DeviceCertificate]) -> list[DeviceCertificate]:
-        """The devices among these that a new key is sealed for: not revoked, and with the right role."""
+        """Return the devices that should receive a new key: those with a suitable role that are not revoked."""
         revocations = self._trust.revocations
-        return [c for c in certificates if c.serial not in revocations and self._may_hold(c.roles)]
+        return [device for device in certificates if device.serial not in revocations and self._may_hold(device.roles)]
 
     def _holders(self) -> dict[KeyName, set[int]]:
         holders: defaultdict[KeyName, set[int]] = defaultdict(set)
-        for place, (name, boxes) in self._parts.items():
-            if not self._trust.is_cut_off(place.log_id, place.seq, place.entry_id):
+        for entry, (name, boxes) in self._entries.items():
+            if not self._trust.is_cut_off(entry.log_id, entry.seq, entry.entry_id):
                 holders[name] |= boxes.keys()
         return dict(holders)

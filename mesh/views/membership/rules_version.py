@@ -1,18 +1,8 @@
-"""Which rules of money an event goes by, and which of its devices know them. Pure.
+"""The accounting rules version that each device supports (:mod:`mesh.entries.rules` lists the versions).
 
-A device counts by the rules that it knows, and an older one cannot be warned. So a new rule holds for an event as a
-whole, for all of its entries, as soon as the venue document says so; between logs there is no "from then on".
-
-| Rules | What is new |
-|---|---|
-| 1 | |
-| 2 | inside its cut, a revoked device's word counts, except against somebody else's
-(mesh.views.wristbands.uncorroborated) |
-
-A selling device says which rules it knows by an entry in its control log, and a gateway which the settlement service
-that it forwards to knows::
-
-    RULES body = [newest]
+An older device silently applies older rules, so a manager consults this view before raising the version in the venue
+configuration. The new version then applies to all entries of the event, because logs share no global order in which it
+could start.
 """
 
 from __future__ import annotations
@@ -25,13 +15,13 @@ from mesh.errors import PeerError
 
 
 class RulesView:
-    """The fold of RULES entries."""
+    """The highest version in each device's RULES entries."""
 
     def __init__(self) -> None:
         self._known: dict[int, int] = {}
 
     def fold(self, author: DeviceCertificate, body: bytes) -> None:
-        """Take up one entry; one that breaks a rule counts for nothing."""
+        """Add an entry. A malformed one is ignored."""
         try:
             newest = decode_rules(body)
         except PeerError:
@@ -39,10 +29,10 @@ class RulesView:
         self._known[author.serial] = max(newest, self.known(author.serial))
 
     def known(self, serial: int) -> int:
-        """The newest rules that a device is known to know."""
+        """Return the newest version that the device has reported, or `RULES_INITIAL`."""
         return self._known.get(serial, RULES_INITIAL)
 
     def behind(self, devices: Iterable[DeviceCertificate], rules: int) -> list[DeviceCertificate]:
-        """Those who count money, or forward it, among these and are not known to know these rules, by name."""
-        found = [device for device in devices if device.roles & RULES_WRITERS and self.known(device.serial) < rules]
-        return sorted(found, key=lambda device: (device.name, device.serial))
+        """Return the selling devices and gateways that have not reported support for `rules`, ordered by name."""
+        outdated = [device for device in devices if device.roles & RULES_WRITERS and self.known(device.serial) < rules]
+        return sorted(outdated, key=lambda device: (device.name, device.serial))

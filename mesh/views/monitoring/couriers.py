@@ -1,11 +1,6 @@
-"""Which phones carry what, and since when, as the devices say that they took it from. Pure.
+"""The courier phones that carry unsettled entries, according to the devices where they picked them up.
 
-::
-
-    CARRIED body = [phone(8), [[log_id(16), last_seq], ...]]       ordered by log id
-
-A phone has no key and signs nothing, so this is what somebody saw, for people who look for missing money. It proves
-nothing, and nothing is counted by it.
+Phones sign nothing, so this only helps operators to locate missing money. It never affects accounting.
 """
 
 from __future__ import annotations
@@ -20,44 +15,44 @@ from mesh.limits import CARRYING_PHONES_MAX
 
 @dataclass(frozen=True, slots=True)
 class PhoneInTransit:
-    """What a phone is known to have, and no receipt covers."""
+    """A phone, and the (log id, last seq) of each log of which it carries unsettled entries."""
 
     phone: bytes
     since_ms: int
-    """When the oldest of it was taken, by the clock of the device that said so."""
+    """The time of the oldest such pickup, by the reporting device's clock."""
     logs: tuple[tuple[bytes, int], ...]
 
 
 class PickupsView:
-    """The fold, in any order."""
+    """The pickups in CARRIED entries, for a bounded number of phones."""
 
     def __init__(self) -> None:
         self._phones: dict[bytes, dict[bytes, dict[int, int]]] = {}
-        """By phone and log: up to which seq it was said to have it, and when that was said first."""
+        """The earliest pickup time by phone, log id and last seq."""
 
     def fold(self, body: bytes, time_ms: int) -> None:
-        """Take up one entry; one that breaks a rule counts for nothing."""
+        """Add an entry. A malformed one is ignored."""
         try:
-            load = decode_pickup(body)
+            pickup = decode_pickup(body)
         except PeerError:
             return
-        logs = self._phones.setdefault(load.phone, {})
-        for log_id, seq in load.logs:
-            said = logs.setdefault(log_id, {})
-            said[seq] = min(time_ms, said.get(seq, time_ms))
+        logs = self._phones.setdefault(pickup.phone, {})
+        for log_id, seq in pickup.logs:
+            pickups = logs.setdefault(log_id, {})
+            pickups[seq] = min(time_ms, pickups.get(seq, time_ms))
         if len(self._phones) > CARRYING_PHONES_MAX:
             del self._phones[next(iter(self._phones))]
 
     def carrying(self, is_safe: Callable[[bytes, int], bool]) -> list[PhoneInTransit]:
-        """Who has what is not safe yet, longest first. `is_safe` says whether a receipt covers a log up to a seq."""
-        found = []
+        """Return the phones with unsettled entries, oldest first. `is_safe(log_id, seq)` is True if settled."""
+        in_transit = []
         for phone, logs in self._phones.items():
-            open_logs = {
-                log_id: {seq: time_ms for seq, time_ms in said.items() if not is_safe(log_id, seq)}
-                for log_id, said in logs.items()
+            unsettled = {
+                log_id: {seq: time_ms for seq, time_ms in pickups.items() if not is_safe(log_id, seq)}
+                for log_id, pickups in logs.items()
             }
-            times = [time_ms for said in open_logs.values() for time_ms in said.values()]
+            times = [time_ms for pickups in unsettled.values() for time_ms in pickups.values()]
             if times:
-                held = tuple(sorted((log_id, max(said)) for log_id, said in open_logs.items() if said))
-                found.append(PhoneInTransit(phone, min(times), held))
-        return sorted(found, key=lambda one: (one.since_ms, one.phone))
+                heads = tuple(sorted((log_id, max(pickups)) for log_id, pickups in unsettled.items() if pickups))
+                in_transit.append(PhoneInTransit(phone, min(times), heads))
+        return sorted(in_transit, key=lambda courier: (courier.since_ms, courier.phone))

@@ -1,11 +1,6 @@
-"""How fast the taps of a whole venue are, from the logs alone. Pure.
+"""Tap latency per reader and for the whole venue, from the LATENCY entries of selling devices.
 
-The fold keeps each LATENCY entry once, under its id, so neither order nor repetition matters. An entry counts if its
-author may sell and `counts` (:meth:`mesh.views.membership.trust.TrustView.counts`) says so when somebody asks.
-
-*The tail* is explained by whole taps: every entry brings the slowest of its taps with all its durations. Those that
-took as long as the venue's p99 or longer are in the tail. Each is put down to what it had most of beyond the usual: a
-cause of delay if one explains half of the excess, else the stage in which most of it lies.
+Entries are deduplicated by id. Trust is checked at query time: pass `TrustView.counts` as `counts`.
 """
 
 from __future__ import annotations
@@ -22,7 +17,7 @@ from mesh.entries.latency_body import LatencyBody, decode_latency
 from mesh.errors import PeerError
 
 IsTrusted: TypeAlias = Callable[[bytes, int, bytes], bool]
-"""Whether an entry counts, by log, seq and id."""
+"""A predicate on an entry's log id, seq and id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,20 +30,16 @@ class _LatencyEntry:
 
 @dataclass(frozen=True, slots=True)
 class ReaderLatency:
-    """One device's taps."""
-
     device: DeviceCertificate
     latency: LatencyStats
 
 
 class LatencyView:
-    """The fold."""
-
     def __init__(self) -> None:
         self._entries: dict[bytes, _LatencyEntry] = {}
 
     def fold(self, run: EntryBatch, genesis: Genesis) -> None:
-        """Take in a run of any lane; what is no latency, or breaks its rules, counts for nothing."""
+        """Add a batch of any lane. Other kinds of entry and malformed bodies are ignored."""
         if not genesis.certificate.roles & SELLING:
             return
         for seq, (fields, identifier) in enumerate(zip(run.fields, run.ids, strict=True), run.first_seq):
@@ -61,21 +52,23 @@ class LatencyView:
             self._entries[identifier] = _LatencyEntry(run.log_id, seq, genesis.certificate, body)
 
     def readers(self, counts: IsTrusted) -> list[ReaderLatency]:
-        """Each device that has measured taps, by name."""
-        found: dict[int, ReaderLatency] = {}
-        for held in self._counted(counts):
-            found.setdefault(held.device.serial, ReaderLatency(held.device, LatencyStats())).latency.add(held.body)
-        return sorted(found.values(), key=lambda one: (one.device.name, one.device.serial))
+        """Return the statistics of each device that has measured taps, ordered by name."""
+        by_serial: dict[int, ReaderLatency] = {}
+        for entry in self._trusted(counts):
+            by_serial.setdefault(entry.device.serial, ReaderLatency(entry.device, LatencyStats())).latency.add(
+                entry.body
+            )
+        return sorted(by_serial.values(), key=lambda reader: (reader.device.name, reader.device.serial))
 
     def venue(self, counts: IsTrusted) -> LatencyStats:
-        """Everybody's taps together."""
+        """Return the merged statistics of all devices."""
         venue = LatencyStats()
-        for held in self._counted(counts):
-            venue.add(held.body)
+        for entry in self._trusted(counts):
+            venue.add(entry.body)
         return venue
 
-    def _counted(self, counts: IsTrusted) -> Iterator[_LatencyEntry]:
-        # By id, so that what is shown does not depend on the order of arrival either.
-        for identifier, held in sorted(self._entries.items()):
-            if counts(held.log_id, held.seq, identifier):
-                yield held
+    def _trusted(self, counts: IsTrusted) -> Iterator[_LatencyEntry]:
+        # Sorted by id, so that the result does not depend on the order of arrival.
+        for identifier, entry in sorted(self._entries.items()):
+            if counts(entry.log_id, entry.seq, identifier):
+                yield entry

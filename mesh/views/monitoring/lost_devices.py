@@ -1,22 +1,15 @@
-"""What is left of devices that lost their disks: held, shown by wristbands, missing; each with its amount.
+"""Reconstruct the transactions of devices that lost their storage.
 
-Fed with every entry that is held, in any order; the answer is a pure function of that set. Per device:
+There are three sources, and the result depends only on the set of entries folded:
 
-* *Held*: its entries came back from peers and couriers. Nothing of them is lost.
-* *Shown*: a held tap has the record that it read, under the lost device's Ed25519 seal, and no held entry wrote that
-  record. So the write happened. A seal that does not verify, or that is not Ed25519, is *hearsay*: it is
-  counted and gives nothing. Records name their writer by 4 bytes only; the seal says which device it was.
-* Hearsay under a MAC, as small chips have it, is told with its amount, and gives nothing all the same: whichever reader
-  brought it here has the key, and could have made it up.
-* *Together*: several writes of a card lie in one hole (mesh.views.wristbands.gaps) and a record of this device is the
-last of
-  them. The total is exact; who made the others is not known. *Perhaps*: holes that end with another device's record,
-  where all writes but the last may have been this device's.
-* *Given up*: a shown record that its own device aborted; its amount is to be credited, not missed.
-* *Missing entries*: somebody knew of them (a later log of the same device, a receipt, a revocation's cut). Where a
-  receipt covers them, so does its sum.
-* What nobody knew of, and no wristband has shown since, cannot be listed. A device that cannot raise a balance can have
-  sold no more of it than the wristbands held when they were last seen here: that is the only bound.
+* Entries that had been replicated to peers and couriers survive intact.
+* Other readers' taps contain the wristband records that they read. If the lost device signed such a record and no
+  stored entry wrote it, the write is proven and its amount can be reconstructed (:mod:`mesh.views.wristbands.gaps`).
+  A MAC proves nothing, because the reader that reported it has the same key.
+* A later genesis of the device, a settlement acknowledgement or a revocation cutoff shows how long a log was. An
+  acknowledgement also gives the sum of its sales.
+
+Other taps cannot be listed. For a device that cannot credit wristbands, they are bounded by the last known balances.
 """
 
 from __future__ import annotations
@@ -41,15 +34,11 @@ from mesh.views.wristbands.view import WristbandsView
 
 
 class EntryLocation(NamedTuple):
-    """Where an entry is."""
-
     log_id: bytes
     seq: int
 
 
 class OperationTotal(NamedTuple):
-    """Taps of one operation, and their amount in minor units."""
-
     operation: Operation
     taps: int
     amount_minor: int
@@ -57,42 +46,42 @@ class OperationTotal(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WitnessedGap:
-    """A hole in a card's chain, closed by a record that a wristband showed to another reader."""
+    """A gap in the history of the wristband `card`, ending in a signed record that another reader read."""
 
     card: bytes
     gap: Gap
     writer: int
-    """Serial number of the device whose seal is on the record that ends the hole."""
+    """The serial number of the record's signer."""
     shown_in: EntryLocation
-    """The tap that holds that record as read; of several the smallest."""
+    """The tap that read the record; the lowest location if there are several."""
     is_given_up: bool
 
 
 @dataclass(frozen=True, slots=True)
 class UnverifiedRecord:
-    """A record that claims a lost device as its writer, without a seal that proves it."""
+    """A record that names a lost device as its writer, without a valid signature."""
 
     card: bytes
     shown_in: EntryLocation
     said: Gap | None = None
-    """What a record under a MAC says was written; None where a signature that should be there does not hold."""
+    """The gap that a record with a MAC implies; None for a record with a bad signature."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
-    """What is left of one log of a lost device."""
+    """The surviving part of a lost device's log."""
 
     log_id: bytes
     serial: int
     lane: Lane | None
-    """None where not even its genesis is held."""
+    """None if even the genesis is missing."""
     entries: int
     known_entries: int
-    """How many there were, as far as anybody said."""
+    """The number of entries that the log is known to have had."""
     first_time_ms: int | None
     last_time_ms: int | None
     missing_sales_minor: int | None
-    """Sales less voids of the missing entries, where a receipt covers them all; None where nobody says."""
+    """Sales minus voids in the missing entries; None unless an acknowledgement covers them all."""
 
     @property
     def missing(self) -> int:
@@ -101,22 +90,27 @@ class RecoveredLog:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryReport:
-    """Everything that is known here about what some devices wrote."""
+    """Everything known about the transactions of some lost devices."""
 
     devices: tuple[DeviceCertificate, ...]
     revoked: frozenset[int]
-    """Serials whose keys the venue does not trust any more: a seal may be of whoever has the disk."""
+    """The revoked serials. Their signatures may have been made by whoever has the disk."""
     logs: tuple[RecoveredLog, ...]
     held: tuple[OperationTotal, ...]
+    """Taps whose entries are stored."""
     not_counted: tuple[OperationTotal, ...]
-    """Of those held: contested, outside a cut, aborted, or a second entry for money already posted."""
+    """The subset of `held` that is untrusted, aborted or duplicated."""
     shown: tuple[WitnessedGap, ...]
+    """Single missing writes, with exact amounts."""
     together: tuple[WitnessedGap, ...]
+    """Gaps of several writes that end with a lost device's record. The total is exact, the other writers unknown."""
     perhaps: tuple[WitnessedGap, ...]
+    """Gaps of several writes that end with another device's record. A lost device may have made the earlier ones."""
     given_up: tuple[WitnessedGap, ...]
+    """Writes that their device aborted. Their amounts are owed to the guests."""
     hearsay: tuple[UnverifiedRecord, ...]
     unseen_sales_minor_max: int | None
-    """See the module's docstring; None for a device that may raise balances: then nothing bounds it."""
+    """Upper bound on the sales that left no trace; None if a device could credit wristbands."""
 
 
 @dataclass(slots=True)
@@ -129,30 +123,30 @@ class _Log:
 
 
 class RecoveryView:
-    """The fold. `cards` and `devices` see the same entries, before :meth:`recover` is asked."""
+    """Evidence about lost entries. Fold the same entries into `cards` and `devices` before calling :meth:`recover`."""
 
     def __init__(self, cards: WristbandsView, devices: DevicesView, root: VenueRoot) -> None:
-        self._cards = cards
+        self._wristbands = cards
         self._devices = devices
         self._root = root
         self._logs: dict[bytes, _Log] = {}
         self._written: set[bytes] = set()
         self._witnesses: dict[bytes, dict[bytes, EntryLocation]] = {}
-        """By hash of a record that no held tap wrote: its bytes and seal as they were read, and where."""
+        """For each record that no stored tap wrote, by hash prefix: the bytes as read, and the tap that read them."""
         self._aborted: defaultdict[bytes, set[bytes]] = defaultdict(set)
-        """By hash of a record: log keys of devices that gave it up."""
-        self._receipts: defaultdict[bytes, list[tuple[Acknowledgement, bytes]]] = defaultdict(list)
+        """The log keys of the devices that aborted a record, by its hash prefix."""
+        self._acknowledgements: defaultdict[bytes, list[tuple[Acknowledgement, bytes]]] = defaultdict(list)
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
-        """Say who writes a log, before anything of it is folded."""
+        """Register a log's author. Call this before folding any of its entries."""
         self._devices.add(genesis.certificate)
         if log_id not in self._logs:
             self._logs[log_id] = _Log(genesis, author_of(genesis.certificate), [])
 
     def fold(self, run: EntryBatch) -> None:
-        """Take in a run of an opened log."""
+        """Add a batch of an opened log."""
         log = self._logs[run.log_id]
         log.spans.append((run.first_seq, run.last_seq))
         times = [fields[4] for fields in run.fields]
@@ -167,24 +161,24 @@ class RecoveryView:
             case Lane.CONTROL:
                 for fields in run.fields:
                     if fields[5] == Kind.RECEIPT:
-                        self._fold_receipt(fields)
+                        self._fold_acknowledgement(fields)
             case Lane.TELEMETRY:
                 pass
 
-    def _fold_taps(self, run: EntryBatch, author: LogAuthor) -> None:
-        taps = [fields for fields in run.fields if fields[5] == Kind.TAP]
+    def _fold_taps(self, batch: EntryBatch, author: LogAuthor) -> None:
+        taps = [fields for fields in batch.fields if fields[5] == Kind.TAP]
         decoded = decode_taps([fields[6] for fields in taps])
-        for fields, values, found in zip(taps, decoded, validate_taps(decoded, author), strict=True):
-            if isinstance(found, TapRejection):
+        for fields, values, result in zip(taps, decoded, validate_taps(decoded, author), strict=True):
+            if isinstance(result, TapRejection):
                 continue
-            assert values is not None, "what cannot be read is refused"
+            assert values is not None, "an undecodable body is rejected"
             witness, written = values[3], record_hash(values[4])[:HASH_PREFIX_BYTES]
             self._written.add(written)
             self._witnesses.pop(written, None)
-            consumed = found[1] if isinstance(found, tuple) else found.consumed
+            consumed = result[1] if isinstance(result, tuple) else result.consumed
             if witness and consumed not in self._written:
-                place, places = EntryLocation(run.log_id, fields[2]), self._witnesses.setdefault(consumed, {})
-                places[witness] = min(place, places.get(witness, place))
+                location, locations = EntryLocation(batch.log_id, fields[2]), self._witnesses.setdefault(consumed, {})
+                locations[witness] = min(location, locations.get(witness, location))
 
     def _fold_abort(self, body: bytes, author: LogAuthor) -> None:
         try:
@@ -192,105 +186,105 @@ class RecoveryView:
         except PeerError:
             return
 
-    def _fold_receipt(self, fields: Fields) -> None:
+    def _fold_acknowledgement(self, fields: Fields) -> None:
         try:
-            receipt = decode_acknowledgement(fields[6])
+            acknowledgement = decode_acknowledgement(fields[6])
         except PeerError:
             return
-        self._receipts[receipt.log_id].append((receipt, fields[6]))
+        self._acknowledgements[acknowledgement.log_id].append((acknowledgement, fields[6]))
 
-    # -- Asking ----------------------------------------------------------------------------------------------------
+    # -- Queries ---------------------------------------------------------------------------------------------------
 
     def recover(self, serials: Collection[int]) -> RecoveryReport:
-        """What is known of the devices with these serial numbers."""
-        certificates = [c for c in self._devices.all() if c.serial in serials]
-        shown, hearsay = self._shown(frozenset(serials))
-        own = [one for one in shown if one.writer in serials]
-        missed = [one for one in own if not one.is_given_up]
-        held, not_counted = self._taps_of(frozenset(serials))
+        """Build the report for the devices with these serial numbers."""
+        certificates = [device for device in self._devices.all() if device.serial in serials]
+        witnessed, unverified = self._find_gaps(frozenset(serials))
+        own = [write for write in witnessed if write.writer in serials]
+        missed = [write for write in own if not write.is_given_up]
+        stored, invalid = self._tap_totals(frozenset(serials))
         sells_only = all(Role.TILL not in certificate.roles for certificate in certificates)
         return RecoveryReport(
             devices=tuple(certificates),
-            revoked=frozenset(s for s in serials if s in self._cards.trust.revocations),
-            logs=tuple(self._logs_left(frozenset(serials))),
-            held=held,
-            not_counted=not_counted,
-            shown=tuple(one for one in missed if one.gap.writes == 1),
-            together=tuple(one for one in missed if one.gap.writes > 1),
-            perhaps=tuple(one for one in shown if one.writer not in serials and one.gap.writes > 1),
-            given_up=tuple(one for one in own if one.is_given_up),
-            hearsay=hearsay,
-            unseen_sales_minor_max=self._on_wristbands() if certificates and sells_only else None,
+            revoked=frozenset(serial for serial in serials if serial in self._wristbands.trust.revocations),
+            logs=tuple(self._recover_logs(frozenset(serials))),
+            held=stored,
+            not_counted=invalid,
+            shown=tuple(write for write in missed if write.gap.writes == 1),
+            together=tuple(write for write in missed if write.gap.writes > 1),
+            perhaps=tuple(write for write in witnessed if write.writer not in serials and write.gap.writes > 1),
+            given_up=tuple(write for write in own if write.is_given_up),
+            hearsay=unverified,
+            unseen_sales_minor_max=self._total_balance() if certificates and sells_only else None,
         )
 
     def all_shown(self) -> tuple[WitnessedGap, ...]:
-        """Every hole of every card that a sealed record closes, whoever wrote that record; by card and seq."""
-        return self._shown(frozenset())[0]
+        """Return every gap that ends in a record signed by any device, ordered by wristband and seq."""
+        return self._find_gaps(frozenset())[0]
 
-    def _sealed(self) -> dict[bytes, tuple[bytes, DeviceCertificate, EntryLocation]]:
-        """Records that nobody held here wrote and that a device of this venue sealed, by hash."""
-        found = {}
-        for hashed, places in self._witnesses.items():
-            sealed = [(place, data, self._devices.sealer(data)) for data, place in places.items()]
-            proven = [(place, data, sealer) for place, data, sealer in sealed if sealer is not None]
+    def _signed_records(self) -> dict[bytes, tuple[bytes, DeviceCertificate, EntryLocation]]:
+        """Return the correctly signed records that no stored tap wrote, by hash prefix."""
+        records = {}
+        for hashed, locations in self._witnesses.items():
+            candidates = [(location, data, self._devices.sealer(data)) for data, location in locations.items()]
+            proven = [(location, data, signer) for location, data, signer in candidates if signer is not None]
             if proven:
-                place, data, sealer = min(proven, key=lambda one: (one[0], one[1]))
-                found[hashed] = (data, sealer, place)
-        return found
+                location, data, signer = min(proven, key=lambda item: (item[0], item[1]))
+                records[hashed] = (data, signer, location)
+        return records
 
-    def _shown(self, serials: frozenset[int]) -> tuple[tuple[WitnessedGap, ...], tuple[UnverifiedRecord, ...]]:
-        sealed = self._sealed()
-        claimed = {device_key_id(c) for c in self._devices.all() if c.serial in serials}
-        by_card: defaultdict[bytes, list[bytes]] = defaultdict(list)
-        hearsay = []
-        for hashed, places in self._witnesses.items():
-            witness, place = min(places.items(), key=lambda item: item[1])
-            card = decode_record(witness[:RECORD_BYTES]).card
-            if hashed in sealed:
-                by_card[card].append(hashed)
+    def _find_gaps(self, serials: frozenset[int]) -> tuple[tuple[WitnessedGap, ...], tuple[UnverifiedRecord, ...]]:
+        signed = self._signed_records()
+        claimed = {device_key_id(device) for device in self._devices.all() if device.serial in serials}
+        by_wristband: defaultdict[bytes, list[bytes]] = defaultdict(list)
+        unverified = []
+        for hashed, locations in self._witnesses.items():
+            witness, location = min(locations.items(), key=lambda item: item[1])
+            wristband = decode_record(witness[:RECORD_BYTES]).card
+            if hashed in signed:
+                by_wristband[wristband].append(hashed)
             elif any(is_writer(witness, key) for key in claimed):
-                hearsay.append(UnverifiedRecord(card, place, self._said(witness)))
-        shown = []
-        for card, hashes in by_card.items():
-            known = self._known(card, (sealed[hashed][0] for hashed in hashes))
+                unverified.append(UnverifiedRecord(wristband, location, self._claimed_gap(witness)))
+        witnessed = []
+        for wristband, hashes in by_wristband.items():
+            known = self._known_records(wristband, (signed[hashed][0] for hashed in hashes))
             for hashed in hashes:
-                data, sealer, place = sealed[hashed]
+                data, signer, location = signed[hashed]
                 gap = gap_ending_at(known_record(decode_record(data[:RECORD_BYTES])), known)
-                given_up = sealer.log_key in self._aborted.get(hashed, ())
-                shown.append(WitnessedGap(card, gap, sealer.serial, place, given_up))
-        ordered = sorted(shown, key=lambda one: (one.card, one.gap.last_seq, one.shown_in))
-        return tuple(ordered), tuple(sorted(hearsay, key=lambda one: (one.card, one.shown_in)))
+                is_aborted = signer.log_key in self._aborted.get(hashed, ())
+                witnessed.append(WitnessedGap(wristband, gap, signer.serial, location, is_aborted))
+        ordered = sorted(witnessed, key=lambda write: (write.card, write.gap.last_seq, write.shown_in))
+        return tuple(ordered), tuple(sorted(unverified, key=lambda write: (write.card, write.shown_in)))
 
-    def _said(self, witness: bytes) -> Gap | None:
-        """The hole that a record under a MAC would close, if it were true; others of its card may lie in it too."""
+    def _claimed_gap(self, witness: bytes) -> Gap | None:
+        """Return the gap that a record with a MAC implies. It may span other such records of the same wristband."""
         if witness[0] != PACKED_VERSION:
             return None
         record = decode_record(witness[:RECORD_BYTES])
-        return gap_ending_at(known_record(record), self._known(record.card))
+        return gap_ending_at(known_record(record), self._known_records(record.card))
 
-    def _known(self, card: bytes, sealed: Iterable[bytes] = ()) -> list[KnownRecord]:
-        """Every record of a card that a held tap wrote, and these."""
-        taps = self._cards.taps(card)
-        records = [written for fact, written in taps if fact.operation != MOVED_AWAY]
-        records += [data[:RECORD_BYTES] for data in sealed]
+    def _known_records(self, wristband: bytes, signed: Iterable[bytes] = ()) -> list[KnownRecord]:
+        """Return the wristband's records that stored taps wrote, plus those in `signed`."""
+        taps = self._wristbands.taps(wristband)
+        records = [written for txn, written in taps if txn.operation != MOVED_AWAY]
+        records += [data[:RECORD_BYTES] for data in signed]
         return [known_record(decode_record(record)) for record in set(records)]
 
-    def _on_wristbands(self) -> int:
-        return sum(balance_last_seen(self._known(card)) for card in self._cards.cards())
+    def _total_balance(self) -> int:
+        return sum(balance_last_seen(self._known_records(wristband)) for wristband in self._wristbands.cards())
 
-    def _taps_of(self, serials: frozenset[int]) -> tuple[tuple[OperationTotal, ...], tuple[OperationTotal, ...]]:
-        numbers = {number for number, log_id in self._cards.log_ids().items() if self._serial(log_id) in serials}
-        held: defaultdict[int, list[int]] = defaultdict(list)
-        not_counted: defaultdict[int, list[int]] = defaultdict(list)
-        for card in self._cards.cards():
-            taps = self._cards.taps(card)
-            facts = {fact for fact, _ in taps if fact.log in numbers and fact.operation != MOVED_AWAY}
-            uncounted = set(self._cards.account(card).uncounted) if facts else set()
-            for fact in facts:
-                held[fact.named_operation].append(fact.amount_minor)
-                if fact in uncounted:
-                    not_counted[fact.named_operation].append(fact.amount_minor)
-        return _operation_totals(held), _operation_totals(not_counted)
+    def _tap_totals(self, serials: frozenset[int]) -> tuple[tuple[OperationTotal, ...], tuple[OperationTotal, ...]]:
+        numbers = {number for number, log_id in self._wristbands.log_ids().items() if self._serial(log_id) in serials}
+        stored: defaultdict[int, list[int]] = defaultdict(list)
+        invalid: defaultdict[int, list[int]] = defaultdict(list)
+        for wristband in self._wristbands.cards():
+            taps = self._wristbands.taps(wristband)
+            transactions = {txn for txn, _ in taps if txn.log in numbers and txn.operation != MOVED_AWAY}
+            uncounted = set(self._wristbands.account(wristband).uncounted) if transactions else set()
+            for txn in transactions:
+                stored[txn.named_operation].append(txn.amount_minor)
+                if txn in uncounted:
+                    invalid[txn.named_operation].append(txn.amount_minor)
+        return _operation_totals(stored), _operation_totals(invalid)
 
     def _serial(self, log_id: bytes) -> int | None:
         log = self._logs.get(log_id)
@@ -298,15 +292,17 @@ class RecoveryView:
 
     # -- Logs ------------------------------------------------------------------------------------------------------
 
-    def _logs_left(self, serials: frozenset[int]) -> list[RecoveredLog]:
+    def _recover_logs(self, serials: frozenset[int]) -> list[RecoveredLog]:
         heads: dict[bytes, tuple[int, int]] = {}
-        """By log: whose it is, and the highest seq that anybody named."""
-        for serial, log_id, seq in self._named(serials):
+        """The author's serial and the highest known seq, by log id."""
+        for serial, log_id, seq in self._known_lengths(serials):
             heads[log_id] = (serial, max(seq, heads.get(log_id, (0, -1))[1]))
-        return [self._log_left(log_id, serial, seq) for log_id, (serial, seq) in sorted(heads.items())]
+        return [self._recover_log(log_id, serial, seq) for log_id, (serial, seq) in sorted(heads.items())]
 
-    def _named(self, serials: frozenset[int]) -> Iterable[tuple[int, bytes, int]]:
-        """(serial, log, seq): this device's log reached at least this seq. No reader is heard about another's log."""
+    def _known_lengths(self, serials: frozenset[int]) -> Iterable[tuple[int, bytes, int]]:
+        """Yield (serial, log id, seq) for each lower bound on a log's head. A device can attest only to its own
+        logs.
+        """
         for log_id, log in self._logs.items():
             serial = log.genesis.certificate.serial
             if serial not in serials:
@@ -315,28 +311,30 @@ class RecoveryView:
             for head in log.genesis.known_heads:
                 if head.log_id not in self._logs or self._logs[head.log_id].author.log_key == log.author.log_key:
                     yield serial, head.log_id, head.seq
-            receipt = self._receipt(log_id)
-            if receipt is not None:
-                yield serial, log_id, receipt.head_seq
-        revocations = self._cards.trust.revocations
+            acknowledgement = self._best_acknowledgement(log_id)
+            if acknowledgement is not None:
+                yield serial, log_id, acknowledgement.head_seq
+        revocations = self._wristbands.trust.revocations
         for serial in serials:
             for statement in revocations.holding(serial):
-                for log_id, place in statement.cut.items():
+                for log_id, cutoff in statement.cut.items():
                     if self._serial(log_id) in (None, serial):
-                        yield serial, log_id, place.seq
+                        yield serial, log_id, cutoff.seq
 
-    def _receipt(self, log_id: bytes) -> Acknowledgement | None:
-        """The receipt that covers most of a log, by a settlement service whose key is still trusted."""
-        for receipt, data in sorted(self._receipts.get(log_id, ()), key=lambda one: (-one[0].head_seq, one[1])):
+    def _best_acknowledgement(self, log_id: bytes) -> Acknowledgement | None:
+        """Return the log's highest valid acknowledgement from an unrevoked settlement service."""
+        for acknowledgement, data in sorted(
+            self._acknowledgements.get(log_id, ()), key=lambda item: (-item[0].head_seq, item[1])
+        ):
             try:
                 signer = verify_acknowledgement(data, self._root).signer
             except PeerError:
                 continue
-            if signer.serial not in self._cards.trust.revocations:
-                return receipt
+            if signer.serial not in self._wristbands.trust.revocations:
+                return acknowledgement
         return None
 
-    def _log_left(self, log_id: bytes, serial: int, known_to: int) -> RecoveredLog:
+    def _recover_log(self, log_id: bytes, serial: int, known_to: int) -> RecoveredLog:
         log = self._logs.get(log_id)
         if log is None:
             return RecoveredLog(log_id, serial, None, 0, known_to + 1, None, None, None)
@@ -346,28 +344,34 @@ class RecoveryView:
         return RecoveredLog(log_id, serial, log.genesis.lane, entries, known_to + 1, *times, missing_sales)
 
     def _missing_sales(self, log_id: bytes, known_to: int) -> int | None:
-        """A receipt's sum less what is held, where it covers all of a log that never forked."""
-        receipt = self._receipt(log_id)
-        if receipt is None or receipt.head_seq != known_to or receipt.count != known_to + 1:
+        """Return acknowledged minus stored sales, if the acknowledgement covers the whole log and it never forked."""
+        acknowledgement = self._best_acknowledgement(log_id)
+        if acknowledgement is None or acknowledgement.head_seq != known_to or acknowledgement.count != known_to + 1:
             return None
-        (number,) = (number for number, known in self._cards.log_ids().items() if known == log_id)
+        (number,) = (number for number, known in self._wristbands.log_ids().items() if known == log_id)
         signs = {Operation.SALE: 1, Operation.VOID: -1}
-        facts = {fact for card in self._cards.cards() for fact, _ in self._cards.taps(card) if fact.log == number}
-        held = sum(signs.get(fact.named_operation, 0) * fact.amount_minor for fact in facts)
-        return receipt.sum_minor - held if receipt.sum_minor >= held else None
+        transactions = {
+            txn
+            for wristband in self._wristbands.cards()
+            for txn, _ in self._wristbands.taps(wristband)
+            if txn.log == number
+        }
+        stored = sum(signs.get(txn.named_operation, 0) * txn.amount_minor for txn in transactions)
+        return acknowledgement.sum_minor - stored if acknowledgement.sum_minor >= stored else None
 
 
 def device_key_id(certificate: DeviceCertificate) -> bytes:
-    """The 4 bytes by which records name this device."""
     return author_of(certificate).key_id
 
 
 def _operation_totals(amounts: dict[int, list[int]]) -> tuple[OperationTotal, ...]:
-    return tuple(OperationTotal(Operation(operation), len(of), sum(of)) for operation, of in sorted(amounts.items()))
+    return tuple(
+        OperationTotal(Operation(operation), len(values), sum(values)) for operation, values in sorted(amounts.items())
+    )
 
 
 def _count_distinct_seqs(spans: Iterable[tuple[int, int]]) -> int:
-    """How many seqs lie in these spans, each counted once."""
+    """Return the size of the union of these inclusive ranges."""
     total, end = 0, -1
     for first, last in sorted(spans):
         total += max(0, last - max(first, end + 1) + 1)

@@ -42,7 +42,7 @@ class Subtotal:
 
 @dataclass(frozen=True, slots=True)
 class MoneyAtRisk:
-    """What would be lost with some entries of one device."""
+    """The money records that would be lost with a range of one device's entries."""
 
     entries: int = 0
     sums: tuple[tuple[Operation, Subtotal], ...] = ()
@@ -56,17 +56,17 @@ class MoneyAtRisk:
 
     @property
     def taps(self) -> int:
-        return sum(one.count for _, one in self.sums)
+        return sum(subtotal.count for _, subtotal in self.sums)
 
     @property
     def has_money(self) -> bool:
-        """Whether the ledger needs any of these entries. This can be true while `amount_minor` is 0."""
+        """True if the ledger needs any of these entries. This can be true while `amount_minor` is 0."""
         return bool(self.sums or self.payments or self.drawer)
 
     @property
     def amount_minor(self) -> int:
         """The total of all taps and payments."""
-        return sum(one.amount_minor for _, one in (*self.sums, *self.payments))
+        return sum(subtotal.amount_minor for _, subtotal in (*self.sums, *self.payments))
 
     def __add__(self, other: MoneyAtRisk) -> MoneyAtRisk:
         return MoneyAtRisk(

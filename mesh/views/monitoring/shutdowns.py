@@ -1,14 +1,8 @@
-"""What readers said last before they stopped: where their money ends, and taps whose end nobody saw. Pure.
+"""Readers that shut down cleanly, with their final money log heads and unfinished taps (:mod:`mesh.entries.end`).
 
-::
-
-    END body   = [money, [*unfinished]]
-    money      = [log_id(16), seq, id(32)] or null
-    unfinished = [tap_id(16), operation, amount_minor, card(8)]
-
-An unfinished tap may have taken its amount off the wristband, or not: that shows when the wristband is held to the
-same reader again. Until then nobody knows whose money it is, so it is listed, and debits nobody: a guest who
-was served and never comes back is the venue's loss. A reader that has started again speaks for itself.
+An unfinished tap may or may not have debited the wristband, which becomes known only when it is presented to the same
+reader again. Until then the tap is listed but not posted, so a guest who was served and never returns is the venue's
+loss. A restart of the reader supersedes its END entries.
 """
 
 from __future__ import annotations
@@ -25,7 +19,7 @@ from mesh.errors import PeerError
 
 @dataclass(frozen=True, slots=True)
 class StoppedReader:
-    """A reader that stopped in good order and has not started since."""
+    """A reader that shut down cleanly and has not restarted."""
 
     device: DeviceCertificate
     money: KnownHead | None
@@ -33,42 +27,42 @@ class StoppedReader:
 
 
 class ShutdownsView:
-    """Folds the genesis of every log, and END entries, in any order and any number of times."""
+    """The END entries and geneses of all selling devices."""
 
     def __init__(self) -> None:
         self._starts: dict[int, dict[bytes, Genesis]] = {}
-        """By serial: what each genesis says was there before it."""
+        """Geneses by device serial and log id."""
         self._ends: dict[bytes, dict[int, tuple[bytes, DeviceCertificate, EndBody]]] = {}
-        """By log and seq."""
+        """(entry id, author, body) by log id and seq."""
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
-        """A selling device opened a log."""
+        """Record a genesis, which may show that its device restarted."""
         if genesis.certificate.roles & SELLING:
             self._starts.setdefault(genesis.certificate.serial, {})[log_id] = genesis
 
     def fold(self, log_id: bytes, seq: int, identifier: bytes, author: DeviceCertificate, body: bytes) -> None:
-        """Take in one END entry of a control log; one that breaks its rules counts for nothing."""
+        """Add an END entry. It is ignored if it is malformed or not from a selling device."""
         if not author.roles & SELLING:
             return
         try:
             end = decode_end(body)
         except PeerError:
             return
-        # Where a log forked it has two entries at one seq, and neither counts: which one is kept does not matter.
+        # Two entries at one seq are a fork and both untrusted, so it does not matter which is kept.
         self._ends.setdefault(log_id, {})[seq] = identifier, author, end
 
     def ended(self, counts: Callable[[bytes, int, bytes], bool]) -> list[StoppedReader]:
-        """Each reader that has stopped, by name; `counts` is asked with log, seq and id."""
-        found, named = [], self._named_heads()
+        """Return the stopped readers, ordered by name. `counts(log_id, seq, entry_id)` is True for trusted entries."""
+        stopped, named = [], self._named_heads()
         for log_id, by_seq in self._ends.items():
-            said = [by_seq[seq] for seq in sorted(by_seq) if counts(log_id, seq, by_seq[seq][0])]
-            if said and named.get((said[0][1].serial, log_id), -1) < max(by_seq):
-                unfinished = tuple(tap for _, _, end in said for tap in end.unfinished)
-                found.append(StoppedReader(said[-1][1], said[-1][2].money, unfinished))
-        return sorted(found, key=lambda one: (one.device.name, one.device.serial))
+            trusted = [by_seq[seq] for seq in sorted(by_seq) if counts(log_id, seq, by_seq[seq][0])]
+            if trusted and named.get((trusted[0][1].serial, log_id), -1) < max(by_seq):
+                unfinished = tuple(tap for _, _, end in trusted for tap in end.unfinished)
+                stopped.append(StoppedReader(trusted[-1][1], trusted[-1][2].money, unfinished))
+        return sorted(stopped, key=lambda reader: (reader.device.name, reader.device.serial))
 
     def _named_heads(self) -> dict[tuple[int, bytes], int]:
-        """By serial and log with an END: the highest seq that a genesis of that device names."""
+        """Return the highest seq that a device's geneses list for each log with an END, by serial and log id."""
         named: dict[tuple[int, bytes], int] = {}
         for serial, geneses in self._starts.items():
             for head in (head for genesis in geneses.values() for head in genesis.known_heads):

@@ -1,0 +1,1 @@
+"""Point-of-sale accounting: daily totals, X and Z reports, sales exports, VAT and vouchers. Start with `day`."""

@@ -1,11 +1,10 @@
-"""What a register did since it was closed last: the figures of its X and Z reports. Pure.
+"""A register's totals for each business day, as shown in its X (interim) and Z (end-of-day) reports.
 
-Made from the register's own signed entries, in their order, so it comes out the same without a network, on the register
-itself, and on whatever device its log was merged into. These hold always:
+The totals come from the register's own entries in log order, so the register and any replica agree. Invariants:
 
-* turnover, deposits and tips together are the sum of the receipts, and that is the sum of what paid them;
-* VAT is the sum of what the lines say, never worked out again;
-* what the drawer should have is its float and all cash that went in or out since.
+* Turnover, deposits and tips add up to the sum of the receipts, which equals the sum of the payments.
+* VAT is the sum of the amounts stored in the lines, and is never recomputed.
+* The expected cash is the opening float plus all cash movements since.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ CASH_IN_OPERATIONS = frozenset({Operation.ISSUE, Operation.TOP_UP})
 
 
 class RegisterLog(Protocol):
-    """A log, as far as its place among those of its device goes."""
+    """The attributes needed to order a device's logs."""
 
     @property
     def log_id(self) -> bytes: ...
@@ -41,25 +40,26 @@ _Log = TypeVar("_Log", bound=RegisterLog)
 
 
 def money_logs(logs: Iterable[_Log]) -> list[_Log]:
-    """One device's money logs, the oldest first: there is one for each start of its program that sold something.
+    """Return one device's money logs, oldest first. Each process start that sold something has its own log.
 
-    Each names the logs that were there when it began, the latest last. A device that was started some hundred times
-    names only the latest ones (`KNOWN_HEADS_MAX`), so how many it names does not say which log is newer: the last one
-    that it names is the one right before it.
+    A genesis lists the device's earlier logs, newest last, but at most `KNOWN_HEADS_MAX` of them. The length of that
+    list is therefore not enough, and the logs are first sorted topologically by their immediate predecessors.
     """
     money = {log.log_id: log for log in logs if log.genesis.lane is Lane.MONEY}
-    before = {
+    predecessors = {
         log_id: [next((head.log_id for head in reversed(log.genesis.known_heads) if head.log_id in money), log_id)]
         for log_id, log in sorted(money.items())
     }
-    order = TopologicalSorter({log_id: set(found) - {log_id} for log_id, found in before.items()}).static_order()
-    # Sorted by their number too: where the one before is missing, that still says which of two is older.
+    order = TopologicalSorter(
+        {log_id: set(previous) - {log_id} for log_id, previous in predecessors.items()}
+    ).static_order()
+    # If a predecessor is missing, the number of earlier logs still shows which of two logs is older.
     return sorted((money[log_id] for log_id in order), key=lambda log: len(log.genesis.known_heads))
 
 
 @dataclass(slots=True)
 class VatTotal:
-    """Of one VAT rate. `net_minor` is None where the venue states no VAT."""
+    """The turnover at one VAT rate. `net_minor` is None if the venue does not state VAT."""
 
     gross_minor: int = 0
     net_minor: int | None = None
@@ -67,7 +67,7 @@ class VatTotal:
 
 @dataclass(slots=True)
 class PaymentTotal:
-    """Of one way to pay: what came in, and what was given back, both positive."""
+    """The amounts received and refunded with one payment method, both positive."""
 
     in_minor: int = 0
     back_minor: int = 0
@@ -75,7 +75,7 @@ class PaymentTotal:
 
 @dataclass(slots=True)
 class DiscountTotal:
-    """What was not paid in full, for one reason."""
+    """The number of items discounted for one reason, and the sum of the discounts."""
 
     quantity: int = 0
     minor: int = 0
@@ -83,30 +83,28 @@ class DiscountTotal:
 
 @dataclass(slots=True)
 class CashierTotal:
-    """What one cashier sold."""
-
     receipts: int = 0
     minor: int = 0
 
 
 @dataclass(slots=True)
 class DrawerTotals:
-    """Cash, in the minor unit, all positive."""
+    """Cash movements other than sales, all positive."""
 
     float_minor: int = 0
     top_ups_minor: int = 0
     """Cash that guests put on wristbands here."""
     paid_out_minor: int = 0
-    """What wristbands had, handed out."""
+    """Wristband balances paid out in cash."""
     put_in_minor: int = 0
     taken_out: list[tuple[int, str]] = field(default_factory=list)
-    """Amounts, each with what it was for."""
+    """Withdrawals as (amount, note)."""
     counted_minor: int | None = None
 
 
 @dataclass(slots=True)
 class BusinessDay:
-    """From one count of the drawer to the next; an X report while it is not over."""
+    """The totals between two counts of the cash drawer. `z` is the number of the day's Z report."""
 
     z: int = 1
     opened_ms: int = 0
@@ -120,7 +118,7 @@ class BusinessDay:
     deposits_minor: int = 0
     out: int = 0
     back: int = 0
-    """Cups and bottles."""
+    """The numbers of deposit items handed `out` and taken `back`."""
     tips_minor: int = 0
     tenders: defaultdict[PaymentMethod, PaymentTotal] = field(default_factory=lambda: defaultdict(PaymentTotal))
     reduced: defaultdict[DiscountReason, DiscountTotal] = field(default_factory=lambda: defaultdict(DiscountTotal))
@@ -133,33 +131,33 @@ class BusinessDay:
     @property
     def sold_minor(self) -> int:
         """The sum of all receipts."""
-        return sum(one.in_minor - one.back_minor for one in self.tenders.values())
+        return sum(total.in_minor - total.back_minor for total in self.tenders.values())
 
     @property
     def expected_minor(self) -> int:
-        """What the drawer should have."""
+        """The cash that should be in the drawer."""
         drawer, cash = self.drawer, self.tenders[PaymentMethod.CASH]
         given_out = cash.back_minor + drawer.paid_out_minor + sum(amount for amount, _ in drawer.taken_out)
         return drawer.float_minor + cash.in_minor + drawer.top_ups_minor + drawer.put_in_minor - given_out
 
     @property
     def closing(self) -> ClosingTotals:
-        """What its close signs."""
+        """The totals to sign when the day is closed."""
         total, absolute = self.total_before_minor + self.sold_minor, self.absolute_before_minor + self.absolute_minor
         return ClosingTotals(self.z, self.first_receipt, self.last_receipt, self.expected_minor, total, absolute)
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing happened that a report could show."""
+        """True if there are no receipts and no cash to report."""
         drawer = self.drawer
         cash = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor)
         return not (self.receipts or any(cash) or drawer.taken_out)
 
 
 def business_days(entries: Iterable[Entry]) -> Iterator[tuple[BusinessDay, ClosingTotals | None]]:
-    """Each day of a register's own money entries, oldest first, with what its close signed; the last may be open.
+    """Yield each day with its signed totals, from all of a register's money entries. The last day is open (None).
 
-    Begin with the first entry, or right behind a close and with :func:`day_after` it.
+    To start after a close instead, use :func:`day_after` and :func:`add_entry`.
     """
     day = BusinessDay()
     for entry in entries:
@@ -171,7 +169,7 @@ def business_days(entries: Iterable[Entry]) -> Iterator[tuple[BusinessDay, Closi
 
 
 def day_after(closing: ClosingTotals, counted_minor: int) -> BusinessDay:
-    """What was counted stays in the drawer until somebody says otherwise."""
+    """Start the day that follows a close, with the counted cash as its float."""
     day = BusinessDay(
         closing.z + 1, total_before_minor=closing.total_minor, absolute_before_minor=closing.absolute_minor
     )
@@ -180,7 +178,7 @@ def day_after(closing: ClosingTotals, counted_minor: int) -> BusinessDay:
 
 
 def add_entry(day: BusinessDay, entry: Entry) -> ClosingTotals | None:
-    """Take in the next entry; returns what was signed where it closes the day."""
+    """Add the next entry to `day`. Return the signed totals if the entry closes the day."""
     match entry.kind:
         case Kind.SALE:
             _add_sale(day, decode_sale(entry.body))
@@ -220,18 +218,18 @@ def _add_sale(day: BusinessDay, sale: SaleBody) -> None:
                 day.back -= line.quantity
                 day.deposits_minor += line.gross_minor
         if line.discount_minor and line.reason in DiscountReason.__members__.values():
-            reduced, sign = day.reduced[DiscountReason(line.reason)], 1 if line.quantity > 0 else -1
-            reduced.quantity += line.quantity
-            reduced.minor += sign * line.discount_minor
+            discounts, sign = day.reduced[DiscountReason(line.reason)], 1 if line.quantity > 0 else -1
+            discounts.quantity += line.quantity
+            discounts.minor += sign * line.discount_minor
     for tender in sale.tenders:
-        tendered = day.tenders[tender.kind]
-        tendered.in_minor += max(0, tender.amount_minor)
-        tendered.back_minor += max(0, -tender.amount_minor)
+        payments = day.tenders[tender.kind]
+        payments.in_minor += max(0, tender.amount_minor)
+        payments.back_minor += max(0, -tender.amount_minor)
     total = sum(tender.amount_minor for tender in sale.tenders)
     day.absolute_minor += abs(total)
-    served = day.cashiers[sale.order.cashier]
-    served.receipts += 1
-    served.minor += total
+    cashier = day.cashiers[sale.order.cashier]
+    cashier.receipts += 1
+    cashier.minor += total
 
 
 def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
@@ -240,7 +238,7 @@ def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
         case TillAction.SIGN_IN:
             return
         case TillAction.FLOAT:
-            # Whatever guests put on wristbands before is in what was counted.
+            # The counted float already includes earlier top-ups and payouts.
             drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor = till.amount_minor, 0, 0
         case TillAction.PUT_IN:
             drawer.put_in_minor += till.amount_minor

@@ -1,8 +1,7 @@
-"""What a register sold, by day, hour, product, VAT and how it was paid: for its trader and for an accountant. Pure.
+"""A register's sales by day, hour, product, VAT rate and payment method, for traders and accountants.
 
-Made from the same signed entries as its Z reports, so the sums are theirs: goods are the turnover, deposits and tips
-stand apart, and every way to pay comes to what the report says. Where one receipt was paid in several ways its lines
-are divided among them, to the cent; the products are counted where the first of the money is.
+The figures come from the same entries as the Z reports and agree with them. The lines of a split payment are divided
+exactly between its methods, and each line's quantity is attributed to the first method that paid for it.
 """
 
 from __future__ import annotations
@@ -34,18 +33,18 @@ LINE_KIND_LABELS: Final = {
 }
 
 ProductNameLookup: TypeAlias = Callable[[bytes, int], str]
-"""The name of a product by the digest of its price list and its number; empty where it is not known."""
+"""Maps a price list digest and a product number to the product's name, or to "" if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class DaySales:
-    """One day of a register: what its entries come to, and what it signed when the drawer was counted."""
+    """A business day with its computed totals, its signed totals and its sales."""
 
     day: BusinessDay
     signed: ClosingTotals | None
     """None while the day is not over."""
     sales: tuple[tuple[int, SaleBody], ...]
-    """Each with its time, in milliseconds since 1970."""
+    """(Unix time in milliseconds, sale) pairs."""
 
     @property
     def ties_out(self) -> bool:
@@ -54,7 +53,7 @@ class DaySales:
 
 @dataclass(slots=True)
 class SalesTotal:
-    """What a number of lines come to. `net_minor` is None where no VAT was stated."""
+    """The sum of some order lines. `net_minor` is None if none of them states VAT."""
 
     quantity: int = 0
     gross_minor: int = 0
@@ -69,7 +68,7 @@ class SalesTotal:
 
 @dataclass(frozen=True, slots=True, order=True)
 class SalesGroup:
-    """Where a part of a line belongs."""
+    """The key by which order lines are grouped."""
 
     hour: str
     kind: str
@@ -80,17 +79,17 @@ class SalesGroup:
 
 
 def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
-    """Each day of a register's own money entries, oldest first; the last may be open."""
+    """Yield each business day in a register's money entries, oldest first. The last may still be open."""
     sales: list[tuple[int, SaleBody]] = []
 
-    def noted() -> Iterator[Entry]:
+    def collect_sales() -> Iterator[Entry]:
         for entry in entries:
             if entry.kind == Kind.SALE:
                 sales.append((entry.time_ms, decode_sale(entry.body)))
             yield entry
 
-    for day, signed in business_days(noted()):
-        if signed is not None or day.opened_ms:  # what was counted stays in the drawer overnight: that is no day yet
+    for day, signed in business_days(collect_sales()):
+        if signed is not None or day.opened_ms:  # A float that was carried over does not open a day.
             yield DaySales(day, signed, tuple(sales))
         sales.clear()
 
@@ -98,50 +97,50 @@ def sales_by_day(entries: Iterable[Entry]) -> Iterator[DaySales]:
 def group_sales(
     sales: Iterable[tuple[int, SaleBody]], name_of: ProductNameLookup, hour_of: Callable[[int], str]
 ) -> dict[SalesGroup, SalesTotal]:
-    """What was sold, as finely as anybody asks; `hour_of` writes the hour in which a moment lies."""
-    found: defaultdict[SalesGroup, SalesTotal] = defaultdict(SalesTotal)
+    """Sum order lines by :class:`SalesGroup`. `hour_of` formats a timestamp as its date and hour."""
+    totals: defaultdict[SalesGroup, SalesTotal] = defaultdict(SalesTotal)
     for time_ms, sale in sales:
         for line, tender, part in split_by_method(sale):
             name = name_of(sale.order.catalogue, line.product) or (
                 OPEN_AMOUNT_LABEL if line.kind is LineKind.GOODS else LINE_KIND_LABELS[line.kind]
             )
             rate = -1 if line.rate is None else line.rate
-            found[SalesGroup(hour_of(time_ms), LINE_KIND_LABELS[line.kind], name, rate, tender)].add(*part)
-    return dict(found)
+            totals[SalesGroup(hour_of(time_ms), LINE_KIND_LABELS[line.kind], name, rate, tender)].add(*part)
+    return dict(totals)
 
 
 def split_by_method(sale: SaleBody) -> Iterator[tuple[OrderLine, PaymentMethod, tuple[int, int, int | None]]]:
-    """Each line with how it was paid: quantity, amount and net amount, which all add up to the line's."""
+    """Yield each line's (quantity, gross, net) share for each payment method. The shares add up to the line."""
     paid: defaultdict[PaymentMethod, int] = defaultdict(int)
     for tender in sale.tenders:
         paid[tender.kind] += tender.amount_minor
-    kinds = list(paid) or [PaymentMethod.GIVEN]
+    methods = list(paid) or [PaymentMethod.GIVEN]
     lines = sale.order.lines
     for line, row in zip(
         lines, allocate_tenders([line.gross_minor for line in lines], list(paid.values())), strict=True
     ):
         quantity, net = line.quantity, line.net_minor
-        held = [(kind, amount) for kind, amount in zip(kinds, row, strict=True) if amount] or [(kinds[0], 0)]
-        for number, (kind, amount) in enumerate(held, 1):
-            share = net if net is None or number == len(held) else net * amount // line.gross_minor
-            yield line, kind, (quantity, amount, share)
+        shares = [(method, amount) for method, amount in zip(methods, row, strict=True) if amount] or [(methods[0], 0)]
+        for number, (method, amount) in enumerate(shares, 1):
+            share = net if net is None or number == len(shares) else net * amount // line.gross_minor
+            yield line, method, (quantity, amount, share)
             quantity, net = 0, None if net is None or share is None else net - share
 
 
 def allocate_tenders(lines: Sequence[int], tenders: Sequence[int]) -> list[list[int]]:
-    """How much of each line each tender paid. Rows come to the lines, and columns to the tenders.
+    """Return the amount of each line that each tender paid. Rows sum to the lines, and columns to the tenders.
 
     >>> divided([1300, -200], [500, 600])
     [[700, 600], [-200, 0]]
     """
     table = [[amount, *([0] * (len(tenders) - 1))] for amount in lines]
     for column, owed in enumerate(tenders[1:], 1):
-        left = owed
+        remaining = owed
         for row in table:
-            moved = max(0, min(left, row[0])) if left > 0 else min(0, max(left, row[0]))
-            row[0], row[column], left = row[0] - moved, row[column] + moved, left - moved
-        table[-1][0] -= left
-        table[-1][column] += left
+            moved = max(0, min(remaining, row[0])) if remaining > 0 else min(0, max(remaining, row[0]))
+            row[0], row[column], remaining = row[0] - moved, row[column] + moved, remaining - moved
+        table[-1][0] -= remaining
+        table[-1][column] += remaining
     return table
 
 
@@ -151,22 +150,22 @@ def spreadsheet_rows(
     hour_of: Callable[[int], str],
     currency: Currency,
 ) -> Iterator[Sequence[str | int]]:
-    """For a spreadsheet: registers' days, each with the register's name."""
+    """Yield the heading and the rows for (register name, day) pairs."""
     yield COLUMNS
-    for register, one in days_of:
-        z = one.day.z if one.signed else ""
-        for place, sold in sorted(group_sales(one.sales, name_of, hour_of).items()):
-            date, _, hour = place.hour.partition(" ")
-            rate = "" if place.rate < 0 else f"{place.rate / 100:g}"
+    for register, day_sales in days_of:
+        z = day_sales.day.z if day_sales.signed else ""
+        for group, sold in sorted(group_sales(day_sales.sales, name_of, hour_of).items()):
+            date, _, hour = group.hour.partition(" ")
+            rate = "" if group.rate < 0 else f"{group.rate / 100:g}"
             vat = () if sold.net_minor is None else (sold.net_minor, sold.gross_minor - sold.net_minor)
             amounts = [format_plain_amount(amount, currency) for amount in (sold.gross_minor, *vat)]
-            what = (place.kind, escape_formula(place.product), rate, PAYMENT_LABELS[place.tender].lower())
+            labels = (group.kind, escape_formula(group.product), rate, PAYMENT_LABELS[group.tender].lower())
             yield (
                 escape_formula(register),
                 z,
                 date,
                 hour,
-                *what,
+                *labels,
                 sold.quantity,
                 *amounts,
                 *([""] * (3 - len(amounts))),
@@ -174,7 +173,7 @@ def spreadsheet_rows(
 
 
 def format_plain_amount(amount_minor: int, currency: Currency) -> str:
-    """An amount without its currency.
+    """Format an amount without the currency code.
 
     >>> plain(-650, Currency("EUR", 2))
     '-6.50'

@@ -1,4 +1,4 @@
-"""An X or Z report as lines of text, 48 columns wide, and as data for programs. Pure."""
+"""Render an X (interim) or Z (end-of-day) report, as 48-column text or as JSON fields."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from mesh.views.register.day import BusinessDay, VatTotal
 
 WIDTH: Final = 48
 LABEL_WIDTH: Final = 20
-"""A longer one takes what is free of the first column; else, in another language, it has a line of its own."""
+"""A longer label, such as a translation, extends into the first column if that has room, or gets its own line."""
 DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
     DiscountReason.STAFF: _("Staff"),
     DiscountReason.GIFT: _("Gifts"),
@@ -26,28 +26,28 @@ DISCOUNT_LABELS: Final[Mapping[DiscountReason, str]] = {
 
 @dataclass(frozen=True, slots=True)
 class ReportHeading:
-    """Who reports, and how times and people are named."""
+    """The register's name, and formatters for times and cashiers."""
 
     register: str
     clock: Callable[[int], str]
-    """Local date and time of milliseconds since 1970."""
+    """Formats Unix time in milliseconds as a local date and time."""
     name_of: Callable[[int], str]
-    """A cashier's name; empty for nobody."""
+    """Returns the name for a cashier number, or ""."""
 
 
 def z_report_lines(
     day: BusinessDay, heading: ReportHeading, currency: Currency, say: Callable[[str], str] = str
 ) -> Iterator[str]:
-    """The report. While the drawer was not counted it does not say what should be in it. `say` translates."""
+    """Yield the report's lines, translated by `say`. The expected cash is hidden until the drawer has been counted."""
 
     def money(minor: int) -> str:
         return currency.format(minor).removeprefix(f"{currency.code} ")
 
     def row(name: str, *columns: str) -> str:
-        said = "".join(f"{column:>{width}}" for column, width in zip(columns, (10, 9, 9), strict=False))
-        over = max(0, len(name) - LABEL_WIDTH)
-        has_room = len(name) < LABEL_WIDTH or not said[: over + 1].strip()
-        return f"{name:<20}{said[over:]}" if has_room else f"{name}\n{'':<20}{said}"
+        cells = "".join(f"{column:>{width}}" for column, width in zip(columns, (10, 9, 9), strict=False))
+        overflow = max(0, len(name) - LABEL_WIDTH)
+        has_room = len(name) < LABEL_WIDTH or not cells[: overflow + 1].strip()
+        return f"{name:<20}{cells[overflow:]}" if has_room else f"{name}\n{'':<20}{cells}"
 
     is_closed = day.drawer.counted_minor is not None
     yield _justify(f"Z {day.z}" if is_closed else say(_("X: the day goes on")), heading.register)
@@ -60,11 +60,7 @@ def z_report_lines(
     yield row(*map(say, (_("TURNOVER"), _("incl. VAT"), _("net"), _("VAT"))))
     for rate, amount in _rates_descending(day):
         yield row(_rate_label(rate, say), money(amount.gross_minor), *_vat_columns(amount, money))
-    yield row(
-        f" {say(_('Sum'))}",
-        money(sum(one.gross_minor for one in day.rates.values())),
-        *_vat_columns(_turnover(day), money),
-    )
+    yield row(f" {say(_('Sum'))}", money(_turnover(day).gross_minor), *_vat_columns(_turnover(day), money))
     if day.out or day.back or day.deposits_minor:
         cups = _("{out} out, {back} back").format(out=day.out, back=day.back)
         yield row(say(_("Deposits")), money(day.deposits_minor), "", say(cups).rjust(9))
@@ -73,26 +69,28 @@ def z_report_lines(
     yield row(say(_("RECEIPTS")), money(day.sold_minor), str(day.receipts))
     yield ""
     yield say(_("PAID BY"))
-    for kind, name in PAYMENT_LABELS.items():
-        one = day.tenders.get(kind)
-        if one is not None and (one.in_minor or one.back_minor):
+    for method, name in PAYMENT_LABELS.items():
+        total = day.tenders.get(method)
+        if total is not None and (total.in_minor or total.back_minor):
             both = _("{received} in, {refunded} back").format(
-                received=money(one.in_minor), refunded=money(one.back_minor)
+                received=money(total.in_minor), refunded=money(total.back_minor)
             )
-            parts = f"  {say(both)}" if one.back_minor else ""
-            yield row(f" {say(name)}", money(one.in_minor - one.back_minor)) + parts
+            parts = f"  {say(both)}" if total.back_minor else ""
+            yield row(f" {say(name)}", money(total.in_minor - total.back_minor)) + parts
     yield row(f" {say(_('Sum'))}", money(day.sold_minor))
-    if any(one.quantity for one in day.reduced.values()):
+    if any(total.quantity for total in day.reduced.values()):
         yield ""
         yield say(_("NOT PAID IN FULL"))
-        for reason, reduced in sorted(one for one in day.reduced.items() if one[1].quantity):
-            yield row(f" {say(DISCOUNT_LABELS.get(reason, reason.name))}", money(reduced.minor), str(reduced.quantity))
+        for reason, discounts in sorted(item for item in day.reduced.items() if item[1].quantity):
+            yield row(
+                f" {say(DISCOUNT_LABELS.get(reason, reason.name))}", money(discounts.minor), str(discounts.quantity)
+            )
     if {*day.cashiers} - {0}:
         yield ""
         yield say(_("SOLD BY"))
-        for number, served in sorted(day.cashiers.items()):
+        for number, cashier in sorted(day.cashiers.items()):
             yield row(
-                f" {(heading.name_of(number) or say(_('Nobody')))[:18]}", money(served.minor), str(served.receipts)
+                f" {(heading.name_of(number) or say(_('Nobody')))[:18]}", money(cashier.minor), str(cashier.receipts)
             )
     yield from _drawer_lines(day, row, money, say)
     if is_closed:
@@ -104,12 +102,12 @@ def z_report_lines(
 
 
 def _drawer_lines(
-    day: BusinessDay, row: Callable[..., str], money: Callable[[int], str], say: Callable[[str], str]
+    day: BusinessDay, row: Callable[..., str], money: Callable[[int], str], translate: Callable[[str], str]
 ) -> Iterator[str]:
     drawer, cash = day.drawer, day.tenders[PaymentMethod.CASH]
     yield ""
-    yield say(_("DRAWER"))
-    yield row(f" {say(_('Float'))}", money(drawer.float_minor))
+    yield translate(_("DRAWER"))
+    yield row(f" {translate(_('Float'))}", money(drawer.float_minor))
     for name, amount in (
         (_("Cash sales"), cash.in_minor),
         (_("Cash back"), -cash.back_minor),
@@ -118,17 +116,17 @@ def _drawer_lines(
         (_("Put in"), drawer.put_in_minor),
     ):
         if amount:
-            yield row(f" {say(name)}", money(amount))
+            yield row(f" {translate(name)}", money(amount))
     for amount, note in drawer.taken_out:
-        yield row(f" {(note or say(_('Taken out')))[:18]}", money(-amount))
+        yield row(f" {(note or translate(_('Taken out')))[:18]}", money(-amount))
     if drawer.counted_minor is not None:
-        yield row(f" {say(_('Expected'))}", money(day.expected_minor))
-        yield row(f" {say(_('Counted'))}", money(drawer.counted_minor))
-        yield row(f" {say(_('DIFFERENCE'))}", money(drawer.counted_minor - day.expected_minor))
+        yield row(f" {translate(_('Expected'))}", money(day.expected_minor))
+        yield row(f" {translate(_('Counted'))}", money(drawer.counted_minor))
+        yield row(f" {translate(_('DIFFERENCE'))}", money(drawer.counted_minor - day.expected_minor))
 
 
 def _justify(left: str, right: str) -> str:
-    """At both ends of a line; two lines where they do not fit."""
+    """Align two texts to the ends of a line, or use two lines if they do not fit."""
     return f"{left}{right:>{WIDTH - len(left)}}" if len(left) + len(right) < WIDTH else f"{left}\n{right}"
 
 
@@ -138,18 +136,17 @@ def _time_and_cashier(time_ms: int, cashier: int, heading: ReportHeading) -> str
 
 
 def _rates_descending(day: BusinessDay) -> list[tuple[int | None, VatTotal]]:
-    """The highest first."""
-    return sorted(day.rates.items(), key=lambda one: -1 if one[0] is None else one[0], reverse=True)
+    return sorted(day.rates.items(), key=lambda item: -1 if item[0] is None else item[0], reverse=True)
 
 
-def _rate_label(rate: int | None, say: Callable[[str], str]) -> str:
-    return f" {say(_('no VAT stated'))}" if rate is None else f" {rate / 100:g} %"
+def _rate_label(rate: int | None, translate: Callable[[str], str]) -> str:
+    return f" {translate(_('no VAT stated'))}" if rate is None else f" {rate / 100:g} %"
 
 
 def _turnover(day: BusinessDay) -> VatTotal:
-    nets = [one.net_minor for one in day.rates.values()]
-    total = None if None in nets or not nets else sum(net for net in nets if net is not None)
-    return VatTotal(sum(one.gross_minor for one in day.rates.values()), total)
+    nets = [total.net_minor for total in day.rates.values()]
+    net_minor = None if None in nets or not nets else sum(net for net in nets if net is not None)
+    return VatTotal(sum(total.gross_minor for total in day.rates.values()), net_minor)
 
 
 def _vat_columns(amount: VatTotal, money: Callable[[int], str]) -> tuple[str, ...]:
@@ -158,12 +155,12 @@ def _vat_columns(amount: VatTotal, money: Callable[[int], str]) -> tuple[str, ..
 
 
 def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:
-    """The same for programs; amounts in the minor unit."""
+    """Return the report as JSON fields, with amounts in minor units."""
     drawer = day.drawer
     is_closed = drawer.counted_minor is not None
     rates: list[DisplayValue] = [
-        {"rate": rate, "gross_minor": one.gross_minor, "net_minor": one.net_minor}
-        for rate, one in _rates_descending(day)
+        {"rate": rate, "gross_minor": total.gross_minor, "net_minor": total.net_minor}
+        for rate, total in _rates_descending(day)
     ]
     taken_out: list[DisplayValue] = [{"amount_minor": amount, "note": note} for amount, note in drawer.taken_out]
     return {
@@ -181,16 +178,16 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         "back": day.back,
         "tips_minor": day.tips_minor,
         "tenders": {
-            kind.name.lower(): {"in_minor": one.in_minor, "back_minor": one.back_minor}
-            for kind, one in sorted(day.tenders.items())
+            method.name.lower(): {"in_minor": total.in_minor, "back_minor": total.back_minor}
+            for method, total in sorted(day.tenders.items())
         },
         "not_paid": {
-            reason.name.lower(): {"quantity": one.quantity, "minor": one.minor}
-            for reason, one in sorted(day.reduced.items())
+            reason.name.lower(): {"quantity": total.quantity, "minor": total.minor}
+            for reason, total in sorted(day.reduced.items())
         },
         "cashiers": {
-            heading.name_of(number) or "nobody": {"receipts": one.receipts, "minor": one.minor}
-            for number, one in sorted(day.cashiers.items())
+            heading.name_of(number) or "nobody": {"receipts": total.receipts, "minor": total.minor}
+            for number, total in sorted(day.cashiers.items())
         },
         "drawer": {
             "float_minor": drawer.float_minor,

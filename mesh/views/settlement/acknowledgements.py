@@ -1,14 +1,13 @@
-"""Which entries are settled, according to the settlement acknowledgements (receipts) in the logs.
+"""Track which entries are settled, from the settlement service's signed acknowledgements (RECEIPT entries).
 
-* A receipt counts only after verification against the venue's root, whichever log carried it.
-* A receipt belongs to one epoch of one service's ledger; a restore begins a new epoch. An epoch is *live* until its own
+* An acknowledgement is valid once it is verified against the venue's root, whichever log carried it.
+* It belongs to one epoch of one service's ledger, and a restore begins a new epoch. An epoch is *live* until its own
   service supersedes it (:mod:`mesh.core.succession`) or the venue revokes that service.
-* An entry is settled when every live epoch has acknowledged it. So entries lost in a restore stop counting as soon as
-  the new epoch is known, and the settled prefix of a log can shrink.
-* Receipts for this device's own logs are verified on arrival. For other logs, the newest receipt from each carrier
-  waits for :meth:`AcknowledgementsView.verify_next`, so that neither a tap nor a start waits for a whole venue's
-  signatures.
-  A forged receipt therefore displaces nothing that another log carried.
+* An entry is settled when every live epoch has acknowledged it. Entries lost in a restore therefore become unsettled
+  as soon as the new epoch is known, and the settled prefix of a log can shrink.
+* Acknowledgements of this device's own logs are verified on arrival. For other logs, the newest one from each carrying
+  log waits for :meth:`AcknowledgementsView.verify_next`, so that taps and start-up never wait for a whole venue's
+  signatures. A forgery therefore displaces nothing that another log carried.
 
 Known epochs, superseded epochs and revocations are grow-only sets, so arrival order does not matter.
 """
@@ -39,13 +38,13 @@ class _Service:
 
     certificate: DeviceCertificate
     live: dict[bytes, dict[bytes, _SignedHead]] = field(default_factory=dict)
-    """The highest receipt, by epoch and log."""
+    """The highest acknowledgement, by epoch and log."""
     superseded: dict[bytes, bytes] = field(default_factory=dict)
     """The succession that ended each epoch."""
 
     def acknowledged(self, epoch: bytes, log_id: bytes) -> int:
-        receipt = self.live[epoch].get(log_id)
-        return -1 if receipt is None else receipt.head_seq
+        ack = self.live[epoch].get(log_id)
+        return -1 if ack is None else ack.head_seq
 
     def is_new(self, epoch: bytes, log_id: bytes, head_seq: int) -> bool:
         if epoch in self.live:
@@ -54,16 +53,16 @@ class _Service:
 
     def settled_seq(self, log_id: bytes) -> int:
         seqs = []
-        for receipts in self.live.values():
-            if log_id not in receipts:
+        for acks in self.live.values():
+            if log_id not in acks:
                 return -1
-            seqs.append(receipts[log_id].head_seq)
+            seqs.append(acks[log_id].head_seq)
         # No live epoch: two epochs superseded each other, and the service has yet to announce its next one.
         return min(seqs, default=-1)
 
 
 class AcknowledgementsView:
-    """Folds the bodies of RECEIPT and SUCCESSION entries, in any order. `own_logs` is watched, not copied."""
+    """The RECEIPT and SUCCESSION entries. `own_logs` is not copied, so the caller can add to it later."""
 
     def __init__(self, root: VenueRoot, own_logs: AbstractSet[bytes], trust: TrustView | None = None) -> None:
         self._root = root
@@ -76,20 +75,20 @@ class AcknowledgementsView:
         self._own_progress = 0
 
     def fold(self, body: bytes, carrier: bytes = b"") -> None:
-        """Add a receipt found in the log `carrier`. An invalid receipt is ignored."""
+        """Add an acknowledgement found in the log `carrier`. An invalid one is ignored."""
         try:
-            receipt = decode_acknowledgement(body)
+            ack = decode_acknowledgement(body)
         except PeerError:
             return
-        service, epoch = self._services.get(receipt.certificate), receipt.store_epoch
-        if service is not None and not service.is_new(epoch, receipt.log_id, receipt.head_seq):
+        service, epoch = self._services.get(ack.certificate), ack.store_epoch
+        if service is not None and not service.is_new(epoch, ack.log_id, ack.head_seq):
             return
-        if service is None or epoch not in service.live or receipt.log_id in self._own_logs:
+        if service is None or epoch not in service.live or ack.log_id in self._own_logs:
             self._verify_and_add(body)
             return
-        waiting, key = self._unverified.setdefault(receipt.log_id, {}), (carrier, service, epoch)
-        if key not in waiting or waiting[key].head_seq < receipt.head_seq:
-            waiting[key] = _SignedHead(receipt.head_seq, body)
+        waiting, key = self._unverified.setdefault(ack.log_id, {}), (carrier, service, epoch)
+        if key not in waiting or waiting[key].head_seq < ack.head_seq:
+            waiting[key] = _SignedHead(ack.head_seq, body)
 
     def fold_succession(self, body: bytes) -> None:
         """Add an epoch succession. An invalid statement is ignored."""
@@ -105,21 +104,21 @@ class AcknowledgementsView:
             service.live.setdefault(succession.epoch, {})
 
     def verify_next(self) -> bool:
-        """Verify the waiting receipts of one log, in about 100 microseconds. Return False if none were waiting."""
+        """Verify one log's pending acknowledgements, in about 100 microseconds. Return False if there were none."""
         if not self._unverified:
             return False
         self.verify(next(iter(self._unverified)))
         return True
 
     def verify(self, log_id: bytes) -> None:
-        """Verify the waiting receipts of this log."""
+        """Verify the pending acknowledgements of this log."""
         waiting = self._unverified.pop(log_id, {})
-        for (_, service, epoch), receipt in sorted(waiting.items(), key=lambda item: -item[1].head_seq):
-            if service.is_new(epoch, log_id, receipt.head_seq):
-                self._verify_and_add(receipt.data)
+        for (_, service, epoch), ack in sorted(waiting.items(), key=lambda item: -item[1].head_seq):
+            if service.is_new(epoch, log_id, ack.head_seq):
+                self._verify_and_add(ack.data)
 
     def covers(self, log_id: bytes, seq: int) -> bool:
-        """Return whether this entry is settled, by the receipts verified so far."""
+        """Return whether this entry is settled, by the acknowledgements verified so far."""
         return self.safe_seq(log_id) >= seq
 
     def safe_seq(self, log_id: bytes) -> int:
@@ -132,17 +131,17 @@ class AcknowledgementsView:
         return self._own_progress
 
     def is_redundant(self, receipt: Acknowledgement) -> bool:
-        """Return whether the receipt's epoch has ended, or is known to have acknowledged at least as much."""
+        """Return whether the acknowledgement's epoch has ended, or is known to have acknowledged at least as much."""
         self.verify(receipt.log_id)
         service = self._services.get(receipt.certificate)
         return service is not None and not service.is_new(receipt.store_epoch, receipt.log_id, receipt.head_seq)
 
     def contains(self, body: bytes) -> bool:
-        """Return whether exactly this receipt is the highest known one of its log and epoch."""
-        receipt = decode_acknowledgement(body)
-        self.verify(receipt.log_id)
-        service = self._services.get(receipt.certificate)
-        known = None if service is None else service.live.get(receipt.store_epoch, {}).get(receipt.log_id)
+        """Return whether exactly this acknowledgement is the highest known one of its log and epoch."""
+        ack = decode_acknowledgement(body)
+        self.verify(ack.log_id)
+        service = self._services.get(ack.certificate)
+        known = None if service is None else service.live.get(ack.store_epoch, {}).get(ack.log_id)
         return known is not None and known.data == body
 
     def awaited_services(self, log_id: bytes, seq: int) -> list[DeviceCertificate]:
@@ -161,22 +160,22 @@ class AcknowledgementsView:
         return None if service is None else service.superseded.get(epoch)
 
     def receipts_beyond(self, signer: DeviceCertificate, epoch: bytes, heads: Mapping[bytes, int]) -> list[bytes]:
-        """Return the epoch's signed receipts that acknowledge more than `heads`, the last seq of each log."""
+        """Return the epoch's signed acknowledgements that cover more than `heads`, the last seq of each log."""
         service = self._services.get(signer.der)
         if service is None:
             return []
         for log_id, waiting in list(self._unverified.items()):
-            if any(receipt.head_seq > heads.get(log_id, -1) for receipt in waiting.values()):
+            if any(ack.head_seq > heads.get(log_id, -1) for ack in waiting.values()):
                 self.verify(log_id)
-        receipts = service.live.get(epoch, {})
-        return [receipt.data for log_id, receipt in receipts.items() if receipt.head_seq > heads.get(log_id, -1)]
+        acks = service.live.get(epoch, {})
+        return [ack.data for log_id, ack in acks.items() if ack.head_seq > heads.get(log_id, -1)]
 
     def _verify_and_add(self, body: bytes) -> None:
         with suppress(PeerError):
             verified = verify_acknowledgement(body, self._root)
-            receipt, service = verified.receipt, self._service(verified.signer)
-            service.live.setdefault(receipt.store_epoch, {})[receipt.log_id] = _SignedHead(receipt.head_seq, body)
-            if receipt.log_id in self._own_logs and receipt.head_seq > 0:
+            ack, service = verified.receipt, self._service(verified.signer)
+            service.live.setdefault(ack.store_epoch, {})[ack.log_id] = _SignedHead(ack.head_seq, body)
+            if ack.log_id in self._own_logs and ack.head_seq > 0:
                 self._own_progress += 1
 
     def _service(self, certificate: DeviceCertificate) -> _Service:

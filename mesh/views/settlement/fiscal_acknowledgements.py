@@ -1,11 +1,10 @@
-"""How far each register's sales have come with the fiscal API, by the marks that travelled back.
+"""Track how many of each register's sales the fiscal API has accepted, from FISCAL_MARK entries.
 
-* The newest mark about a register holds, in whatever order they come: the one with the highest receipt number, of those
-  the one with the highest turn, of those the one with the greatest bytes. So a mark never goes back.
-* A mark counts only once it was verified from the venue's root alone, whoever's log carried it, and for as long as the
-  device that signed it is not revoked. One that does not hold displaces none that does.
-* Marks are kept as they are, and verified when somebody asks: a start or a tap does not wait for those of a whole
-  night. Where many have come about one register, the newest of them is verified, and the older ones are forgotten.
+* The newest acknowledgement wins, ordered by receipt number, then turn, then bytes, so progress never goes backwards.
+* An acknowledgement is valid if it verifies against the venue's root and its signer is not revoked, whichever log
+  carried it. An invalid one never displaces a valid one.
+* Verification is lazy, so that taps and start-up do not wait for a whole night's signatures. When a register's backlog
+  exceeds its limit, the newest acknowledgement is verified and the older ones are discarded.
 """
 
 from __future__ import annotations
@@ -22,43 +21,42 @@ _Precedence: TypeAlias = tuple[tuple[int, int], bytes]
 
 
 class FiscalAcknowledgementsView:
-    """Folds bodies of FISCAL_MARK entries, in any order, any number of times."""
+    """The newest fiscal acknowledgement of each register. `is_revoked` checks a signer's serial at query time."""
 
     def __init__(self, root: VenueRoot, is_revoked: Callable[[int], bool] = lambda serial: False) -> None:
-        """`is_revoked` is asked about the serial number of whoever signed a mark, each time that it is to count."""
         self._root, self._is_revoked = root, is_revoked
-        self._claims: dict[int, dict[bytes, set[_Precedence]]] = {}
-        """By register and the certificate that a mark shows: what is still to be verified."""
+        self._unverified: dict[int, dict[bytes, set[_Precedence]]] = {}
+        """The backlog, by register and claimed certificate."""
         self._verified: dict[int, dict[bytes, VerifiedMark]] = {}
         """The newest, by register and certificate."""
 
     def fold(self, body: bytes) -> None:
-        """Take in a mark; one that does not hold says nothing."""
+        """Add an entry body. An invalid one is ignored."""
         try:
-            mark, certificate = decode_mark(body)
+            ack, certificate = decode_mark(body)
         except PeerError:
             return
-        known = self._verified.get(mark.register, {}).get(certificate)
-        if known is not None and _precedence(known) >= (mark.place, body):
+        known = self._verified.get(ack.register, {}).get(certificate)
+        if known is not None and _precedence(known) >= (ack.place, body):
             return
-        claims = self._claims.setdefault(mark.register, {})
-        claims.setdefault(certificate, set()).add((mark.place, body))
-        if sum(map(len, claims.values())) > FISCAL_CLAIMS_MAX:
-            self._verify(mark.register)
+        pending = self._unverified.setdefault(ack.register, {})
+        pending.setdefault(certificate, set()).add((ack.place, body))
+        if sum(map(len, pending.values())) > FISCAL_CLAIMS_MAX:
+            self._verify(ack.register)
 
     def newest(self, register: int) -> FiscalMark | None:
-        """What is known of the register with this serial number; None where nothing is."""
+        """Return the newest valid acknowledgement for the register with this serial number, or None."""
         self._verify(register)
-        found = [one for one in self._verified.get(register, {}).values() if not self._is_revoked(one.signer.serial)]
-        return max(found, key=_precedence).mark if found else None
+        trusted = [ack for ack in self._verified.get(register, {}).values() if not self._is_revoked(ack.signer.serial)]
+        return max(trusted, key=_precedence).mark if trusted else None
 
     def registers(self) -> frozenset[int]:
-        """Serial numbers that marks are about; :meth:`newest` says whether one of them holds."""
-        return frozenset(self._claims.keys() | self._verified.keys())
+        """Return the serial numbers of the registers that any acknowledgement names, verified or not."""
+        return frozenset(self._unverified.keys() | self._verified.keys())
 
     def _verify(self, register: int) -> None:
-        for certificate, claims in self._claims.pop(register, {}).items():
-            for _, body in sorted(claims, reverse=True):
+        for certificate, pending in self._unverified.pop(register, {}).items():
+            for _, body in sorted(pending, reverse=True):
                 try:
                     verified = verify_mark(body, self._root)
                 except PeerError:

@@ -1,21 +1,19 @@
-"""What a set of signed taps means for one card: its account, and the conflicts that hold it.
+"""Compute a wristband's balance and find its double spends.
 
-Everything here is a pure function of the *set* of facts: order, duplicates and arrival path cannot matter.
+Each transaction consumes one wristband record and writes the next, so the transactions form a tree. A *conflict*
+(double spend) is a fork in that tree: valid transactions that consumed the same record and wrote different ones. Any
+conflict blocks the wristband. The result depends only on the set of transactions, not on their order or on duplicates.
 
-* Money posts once per tap id of one device; of several such entries the one with the smallest entry id is counted.
-  Another device that signs under a known tap id displaces nothing: tap ids are each device's own.
-* Money posts once per written card record: another tap id for the same write is the same write.
-* A void counts as long as the sale that it names counts: same card, same device, and all voids of one sale together at
-  most its amount (those with the smallest entry ids, where they are more). So it may count later than it came.
-* A reissue is two facts of one entry: a credit on the new wristband, and on the old one a debit that consumes the
-  record it is known to have shown last. Whatever else consumed that record is a conflict. Onto the same wristband it
-  is a correction: the wristband shows the account again, and the account stays as it is.
-* A tap that its own device aborted later is not counted (same log, or a log whose genesis knew of it).
-* Facts from contested entries (a forked log from the fork on, a revoked device's log outside its cut) are kept and
-  listed, and debit nobody.
-* A *conflict* is two counted taps that consumed one record and wrote different ones. It holds the card.
-* account = credits minus debits over all branches: the venue's recorded ledger decides, not what the card shows. What
-  the venue bears of a copy's purchases is added by `mesh.views.wristbands.reimbursements`.
+* The balance is credits minus debits over all branches, whatever the wristband itself shows.
+* Money is posted once per device and tap id, and once per written record. Among duplicates the smallest entry id wins.
+  Tap ids are scoped to a device, so a device cannot displace another's tap by reusing its id.
+* Untrusted transactions (after a log fork or a revocation cutoff) and aborted ones are listed but not posted.
+* A void is valid while its sale is: same wristband, same device. The voids of a sale may not exceed its amount, and the
+  smallest entry ids win. A void that arrives before its sale becomes valid later.
+* A reissue is two transactions: a credit on the new wristband, and a debit that consumes the old wristband's last known
+  record, so any other use of that record is a conflict. A reissue onto the same wristband only rewrites its record.
+
+Reimbursements are added afterwards by :mod:`mesh.views.wristbands.reimbursements`.
 """
 
 from __future__ import annotations
@@ -33,134 +31,150 @@ _VOID: Final = int(Operation.VOID)
 
 @dataclass(frozen=True, slots=True)
 class ConflictBranches:
-    """Facts that consumed one record and wrote different ones; `totals_minor` are the debits along each branch."""
+    """A fork in a wristband's history."""
 
     consumed: bytes
+    """Hash prefix of the record that was spent more than once."""
     facts: tuple[Transaction, ...]
+    """The first transaction of each branch."""
     totals_minor: tuple[int, ...]
+    """The sum of the debits along each branch."""
 
     @property
     def at_risk_minor(self) -> int:
-        """At most this much was spent by a copy: every branch but the smallest."""
+        """Upper bound on the amount that clones spent: the debits of all branches except the smallest."""
         return sum(self.totals_minor) - min(self.totals_minor)
 
 
 class Reimbursement(NamedTuple):
-    """What the venue bears of one double spend: a credit without a tap (mesh.views.wristbands.reimbursements)."""
+    """A venue-funded credit for the purchases of a clone."""
 
     entry_id: bytes
     """First 16 bytes of the id of the till's entry."""
     log: int
     seq: int
     tap_id: bytes
-    """Of the tap with which the side begins that the wristband's owner disowned."""
+    """The first tap of the branch that the wristband's owner disputed."""
     amount_minor: int
 
 
 @dataclass(frozen=True, slots=True)
 class WristbandAccount:
-    """The venue's ledger of one card."""
+    """The balance and history of one wristband."""
 
     balance_minor: int
     counted: tuple[Transaction, ...]
+    """Posted transactions, ordered by entry id."""
     uncounted: tuple[Transaction, ...]
-    """Contested, aborted, or a second entry for money already posted."""
+    """Untrusted, aborted and duplicate transactions, and voids without a valid sale."""
     conflicts: tuple[ConflictBranches, ...]
     borne: tuple[Reimbursement, ...] = ()
-    """In the balance already."""
+    """Reimbursements, already included in the balance."""
 
 
 def compute_account(
     facts: Iterable[Transaction], not_counted: Collection[bytes] = frozenset(), posted: Sequence[Transaction] = ()
 ) -> WristbandAccount:
-    """Fold the facts of one card; `not_counted` has the entry ids of those that are contested or aborted.
+    """Apply this module's rules to the transactions of one wristband.
 
-    `posted` are other facts of the card that count already: their sales may be taken back by voids among `facts`.
+    Args:
+        facts: The transactions, in any order and possibly repeated.
+        not_counted: Entry id prefixes of the untrusted and aborted transactions.
+        posted: Transactions posted earlier. Voids may refer to them, but they are not part of the result.
     """
-    ordered = sorted(set(facts), key=lambda fact: fact.entry_id)
+    ordered = sorted(set(facts), key=lambda txn: txn.entry_id)
     counted: list[Transaction] = []
     uncounted: list[Transaction] = []
     tap_ids: set[tuple[bytes, bytes]] = set()
     writes: set[tuple[bytes, bytes]] = set()
     voids: list[Transaction] = []
-    for fact in ordered:
-        if fact.operation == _VOID:
-            voids.append(fact)
+    for txn in ordered:
+        if txn.operation == _VOID:
+            voids.append(txn)
             continue
-        write = (fact.consumed, fact.written)
-        tap_id = (fact.author, fact.tap_id)
-        if fact.entry_id in not_counted or tap_id in tap_ids or write in writes:
-            uncounted.append(fact)
+        write = (txn.consumed, txn.written)
+        tap_id = (txn.author, txn.tap_id)
+        if txn.entry_id in not_counted or tap_id in tap_ids or write in writes:
+            uncounted.append(txn)
             continue
         tap_ids.add(tap_id)
         writes.add(write)
-        counted.append(fact)
+        counted.append(txn)
     if voids:
-        # After all others, because what they are worth depends on which sales count. They displace nothing.
-        standing = _valid_voids([v for v in voids if v.entry_id not in not_counted], [*posted, *counted])
-        counted = sorted([*counted, *standing], key=lambda fact: fact.entry_id)
-        uncounted = [fact for fact in ordered if fact not in counted]
+        # Voids come last because their validity depends on the sales. They never displace another transaction.
+        valid_voids = _valid_voids([v for v in voids if v.entry_id not in not_counted], [*posted, *counted])
+        counted = sorted([*counted, *valid_voids], key=lambda txn: txn.entry_id)
+        uncounted = [txn for txn in ordered if txn not in counted]
     return _make_account(counted, uncounted)
 
 
 def exclude_transactions(account: WristbandAccount, gone: Collection[Transaction]) -> WristbandAccount:
-    """The account if these taps, and voids of sales among them, did not count; nothing else counts in their place."""
-    left = [fact for fact in account.counted if fact not in gone]
-    sales = {(fact.author, fact.tap_id) for fact in left}
-    counted = [fact for fact in left if fact.operation != _VOID or (fact.author, fact.voided) in sales]
+    """Return the account without the transactions in `gone` and their voids. Duplicates do not take their place."""
+    remaining = [txn for txn in account.counted if txn not in gone]
+    sales = {(txn.author, txn.tap_id) for txn in remaining}
+    counted = [txn for txn in remaining if txn.operation != _VOID or (txn.author, txn.voided) in sales]
     uncounted = {*account.uncounted, *account.counted} - set(counted)
-    return _make_account(counted, sorted(uncounted, key=lambda fact: fact.entry_id))
+    return _make_account(counted, sorted(uncounted, key=lambda txn: txn.entry_id))
 
 
 def _make_account(counted: list[Transaction], uncounted: Sequence[Transaction]) -> WristbandAccount:
-    balance = sum(fact.delta_minor for fact in counted)
+    balance = sum(txn.delta_minor for txn in counted)
     return WristbandAccount(balance, tuple(counted), tuple(uncounted), tuple(_find_conflicts(counted)))
 
 
-def _valid_voids(voids: Sequence[Transaction], others: Sequence[Transaction]) -> list[Transaction]:
-    """Those of these voids, in order, that take back what is left of a sale among the others."""
-    left = {(fact.author, fact.tap_id): fact.amount_minor for fact in others if fact.operation == Operation.SALE}
-    for fact in others:
-        if fact.operation == _VOID:
-            left[fact.author, fact.voided] -= fact.amount_minor
-    tap_ids = {(fact.author, fact.tap_id) for fact in others}
-    writes = {(fact.consumed, fact.written) for fact in others}
-    standing = []
+def _valid_voids(voids: Sequence[Transaction], posted: Sequence[Transaction]) -> list[Transaction]:
+    """Return the voids that are not duplicates and fit into the remaining amount of a posted sale."""
+    voidable = {(txn.author, txn.tap_id): txn.amount_minor for txn in posted if txn.operation == Operation.SALE}
+    for txn in posted:
+        if txn.operation == _VOID:
+            voidable[txn.author, txn.voided] -= txn.amount_minor
+    tap_ids = {(txn.author, txn.tap_id) for txn in posted}
+    writes = {(txn.consumed, txn.written) for txn in posted}
+    valid = []
     for void in voids:
         sale, tap_id, write = (void.author, void.voided), (void.author, void.tap_id), (void.consumed, void.written)
-        if tap_id in tap_ids or write in writes or void.amount_minor > left.get(sale, -1):
+        if tap_id in tap_ids or write in writes or void.amount_minor > voidable.get(sale, -1):
             continue
-        left[sale] -= void.amount_minor
+        voidable[sale] -= void.amount_minor
         tap_ids.add(tap_id)
         writes.add(write)
-        standing.append(void)
-    return standing
+        valid.append(void)
+    return valid
 
 
 def _find_conflicts(counted: list[Transaction]) -> list[ConflictBranches]:
     children: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-    for fact in counted:
-        children[fact.consumed].append(fact)
-    found = []
-    for consumed, facts in sorted(children.items()):
-        if len(facts) > 1:
-            totals = tuple(_branch_debits(fact, children) for fact in facts)
-            found.append(ConflictBranches(consumed, tuple(facts), totals))
-    return found
+    for txn in counted:
+        children[txn.consumed].append(txn)
+    conflicts = []
+    for consumed, transactions in sorted(children.items()):
+        if len(transactions) > 1:
+            totals = tuple(_branch_debits(txn, children) for txn in transactions)
+            conflicts.append(ConflictBranches(consumed, tuple(transactions), totals))
+    return conflicts
 
 
 def _branch_debits(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> int:
-    """What a till moved on from here is its owner's again; only a branch that begins so is worth what it moved."""
-    taps = (fact for fact in walk_branch(start, children) if fact is start or fact.operation != MOVED_AWAY)
-    return sum(max(0, -fact.delta_minor) for fact in taps)
+    """Sum a branch's debits. A reissue returns money to its owner, so it is included only if it starts the branch."""
+    taps = (txn for txn in walk_branch(start, children) if txn is start or txn.operation != MOVED_AWAY)
+    return sum(max(0, -txn.delta_minor) for txn in taps)
+
+
+def index_by_record_read(transactions: Iterable[Transaction]) -> Mapping[bytes, Sequence[Transaction]]:
+    """Group transactions by the record that they read. A reissue never reads the old wristband, so it is left out."""
+    children: defaultdict[bytes, list[Transaction]] = defaultdict(list)
+    for txn in transactions:
+        if txn.operation != MOVED_AWAY:
+            children[txn.consumed].append(txn)
+    return children
 
 
 def walk_branch(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> Iterator[Transaction]:
-    """A tap and all that descends from it, each record visited once; `children` are taps by what they consumed."""
+    """Yield `start` and its descendants, depth first. `children` maps a record to the transactions that consumed it."""
     pending, visited = [start], {start.consumed}
     while pending:
-        fact = pending.pop()
-        yield fact
-        if fact.written not in visited:
-            visited.add(fact.written)
-            pending.extend(children.get(fact.written, ()))
+        txn = pending.pop()
+        yield txn
+        if txn.written not in visited:
+            visited.add(txn.written)
+            pending.extend(children.get(txn.written, ()))

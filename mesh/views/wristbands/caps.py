@@ -1,13 +1,12 @@
-"""What tills put on wristbands and paid out, held against the caps of the venue document. Pure.
+"""Limits on the money that a till (top-up station) may credit and pay out.
 
-One rule for the till that asks before a tap, and for whoever names the device that signed more:
+A till applies these rules before each tap, and other devices apply them to report a till that exceeded its caps.
 
-* *Put on* are issues, top-ups, refunds, and accounts moved onto another wristband: all that raises a balance at a till.
-* Each such tap and each payout has a cap of its own. All of one device's in one venue period have another.
-* A tap belongs to the period in the record that it wrote. A record of a period that has not begun belongs to the one
-  that is now: otherwise a stolen till could have as many periods as it likes.
-* Every well-formed tap is counted that a device signed, also one that counts for nothing any more. So neither a restart
-  nor a second log of the same device begins anew.
+* Credits are issues, top-ups, refunds and reissues onto another wristband.
+* Credits and payouts each have a cap per tap, and a cap per device and venue period.
+* A tap belongs to the period in the record that it wrote. Future periods are treated as the current one; otherwise a
+  stolen till could invent any number of periods.
+* Every well-formed tap is included, even if it is no longer valid, so neither a restart nor a second log resets a cap.
 """
 
 from __future__ import annotations
@@ -27,12 +26,12 @@ from mesh.entries.transaction import CREDITS
 from mesh.entries.wristband_record import PERIOD_AT
 
 TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID}
-"""What raises a balance at a till. A void takes back what the same device sold, and no more."""
+"""Voids are exempt, because they only return what the same device charged."""
 _MOVES_CASH: Final = TILL_CREDITS | {Operation.PAYOUT}
 
 
 class TillCap(Enum):
-    """The caps of a till. The values are the fields of :class:`Caps` and of :class:`TillTotals` that are compared."""
+    """A cap on a till. Each value names the field of `Caps` and `TillTotals` to compare."""
 
     TOP_UP = "top_up_minor"
     PAYOUT = "payout_minor"
@@ -42,16 +41,16 @@ class TillCap(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TillTotals:
-    """What one device signed in one venue period, in the currency's minor unit."""
+    """One device's credits and payouts in one venue period, in minor units."""
 
     top_up_minor: int = 0
-    """The largest amount that it put on a wristband in one tap."""
+    """The largest single credit."""
     payout_minor: int = 0
-    """The largest that it paid out in one tap."""
+    """The largest single payout."""
     till_top_ups_minor: int = 0
-    """All that it put on wristbands."""
+    """The sum of all credits."""
     till_payouts_minor: int = 0
-    """All that it paid out."""
+    """The sum of all payouts."""
 
     def __add__(self, other: TillTotals) -> TillTotals:
         return TillTotals(
@@ -62,7 +61,7 @@ class TillTotals:
         )
 
     def over(self, caps: Caps) -> list[TillCap]:
-        """The caps that this is above."""
+        """Return the caps that these totals exceed."""
         return [cap for cap in TillCap if getattr(self, cap.value) > getattr(caps, cap.value)]
 
 
@@ -70,7 +69,7 @@ ZERO_TOTALS: Final = TillTotals()
 
 
 def tap_totals(operation: int, amount_minor: int) -> TillTotals:
-    """What one tap comes to; nothing for sales, voids and corrections."""
+    """Return the totals of a single tap: zero for sales, voids and corrections."""
     if operation in TILL_CREDITS:
         return TillTotals(top_up_minor=amount_minor, till_top_ups_minor=amount_minor)
     if operation == Operation.PAYOUT:
@@ -79,9 +78,9 @@ def tap_totals(operation: int, amount_minor: int) -> TillTotals:
 
 
 def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, caps: Caps) -> TillCap | None:
-    """The first cap that a till would exceed with this tap; `before` is what it signed in the same period."""
+    """Return the first cap that a tap would exceed, given the till's totals `before` it in the same period."""
     tap = tap_totals(operation, amount_minor)
-    # Only what this tap raises: a till that paid out all it may still takes money, and the other way round.
+    # Check only the total that this tap raises: a till at its payout cap may still take top-ups, and vice versa.
     earlier = TillTotals(
         till_top_ups_minor=before.till_top_ups_minor if tap.top_up_minor else 0,
         till_payouts_minor=before.till_payouts_minor if tap.payout_minor else 0,
@@ -91,8 +90,6 @@ def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, ca
 
 @dataclass(frozen=True, slots=True)
 class CapViolation:
-    """A device signed more than one of its caps."""
-
     device: DeviceCertificate
     cap: TillCap
     period: int
@@ -109,35 +106,36 @@ _VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
 
 
 def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
-    """For people: who signed more than its caps, and what to do about it."""
+    """Describe the violation to an operator, with the recommended action."""
     signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
     name = beyond.device.name
+    violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)
     return (
-        f"look at {name}: it {_VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)}. Count its cash "
-        f"box. If it is not where it should be, or in wrong hands: tapmesh venue revoke '{name}'"
+        f"look at {name}: it {violation}. Count its cash box. "
+        f"If it is not where it should be, or in wrong hands: tapmesh venue revoke '{name}'"
     )
 
 
 @dataclass(slots=True)
 class _TillHistory:
-    """What one device signed, in all of its logs."""
+    """The credits and payouts in all logs of one device."""
 
     device: DeviceCertificate
     periods: dict[int, list[int]] = field(default_factory=dict)
-    """By the period in the records that it wrote: the fields of :class:`TillTotals`."""
+    """The fields of `TillTotals` by period, as lists so that folding can update them in place."""
     entries: set[bytes] = field(default_factory=set)
 
     def up_to(self, period: int) -> Mapping[int, TillTotals]:
-        """By venue period, up to the one that is now."""
-        found: dict[int, TillTotals] = {}
-        for written, cash in self.periods.items():
-            counted = min(written, period)
-            found[counted] = found.get(counted, ZERO_TOTALS) + TillTotals(*cash)
-        return found
+        """Return the totals by period, with later periods merged into `period`."""
+        totals: dict[int, TillTotals] = {}
+        for recorded_period, amounts in self.periods.items():
+            clamped = min(recorded_period, period)
+            totals[clamped] = totals.get(clamped, ZERO_TOTALS) + TillTotals(*amounts)
+        return totals
 
 
 class TillTotalsView:
-    """The fold. Folding an entry twice changes nothing; the answers are functions of the set of entries folded."""
+    """Running totals of every till. Folding is idempotent and independent of order."""
 
     __slots__ = ("_by_key", "_by_log")
 
@@ -146,45 +144,45 @@ class TillTotalsView:
         self._by_log: dict[bytes, _TillHistory] = {}
 
     def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:
-        """Say whose money log this is; without that nothing of it is counted."""
+        """Register a log's author. Taps of unregistered logs are ignored."""
         if Role.TILL in device.roles:
             self._by_log[log_id] = self._by_key.setdefault(device.log_key, _TillHistory(device))
 
     def fold(
         self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], found: Sequence[TapValidation]
     ) -> None:
-        """Take in TAP entries: their ids, their bodies as decoded, and what the rules made of each.
+        """Add TAP entries, given as parallel sequences of ids, decoded bodies and validation results.
 
-        Replication waits for this: 20,000 top-ups a second come while a device catches up.
+        This is on the replication hot path: a device that is catching up receives 20,000 top-ups per second.
         """
-        signed = self._by_log.get(log_id)
-        if signed is None:
+        history = self._by_log.get(log_id)
+        if history is None:
             return
-        entries, periods = signed.entries, signed.periods
-        for identifier, values, judged in zip(ids, taps, found, strict=True):
-            if values is None or values[1] not in _MOVES_CASH or type(judged) is TapRejection or identifier in entries:
+        entries, periods = history.entries, history.periods
+        for identifier, values, result in zip(ids, taps, found, strict=True):
+            if values is None or values[1] not in _MOVES_CASH or type(result) is TapRejection or identifier in entries:
                 continue
             entries.add(identifier)
             operation, amount, period = values[1], values[2], values[4][PERIOD_AT]
-            if type(judged) is VoidOrReissue and judged.operation not in _MOVES_CASH:
+            if type(result) is VoidOrReissue and result.operation not in _MOVES_CASH:
                 continue  # a reissue onto the same wristband
-            cash = periods.get(period)
-            if cash is None:
-                cash = periods[period] = [0, 0, 0, 0]
-            at = 1 if operation == Operation.PAYOUT else 0
-            cash[at] = max(cash[at], amount)
-            cash[at + 2] += amount
+            totals = periods.get(period)
+            if totals is None:
+                totals = periods[period] = [0, 0, 0, 0]
+            column = 1 if operation == Operation.PAYOUT else 0
+            totals[column] = max(totals[column], amount)
+            totals[column + 2] += amount
 
     def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, TillTotals]:
-        """What the device that these logs belong to signed, by venue period; `period` is the one that is now."""
-        found = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
-        return {} if found is None else found.up_to(period)
+        """Return the totals by period of the device that owns `own_logs`. `period` is the current venue period."""
+        history = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
+        return {} if history is None else history.up_to(period)
 
     def beyond(self, caps: Caps, period: int) -> list[CapViolation]:
-        """Every cap that a device signed more than, by the device's name. `period` is the venue's now."""
+        """Return all cap violations, ordered by device name. `period` is the current venue period."""
         return [
-            CapViolation(signed.device, cap, of_period, getattr(cash, cap.value), getattr(caps, cap.value))
-            for signed in sorted(self._by_key.values(), key=lambda one: (one.device.name, one.device.log_key))
-            for of_period, cash in sorted(signed.up_to(period).items())
-            for cap in cash.over(caps)
+            CapViolation(history.device, cap, of_period, getattr(totals, cap.value), getattr(caps, cap.value))
+            for history in sorted(self._by_key.values(), key=lambda till: (till.device.name, till.device.log_key))
+            for of_period, totals in sorted(history.up_to(period).items())
+            for cap in totals.over(caps)
         ]

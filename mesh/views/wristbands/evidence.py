@@ -1,13 +1,15 @@
-"""A double-spend case: what anyone with the venue's root can check, and nothing else is needed (docs/spec/evidence.md).
+"""Double-spend proofs, which anyone can verify with only the venue's root certificate.
 
-::
+Format (docs/spec/evidence.md is normative; commands and files call a proof a "case")::
 
-    case = [1, root certificate, [[genesis, tap], [genesis, tap], ...]]      strict CBOR, ordered by entry id
+    proof = [1, root certificate, [[genesis, tap], [genesis, tap], ...]]      strict CBOR, ordered by entry id
 
-Each tap is a signed entry on its own; its log's genesis carries the certificate that binds the signing key. A case
-holds if every genesis is of this venue and of a money log, and signed; every tap is a signed TAP of that log, by a
-device that may write it; no two are one device's tap with one id; and all of them consumed one record of one card while
-writing different ones.
+Each tap is a complete signed entry, and its log's genesis carries the certificate of the signing key. In a valid proof:
+
+* every genesis is correctly signed and starts a money log of this venue;
+* every tap is a correctly signed, valid TAP entry of that log;
+* all taps consumed the same record of the same wristband, and wrote different records;
+* no two taps share both device and tap id.
 """
 
 from __future__ import annotations
@@ -31,15 +33,15 @@ PROOF_VERSION: Final = 1
 
 
 class InvalidProof(PeerError):
-    """The bytes prove nothing against a card."""
+    """The data does not prove a double spend."""
 
 
 @dataclass(frozen=True, slots=True)
 class SignedTap:
-    """One signed tap of a case, and the device that signed it."""
+    """A verified tap in a proof, with the device that signed it."""
 
     genesis: bytes
-    """The raw genesis of the log that the tap is in."""
+    """The encoded genesis of the tap's log."""
     entry: Entry
     device: DeviceCertificate
     tap: ValidTap
@@ -47,17 +49,17 @@ class SignedTap:
 
 @dataclass(frozen=True, slots=True)
 class DoubleSpendProof:
-    """A card spent more than once from one record, with everything needed to show it."""
+    """A verified proof that the record `consumed` of the wristband `card` was spent more than once."""
 
     data: bytes
-    """The case itself: what is kept, handed on and checked by others."""
+    """The encoded proof, for storage and for third parties."""
     card: bytes
     consumed: bytes
     taps: tuple[SignedTap, ...]
 
 
 def make_proof(root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]) -> DoubleSpendProof:
-    """Build and check a case from (genesis, tap) pairs of raw entries; raises a `PeerError` if it does not hold."""
+    """Build and verify a proof from encoded (genesis, tap) pairs. Raise `PeerError` if they prove no double spend."""
     ordered = sorted(evidence, key=lambda pair: entry_id(pair[1]))
     return verify_proof(encode([PROOF_VERSION, root.der, [[genesis, tap] for genesis, tap in ordered]]), root)
 
@@ -65,17 +67,21 @@ def make_proof(root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]) -> Doub
 def prove_double_spend(
     root: VenueRoot, evidence: Sequence[tuple[bytes, bytes]]
 ) -> tuple[DoubleSpendProof | None, list[int]]:
-    """The case of those taps that were really signed, `None` if they prove nothing; and which, by place, were not.
+    """Build a proof from the (genesis, tap) pairs of a conflict, leaving out taps with bad signatures.
 
-    The pairs follow every rule of the view; raises a `PeerError` if they do not hold though all of them are signed.
+    Returns:
+        The proof, or None if fewer than two taps remain, and the indices of the pairs that were left out.
+
+    Raises:
+        PeerError: The correctly signed taps do not form a conflict.
     """
     try:
         return make_proof(root, evidence), []
     except PeerError:
-        forged = [at for at, pair in enumerate(evidence) if not _is_signed(root, pair)]
+        forged = [index for index, pair in enumerate(evidence) if not _is_signed(root, pair)]
         if not forged:
             raise
-    signed = [pair for at, pair in enumerate(evidence) if at not in forged]
+    signed = [pair for index, pair in enumerate(evidence) if index not in forged]
     return (make_proof(root, signed) if len(signed) >= 2 else None), forged
 
 
@@ -89,40 +95,40 @@ def _is_signed(root: VenueRoot, pair: tuple[bytes, bytes]) -> bool:
 
 
 def verify_proof(data: bytes, root: VenueRoot) -> DoubleSpendProof:
-    """Check a case from the venue root alone, or raise a `PeerError` that says what does not hold."""
+    """Decode and verify a proof. Raise `InvalidProof`, or the `PeerError` of an invalid entry in it."""
     match decode_array(data, bytes_max=DOUBLE_SPEND_BYTES_MAX):
         case [int(version), bytes(der), list(pairs)] if version is not True and version == PROOF_VERSION:
             pass
         case _:
-            raise InvalidProof("a case is [1, root certificate, [[genesis, tap], ...]]")
+            raise InvalidProof("a double-spend proof must be [1, root certificate, [[genesis, tap], ...]]")
     if der != root.der:
-        raise InvalidProof("the case is of another venue")
+        raise InvalidProof("the proof belongs to another venue")
     if not 2 <= len(pairs) <= DOUBLE_SPEND_TAPS_MAX:
-        raise InvalidProof(f"a case has 2 to {DOUBLE_SPEND_TAPS_MAX} taps")
+        raise InvalidProof(f"a proof must have 2 to {DOUBLE_SPEND_TAPS_MAX} taps")
     taps = _align_on_shared_record([_verify_tap(pair, root) for pair in pairs])
     first = taps[0].tap
-    tap_ids = {(w.tap.fact.author, w.tap.fact.tap_id) for w in taps}
-    if len(tap_ids) < len(taps) or len({w.tap.fact.written for w in taps}) < len(taps):
-        raise InvalidProof("two of the taps are one tap")
-    ids = [w.entry.id for w in taps]
+    tap_ids = {(signed.tap.fact.author, signed.tap.fact.tap_id) for signed in taps}
+    if len(tap_ids) < len(taps) or len({signed.tap.fact.written for signed in taps}) < len(taps):
+        raise InvalidProof("the proof contains the same tap twice")
+    ids = [signed.entry.id for signed in taps]
     if ids != sorted(ids):
         raise InvalidProof("the taps are not in order of their ids")
     return DoubleSpendProof(data, first.card, first.fact.consumed, taps)
 
 
 def _align_on_shared_record(taps: Sequence[SignedTap]) -> tuple[SignedTap, ...]:
-    """All of them as what they did to one record; a reissue consumed one of each of two wristbands."""
+    """Find the record that all taps consumed. A reissue consumes one on each of two wristbands, so try both sides."""
     for first in _sides(taps[0].tap):
-        place = (first.card, first.fact.consumed)
-        found = [
-            replace(witnessed, tap=side)
-            for witnessed in taps
-            for side in _sides(witnessed.tap)
-            if (side.card, side.fact.consumed) == place
+        record = (first.card, first.fact.consumed)
+        aligned = [
+            replace(signed, tap=side)
+            for signed in taps
+            for side in _sides(signed.tap)
+            if (side.card, side.fact.consumed) == record
         ]
-        if len(found) == len(taps):
-            return tuple(found)
-    raise InvalidProof("the taps did not consume one record of one card")
+        if len(aligned) == len(taps):
+            return tuple(aligned)
+    raise InvalidProof("the taps did not consume the same record of the same wristband")
 
 
 def _sides(tap: ValidTap) -> list[ValidTap]:
@@ -134,7 +140,7 @@ def _parse_pair(pair: object) -> tuple[bytes, bytes]:
         case [bytes(genesis), bytes(tap)]:
             return genesis, tap
         case _:
-            raise InvalidProof("each tap of a case is [genesis, tap]")
+            raise InvalidProof("each tap of a proof must be [genesis, tap]")
 
 
 def _verify_tap(pair: object, root: VenueRoot) -> SignedTap:
@@ -143,19 +149,19 @@ def _verify_tap(pair: object, root: VenueRoot) -> SignedTap:
     author = log.certificate
     entry = decode_entry(data)
     if entry.kind != Kind.TAP or entry.log_id != entry_id(genesis)[:LOG_ID_BYTES]:
-        raise InvalidProof("an entry of the case is not a tap of the log whose genesis is given")
+        raise InvalidProof("an entry of the proof is not a tap of the log whose genesis is given")
     if (misplaced := lane_error(entry.kind, log.lane)) is not None:
         raise InvalidProof(misplaced)
     verify_signature(genesis, author.log_key)
     verify_signature(data, author.log_key)
     tap = read_tap(entry.body, author_of(author), entry_id=entry.id, log=0, seq=entry.seq)
     if not isinstance(tap, ValidTap):
-        raise InvalidProof(f"a tap of the case counts for nothing: {tap.value}")
+        raise InvalidProof(f"a tap of the proof is invalid: {tap.value}")
     return SignedTap(genesis, entry, author, tap)
 
 
 def is_tap(data: bytes, tap_id: bytes) -> bool:
-    """Whether a raw entry is the tap with this id; for finding the right one where a log forked."""
+    """Return True if the encoded entry is the tap with this id. A forked log has several entries at one seq."""
     try:
         entry = decode_entry(data)
         return entry.kind == Kind.TAP and decode_tap(entry.body).tap_id == tap_id

@@ -1,10 +1,11 @@
-"""Holes in what is known of a wristband: a tap read a record, and no entry says who wrote that. Pure.
+"""Detect gaps in a wristband's history: records that a tap read but that no stored entry wrote.
 
-While there is a hole money may still be on its way, so an account below zero accuses nobody and is no loss yet.
+While there is a gap, credits may still be in transit, so a negative balance is neither fraud nor a loss yet.
+A record is accounted for if
 
-A record leaves no hole where a tap that is held wrote it, whether or not that tap counts. Nor does one that was given
-up and is on the wristband all the same: an ABORT of the device that wrote it names it, and the record before is known.
-Nor does the state in which an earlier reissue left the wristband, which no wristband ever shows.
+* a stored tap wrote it, whether or not that tap is valid;
+* its writer aborted the tap although the write had succeeded, and the previous record is known; or
+* it is the virtual record left by an earlier reissue (:func:`record_after_reissue`).
 """
 
 from __future__ import annotations
@@ -22,33 +23,35 @@ def has_gaps(
     given_up_by: Callable[[bytes], Collection[bytes]],
     record_read: Callable[[Transaction], bytes],
 ) -> bool:
-    """Whether some record that these taps of one wristband read is not accounted for.
+    """Return True if a transaction consumed a record that is not accounted for.
 
-    `given_up_by` has the log keys of the devices whose aborts name a record, by 16 bytes of its hash; `record_read` the
-    record that a tap consumed (:func:`record_consumed`), and is asked only where that is needed.
+    Args:
+        facts: All transactions of one wristband.
+        given_up_by: Maps a record's hash prefix to the log keys of the devices whose aborts name it.
+        record_read: Loads the record that a transaction consumed (:func:`record_consumed`). Called only when needed.
     """
     facts = list(facts)
-    known = {BLANK, *(fact.written for fact in facts)}
-    missing = {fact.consumed: fact for fact in facts if fact.consumed not in known}
+    known = {BLANK, *(txn.written for txn in facts)}
+    missing = {txn.consumed: txn for txn in facts if txn.consumed not in known}
     if not missing:
         return False
-    moves = [fact for fact in facts if fact.operation == MOVED_AWAY]
-    if len(moves) > 1:
-        left = {record_hash(record_after_reissue(record_read(move)))[:HASH_PREFIX_BYTES] for move in moves}
-        missing = {consumed: fact for consumed, fact in missing.items() if consumed not in left}
+    reissues = [txn for txn in facts if txn.operation == MOVED_AWAY]
+    if len(reissues) > 1:
+        virtual = {record_hash(record_after_reissue(record_read(reissue)))[:HASH_PREFIX_BYTES] for reissue in reissues}
+        missing = {consumed: txn for consumed, txn in missing.items() if consumed not in virtual}
     return any(
-        not (by := given_up_by(consumed)) or not _is_aborted_write(record_read(fact), by, known)
-        for consumed, fact in missing.items()
+        not (aborting_keys := given_up_by(consumed)) or not _is_aborted_write(record_read(txn), aborting_keys, known)
+        for consumed, txn in missing.items()
     )
 
 
 def record_consumed(tap: TapBody, fact: Transaction) -> bytes:
-    """The 42 bytes that a tap consumed, on the side of it that `fact` is."""
+    """Return the 42-byte record that the transaction `fact` consumed, from the body of its entry."""
     return tap.about if fact.operation == MOVED_AWAY else tap.witness[:RECORD_BYTES]
 
 
-def _is_aborted_write(record: bytes, by: Iterable[bytes], known: Iterable[bytes]) -> bool:
-    if not any(is_writer(record, key_id(log_key)) for log_key in by):
+def _is_aborted_write(record: bytes, aborting_keys: Iterable[bytes], known: Iterable[bytes]) -> bool:
+    if not any(is_writer(record, key_id(log_key)) for log_key in aborting_keys):
         return False
     fields = decode_record(record)
     return fields.seq == 1 or any(is_parent(fields.parent, written) for written in known if written != BLANK)

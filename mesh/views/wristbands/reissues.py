@@ -1,10 +1,10 @@
-"""Accounts that were moved to more than one new wristband. One has money that is not there, so all are held. Pure.
+"""Detect accounts that were reissued onto more than one new wristband, which blocks all of those wristbands.
 
-Tills that do not hear of each other may each replace one lost wristband. They may even know of different purchases, and
-so name different records as the newest one: what counts is that the account was moved twice, not from where.
+Tills in different partitions may each replace the same lost wristband. If they know of different purchases they consume
+different records, so ordinary double-spend detection would miss the duplicated money.
 
-What turns up after a reissue, such as a top-up whose till was cut off, stays in the old account and can follow: such a
-reissue names :func:`record_after_reissue` the one before it, and so shows that its till knew of that.
+A second reissue is legitimate if money reached the old account late, such as a top-up from an offline till. Its till
+proves that it knew of the first reissue by consuming :func:`record_after_reissue`.
 """
 
 from __future__ import annotations
@@ -18,18 +18,15 @@ from mesh.views.wristbands.account import ConflictBranches, WristbandAccount
 
 
 def record_after_reissue(replaced: bytes) -> bytes:
-    """The state in which a reissue leaves the old wristband, as a record that no wristband ever has: nothing on it.
-
-    `replaced` is the record that the reissue named, 42 bytes; so is the answer.
-    """
+    """Return the virtual zero-balance successor of the 42-byte record that a reissue consumed. No chip ever has it."""
     record = decode_record(replaced[:RECORD_BYTES])
     parent = parent_field(record.version, record_hash(replaced))
     return replace(record, balance=0, offline_spent=0, parent=parent).encode()
 
 
 def outgoing_reissues(account: WristbandAccount) -> list[Transaction]:
-    """The reissues that moved this account to other wristbands."""
-    return [fact for fact in account.counted if fact.operation == MOVED_AWAY]
+    """Return the reissues that moved this account to other wristbands."""
+    return [txn for txn in account.counted if txn.operation == MOVED_AWAY]
 
 
 def find_duplicate_reissues(
@@ -38,40 +35,45 @@ def find_duplicate_reissues(
     replaces: Mapping[bytes, Collection[bytes]],
     after: Mapping[bytes, bytes],
 ) -> list[tuple[bytes, ConflictBranches]]:
-    """Whose accounts, along the chain of reissues that ends with this card, came here and went elsewhere too.
+    """Follow a wristband's reissues backwards, and find the accounts that were also moved elsewhere.
 
-    `replaces` has the old wristbands of each new one, `after` the hash of :func:`record_after_reissue` by that of what
-    was
-    replaced. Where the moves name different records, `consumed` is empty: no one record was spent twice.
+    Args:
+        card: The wristband id to start from.
+        account_of: Returns the account of a wristband id.
+        replaces: The ids of the old wristbands that each new one replaced.
+        after: Maps the hash prefix of a replaced record to that of its :func:`record_after_reissue`.
+
+    Returns:
+        (old wristband id, conflict) pairs. A conflict's `consumed` is empty if the reissues consumed different records.
     """
-    found: dict[tuple[bytes, bytes], ConflictBranches] = {}
+    conflicts: dict[tuple[bytes, bytes], ConflictBranches] = {}
     pending, seen = [card], {card}
     while pending:
         newer = pending.pop()
-        moved_here = {fact.entry_id for fact in account_of(newer).counted}
+        moved_here = {txn.entry_id for txn in account_of(newer).counted}
         for old in replaces.get(newer, ()):
             account = account_of(old)
-            if old == card or not any(move.entry_id in moved_here for move in outgoing_reissues(account)):
+            if old == card or not any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
                 continue
             for branches in _conflicting_reissues(account, after):
-                if any(fact.entry_id in moved_here for fact in branches.facts):
-                    found[old, branches.consumed] = branches
+                if any(txn.entry_id in moved_here for txn in branches.facts):
+                    conflicts[old, branches.consumed] = branches
             if old not in seen:
                 seen.add(old)
                 pending.append(old)
-    return [(old, found[old, consumed]) for old, consumed in sorted(found)]
+    return [(old, conflicts[old, consumed]) for old, consumed in sorted(conflicts)]
 
 
 def _conflicting_reissues(account: WristbandAccount, after: Mapping[bytes, bytes]) -> list[ConflictBranches]:
-    """Moves of one record, and those that did not know of each other."""
-    away = outgoing_reissues(account)
-    if len(away) < 2:
+    """Return the groups of reissues that consumed the same record, or were made without knowing of each other."""
+    reissues = outgoing_reissues(account)
+    if len(reissues) < 2:
         return []
-    found = [
-        branches for branches in account.conflicts if sum(fact.operation == MOVED_AWAY for fact in branches.facts) > 1
+    conflicts = [
+        branches for branches in account.conflicts if sum(txn.operation == MOVED_AWAY for txn in branches.facts) > 1
     ]
-    known = {after[move.consumed] for move in away if move.consumed in after}
-    first = tuple(move for move in away if move.consumed not in known)
-    if len({move.consumed for move in first}) > 1:
-        found.append(ConflictBranches(b"", first, tuple(move.amount_minor for move in first)))
-    return found
+    virtual_records = {after[reissue.consumed] for reissue in reissues if reissue.consumed in after}
+    independent = tuple(reissue for reissue in reissues if reissue.consumed not in virtual_records)
+    if len({reissue.consumed for reissue in independent}) > 1:
+        conflicts.append(ConflictBranches(b"", independent, tuple(reissue.amount_minor for reissue in independent)))
+    return conflicts

@@ -1,14 +1,14 @@
-"""What a wristband's account comes to where entries are missing: the provisional debits. Pure.
+"""A wristband's account statement, with provisional debits for taps whose entries are missing.
 
-A reader that died took the entries of its last taps with it, and the wristbands it wrote show what they were: another
-device read such a record under the dead one's seal. From the records before and after, the amount follows
-(mesh.views.wristbands.gaps). So, per record that was seen and whose entry is not held:
+A failed reader may lose the entries of its last taps, but the records that it signed remain on the wristbands, and
+their
+amounts can be reconstructed (:mod:`mesh.views.wristbands.gaps`). For each record that was seen without its entry:
 
-* it is debited *provisionally*, until its entry comes and takes its place;
-* if its own device gave it up (ABORT), it is not: the guest was not served, and the account has the money again;
-* a record under a MAC debits nothing, because every device could have made it; but who wrote it may give it up;
-* if the records do not say how much, or the seal does not verify, it is *missing*: nothing is debited, and nobody is
-  accused. A till then moves no more than the newest record shows, so that what is spent already is not moved.
+* The amount is debited provisionally, until the entry arrives.
+* Nothing is debited if the writer aborted the tap, because the guest was not served.
+* A record with a MAC is never debited, because any device could have made it. Its writer can still abort it.
+* If the amount is unknown or the signature invalid, the write is listed as missing and nothing is debited. A reissue
+  is then limited to the balance of the newest record, so that money already spent is not moved.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from mesh.views.wristbands.view import TapRef, WristbandsView
 
 @dataclass(frozen=True, slots=True)
 class WitnessedRecord:
-    """A record that a wristband showed, and the log key whose seal on it verifies; None: nobody's that is known."""
+    """A record read from a wristband, with its signature or MAC. `log_key` is None unless a known device signed it."""
 
     sealed: bytes
     log_key: bytes | None
@@ -37,70 +37,71 @@ class WitnessedRecord:
 
 @dataclass(frozen=True, slots=True)
 class MissingWrite:
-    """A record that was seen, whose entry is not held and whose amount is not certain."""
+    """A record that was seen without its entry, and whose amount is uncertain."""
 
     record: bytes
-    """42 bytes; it names the device that wrote it."""
+    """The 42-byte record, which names its writer."""
     said: Gap
-    """What it says of the hole that it ends, if it is true."""
+    """The gap that the record implies if it is genuine."""
 
 
 @dataclass(frozen=True, slots=True)
 class AccountStatement:
-    """One wristband's account; amounts in minor units."""
-
     balance_minor: int
-    """Credits less counted and provisional debits."""
+    """Credits minus posted and provisional debits."""
     provisional_minor: int
     missing: tuple[MissingWrite, ...]
     newest: bytes
-    """The 42 bytes of the newest record that is known, empty where none is."""
+    """The newest known 42-byte record; empty if there is none."""
     movable_minor: int
-    """What a till may put on another wristband now."""
+    """The amount that a till may reissue onto another wristband now."""
 
     @property
     def unclear(self) -> int:
-        """Holes of uncertain amount."""
+        """The number of gaps whose amount is uncertain."""
         return len(self.missing)
 
 
 def records_read(entries: Iterable[bytes], tap: TapRef) -> list[bytes]:
-    """The record that a tap read, sealed, from the raw entries at its place: one, or none where they are others."""
+    """Return the authenticated record that `tap` read, if the tap is among these encoded entries."""
     return [decode_tap(decode_entry(data).body).witness for data in entries if is_tap(data, tap.tap_id)]
 
 
 def records_replaced(entries: Iterable[bytes], reissue: TapRef) -> list[bytes]:
-    """The same for the record that a reissue replaced, 42 bytes."""
+    """Return the 42-byte record that `reissue` replaced, if the reissue is among these encoded entries."""
     return [decode_tap(decode_entry(data).body).about for data in entries if is_tap(data, reissue.tap_id)]
 
 
 def identify_signer(sealed: bytes, devices: DevicesView) -> WitnessedRecord:
-    """A record with whoever sealed it."""
-    sealer = devices.sealer(sealed)
-    return WitnessedRecord(sealed, None if sealer is None else sealer.log_key)
+    """Verify a signed record against the venue's devices."""
+    signer = devices.sealer(sealed)
+    return WitnessedRecord(sealed, None if signer is None else signer.log_key)
 
 
 def missing_writes(cards: WristbandsView, card: bytes) -> list[TapRef]:
-    """The taps that read a record whose entry is not held; in each is that record, as it was read."""
+    """Return the valid taps of the wristband `card` that read a record which no stored entry wrote."""
     taps = cards.taps(card)
-    written = {fact.written for fact, _ in taps if fact.operation != MOVED_AWAY}
+    written = {txn.written for txn, _ in taps if txn.operation != MOVED_AWAY}
     counted = cards.account(card).counted
-    holes = {fact.consumed: fact for fact in counted if fact.operation != MOVED_AWAY and fact.consumed != BLANK}
-    return [cards.ref(card, fact) for consumed, fact in sorted(holes.items()) if consumed not in written]
+    by_consumed = {txn.consumed: txn for txn in counted if txn.operation != MOVED_AWAY and txn.consumed != BLANK}
+    return [cards.ref(card, txn) for consumed, txn in sorted(by_consumed.items()) if consumed not in written]
 
 
 def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[WitnessedRecord]) -> AccountStatement:
-    """The account of a card. `witnesses` are what :func:`missing_writes` found, and what the wristband itself shows."""
-    entries = {written for fact, written in cards.taps(card) if fact.operation != MOVED_AWAY}
+    """Compute the statement of the wristband `card`.
+
+    `witnesses` are the records read by the taps from :func:`missing_writes`, plus the one on the wristband, if present.
+    """
+    logged = {written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY}
     seen = {witness.sealed[:RECORD_BYTES]: witness for witness in witnesses}
-    known = {data: known_record(decode_record(data)) for data in entries | seen.keys()}
+    known = {data: known_record(decode_record(data)) for data in logged | seen.keys()}
     provisional, missing = 0, list[MissingWrite]()
-    for data in sorted(seen.keys() - entries):
+    for data in sorted(seen.keys() - logged):
         gap, writer = gap_ending_at(known[data], list(known.values())), seen[data].log_key
-        given_up = _is_aborted_write(data, writer, cards.given_up_by(record_hash(data)[:HASH_PREFIX_BYTES]))
-        if given_up and gap.writes == 1:
+        is_aborted = _is_aborted_write(data, writer, cards.given_up_by(record_hash(data)[:HASH_PREFIX_BYTES]))
+        if is_aborted and gap.writes == 1:
             continue
-        if given_up or writer is None or gap.spent_minor is None or gap.credited_minor is None:
+        if is_aborted or writer is None or gap.spent_minor is None or gap.credited_minor is None:
             missing.append(MissingWrite(data, gap))
         else:
             provisional += gap.spent_minor - gap.credited_minor
@@ -108,14 +109,14 @@ def account_statement(cards: WristbandsView, card: bytes, witnesses: Collection[
     account = cards.account(card)
     movable = balance = account.balance_minor - provisional
     if missing:
-        moved = sum(move.amount_minor for move in outgoing_reissues(account))
-        borne = sum(one.amount_minor for one in account.borne)
-        movable = min(balance, known[newest].balance + borne - moved)
+        moved = sum(reissue.amount_minor for reissue in outgoing_reissues(account))
+        reimbursed = sum(credit.amount_minor for credit in account.borne)
+        movable = min(balance, known[newest].balance + reimbursed - moved)
     return AccountStatement(balance, provisional, tuple(missing), newest, max(0, movable) if newest else 0)
 
 
-def _is_aborted_write(record: bytes, writer: bytes | None, by: Collection[bytes]) -> bool:
-    """Whether the device that wrote a record gave it up; `by` are the log keys of those that say so."""
+def _is_aborted_write(record: bytes, writer: bytes | None, aborting_keys: Collection[bytes]) -> bool:
+    """Return True if the record's writer is among the devices whose aborts name it."""
     if record[0] == PACKED_VERSION:
-        return any(is_writer(record, key_id(key)) for key in by)
-    return writer in by
+        return any(is_writer(record, key_id(key)) for key in aborting_keys)
+    return writer in aborting_keys

@@ -1,8 +1,11 @@
-"""The cards of a venue, folded from every money entry held here: balances, conflicts, holds.
+"""The incremental view of all wristbands: balances, double spends and blocks.
 
-Order-independent: the view of a set of entries is the same whatever order, path or partition brought them. A card's
-facts are kept packed, 103 bytes a tap, and evaluated when somebody asks, so that a fold costs a few microseconds and
-400,000 taps fit into a small board's memory.
+Folding a tap takes a few microseconds: it is validated and appended to its wristband's packed transactions. Accounts
+(:mod:`mesh.views.wristbands.account`) are computed only on demand. To detect double spends as they arrive, a substring
+search finds taps that share a consumed record or a tap id with a stored one. Only those *candidate* wristbands are
+evaluated, and they are evaluated again whenever an abort, a fork or a revocation changes which taps are valid.
+
+`card` is always an 8-byte wristband id, and a hash prefix is the first 16 bytes of a SHA-256 hash.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ _TAP: Final = int(Kind.TAP)
 
 @dataclass(frozen=True, slots=True)
 class TapRef:
-    """Where a counted tap is and what it did: enough to show it and to fetch it as evidence."""
+    """The log position and effect of a tap: enough to display it and to fetch its entry as evidence."""
 
     log_id: bytes
     seq: int
@@ -52,24 +55,24 @@ class TapRef:
     operation: Operation
     amount_minor: int
     consumed: bytes
-    """First 16 bytes of the hash of the record it read."""
+    """Hash prefix of the record that the tap read."""
     written: bytes
-    """First 16 bytes of the hash of the record it wrote."""
+    """Hash prefix of the record that the tap wrote."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conflict:
-    """Two or more signed taps with different tap ids that consumed one record of one card."""
+    """A double spend: two or more distinct valid taps that consumed the same record of one wristband."""
 
     card: bytes
     consumed: bytes
     taps: tuple[TapRef, ...]
     at_risk_minor: int
-    """At most this much was spent by a copy: all branches but the smallest."""
+    """Upper bound on the amount that clones spent: the debits of all branches except the smallest."""
 
 
 class WristbandStatus(Enum):
-    """What a reader may do with a card, from everything known here."""
+    """A wristband is usable (`OPEN`) or blocked by a conflict (`HELD`)."""
 
     OPEN = "open"
     HELD = "held"
@@ -77,19 +80,18 @@ class WristbandStatus(Enum):
 
 @dataclass(frozen=True, slots=True)
 class WristbandStanding:
-    """The answer to: this card shows this record; what is known here that speaks against it?"""
+    """The known reasons to decline a wristband that presents a particular record."""
 
     status: WristbandStatus
     conflicts: tuple[Conflict, ...]
-    """Why it is held."""
     consumed_by: TapRef | None
-    """A known tap that already consumed the record shown: the record is old (rollback or copy)."""
+    """A tap that already consumed the presented record, which indicates a rollback or a clone."""
     sibling: TapRef | None
-    """A known tap that consumed the parent of the record shown but wrote another record (copy)."""
+    """A tap that consumed the presented record's parent but wrote a different record, which indicates a clone."""
     unvouched: str | None = None
-    """The record shown was written by this device, which is revoked, and no entry that counts here says so: unknown."""
+    """The name of the revoked device that wrote the presented record, if no valid entry confirms the write."""
     replaced_by: TapRef | None = None
-    """The reissue that moved this card's account to another wristband: this one is dead."""
+    """The reissue that retired this wristband and moved its account to another."""
 
 
 @dataclass(slots=True)
@@ -100,332 +102,337 @@ class _Log:
 
 
 class _AbortRef(NamedTuple):
-    """Where an abort stands: this view's number of the log, seq, and 16 bytes of the entry's id."""
+    """The position of an ABORT entry: local log number, seq and entry id prefix."""
 
     log: int
     seq: int
     entry_id: bytes
 
 
-_Listener: TypeAlias = "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]"
+_TapListener: TypeAlias = (
+    "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]"
+)
 
 
 @dataclass(slots=True)
 class InternPool:
-    """What the views of many devices in one process have in common (a simulator's): equal facts are one object."""
+    """Interned data that the views of many simulated devices share to save memory."""
 
     numbers: dict[bytes, int] = field(default_factory=dict)
-    """Every log has the same number in all of them."""
+    """Log numbers by log id. They must agree between views for packed transactions to be equal."""
     known: dict[bytes, bytes] = field(default_factory=dict)
-    """The first of all equal byte strings. May be cleared at any time: what is shared stays shared."""
+    """Interned byte strings. Safe to clear at any time."""
     ordered: dict[bytes, bytes] = field(default_factory=dict)
-    """Facts as a digest takes them, by facts as they are held."""
+    """Cached results of `canonical_form`."""
 
     def one(self, value: bytes) -> bytes:
+        """Intern `value`."""
         return self.known.setdefault(value, value)
 
 
 class WristbandsView:
-    """The fold. One instance per node; it sees each entry at least once, in any order.
+    """All wristband accounts known to one device. Entries may be folded in any order, and more than once.
 
-    `trust` says which entries count; it is the caller's where other views ask it too.
+    Pass `trust` to share one :class:`TrustView` with other views.
     """
 
     def __init__(self, trust: TrustView | None = None, sharing: InternPool | None = None) -> None:
         self.trust = TrustView() if trust is None else trust
-        self._cards: dict[bytes, bytes] = {}
+        self._packed: dict[bytes, bytes] = {}
+        """Packed transactions by wristband id."""
         self._logs: dict[int, _Log] = {}
         self._log_numbers: dict[bytes, int] = {}
-        self._sharing = sharing
-        self._aborts: dict[bytes, dict[_AbortRef, None]] = {}
-        self._given_up: dict[bytes, set[_AbortRef]] = {}
-        """The same by 16 bytes of the hash of the record that may be on a card all the same."""
-        self._others_folded = 0
-        """Aborts, and what the venue bears."""
-        self._newest: tuple[tuple[bytes, int, int, bool], bytes, WristbandAccount] | None = None
-        """The account that was evaluated last, and what it rests on: a tap asks for one card several times."""
-        self._refused: dict[tuple[int, int], TapRejection] = {}
-        self._collided: set[bytes] = set()
+        self._pool = sharing
+        self._aborts_by_tap: dict[bytes, dict[_AbortRef, None]] = {}
+        self._aborts_by_record: dict[bytes, set[_AbortRef]] = {}
+        self._adjustments_folded = 0
+        """Number of aborts and reimbursements folded; invalidates the account cache."""
+        self._account_cache: tuple[tuple[bytes, int, int, bool], bytes, WristbandAccount] | None = None
+        """The last computed account with its inputs. A tap queries the same wristband several times."""
+        self._rejected: dict[tuple[int, int], TapRejection] = {}
+        self._candidates: set[bytes] = set()
         self._voided: dict[bytes, bytes] = {}
-        """By 16 bytes of a void's entry id: the tap id that it takes back."""
-        self._awaited: dict[bytes, set[bytes]] = {}
-        """Cards with a void whose sale is not held yet, by the sale's tap id."""
+        """The tap id of the voided sale, by the void's entry id prefix."""
+        self._awaited_sales: dict[bytes, set[bytes]] = {}
+        """Wristbands with a void whose sale has not arrived, by the sale's tap id."""
         self._replaces: dict[bytes, set[bytes]] = {}
-        """By wristband that was reissued: the wristbands whose accounts it took over."""
-        self._after: dict[bytes, bytes] = {}
-        """By record that a reissue replaced: the one that the next reissue of the same account names."""
+        """The old wristbands that each new one replaced."""
+        self._virtual_records: dict[bytes, bytes] = {}
+        """Hash prefix of `record_after_reissue`, by that of the replaced record."""
         self._claims: dict[bytes, dict[ReimbursementClaim, None]] = {}
-        """By card: what tills say that the venue bears."""
+        """Reimbursement claims by wristband id."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
-        """By card and record consumed: the entries of conflicts that were reported."""
+        """Entry ids of the conflicts already reported, by wristband id and consumed record."""
         self.rules: Callable[[], int] = lambda: RULES_INITIAL
-        """The rules of money that the event goes by (mesh.views.membership.rules_version); set by who has the venue
-        document."""
-        self.judged: _Listener | None = None
-        """Told of taps as they are folded, by log: ids, bodies as decoded, and what the rules made of them."""
+        """Hook that returns the event's accounting rules version (:mod:`mesh.views.membership.rules_version`)."""
+        self.judged: _TapListener | None = None
+        """Hook called for each folded batch of taps with the log id, entry ids, bodies and validation results."""
 
     # -- Folding ---------------------------------------------------------------------------------------------------
 
     def open_log(self, log_id: bytes, genesis: Genesis) -> None:
-        """Say who writes a log, before its first entry is folded."""
+        """Register a log's author. Call this before folding any of its entries."""
         if log_id not in self._log_numbers:
             number = len(self._logs)
-            if self._sharing is not None:
-                number = self._sharing.numbers.setdefault(log_id, len(self._sharing.numbers))
+            if self._pool is not None:
+                number = self._pool.numbers.setdefault(log_id, len(self._pool.numbers))
             self._log_numbers[log_id] = number
             self._logs[number] = _Log(log_id, author_of(genesis.certificate), genesis.known_heads)
             self.trust.open_log(log_id, genesis.certificate.serial)
 
     def fold(self, run: EntryBatch) -> list[bytes]:
-        """Take in a run of an opened log; return the cards that have a conflict now that was not there before."""
+        """Add a batch of an opened money log. Return the ids of the wristbands that have a new conflict."""
         number = self._log_numbers[run.log_id]
-        touched: list[bytes] = []
+        to_check: list[bytes] = []
         version = self.trust.version
         self.trust.fold(run)
         if all(fields[5] == _TAP for fields in run.fields):
-            self._fold_taps(number, run.fields, run.ids, touched)
+            self._fold_taps(number, run.fields, run.ids, to_check)
         else:
-            taps = [at for at, fields in enumerate(run.fields) if fields[5] == _TAP]
-            self._fold_taps(number, [run.fields[at] for at in taps], [run.ids[at] for at in taps], touched)
-            aborts = [at for at, fields in enumerate(run.fields) if fields[5] == Kind.ABORT]
-            for at in aborts:
-                place = _AbortRef(number, run.fields[at][2], run.ids[at][:HASH_PREFIX_BYTES])
-                self._fold_abort(place, run.fields[at][6])
-            for at in (at for at, fields in enumerate(run.fields) if fields[5] == Kind.BORNE):
-                self._fold_borne(number, run.fields[at], run.ids[at])
+            taps = [index for index, fields in enumerate(run.fields) if fields[5] == _TAP]
+            self._fold_taps(number, [run.fields[index] for index in taps], [run.ids[index] for index in taps], to_check)
+            aborts = [index for index, fields in enumerate(run.fields) if fields[5] == Kind.ABORT]
+            for index in aborts:
+                ref = _AbortRef(number, run.fields[index][2], run.ids[index][:HASH_PREFIX_BYTES])
+                self._fold_abort(ref, run.fields[index][6])
+            for index in (index for index, fields in enumerate(run.fields) if fields[5] == Kind.BORNE):
+                self._fold_reimbursement(number, run.fields[index], run.ids[index])
             if aborts:
-                # What an abort undoes may have stood before another entry of the same tap id, which counts now.
-                touched += sorted(self._collided)
+                # An aborted tap may have shadowed a duplicate with the same tap id, which now becomes valid.
+                to_check += sorted(self._candidates)
         if self.trust.version != version:
-            # A revoked log reached its cut: entries that were folded long ago may count from now on.
-            touched += sorted(self._collided)
-        self._collided.update(touched)
-        return self._newly_conflicted(touched)
+            # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
+            to_check += sorted(self._candidates)
+        self._candidates.update(to_check)
+        return self._newly_conflicted(to_check)
 
-    def _fold_taps(self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], touched: list[bytes]) -> None:
+    def _fold_taps(self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], to_check: list[bytes]) -> None:
         decoded = decode_taps([fields[6] for fields in taps])
-        judged = validate_taps(decoded, self._logs[number].author)
+        results = validate_taps(decoded, self._logs[number].author)
         if self.judged is not None:
-            self.judged(self._logs[number].log_id, ids, decoded, judged)
-        cards, pack = self._cards, PACKED.pack
-        one = None if self._sharing is None else self._sharing.one
-        for fields, identifier, values, found in zip(taps, ids, decoded, judged, strict=True):
-            if not isinstance(found, tuple):
-                if isinstance(found, TapRejection):
-                    self._refuse(number, fields[2], found)
+            self.judged(self._logs[number].log_id, ids, decoded, results)
+        by_wristband, pack = self._packed, PACKED.pack
+        intern = None if self._pool is None else self._pool.one
+        for fields, identifier, values, result in zip(taps, ids, decoded, results, strict=True):
+            if not isinstance(result, tuple):
+                if isinstance(result, TapRejection):
+                    self._reject(number, fields[2], result)
                 else:
-                    self._fold_about(found, number, fields, identifier, touched)
+                    self._fold_void_or_reissue(result, number, fields, identifier, to_check)
                 continue
-            assert values is not None, "what cannot be read is refused as malformed"
-            card, consumed = found
+            assert values is not None, "an undecodable body is rejected as malformed"
+            card, consumed = result
             tap_id, operation, amount, _, written, _ = values
             packed = pack(consumed, tap_id, identifier, number, fields[2], amount, operation, written)
-            held = cards.get(card)
-            if held is None:
-                cards[card if one is None else one(card)] = packed if one is None else one(packed)
-            elif consumed in held or tap_id in held:
-                self._collide(card, held, packed, touched)
+            stored = by_wristband.get(card)
+            if stored is None:
+                by_wristband[card if intern is None else intern(card)] = packed if intern is None else intern(packed)
+            elif consumed in stored or tap_id in stored:
+                self._add_checked(card, stored, packed, to_check)
             else:
-                cards[card] = held + packed if one is None else one(held + packed)
-        if self._awaited:
+                by_wristband[card] = stored + packed if intern is None else intern(stored + packed)
+        if self._awaited_sales:
             for values in decoded:
                 if values is not None:
-                    touched += sorted(self._awaited.pop(values[0], ()))
+                    to_check += sorted(self._awaited_sales.pop(values[0], ()))
 
-    def _fold_about(
-        self, found: VoidOrReissue, number: int, fields: Fields, identifier: bytes, touched: list[bytes]
+    def _fold_void_or_reissue(
+        self, result: VoidOrReissue, number: int, fields: Fields, identifier: bytes, to_check: list[bytes]
     ) -> None:
-        """A void or a reissue: few, so there is time for what the loop above has none for."""
+        """Add a void or a reissue. These are rare, so they are kept out of the optimised loop above."""
         tap = decode_tap(fields[6])
 
-        def keep(card: bytes, consumed: bytes, operation: int) -> None:
-            place = (number, fields[2], tap.amount_minor, operation, tap.written)
-            packed = PACKED.pack(consumed, tap.tap_id, identifier, *place)
-            self._collide(card, self._cards.get(card, b""), packed, touched)
+        def add(card: bytes, consumed: bytes, operation: int) -> None:
+            details = (number, fields[2], tap.amount_minor, operation, tap.written)
+            packed = PACKED.pack(consumed, tap.tap_id, identifier, *details)
+            self._add_checked(card, self._packed.get(card, b""), packed, to_check)
 
-        keep(found.card, found.consumed, found.operation)
-        if found.voided:
-            self._voided[identifier[:HASH_PREFIX_BYTES]] = found.voided
-            if found.card in self._collided:
-                touched.append(found.card)
-            if not contains_field(self._cards[found.card], TAP_ID_AT, found.voided):
-                self._awaited.setdefault(found.voided, set()).add(found.card)
-        if found.replaced is not None:
-            old, consumed = found.replaced
-            keep(old, consumed, MOVED_AWAY)
-            self._replaces.setdefault(found.card, set()).add(old)
-            self._after[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
+        add(result.card, result.consumed, result.operation)
+        if result.voided:
+            self._voided[identifier[:HASH_PREFIX_BYTES]] = result.voided
+            if result.card in self._candidates:
+                to_check.append(result.card)
+            if not contains_field(self._packed[result.card], TAP_ID_AT, result.voided):
+                self._awaited_sales.setdefault(result.voided, set()).add(result.card)
+        if result.replaced is not None:
+            old, consumed = result.replaced
+            add(old, consumed, MOVED_AWAY)
+            self._replaces.setdefault(result.card, set()).add(old)
+            self._virtual_records[consumed] = record_hash(record_after_reissue(tap.about))[:HASH_PREFIX_BYTES]
 
-    def _collide(self, card: bytes, held: bytes, packed: bytes, touched: list[bytes]) -> None:
-        """Perhaps something else consumed the same record, or has the same tap id, or this very entry came again."""
-        if not contains_field(held, 0, packed):
-            self._cards[card] = held + packed
-        if collides(held, packed):
-            touched.append(card)
+    def _add_checked(self, card: bytes, stored: bytes, packed: bytes, to_check: list[bytes]) -> None:
+        """Store a transaction unless it is already stored, and queue its wristband if it may be in a conflict."""
+        if not contains_field(stored, 0, packed):
+            self._packed[card] = stored + packed
+        if collides(stored, packed):
+            to_check.append(card)
 
-    def _fold_abort(self, place: _AbortRef, body: bytes) -> None:
+    def _fold_abort(self, ref: _AbortRef, body: bytes) -> None:
         try:
             abort = decode_abort(body)
         except PeerError:
-            self._refuse(place.log, place.seq, TapRejection.MALFORMED)
+            self._reject(ref.log, ref.seq, TapRejection.MALFORMED)
             return
-        # A dict: whoever signs one tap id over and over is not to make each fold look through all of them.
-        self._aborts.setdefault(abort.tap_id, {})[place] = None
-        self._given_up.setdefault(abort.written_hash[:HASH_PREFIX_BYTES], set()).add(place)
-        self._others_folded += 1
+        # A dict as an ordered set: a device that aborts one tap id repeatedly must not make folding quadratic.
+        self._aborts_by_tap.setdefault(abort.tap_id, {})[ref] = None
+        self._aborts_by_record.setdefault(abort.written_hash[:HASH_PREFIX_BYTES], set()).add(ref)
+        self._adjustments_folded += 1
 
-    def _fold_borne(self, number: int, fields: Fields, identifier: bytes) -> None:
+    def _fold_reimbursement(self, number: int, fields: Fields, identifier: bytes) -> None:
         try:
-            found = decode_reimbursement(fields[6])
+            claim = decode_reimbursement(fields[6])
         except PeerError:
-            self._refuse(number, fields[2], TapRejection.MALFORMED)
+            self._reject(number, fields[2], TapRejection.MALFORMED)
             return
         if Operation.REISSUE not in self._logs[number].author.operations:
-            self._refuse(number, fields[2], TapRejection.ROLE)
+            self._reject(number, fields[2], TapRejection.ROLE)
             return
-        place = (identifier[:HASH_PREFIX_BYTES], number, fields[2])
-        self._claims.setdefault(found.card, {})[
-            ReimbursementClaim(found.consumed, found.tap_id, found.amount_minor, *place)
+        position = (identifier[:HASH_PREFIX_BYTES], number, fields[2])
+        self._claims.setdefault(claim.card, {})[
+            ReimbursementClaim(claim.consumed, claim.tap_id, claim.amount_minor, *position)
         ] = None
-        self._others_folded += 1
+        self._adjustments_folded += 1
 
-    def _refuse(self, number: int, seq: int, why: TapRejection) -> None:
-        """Where a fork has two entries at one seq, the same one of two reasons is kept whichever came first."""
-        known = self._refused.setdefault((number, seq), why)
-        self._refused[number, seq] = min(known, why, key=lambda refusal: refusal.name)
+    def _reject(self, number: int, seq: int, reason: TapRejection) -> None:
+        """Record a rejection. If a fork has two entries at this seq, the reason kept is independent of their order."""
+        known = self._rejected.setdefault((number, seq), reason)
+        self._rejected[number, seq] = min(known, reason, key=lambda rejection: rejection.name)
 
     def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
-        return [card for card in dict.fromkeys(cards) if self._has_news(card)]
+        return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
 
-    def _has_news(self, card: bytes) -> bool:
-        """Whether a conflict of this card was not reported: one no two of whose taps were in it before.
+    def _note_new_conflicts(self, card: bytes) -> bool:
+        """Mark the wristband's conflicts as reported, and return True if any of them is new.
 
-        So one that a fork, a ruling or an abort has ended does not hide the card's next, and one more tap, or an end
-        that was none in the end, makes no second report.
+        A conflict is new unless two of its taps were already reported. So a resolved conflict does not hide a later
+        one, while a conflict that gains a tap, or disappears and returns, is not reported twice.
         """
-        has_news = False
+        is_new = False
         for branches in self.account(card).conflicts:
-            known = self._reported.setdefault((card, branches.consumed), set())
-            taps = {fact.entry_id for fact in branches.facts}
-            has_news |= len(taps & known) <= 1
-            known |= taps
-        return has_news
+            reported = self._reported.setdefault((card, branches.consumed), set())
+            taps = {txn.entry_id for txn in branches.facts}
+            is_new |= len(taps & reported) <= 1
+            reported |= taps
+        return is_new
 
     def contest(self, log_id: bytes, from_seq: int) -> list[bytes]:
-        """Count nothing of a log from `from_seq` on: it forked there, or a signature in it is bad.
+        """Distrust a log from `from_seq` on, after a fork or a bad signature. The bound can only decrease.
 
-        Never raised again. Returns cards that have a conflict now that was not there before: what is no longer counted
-        may have stood before another entry of the same tap id.
+        Return the wristbands that have a new conflict, which happens if a distrusted tap was shadowing a duplicate.
         """
         self.trust.contest(log_id, from_seq)
         return self.look_again()
 
     def revoke(self, statement: RevocationStatement) -> list[bytes]:
-        """The authority ended a device's trust, or moved its cut; same answer as :meth:`contest`."""
+        """Apply a verified revocation or a changed cutoff. Return the wristbands that have a new conflict."""
         self.trust.revoke(statement)
         return self.look_again()
 
     def forget_reports(self) -> None:
-        """What was reported so far reached nobody: a device was put back together. The next report is of everything."""
+        """Treat all conflicts as unreported. Call this after replaying the logs at start-up, when nobody listens."""
         self._reported.clear()
 
     def look_again(self) -> list[bytes]:
-        """What counts has changed: the cards that have a conflict now that was not there before."""
-        return self._newly_conflicted(sorted(self._collided))
+        """Re-evaluate all candidates after a change of trust or rules. Return the wristbands with a new conflict."""
+        return self._newly_conflicted(sorted(self._candidates))
 
-    # -- Asking ----------------------------------------------------------------------------------------------------
+    # -- Queries ---------------------------------------------------------------------------------------------------
 
     def cards(self) -> Iterable[bytes]:
-        """Every card with at least one well-formed tap."""
-        return self._cards.keys()
+        """Return the ids of all wristbands with at least one well-formed tap."""
+        return self._packed.keys()
 
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
-        """Every well-formed tap of a card that is held, whether or not it counts, and the record that it wrote.
+        """Return each well-formed transaction of a wristband, valid or not, with the record that it wrote.
 
-        The record that a reissue wrote (`MOVED_AWAY`) is another card's.
+        For an outgoing reissue (`MOVED_AWAY`), that record belongs to the new wristband.
         """
-        written = [values[7] for values in PACKED.iter_unpack(self._cards.get(card, b""))]
-        return list(zip(self._facts(card), written, strict=True))
+        written = [values[7] for values in PACKED.iter_unpack(self._packed.get(card, b""))]
+        return list(zip(self._transactions(card), written, strict=True))
 
     def log_ids(self) -> dict[int, bytes]:
-        """The logs that were opened, by the numbers that facts name them by."""
+        """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
         return {number: log.log_id for number, log in self._logs.items()}
 
     def digest(self) -> bytes:
-        """32 bytes over every fact that is held, whether or not it counts: equal for equal sets of entries."""
+        """Return a SHA-256 digest of all transactions and claims, valid or not, for comparing replicas."""
         digest = hashlib.sha256()
-        known = {} if self._sharing is None else self._sharing.ordered
+        cache = {} if self._pool is None else self._pool.ordered
         ids = {number.to_bytes(4, "big"): log.log_id for number, log in self._logs.items()}
-        for card in sorted(self._cards):
-            held = self._cards[card]
-            facts = known.get(held)
-            if facts is None:
-                facts = known[held] = canonical_form(held, ids)
-            digest.update(card + len(facts).to_bytes(4, "big") + facts)
+        for card in sorted(self._packed):
+            stored = self._packed[card]
+            canonical = cache.get(stored)
+            if canonical is None:
+                canonical = cache[stored] = canonical_form(stored, ids)
+            digest.update(card + len(canonical).to_bytes(4, "big") + canonical)
         for card in sorted(self._claims):
             digest.update(card + b"".join(sorted(claim.entry_id for claim in self._claims[card])))
         return digest.digest()
 
     def account(self, card: bytes) -> WristbandAccount:
-        """The venue's ledger of one card, from everything held here."""
-        held = self._cards.get(card, b"")
-        heeds = self._is_heeded()
-        stamp = (card, self.trust.version, self._others_folded, heeds)
-        if self._newest is not None and self._newest[0] == stamp and self._newest[1] is held:
-            return self._newest[2]
-        facts = self._facts(card)
-        account = compute_account(facts, self._not_counted(facts))
-        if heeds:
+        """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
+        stored = self._packed.get(card, b"")
+        requires_corroboration = self._requires_corroboration()
+        cache_key = (card, self.trust.version, self._adjustments_folded, requires_corroboration)
+        if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] is stored:
+            return self._account_cache[2]
+        transactions = self._transactions(card)
+        account = compute_account(transactions, self._invalid_ids(transactions))
+        if requires_corroboration:
             account = exclude_uncorroborated(account, self._is_revoked)
         if card in self._claims:
-            account = apply_reimbursements(account, [claim for claim in self._claims[card] if self._stands(claim)])
-        self._newest = stamp, held, account
+            account = apply_reimbursements(
+                account, [claim for claim in self._claims[card] if self._is_claim_valid(claim)]
+            )
+        self._account_cache = cache_key, stored, account
         return account
 
-    def _is_heeded(self) -> bool:
-        """Whether what revoked devices say alone gives way: the event's rules say so, and there is such a device."""
+    def _requires_corroboration(self) -> bool:
+        """Return True if the rules of :mod:`mesh.views.wristbands.uncorroborated` are enabled and could matter."""
         return bool(self.trust.revocations) and self.rules() >= RULES_CORROBORATION
 
     def _is_revoked(self, log: int) -> bool:
         return self.trust.is_revoked(self._logs[log].log_id)
 
-    def _facts(self, card: bytes) -> list[Transaction]:
-        facts = [self._fact(values) for values in PACKED.iter_unpack(self._cards.get(card, b""))]
+    def _transactions(self, card: bytes) -> list[Transaction]:
+        transactions = [self._unpack(values) for values in PACKED.iter_unpack(self._packed.get(card, b""))]
         if self._voided:
-            facts = [
-                fact._replace(voided=self._voided[fact.entry_id]) if fact.operation == Operation.VOID else fact
-                for fact in facts
+            transactions = [
+                txn._replace(voided=self._voided[txn.entry_id]) if txn.operation == Operation.VOID else txn
+                for txn in transactions
             ]
-        return facts
+        return transactions
 
     def conflicts(self, card: bytes) -> tuple[Conflict, ...]:
-        """Why a card is held, as far as one record shows it; what else does, :meth:`standing` says."""
-        return tuple(one for one in self._conflicts(card, self.account(card)) if one.consumed)
+        """Return the provable conflicts that block a wristband. :meth:`standing` adds reissues of different records."""
+        return tuple(conflict for conflict in self._conflicts(card, self.account(card)) if conflict.consumed)
 
     def _conflicts(self, card: bytes, account: WristbandAccount) -> tuple[Conflict, ...]:
-        """Its own, and those of every account that came here and went elsewhere too: one of them is too many."""
-        own = [self._conflict(card, branches) for branches in account.conflicts]
+        """Return the wristband's own conflicts, and the duplicate reissues of any account that was moved onto it."""
+        conflicts = [self._conflict(card, branches) for branches in account.conflicts]
         if card in self._replaces:
-            moved = find_duplicate_reissues(card, self.account, self._replaces, self._after)
-            own += [self._conflict(old, branches) for old, branches in moved]
-        return tuple(own)
+            moved = find_duplicate_reissues(card, self.account, self._replaces, self._virtual_records)
+            conflicts += [self._conflict(old, branches) for old, branches in moved]
+        return tuple(conflicts)
 
     def all_conflicts(self) -> list[Conflict]:
-        """Every conflict at the venue, by card."""
-        return [conflict for card in sorted(self._collided) for conflict in self.conflicts(card)]
+        """Return the venue's provable conflicts, ordered by wristband id."""
+        return [conflict for card in sorted(self._candidates) for conflict in self.conflicts(card)]
 
     def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
-        """What speaks against a card that shows the record with this hash and parent.
+        """Check a presented record, given by its hash and `parent` field, against the wristband's known history.
 
-        `tap_id` is the caller's own open intent: what that wrote does not speak against the card.
+        `tap_id` is the caller's tap in progress. Its writes are ignored, so that a retry does not look like a clone.
         """
         account = self.account(card)
-        shown = record_hash[:16]
-        words = uncorroborated_revoked_taps(account.counted, self._is_revoked) if self._is_heeded() else ()
-        others = [fact for fact in account.counted if fact.tap_id != tap_id and fact not in words]
-        consumed_by = next((fact for fact in others if fact.consumed == shown), None)
-        sibling = next((fact for fact in others if is_parent(parent, fact.consumed) and fact.written != shown), None)
-        moved = next((fact for fact in others if fact.operation == MOVED_AWAY), None)
+        presented = record_hash[:16]
+        uncorroborated = (
+            uncorroborated_revoked_taps(account.counted, self._is_revoked) if self._requires_corroboration() else ()
+        )
+        others = [txn for txn in account.counted if txn.tap_id != tap_id and txn not in uncorroborated]
+        consumed_by = next((txn for txn in others if txn.consumed == presented), None)
+        sibling = next((txn for txn in others if is_parent(parent, txn.consumed) and txn.written != presented), None)
+        moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
         conflicts = self._conflicts(card, account)
         return WristbandStanding(
             status=WristbandStatus.HELD if conflicts else WristbandStatus.OPEN,
@@ -436,65 +443,64 @@ class WristbandsView:
         )
 
     def refused(self) -> dict[tuple[bytes, int], TapRejection]:
-        """Money entries that count for nothing, by log and seq, and why."""
-        return {(self._logs[number].log_id, seq): why for (number, seq), why in self._refused.items()}
+        """Return the reason for each rejected money entry, by log id and seq."""
+        return {(self._logs[number].log_id, seq): reason for (number, seq), reason in self._rejected.items()}
 
     def writes(self, card: bytes, record_hash: bytes) -> bool:
-        """Whether a tap that counts here wrote the record with this hash: then it is vouched for by the venue."""
+        """Return True if a valid tap wrote the record with this hash."""
         return self.writer_of(card, record_hash) is not None
 
     def writer_of(self, card: bytes, record_hash: bytes) -> tuple[bytes, int] | None:
-        """Log id and seq of the tap that wrote the record with this hash, if one that counts here did."""
+        """Return the log id and seq of the valid tap that wrote the record with this hash, or None."""
         written = record_hash[:HASH_PREFIX_BYTES]
-        found = next((fact for fact in self.account(card).counted if fact.written == written), None)
-        return None if found is None else (self._logs[found.log].log_id, found.seq)
+        writer = next((txn for txn in self.account(card).counted if txn.written == written), None)
+        return None if writer is None else (self._logs[writer.log].log_id, writer.seq)
 
     def writers(self, card: bytes) -> set[bytes]:
-        """The logs that hold taps of this card."""
-        return {self._logs[fact.log].log_id for fact, _ in self.taps(card)}
+        """Return the ids of the logs that contain taps of this wristband."""
+        return {self._logs[txn.log].log_id for txn, _ in self.taps(card)}
 
     def given_up_by(self, written: bytes) -> frozenset[bytes]:
-        """Log keys of the devices that gave up a tap which may have written this record (16 bytes of its hash)."""
-        places = self._given_up.get(written, ())
-        return frozenset(self._logs[place.log].author.log_key for place in places if not self._is_contested(place))
+        """Return the log keys of the devices whose trusted aborts name the record with the hash prefix `written`."""
+        aborts = self._aborts_by_record.get(written, ())
+        return frozenset(self._logs[abort.log].author.log_key for abort in aborts if not self._is_untrusted(abort))
 
     def counted(self) -> set[Transaction]:
-        """Every tap that counts now, of all cards: to say what a ruling changes."""
-        return {fact for card in self._cards for fact in self.account(card).counted}
+        """Return the valid transactions of all wristbands, for example to preview the effect of a revocation."""
+        return {txn for card in self._packed for txn in self.account(card).counted}
 
-    def _fact(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes]) -> Transaction:
+    def _unpack(self, packed: tuple[bytes, bytes, bytes, int, int, int, int, bytes]) -> Transaction:
         consumed, tap_id, entry_id, log, seq, amount, operation, written = packed
         written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
         author = self._logs[log].author.key_id
         return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
 
-    def _not_counted(self, facts: Sequence[Transaction]) -> frozenset[bytes]:
-        """Facts that are contested, or that their own device aborted later."""
-        return frozenset(f.entry_id for f in facts if self._is_contested(f) or self._is_aborted(f))
+    def _invalid_ids(self, transactions: Sequence[Transaction]) -> frozenset[bytes]:
+        return frozenset(txn.entry_id for txn in transactions if self._is_untrusted(txn) or self._is_aborted(txn))
 
-    def _is_contested(self, place: Transaction | ReimbursementClaim | _AbortRef) -> bool:
-        return not self.trust.counts(self._logs[place.log].log_id, place.seq, place.entry_id)
+    def _is_untrusted(self, entry: Transaction | ReimbursementClaim | _AbortRef) -> bool:
+        return not self.trust.counts(self._logs[entry.log].log_id, entry.seq, entry.entry_id)
 
-    def _is_aborted(self, fact: Transaction) -> bool:
-        return self._is_undone(fact.tap_id, fact)
+    def _is_aborted(self, txn: Transaction) -> bool:
+        return self._has_abort(txn.tap_id, txn)
 
-    def _stands(self, claim: ReimbursementClaim) -> bool:
-        """A till gives it up under the id of the entry itself."""
-        return not self._is_contested(claim) and not self._is_undone(claim.entry_id, claim)
+    def _is_claim_valid(self, claim: ReimbursementClaim) -> bool:
+        """Return True if the claim is trusted and not aborted. An abort names a claim by its entry id."""
+        return not self._is_untrusted(claim) and not self._has_abort(claim.entry_id, claim)
 
-    def _is_undone(self, tap_id: bytes, place: Transaction | ReimbursementClaim) -> bool:
-        log = self._logs[place.log]
+    def _has_abort(self, tap_id: bytes, entry: Transaction | ReimbursementClaim) -> bool:
+        log = self._logs[entry.log]
         return any(
-            abort_applies(self._logs[abort.log], abort.seq, log, place.seq) and not self._is_contested(abort)
-            for abort in self._aborts.get(tap_id, ())
+            abort_applies(self._logs[abort.log], abort.seq, log, entry.seq) and not self._is_untrusted(abort)
+            for abort in self._aborts_by_tap.get(tap_id, ())
         )
 
     def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:
-        taps = tuple(self.ref(card, fact) for fact in branches.facts)
+        taps = tuple(self.ref(card, txn) for txn in branches.facts)
         return Conflict(card, branches.consumed, taps, branches.at_risk_minor)
 
     def ref(self, card: bytes, fact: Transaction) -> TapRef:
-        """Where a fact of a card is to be found."""
+        """Convert a transaction into a reference that is meaningful outside this view."""
         return TapRef(
             self._logs[fact.log].log_id,
             fact.seq,

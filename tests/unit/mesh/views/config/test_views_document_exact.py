@@ -115,7 +115,7 @@ def test_values_at_the_end_of_their_range_are_read(key: str, kind: ScalarType, v
 def test_values_that_cannot_be_meant_are_named_where_they_are_read_and_where_they_are_made(
     key: str, kind: ScalarType, value: Any
 ) -> None:
-    with pytest.raises(BadConfig, match=f"field '{key}' is missing or cannot be meant"):
+    with pytest.raises(BadConfig, match=f"field '{key}' is missing or invalid"):
         fields_after(put(key, kind, value))
     changed: dict[str, Any] = {key: value}
     for check in (check_fields, lambda fields: make_initial_change(LOG_A, fields)):
@@ -149,7 +149,7 @@ def test_zones_are_read_in_order_up_to_their_number() -> None:
     most = [f"{number:02}" for number in range(ZONES_MAX)]
     assert fields_after(zones_of(*most)).zones == tuple(most)
     for zones in ([], [*most, "one more"], ["good", "bad\n"], ["bad\n", "good"]):
-        with pytest.raises(BadConfig, match="zones are missing or cannot be meant"):
+        with pytest.raises(BadConfig, match="zones are missing or invalid"):
             fields_after(zones_of(*zones))
 
 
@@ -313,8 +313,8 @@ def test_an_edit_that_changes_nothing_is_not_made() -> None:
 
 def test_an_edit_that_leaves_no_readable_document_is_not_made_and_says_why() -> None:
     assert refused(ConfigEdit(per_tap_cap_minor=0)) == (
-        "the edit was not made: the venue document's field 'per_tap_cap_minor' is missing or cannot be meant: "
-        "a manager corrects it"
+        "the edit was not made: the venue document's field 'per_tap_cap_minor' is missing or invalid: "
+        "a manager must correct it"
     )
     assert refused(ConfigEdit(zones_removed=("north", "south"))).startswith(
         "the edit was not made: the venue document's zones"

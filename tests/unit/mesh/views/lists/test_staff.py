@@ -10,7 +10,7 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Role
 from mesh.entries.staff import decode_staff
 from mesh.errors import PeerError
-from mesh.shell.office.staff import record_staff
+from mesh.shell.office.lists import record_staff
 from mesh.spreadsheets.staff import BadStaffList, read_staff
 from tests.factory import Venue
 from tests.office import write_office

@@ -280,8 +280,8 @@ def test_a_tap_takes_103_bytes_and_one_that_comes_again_takes_none() -> None:
     for _ in range(3):
         for run in (*runs_of(bar, length=1), *runs_of(till), *runs_of(bar, length=2)):
             view.fold(run)
-        assert len(view._cards[band.card]) == 3 * 103
-        assert [len(places) for places in view._aborts.values()] == [1]
+        assert len(view._packed[band.card]) == 3 * 103
+        assert [len(places) for places in view._aborts_by_tap.values()] == [1]
 
 
 def assert_one_conflict_is_reported(band: Wristband, *logs: LogWriter) -> None:

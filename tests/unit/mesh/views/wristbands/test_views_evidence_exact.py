@@ -109,7 +109,7 @@ def test_fewer_or_more_taps_make_none(count: int) -> None:
     ],
 )
 def test_bytes_of_another_shape_are_no_case(data: bytes) -> None:
-    with pytest.raises(InvalidProof, match="a case is"):
+    with pytest.raises(InvalidProof, match="proof must be"):
         verify_proof(data, VENUE.root)
 
 
@@ -171,7 +171,7 @@ def issued_log() -> LogWriter:
 @pytest.mark.parametrize("other", [another_card, a_later_record, a_first_record])
 @pytest.mark.parametrize("beside", [1, 2])
 def test_honest_taps_of_other_records_accuse_nobody(other: Callable[[], Pair], beside: int) -> None:
-    with pytest.raises(InvalidProof, match="one record of one card"):
+    with pytest.raises(InvalidProof, match="same record of the same wristband"):
         verify_proof(case_of(in_order(*PAIRS[:beside], other())), VENUE.root)
 
 
@@ -181,7 +181,7 @@ def test_one_tap_written_twice_or_signed_twice_accuses_nobody() -> None:
     again = sold(BAND.clone(), BARS[0], 94, 60, tap_id=b"t" * 16)
     same_write = sold(BAND.clone(), BARS[0], 95, tap_id=b"u" * 16)
     for pairs in ([first, again], [first, same_write], [first, first], [PAIRS[5], first, again]):
-        with pytest.raises(InvalidProof, match="one tap"):
+        with pytest.raises(InvalidProof, match="same tap twice"):
             verify_proof(case_of(in_order(*pairs)), VENUE.root)
 
 
