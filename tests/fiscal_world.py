@@ -1,4 +1,4 @@
-"""A register, the agent that declares its sales, and the fiscal API for trials, in one process and in virtual time."""
+"""In-process simulation of a register, its fiscal agent and the mock fiscal API, in virtual time."""
 
 from __future__ import annotations
 
@@ -32,8 +32,7 @@ from gateway.fiscal_trial import wire as trial_wire
 from gateway.fiscal_trial.initial_state import create_state, set_up_venue
 from gateway.fiscal_trial.journal import report
 from gateway.fiscal_trial.resources import VAT_EXEMPTIONS, VAT_RATES
-from gateway.fiscal_trial.rules import TrialContext as TrialAround
-from gateway.fiscal_trial.rules import handle_request
+from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.server import _json
 from gateway.fiscal_trial.settings import (
     CompletionRule,
@@ -52,7 +51,7 @@ from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import OrderLine, SaleBody, decode_sale
 from mesh.web.http import JSON, Request, Response
 from tests.factory import LogWriter, Venue
-from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
+from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)
@@ -60,52 +59,52 @@ HOUR_MS: Final = 3_600_000
 
 
 class Crash(Exception):
-    """The agent's machine lost its power."""
+    """A simulated power cut on the agent's machine."""
 
 
-def turned(line: OrderLine) -> OrderLine:
-    """The same line, taken back."""
+def refund_line(line: OrderLine) -> OrderLine:
+    """Return the line that refunds `line`."""
     net = None if line.net_minor is None else -line.net_minor
     return replace(line, quantity=-line.quantity, gross_minor=-line.gross_minor, net_minor=net)
 
 
 class Register:
-    """It sells, now and then takes the last sale back, and now and then starts again. Its entries arrive in pieces."""
+    """A `SalesSource` whose register randomly refunds and restarts, and whose entries arrive in chunks."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self.chance = chance
+    def __init__(self, rng: random.Random) -> None:
+        self.rng = rng
         self.logs = [LogWriter(BAR)]
         self.sold: list[str] = []
-        """Our names of the transactions, in order."""
+        """Source keys of the expected transactions, in order."""
         self.last: SaleBody | None = None
         self.arrived: dict[bytes, int] = {}
-        """How many entries of each log the ledger has."""
+        """Number of entries in the ledger, by log id."""
         self.news = True
 
     def sells(self, now_ms: int) -> None:
-        if self.chance.random() < 0.1:
+        if self.rng.random() < 0.1:
             self.logs.append(LogWriter(BAR, number=len(self.logs), known=self.logs))
         log, number = self.logs[-1], len(self.sold) + 1
-        order = replace(sold(*BEERS).order, begun_ms=now_ms - self.chance.choice((5_000, 2 * HOUR_MS)))
+        order = replace(sold(*BEERS).order, begun_ms=now_ms - self.rng.choice((5_000, 2 * HOUR_MS)))
         sale = replace(sold(*BEERS), number=number, nonce=number.to_bytes(16, "big"), order=order)
-        if self.last is not None and self.chance.random() < 0.2:
-            lines = self.last.order.lines[self.chance.choice((0, 1)) :]
-            back = replace(self.last.order, lines=tuple(map(turned, lines)))
-            paid = sum(line.gross_minor for line in back.lines)
+        if self.last is not None and self.rng.random() < 0.2:
+            lines = self.last.order.lines[self.rng.choice((0, 1)) :]
+            refund = replace(self.last.order, lines=tuple(map(refund_line, lines)))
+            paid = sum(line.gross_minor for line in refund.lines)
             tenders = (replace(self.last.tenders[0], amount_minor=paid),)
-            sale, self.last = replace(sale, order=back, tenders=tenders, about=self.last.nonce), None
+            sale, self.last = replace(sale, order=refund, tenders=tenders, about=self.last.nonce), None
         else:
             self.last = sale
         # Its clock jumps, but not at its very first sale: that one would really look too old.
-        log.time_ms = now_ms + self.chance.choice((0,) * 8 + (-90_000, 90_000, -100 * HOUR_MS if self.sold else 0))
+        log.time_ms = now_ms + self.rng.choice((0,) * 8 + (-90_000, 90_000, -100 * HOUR_MS if self.sold else 0))
         log.append(Kind.SALE, sale.encode())
         self.sold.append(f"{log.log_id.hex()}/{log.head_seq}/1")
 
     def arrives(self, *, whole: bool) -> None:
-        """A courier, or a network, brings more of it."""
-        for log in self.logs if whole else self.chance.sample(self.logs, 1):
+        """Deliver all entries, or a random part of one log, to the ledger."""
+        for log in self.logs if whole else self.rng.sample(self.logs, 1):
             here = self.arrived.get(log.log_id, 0)
-            upto = len(log.entries) if whole else self.chance.randint(here, len(log.entries))
+            upto = len(log.entries) if whole else self.rng.randint(here, len(log.entries))
             self.news |= upto > here
             self.arrived[log.log_id] = upto
 
@@ -141,19 +140,19 @@ class Register:
 
 @dataclass
 class Api:
-    """The rules of the trial server behind a line that fails."""
+    """The mock API behind an unreliable transport."""
 
-    chance: random.Random
+    rng: random.Random
     now_ms: int = SOLD_MS
     is_up: bool = True
     is_calm: bool = False
     loses: str = ""
-    """What becomes of the next requests; empty: as chance has it."""
+    """The fault to inject into every request. If empty, faults are random."""
 
     def __post_init__(self) -> None:
         state, group = create_state(bytes(32), self.now)
         self.state, self.key, self.systems = set_up_venue(state, group, 1, self.now)
-        # One answer to each open question; the agent is told of those that it has a setting for.
+        # Choose each undocumented behaviour at random, and configure the agent to match.
         kinds = (
             ReplayHash,
             ReplayBase64,
@@ -165,7 +164,7 @@ class Api:
             SumsRule,
         )
         names = "replay_hash replay_base64 replay_record resolved_id remaining old_anchor finishes sums".split()
-        self.answers = {name: str(self.chance.choice(list(kind))) for name, kind in zip(names, kinds, strict=True)}
+        self.answers = {name: str(self.rng.choice(list(kind))) for name, kind in zip(names, kinds, strict=True)}
         settings = self.state.settings.with_value("tokens_per_minute", "1000000")
         for name, value in self.answers.items():
             settings = settings.with_value(name, value)
@@ -173,7 +172,7 @@ class Api:
 
     @property
     def settings(self) -> Settings:
-        """What `tapmesh fiscal probe` would find."""
+        """The agent settings that `tapmesh fiscal probe` would detect."""
         return read_settings(self.answers)
 
     @property
@@ -186,8 +185,8 @@ class Api:
         if not self.is_up:
             fate = "not sent"
         elif not self.is_calm:
-            troubles = ("not sent", "lost", "lost answer", "crash", "crash behind", "500", "429", "503", "login page")
-            fate = self.chance.choice(("answered",) * 20 + troubles)
+            faults = ("not sent", "lost", "lost answer", "crash", "crash behind", "500", "429", "503", "login page")
+            fate = self.rng.choice(("answered",) * 20 + faults)
         match self.loses or fate:
             case "not sent":
                 return RequestFailure("no network", may_have_arrived=False)
@@ -202,24 +201,24 @@ class Api:
             case _:
                 pass
         parts = urlsplit(request.path)
-        asked = trial_wire.TrialRequest(
+        parsed = trial_wire.TrialRequest(
             request.method, parts.path, request.headers, request.body, dict(parse_qsl(parts.query))
         )
-        given, self.state = handle_request(self.state, asked, TrialAround(self.now))
+        response, self.state = handle_request(self.state, parsed, TrialContext(self.now))
         if fate == "crash behind":
             raise Crash
         return (
             RequestFailure("it broke off", may_have_arrived=True)
             if "lost answer" in (fate, self.loses)
-            else self._response(given)
+            else self._response(response)
         )
 
-    def _response(self, given: trial_wire.TrialResponse) -> Response:
+    def _response(self, response: trial_wire.TrialResponse) -> Response:
         return Response(
-            given.status,
+            response.status,
             JSON,
-            _json(given.body),
-            headers={"date": format_datetime(self.now, usegmt=True), **given.headers},
+            _json(response.body),
+            headers={"date": format_datetime(self.now, usegmt=True), **response.headers},
         )
 
     async def close(self) -> None:
@@ -227,18 +226,17 @@ class Api:
 
     @property
     def journal(self) -> dict[str, Any]:
-        """What the accountant sees."""
         return report(self.state)[0]
 
     @property
     def transactions(self) -> list[str]:
-        """Our names of the transactions that it has, in the order of the chain."""
+        """Source keys of the stored transactions, in chain order."""
         records = self.state.chains[self.systems[0]].records.values()
         return [one.metadata["entry"] for one in records if one.content["type"] == "TRANSACTION"]
 
 
 class Agent:
-    """The production code of one system, started again after each crash."""
+    """A production `SystemAgent` that is restarted after each crash."""
 
     def __init__(self, api: Api, register: Register, directory: Path) -> None:
         self.api, self.register, self.directory = api, register, directory
@@ -246,15 +244,15 @@ class Agent:
         self.declared: Declared = replace(DECLARED, register="B07", codes=codes, settings=api.settings)
         self.news: list[AgentProgress] = []
         self.marks: dict[int, FiscalMark] = {}
-        """What the mesh has."""
-        self.wrong_ms = api.chance.choice((0, 0, -600_000, 600_000, 40 * HOUR_MS))
-        """How wrong the agent's clock is."""
+        """Replicated acknowledgements, by register."""
+        self.wrong_ms = api.rng.choice((0, 0, -600_000, 600_000, 40 * HOUR_MS))
+        """Error of the agent's clock."""
         self._open = ExitStack()
         self.starts()
 
     @property
     def outbox(self) -> FiscalOutbox:
-        return self._around.outbox
+        return self._context.outbox
 
     def starts(self) -> None:
         self._open.close()
@@ -266,21 +264,23 @@ class Agent:
         self.register.news = True
         sent = {one.nonce: one for one in outbox.sales()}
         sleep: Callable[[float], Awaitable[None]] = trio.sleep
-        pace = ApiThrottle(lambda low, high: low, lambda: self.api.now_ms + self.wrong_ms)
-        self._around = AgentContext(self.register, sent, outbox, pace.now_ms, lambda low, high: low, sleep)
-        tokens = TokenCache(ApiKey(self.api.key.key, self.api.key.secret), self.api, pace)
-        self.client = FiscalClient(self.api, tokens, pace)
-        marking = AcknowledgementPublisher(self, sent.values(), self.news.append)
-        self.system = SystemAgent(outbox.systems()[0], self.declared, self.client, self._around, marking.on_progress)
+        throttle = ApiThrottle(lambda low, high: low, lambda: self.api.now_ms + self.wrong_ms)
+        self._context = AgentContext(self.register, sent, outbox, throttle.now_ms, lambda low, high: low, sleep)
+        tokens = TokenCache(ApiKey(self.api.key.key, self.api.key.secret), self.api, throttle)
+        self.client = FiscalClient(self.api, tokens, throttle)
+        publisher = AcknowledgementPublisher(self, sent.values(), self.news.append)
+        self.system = SystemAgent(outbox.systems()[0], self.declared, self.client, self._context, publisher.on_progress)
 
     async def takes_over(self, directory: Path, *, with_marks: bool) -> None:
-        """Another machine goes on, which has the ledger and nothing else."""
+        """Resume on a new machine with an empty outbox."""
         self.directory = directory
         self.starts()
-        held = await fetch_remote_records(self.client)
-        assert isinstance(held, list), held
-        theirs = group_into_chains(held).get(first_record_key(self.api.systems[0]), [])
-        self.system.take_over(TakeoverState(theirs, {one.entry: one for one in held}, self.marks if with_marks else {}))
+        remote = await fetch_remote_records(self.client)
+        assert isinstance(remote, list), remote
+        chain = group_into_chains(remote).get(first_record_key(self.api.systems[0]), [])
+        self.system.take_over(
+            TakeoverState(chain, {one.entry: one for one in remote}, self.marks if with_marks else {})
+        )
 
     def put(self, mark: FiscalMark) -> None:
         """As :class:`gateway.settlement.fiscal_marks.FiscalAckStore` does."""
@@ -288,7 +288,7 @@ class Agent:
         self.marks[mark.register] = decode_stored_mark(mark.encode())
 
     async def works(self) -> bool:
-        """One round; whether there is more to do."""
+        """Run one step. Return True if work remains."""
         try:
             pause_s = await self.system.run_once()
             self.api.now_ms += int(pause_s * 1000)

@@ -19,7 +19,8 @@ from gateway.fiscal.protocol import classify_response
 from gateway.fiscal.receipt import NamedLine, VatCodes, build_receipt
 from gateway.fiscal.replay_hash import replay_hash
 from gateway.fiscal.settings import ResolvedId, Settings
-from mesh.entries.sale import LineKind, OrderLine, PaymentMethod, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import LineKind, OrderLine, Tender
 from mesh.errors import PeerError
 from mesh.views.register.vat import net_amount
 

@@ -36,7 +36,7 @@ class RegisterFiscalStatus:
         """The status as a line of text."""
         waits = f", {self.waiting} wait, the oldest for {_format_age(self.oldest_minutes)}" if self.waiting else ""
         left = f", {self.left} for the accountant" if self.left else ""
-        missing = f". {self.missing} of its logs are not whole here: let a gateway forward" if self.missing else ""
+        missing = f". {self.missing} of its logs are incomplete: let a gateway forward them" if self.missing else ""
         return f"{self.register}: {self.phase}; {self.declared} sales declared{waits}{left}{missing}"
 
 

@@ -17,9 +17,9 @@ from gateway.fiscal_trial.journal import format_report, report
 from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.state import TrialState
 from gateway.fiscal_trial.wire import TrialRequest, TrialResponse, error_response
-from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.system.output import Output
 from mesh.web import http
+from mesh.web.server import serve_client
 
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 """About six times the size of a receipt with 1,000 lines."""
@@ -85,9 +85,7 @@ class FiscalTrial:
             parsed = TrialRequest(request.method, request.path, headers, request.body, dict(request.query))
             return _response(await self._respond(connection, parsed))
 
-        async with stream:
-            with ConnectionGuard():
-                await http.serve_connection(connection, handle, _unreadable, body_bytes_max=BODY_BYTES_MAX)
+        await serve_client(connection, handle, _unreadable, body_bytes_max=BODY_BYTES_MAX)
 
     async def _respond(self, connection: BreakableStream, request: TrialRequest) -> TrialResponse:
         fault = self._next_fault(request)

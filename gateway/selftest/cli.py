@@ -14,7 +14,7 @@ from gateway.selftest.scenarios import TESTS, SelftestResult, SelftestRunner, Se
 from gateway.selftest.web_shop import ORDER_PREFIX, ShopClient
 from gateway.settlement.shop import SHOP_PORT
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, exit_on_error
-from mesh.entries.sale import PaymentMethod
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
 from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.settings import read_settings

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from mesh.entries.sale import PaymentMethod
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
 from mesh.limits import COMMAND_BYTES_MAX
 from mesh.shell.system.output import Output

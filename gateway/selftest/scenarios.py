@@ -23,7 +23,7 @@ from gateway.selftest.snapshot import ReceivedSale, RegisterSnapshot
 from gateway.selftest.web_shop import ShopClient
 from gateway.settlement.stock import ProductStock
 from mesh.core.currency import Currency
-from mesh.entries.sale import PaymentMethod
+from mesh.entries.payment_methods import PaymentMethod
 from mesh.errors import LocalError
 
 POLL_S: Final = 0.5
@@ -130,8 +130,8 @@ class SelftestRunner:
             if after.left or sum(after.lacked) != sold or order not in dict(after.oversold):
                 raise _TestFailed(
                     f"{shelf.left} {shelf.product} were there, the shop took {shelf.left} and the bar {sold}; but the "
-                    f"stock says that {after.left} are left and {sum(after.lacked)} too many were sold: guests online "
-                    f"pay for what is not there, and nobody tells them"
+                    f"stock says that {after.left} are left and {sum(after.lacked)} too many were sold: online "
+                    f"customers would pay for missing stock without being notified"
                 )
         return (
             f"the last {shelf.product} was sold at the bar and online. The stock is zero, not negative, and order "

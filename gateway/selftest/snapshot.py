@@ -15,7 +15,8 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Kind, Lane
 from mesh.entries.end import decode_end
-from mesh.entries.sale import PaymentMethod, SaleBody, decode_sale
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import SaleBody, decode_sale
 from mesh.errors import PeerError
 
 

@@ -31,7 +31,7 @@ class ShopClient:
         self._unavailable_message = (
             f"the settlement service does not answer an online shop on port {port}, so the last unit cannot be sold "
             f"there. Nothing was changed. Run it with 'tapmesh settlement run --dir {directory} --shop', and leave it "
-            f"running. If it answers on another port, say --shop PORT"
+            f"running. If it answers on another port, pass --shop PORT"
         )
         if not (directory / SECRET_FILE).exists():
             raise ShopUnavailable(self._unavailable_message)

@@ -123,15 +123,13 @@ def _show_tap(result: dict[str, Any]) -> None:
     for name, values in rows.items():
         echo(f"{name.replace('_', ' '):<20}" + "".join(f"{value:>9.2f}" for value in values.values()))
     share, rate = result["overlap_share"], result["taken_in_entries_per_s"]
-    echo(f"{share:.1%} of {result['taps']:,} taps met replication at work, which took in {rate:,} entries/s")
+    echo(f"{share:.1%} of {result['taps']:,} taps overlapped with replication, which ran at {rate:,} entries/s")
     echo(f"Air time is modelled for the chip {result['chip']}. The NFC reader's serial or USB link is excluded.")
 
 
 def _show_sync(result: dict[str, Any]) -> None:
     memory = result["peak_rss_mb"]
-    echo(
-        f"{result['entries_per_s']:,} entries/s of {result['entry_bytes']} bytes, until the last card can be asked for"
-    )
+    echo(f"{result['entries_per_s']:,} entries/s of {result['entry_bytes']} bytes, until all wristbands can be queried")
     limit = result["limit_entries_per_s"]
     echo(f"{result['share_of_limit']:.0%} of decode, links and insert alone ({limit:,} entries/s)")
     echo(f"every signature verified after {result['all_signatures_verified_s']} s")

@@ -46,7 +46,7 @@ def _wire_bytes(network: Network) -> int:
     """Sum the bytes received on all links, including TLS overhead (`tcpi_bytes_received` in Linux's `tcp_info`)."""
     total = 0
     for link in network.links.values():
-        assert isinstance(link.stream, trio.SSLStream), "TlsCarrier carries the links of this bench"
+        assert isinstance(link.stream, trio.SSLStream), "the benchmark uses TLS links"
         info = link.stream.transport_stream.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 256)
         total += struct.unpack_from("Q", info, 128)[0]
     return total

@@ -1,8 +1,7 @@
-"""Whatever is lost, repeated or late: the fiscal API has each sale once, in order, with unbroken seeds.
+"""The fiscal state machine submits each sale exactly once, in order, with an unbroken hash chain.
 
-A register sells, starts again and reaches the agent in pieces, any of them late. The network breaks before and after
-each request, and so does the agent. The server here knows nothing but idempotency keys; what it accepted is compared
-with what was sold.
+A register sells and restarts, and its entries arrive late and in chunks. The network and the agent can fail before or
+after any request. The fake server implements only idempotency keys, and its records are compared with the sales.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Role
 from mesh.entries.sale import OrderLine, SaleBody
 from tests.factory import LogWriter, Venue
-from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
+from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, PRICES, SOLD_MS, sold
 
 VENUE: Final = Venue()
 BAR: Final = VENUE.device("B07", Role.READER)
@@ -35,7 +34,7 @@ SALES: Final = 14
 
 @dataclass(slots=True)
 class Server:
-    """It accepts everything once."""
+    """Accepts every request once per idempotency key."""
 
     answers: dict[str, tuple[bytes, RecordAccepted]] = field(default_factory=dict)
     taken: list[tuple[RecordAccepted, RecordRequest]] = field(default_factory=list)
@@ -52,26 +51,26 @@ class Server:
 
 
 class Register:
-    """It sells, now and then takes the last sale back, and now and then starts again."""
+    """A register that randomly refunds and restarts."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self.chance = chance
+    def __init__(self, rng: random.Random) -> None:
+        self.rng = rng
         self.logs = [LogWriter(BAR)]
         self.sold: list[str] = []
         self.last: SaleBody | None = None
 
     def sells(self, now_ms: int) -> None:
-        if self.chance.random() < 0.2:
+        if self.rng.random() < 0.2:
             self.logs.append(LogWriter(BAR, number=len(self.logs), known=self.logs))
         log, number = self.logs[-1], len(self.sold) + 1
         sale = replace(sold(*BEERS), number=number, nonce=number.to_bytes(16, "big"))
-        if self.last is not None and self.chance.random() < 0.3:
+        if self.last is not None and self.rng.random() < 0.3:
             back = replace(self.last.order, lines=tuple(map(_reversed, self.last.order.lines)))
             tenders = tuple(replace(one, amount_minor=-one.amount_minor) for one in self.last.tenders)
             sale, self.last = replace(sale, order=back, tenders=tenders, about=self.last.nonce), None
         else:
             self.last = sale
-        log.time_ms = now_ms + self.chance.choice((0,) * 8 + (-90_000, 90_000))  # Its clock jumps.
+        log.time_ms = now_ms + self.rng.choice((0,) * 8 + (-90_000, 90_000))  # Its clock jumps.
         log.append(Kind.SALE, sale.encode())
         self.sold.append(f"{log.log_id.hex()}/{log.head_seq}")
 
@@ -82,10 +81,10 @@ def _reversed(line: OrderLine) -> OrderLine:
 
 
 class Agent:
-    """What the agent does: it keeps the chain and the ids that the API gave, and nothing else."""
+    """A minimal driver that keeps only the chain and the API's record ids."""
 
-    def __init__(self, server: Server, chance: random.Random) -> None:
-        self.server, self.chance = server, chance
+    def __init__(self, server: Server, rng: random.Random) -> None:
+        self.server, self.rng = server, rng
         self.stored = encode_chain(Chain("system"))
         self.accepted = set[RecordSource]()
         self.by_sale: dict[bytes, str] = {}
@@ -99,7 +98,7 @@ class Agent:
         self.has_news = True
 
     def waiting(self) -> tuple[FiscalRecord | None, int]:
-        """The oldest record that was not accepted, and how many stand behind it."""
+        """Return the oldest pending record and the number of records after it."""
         if self.has_news:
             logs = [
                 MoneyLog(parse_genesis(genesis, VENUE.root), list(entries.values()))
@@ -116,7 +115,7 @@ class Agent:
         return records[is_begun], 2 * len(left) - 1 - is_begun
 
     def works(self, now_ms: int, *, is_up: bool, is_calm: bool = False) -> bool:
-        """One request, or less; whether there is more to do."""
+        """Send at most one request. Return True if work remains."""
         chain = decode_chain(self.stored)
         first, behind = self.waiting()
         if isinstance(chain.phase, Outage) and is_up:
@@ -129,7 +128,7 @@ class Agent:
             return first is not None or not isinstance(chain.phase, Live)
         fate = "answered" if is_up else "not sent"
         if is_up and not is_calm:
-            fate = self.chance.choice(("answered",) * 6 + ("lost", "lost answer", "crash", "not sent"))
+            fate = self.rng.choice(("answered",) * 6 + ("lost", "lost answer", "crash", "not sent"))
         assert chain.sending is not None
         match fate:
             case "answered":
@@ -142,16 +141,16 @@ class Agent:
             case "not sent":
                 chain = step(chain, NotSent(), DECLARED)
             case _:
-                if fate == "lost answer" or (fate == "crash" and self.chance.random() < 0.5):
+                if fate == "lost answer" or (fate == "crash" and self.rng.random() < 0.5):
                     self.server.post(chain.request)
-                # A program that starts again says the same as one that waited in vain.
+                # A restart and a timeout produce the same event.
                 chain = step(decode_chain(self.stored), ResponseLost(), DECLARED)
         self.stored = encode_chain(chain)
         return True
 
 
 def check(server: Server, expected: list[str]) -> None:
-    """The oracle: what was accepted, read from the requests alone."""
+    """Verify the accepted records using only the requests."""
     entries: list[str] = []
     anchor, seed, index = "", "", 0
     begun: dict[str, str] = {}
@@ -181,23 +180,23 @@ def check(server: Server, expected: list[str]) -> None:
 @pytest.mark.parametrize("seed", range(40))
 @pytest.mark.full
 def test_each_sale_is_accepted_once_in_order_with_unbroken_seeds(seed: int) -> None:
-    chance = random.Random(seed)
-    server, register = Server(), Register(chance)
-    agent = Agent(server, chance)
+    rng = random.Random(seed)
+    server, register = Server(), Register(rng)
+    agent = Agent(server, rng)
     on_the_way: list[tuple[LogWriter, int]] = []
     now_ms, is_up = SOLD_MS, True
     while len(register.sold) < SALES or on_the_way:
-        now_ms += chance.choice((100, 1000, 10_000, HOUR_MS // 10))
-        if len(register.sold) < SALES and chance.random() < 0.4:
+        now_ms += rng.choice((100, 1000, 10_000, HOUR_MS // 10))
+        if len(register.sold) < SALES and rng.random() < 0.4:
             register.sells(now_ms)
             on_the_way.append((register.logs[-1], register.logs[-1].head_seq))
         for piece in list(on_the_way):
-            if chance.random() < 0.7:
+            if rng.random() < 0.7:
                 agent.hears(*piece)
-                if chance.random() < 0.8:  # Otherwise it comes again.
+                if rng.random() < 0.8:  # Otherwise it comes again.
                     on_the_way.remove(piece)
-        is_up = is_up if chance.random() < 0.9 else not is_up
-        for _ in range(chance.randint(0, 6)):
+        is_up = is_up if rng.random() < 0.9 else not is_up
+        for _ in range(rng.randint(0, 6)):
             agent.works(now_ms, is_up=is_up)
     while agent.works(now_ms, is_up=True, is_calm=True):
         now_ms += 200

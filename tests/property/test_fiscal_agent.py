@@ -1,7 +1,4 @@
-"""Whatever breaks: the API has every sale once, in order, in an unbroken chain, and nobody has to repair anything.
-
-The production agent with its file on a disk, against the rules of the trial server, from a seed.
-"""
+"""Seeded fault simulation: the production agent and outbox deliver every sale to the mock API once, in order."""
 
 from __future__ import annotations
 
@@ -20,23 +17,23 @@ SALES = 12
 
 
 async def night(seed: int, directory: Path) -> None:
-    chance = random.Random(seed)
-    api, register = Api(chance), Register(chance)
+    rng = random.Random(seed)
+    api, register = Api(rng), Register(rng)
     agent = Agent(api, register, directory / "0")
     machines = 1
     try:
         for _ in range(SALES):
-            api.now_ms += chance.choice((1_000, 20_000, 120_000, HOUR_MS))
+            api.now_ms += rng.choice((1_000, 20_000, 120_000, HOUR_MS))
             register.sells(api.now_ms)
-            if chance.random() < 0.8:
+            if rng.random() < 0.8:
                 register.arrives(whole=False)
-            api.is_up = chance.random() < 0.7
-            for _ in range(chance.randrange(6)):
+            api.is_up = rng.random() < 0.7
+            for _ in range(rng.randrange(6)):
                 await agent.works()
-            if chance.random() < 0.1:
+            if rng.random() < 0.1:
                 api.is_up = api.is_calm = True
                 register.arrives(whole=True)
-                await agent.takes_over(directory / str(machines), with_marks=chance.random() < 0.5)
+                await agent.takes_over(directory / str(machines), with_marks=rng.random() < 0.5)
                 machines, api.is_calm = machines + 1, False
         api.is_up = api.is_calm = True
         register.arrives(whole=True)
@@ -63,13 +60,11 @@ def test_every_sale_is_declared_once_and_in_order(seeds: range, tmp_path: Path) 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seeds", [range(first, first + 125) for first in range(125, 1_000, 125)], ids=str)
-def test_the_same_for_a_thousand_nights(seeds: range, tmp_path: Path) -> None:
+def test_every_sale_is_declared_once_for_a_thousand_seeds(seeds: range, tmp_path: Path) -> None:
     test_every_sale_is_declared_once_and_in_order(seeds, tmp_path)
 
 
-async def test_after_a_day_a_lost_answer_is_looked_for_and_never_sent_again(
-    tmp_path: Path, mock_clock: MockClock
-) -> None:
+async def test_lost_response_is_looked_up_after_its_key_expires(tmp_path: Path, mock_clock: MockClock) -> None:
     """Keys are known for a day, and a repeat after that would be another sale."""
     mock_clock.autojump_threshold = 0
     for is_recorded in (False, True):
@@ -91,9 +86,7 @@ async def test_after_a_day_a_lost_answer_is_looked_for_and_never_sent_again(
         assert api.transactions == register.sold and not api.journal["open_intentions"]
 
 
-async def test_a_register_that_a_courier_reaches_after_23_hours_leaves_nothing_to_repair(
-    tmp_path: Path, mock_clock: MockClock
-) -> None:
+async def test_sales_delayed_by_23_hours_are_declared(tmp_path: Path, mock_clock: MockClock) -> None:
     mock_clock.autojump_threshold = 0
     api, register = Api(random.Random(2)), Register(random.Random(2))
     api.is_calm = True
@@ -112,7 +105,7 @@ async def test_a_register_that_a_courier_reaches_after_23_hours_leaves_nothing_t
     assert len(events) == 2, "the system began, and the outage is in the journal too"
 
 
-async def test_what_an_earlier_system_had_is_not_sent_to_the_next_one(tmp_path: Path, mock_clock: MockClock) -> None:
+async def test_sales_of_an_earlier_system_are_not_resubmitted(tmp_path: Path, mock_clock: MockClock) -> None:
     mock_clock.autojump_threshold = 0
     api, register = Api(random.Random(3)), Register(random.Random(3))
     api.is_calm = True

@@ -1,4 +1,4 @@
-"""The newest mark about a register, against an oracle that looks at all of them."""
+"""Selection of a register's latest fiscal acknowledgement, compared with a brute-force oracle."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ BARS: Final = [VENUE.device(name, Role.READER) for name in ("bar A", "bar B")]
 SERVICES: Final = [VENUE.device(name, Role.SETTLEMENT) for name in ("books", "new books")]
 STRANGER: Final = STRANGERS.device("books", Role.SETTLEMENT)
 SIGNERS: Final = (*SERVICES, BARS[0], STRANGER)
-"""Two that are believed, a register that speaks for itself, and another venue's service."""
+"""Two trusted services, a register acknowledging its own sales, and another venue's service."""
 
 
 @st.composite
 def marks(draw: st.DrawFn) -> tuple[FiscalMark, int, bytes]:
-    """A mark, who signed it, and its bytes; some are broken."""
+    """Generate an acknowledgement with its signer and its possibly corrupted encoding."""
     bar, signer = draw(st.sampled_from(BARS)), draw(st.integers(0, len(SIGNERS) - 1))
     receipt, turn = draw(st.integers(0, 3)), draw(st.integers(0, 1))
     mark = replace(mark_about(bar), receipt=receipt, turn=turn, state=draw(st.sampled_from(FiscalState)))
@@ -38,7 +38,7 @@ def marks(draw: st.DrawFn) -> tuple[FiscalMark, int, bytes]:
 
 
 @given(st.lists(marks(), max_size=12), st.sets(st.integers(0, 1)), st.randoms(use_true_random=False))
-def test_newest_mark_that_holds_is_known_in_whatever_order_they_come(
+def test_newest_valid_acknowledgement_wins_in_any_order(
     found: list[tuple[FiscalMark, int, bytes]], revoked: set[int], chance: object
 ) -> None:
     assert hasattr(chance, "shuffle")
@@ -57,7 +57,7 @@ def test_newest_mark_that_holds_is_known_in_whatever_order_they_come(
         chance.shuffle(found)
 
 
-def test_a_flood_of_forged_marks_displaces_no_genuine_one() -> None:
+def test_forged_acknowledgements_cannot_displace_a_genuine_one() -> None:
     mark, der = mark_about(BARS[0]), SERVICES[0].certificate.der
     view = FiscalAcknowledgementsView(VENUE.root)
     view.fold(sign_mark(SERVICES[0].sign, mark, der))

@@ -1,4 +1,4 @@
-"""Two readings of the published rules agree: whatever a register can sign, the trial server takes, sums checked."""
+"""The independently written client and mock agree: the mock accepts every valid sale, with sum checks enabled."""
 
 from __future__ import annotations
 
@@ -21,24 +21,25 @@ from gateway.fiscal_trial.rules import TrialContext, handle_request
 from gateway.fiscal_trial.wire import TrialRequest
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.limits import SALE_LINES_MAX, SALE_TENDERS_MAX
 from mesh.views.register.vat import net_amounts
-from tests.unit.gateway.fiscal.test_fiscal_records import DECLARED, PRICES, SOLD_MS
+from tests.unit.gateway.fiscal.test_records import DECLARED, PRICES, SOLD_MS
 
 RATES: Final = {1: 2000, 2: 1000, 3: None, 5: 550}
 
 
-def order(chance: random.Random) -> tuple[OrderLine, ...]:
+def order(rng: random.Random) -> tuple[OrderLine, ...]:
     """Any order that a register takes: goods, gifts, cups either way, tips, alone or together."""
     raw = []
-    for _ in range(chance.choice((1, 2, 3, 8, SALE_LINES_MAX))):
-        kind = chance.choice(list(LineKind))
-        product = {LineKind.TIP: 0, LineKind.CUP_BACK: 3, LineKind.CUP_OUT: 3}.get(kind) or chance.choice((1, 2, 5))
+    for _ in range(rng.choice((1, 2, 3, 8, SALE_LINES_MAX))):
+        kind = rng.choice(list(LineKind))
+        product = {LineKind.TIP: 0, LineKind.CUP_BACK: 3, LineKind.CUP_OUT: 3}.get(kind) or rng.choice((1, 2, 5))
         product = 0 if kind is LineKind.TIP else product
-        quantity = chance.randint(1, 9) * (-1 if kind is LineKind.CUP_BACK else 1)
-        unit = chance.choice((0, 1, 350, 650, 99_999))
-        discount = chance.choice((0, unit * quantity, unit * quantity // 3)) if kind is LineKind.GOODS else 0
+        quantity = rng.randint(1, 9) * (-1 if kind is LineKind.CUP_BACK else 1)
+        unit = rng.choice((0, 1, 350, 650, 99_999))
+        discount = rng.choice((0, unit * quantity, unit * quantity // 3)) if kind is LineKind.GOODS else 0
         raw.append((kind, product, quantity, unit, discount, RATES.get(product), quantity * unit - discount))
     found = net_amounts([(gross, rate) for *_, rate, gross in raw])
     return tuple(
@@ -47,13 +48,13 @@ def order(chance: random.Random) -> tuple[OrderLine, ...]:
     )
 
 
-def tenders(chance: random.Random, total: int) -> tuple[Tender, ...]:
+def tenders(rng: random.Random, total: int) -> tuple[Tender, ...]:
     references = {
         PaymentMethod.WRISTBAND: bytes(range(16)),
-        PaymentMethod.CARD: chance.choice((b"", b"5017############12 123", b"************1234 AB", "é".encode())),
-        PaymentMethod.VOUCHER: chance.choice((b"", b"V 12", b"\xff\x00")),
+        PaymentMethod.CARD: rng.choice((b"", b"5017############12 123", b"************1234 AB", "é".encode())),
+        PaymentMethod.VOUCHER: rng.choice((b"", b"V 12", b"\xff\x00")),
     }
-    kinds = [chance.choice(list(PaymentMethod)) for _ in range(chance.choice((1, 2, SALE_TENDERS_MAX)))]
+    kinds = [rng.choice(list(PaymentMethod)) for _ in range(rng.choice((1, 2, SALE_TENDERS_MAX)))]
     parts = [total // len(kinds)] * len(kinds)
     parts[0] += total - sum(parts)
     return tuple(Tender(kind, part, references.get(kind, b"")) for kind, part in zip(kinds, parts, strict=True))
@@ -62,7 +63,7 @@ def tenders(chance: random.Random, total: int) -> tuple[Tender, ...]:
 @pytest.mark.parametrize("wristband", WristbandPayment)
 @pytest.mark.full
 def test_trial_server_takes_whatever_a_register_signs(wristband: WristbandPayment) -> None:
-    chance = random.Random(wristband.value)
+    rng = random.Random(wristband.value)
     now = datetime.fromtimestamp(SOLD_MS / 1000, UTC)
     state, group = create_state(bytes(32), now)
     state, key, (system,) = set_up_venue(state, group, 1, now)
@@ -91,10 +92,10 @@ def test_trial_server_takes_whatever_a_register_signs(wristband: WristbandPaymen
     bearer = post("/tokens", {"type": "API_KEY", "key": key.key, "secret": key.secret})["authentication"]["bearer"]
     at = format_timestamp(SOLD_MS, declared.zone)
     for number in range(1, 120):
-        lines = order(chance)
+        lines = order(rng)
         total = sum(line.gross_minor for line in lines)
-        rung_up = Order(PRICES.digest, chance.choice((0, 7)), 0, SOLD_MS - 5_000, lines)
-        sale = SaleBody(number, number.to_bytes(16, "big"), rung_up, tenders(chance, total))
+        rung_up = Order(PRICES.digest, rng.choice((0, 7)), 0, SOLD_MS - 5_000, lines)
+        sale = SaleBody(number, number.to_bytes(16, "big"), rung_up, tenders(rng, total))
         entry = Entry(bytes(16), number, b"", SOLD_MS, Kind.SALE, b"", b"")
         begins, receipt = records_of(entry, sale, declared, PRICES)
         intention = {"type": "INTENTION", "system": {"id": system}, "operation": begins.operation(at, "")}

@@ -1,4 +1,4 @@
-"""`tapmesh fiscal` as it runs: the real agent, the real ledger, and the fiscal API for trials, over loopback."""
+"""`tapmesh fiscal` end to end: the real agent and ledger against the mock API on loopback."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from tests.factory import LogWriter, Venue
 from tests.programs import Program, run
-from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, PRICES, sold
+from tests.unit.gateway.fiscal.test_records import BEERS, PRICES, sold
 
 FISCAL: Final = "gateway.fiscal.cli:fiscal"
 TRIAL: Final = "gateway.fiscal_trial.__main__:fiscal_trial"
@@ -39,7 +39,7 @@ registers = ["Bar A"]
 
 
 class World:
-    """A settlement service's directory, one register whose entries come there, and the API."""
+    """A settlement directory, one register and the mock API."""
 
     def __init__(self, directory: Path, *options: str) -> None:
         self.directory = directory
@@ -60,7 +60,7 @@ class World:
         self.arrives(manager)
 
     def arrives(self, *logs: LogWriter) -> None:
-        """A gateway brings what is new."""
+        """Deliver new entries to the ledger, as a gateway would."""
         with closing(SqliteLedger(self.ledger, self.venue.root)) as ledger:
             for log in logs:
                 outcomes = ledger.accept([OfferedBatch(*one) for one in log.runs()])
@@ -76,7 +76,7 @@ class World:
         self.arrives(self.bar)
 
     def does(self, *words: str | Path, fails: bool = False) -> str:
-        """One command to its end; what it said."""
+        """Run a command and return its output."""
         done = run(FISCAL, *words)
         assert bool(done.returncode) == fails, (done.stdout, done.stderr)
         return done.stderr if fails else done.stdout
@@ -102,7 +102,7 @@ class World:
         assert [int(one.rpartition("-")[2]) for one in numbers] == list(range(1, self.sold + 1))
 
     def finishes(self, agent: Program) -> None:
-        """Until the agent has declared all."""
+        """Wait until the agent has declared all sales."""
         while (line := agent.until("declared"))["receipt"] < self.sold:
             assert line["register"] == "Bar A"
 
@@ -169,7 +169,7 @@ def test_refused_record_stops_its_register_until_the_agent_is_started_again(shar
     shared.is_whole()
 
 
-def test_agent_that_is_killed_at_any_step_goes_on(shared: World) -> None:
+def test_agent_resumes_after_a_kill_at_any_step(shared: World) -> None:
     shared.sells(4, 2)
     for _ in range(12):
         with shared.agent() as agent:
@@ -188,7 +188,7 @@ def test_second_agent_is_refused(shared: World) -> None:
 
 
 @pytest.mark.full
-def test_setup_goes_on_after_any_failure_and_makes_nothing_twice(world: World) -> None:
+def test_setup_resumes_after_any_failure_without_duplicates(world: World) -> None:
     for trouble in ("refuse 422", "drop 0", "drop-before", "refuse 400"):
         world.trial.type(trouble)
         world.trial.until("does")
@@ -212,7 +212,7 @@ def test_setup_goes_on_after_any_failure_and_makes_nothing_twice(world: World) -
 
 
 def moved_with_marks(world: World) -> None:
-    """Another machine, to which a gateway has forwarded everything, marks too."""
+    """Set up a replacement machine with all entries and acknowledgements."""
     other = world.venue.device("settlement 2", Role.SETTLEMENT).write_directory(world.directory / "other")
     for name in (DATABASE_FILE, FISCAL_ACKS_FILE):
         if (world.settlement / name).exists():
@@ -221,7 +221,7 @@ def moved_with_marks(world: World) -> None:
     world.set_up()
 
 
-def test_another_machine_takes_over_by_an_act_of_the_operator(world: World) -> None:
+def test_takeover_requires_the_operators_confirmation(world: World) -> None:
     world.set_up()
     world.sells(3, 5)
     with world.agent() as agent:
@@ -283,7 +283,7 @@ def test_export_is_checked_by_the_venues_certificate_alone(shared: World) -> Non
     ids=str,
 )
 @pytest.mark.full
-def test_probe_finds_how_the_api_reads_its_rules(tmp_path: Path, answers: dict[str, str]) -> None:
+def test_probe_detects_the_api_settings(tmp_path: Path, answers: dict[str, str]) -> None:
     world = World(tmp_path, *(word for name, value in answers.items() for word in ("--set", f"{name}={value}")))
     with world.trial:
         world.set_up()

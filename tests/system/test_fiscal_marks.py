@@ -1,4 +1,4 @@
-"""A register in France that has no network: its sales go out with a courier, and what was sent comes back with one."""
+"""A courier carries an offline French register's sales out, and its fiscal acknowledgements back."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Field:
             _done(VENUE, "enrol", name, *granted, "--venue", office, "--device", directory / name)
 
     def goes_on(self, hours: int) -> None:
-        """So many hours after the beginning."""
+        """Set the clock to the given number of hours after the start."""
         set_clock_offset(self.hours_on, hours)
 
     def program(self, command: str, name: str, *options: str) -> Program:
@@ -52,7 +52,7 @@ class Field:
         return self.stack.enter_context(Program("mesh.demo.shifted_clock:main", self.hours_on, *reader))
 
     def walks_to(self, other: Program, name: str) -> None:
-        """The courier takes what is new there, and gives what it has."""
+        """Synchronise the courier with a device."""
         peer = f"127.0.0.1:{next(line for line in other.seen if line['event'] == 'ready')['port']}"
         phone = self.program(COURIER, "phone", "--zone", "north", *ALONE, "--peer", peer)
         until_in_step(phone, name)
@@ -60,7 +60,7 @@ class Field:
         assert phone.wait() == 0
 
     def agent_sends_everything(self, settlement: Path) -> FiscalMark:
-        """What the agent does, without an API: the last sale that the ledger has was acknowledged."""
+        """Acknowledge the ledger's last sale, as the agent would."""
         root = load_identity(settlement).root
         with closing(SqliteLedger(settlement / DATABASE_FILE, root, read_only=True)) as ledger:
             sales = [(decode_sale(e.body).number, e, who) for who, e in ledger.entries_of(Lane.MONEY, Kind.SALE)]
@@ -95,7 +95,7 @@ def sells(bar: Program) -> Line:
 
 @pytest.mark.proves("S4.3")
 @pytest.mark.full
-def test_register_stops_after_a_day_and_sells_on_when_a_courier_brings_the_mark(field: Field) -> None:
+def test_register_stops_after_a_day_and_resumes_on_acknowledgement(field: Field) -> None:
     bar = field.bar()
     bar.until("ready")
     says(bar, "float 100", "drawer")

@@ -1,4 +1,4 @@
-"""docs/FISCAL.md, done as it is written, against the fiscal API for trials; and prices in a venue that is in France."""
+"""The commands in docs/FISCAL.md, run against the mock API, and validation of French price lists."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def made_venue(directory: Path) -> Path:
 
 
 @pytest.mark.full
-def test_commands_of_the_page_do_what_it_says(tmp_path: Path) -> None:
+def test_documented_commands_succeed(tmp_path: Path) -> None:
     world = World(tmp_path)
     made_venue(tmp_path)
     path = f"{TREE / '.venv' / 'bin'}{os.pathsep}{os.environ['PATH']}"

@@ -1,4 +1,4 @@
-"""The fiscal API for trials as a real program: what it answers over loopback, and how it fails when it is told to."""
+"""The mock fiscal API as a process: HTTP responses and fault injection on loopback."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Trial(Program):
         self.token = self.ask("/tokens", content)[1]["authentication"]["bearer"]
 
     def begin(self, path: str, content: Any, key: str = "", **more: str) -> http.client.HTTPConnection:
-        """Send a request, and wait for nothing."""
+        """Send a request without waiting for the response."""
         self.keys += 1
         connection = http.client.HTTPConnection(HERE, self.began["port"], timeout=PATIENCE_S)
         headers = {
@@ -56,7 +56,7 @@ class Trial(Program):
             connection.close()
 
     def sale(self, key: str = "") -> Answer:
-        """Begin one."""
+        """Start a sale."""
         return self.ask("/records", self.intention(), key)
 
     def intention(self) -> dict[str, Any]:
@@ -85,7 +85,7 @@ def shared() -> Iterator[Trial]:
 
 @pytest.fixture
 def trial(shared: Trial) -> Trial:
-    """One server for all tests: each leaves it well, at the real time, with records that nobody minds."""
+    """A shared server. Each test must clear its faults and reset the clock."""
     return shared
 
 
@@ -118,9 +118,7 @@ def test_record_made_offline_is_replayed_after_the_last_one_made_online(trial: T
 @pytest.mark.parametrize(
     ("trouble", "status", "retry_after"), [("refuse 500", 500, None), ("busy 7", 429, "7"), ("down 9", 503, "9")]
 )
-def test_trouble_is_for_one_request_or_until_told_otherwise(
-    trial: Trial, trouble: str, status: int, retry_after: str | None
-) -> None:
+def test_fault_applies_once_or_until_cleared(trial: Trial, trouble: str, status: int, retry_after: str | None) -> None:
     held = trial.held()
     trial.does(trouble)
     refused, _, response = trial.sale()
@@ -133,7 +131,7 @@ def test_trouble_is_for_one_request_or_until_told_otherwise(
     assert trial.held() == held + 2
 
 
-def test_line_is_dropped_at_any_byte_and_the_repeat_brings_the_same_answer(trial: Trial) -> None:
+def test_retry_after_a_truncated_response_returns_the_same_response(trial: Trial) -> None:
     _, _, response = trial.sale()
     whole = int(response.headers["Content-Length"])
     for number, cut in enumerate((0, 1, 40, whole, whole + 100)):
@@ -150,7 +148,7 @@ def test_line_is_dropped_at_any_byte_and_the_repeat_brings_the_same_answer(trial
         assert trial.held() == held + 1
 
 
-def test_line_that_is_dropped_before_the_work_leaves_nothing_behind(trial: Trial) -> None:
+def test_disconnect_before_processing_records_nothing(trial: Trial) -> None:
     held = trial.held()
     trial.does("drop-before")
     with pytest.raises(http.client.RemoteDisconnected):
@@ -172,12 +170,12 @@ def test_stalled_request_runs_until_its_client_hangs_up(trial: Trial) -> None:
     assert trial.held() == held + 1
 
 
-def test_slow_answer_comes(trial: Trial) -> None:
+def test_delayed_response_arrives(trial: Trial) -> None:
     trial.does("slow 1")
     assert trial.sale()[0] == 200
 
 
-def test_200_that_means_no_records_nothing(trial: Trial) -> None:
+def test_rejection_with_status_200_records_nothing(trial: Trial) -> None:
     held = trial.held()
     trial.does("means-no")
     trial.sign_in()
@@ -186,7 +184,7 @@ def test_200_that_means_no_records_nothing(trial: Trial) -> None:
     assert trial.held() == held
 
 
-def test_clock_is_moved_and_the_token_is_old(trial: Trial) -> None:
+def test_advancing_the_clock_expires_the_token(trial: Trial) -> None:
     trial.type("clock +25h")
     trial.until("clock")
     assert trial.sale()[0] == 401
@@ -197,7 +195,7 @@ def test_clock_is_moved_and_the_token_is_old(trial: Trial) -> None:
 
 
 @pytest.mark.full
-def test_what_cannot_be_done_is_said(trial: Trial) -> None:
+def test_invalid_commands_are_reported(trial: Trial) -> None:
     trial.type("set replay_hash none")
     assert "one of whole_content" in trial.until("misunderstood")["why"]
     trial.type("set replay_hash operation")

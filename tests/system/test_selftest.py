@@ -1,6 +1,6 @@
-"""`tapmesh selftest` with real programs, played by a script that does what it asks people for.
+"""`tapmesh selftest` with real processes and a scripted operator.
 
-The cable is a line through this test, which drops what is on it when it is pulled; the power is `kill -9`.
+The network cable is a proxy that drops data when unplugged, and a power cut is `kill -9`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def done(command: str, *arguments: str | Path) -> str:
 
 
 class Cable:
-    """Between a register and its gateway."""
+    """A proxy between the register and its gateway."""
 
     def __init__(self, far_port: int) -> None:
         self._far_port = far_port
@@ -86,7 +86,7 @@ class Cable:
 
 
 class Place:
-    """A test event with one register, and whoever stands there."""
+    """A test event with one register and a scripted operator."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory, self.stack = directory, stack
@@ -125,7 +125,7 @@ class Place:
         done(f"mesh.commands.{what}:{what}", verb, path, "--venue", self.office, "--no-mdns")
 
     def is_ready(self) -> bool:
-        """Whether the ledger has heard of the stock and of the register."""
+        """True once the ledger knows the register and its stock."""
         stock, books = (json.loads(done(SETTLEMENT, what, "--dir", self.books, "--json")) for what in ("stock", "show"))
         return bool(stock["stock"]) and any(bar["heard_ms"] for bar in books["open"])
 
@@ -140,7 +140,7 @@ class Place:
         return self.reader.until(*events)
 
     def taps(self, text: str) -> None:
-        """An order, and the wristband."""
+        """Enter an order and present the wristband."""
         options = ("--port", str(self.nfc_port), "--image", self.directory / "band", "--json")
         with Program("reader.cli_wristband:wristband", "run", *options) as band:
             band.until("ready")
@@ -180,7 +180,7 @@ class Place:
         return self.stack.enter_context(Program(SELFTEST, *chosen))
 
     def plays(self, program: Program) -> Line:
-        """Do what it asks for until it ends."""
+        """Follow the self-test's instructions until it ends."""
         while True:
             line = program.until("step", "wait", "end")
             if line["event"] == "end":
@@ -199,7 +199,7 @@ def place(tmp_path: Path) -> Iterator[Place]:
 
 @pytest.mark.proves("S3.15", "S3.16", "S3.17", "S3.18")
 @pytest.mark.full
-def test_register_without_a_connection_keeps_every_sale_and_sells_no_unit_twice_unnamed(place: Place) -> None:
+def test_offline_register_keeps_every_sale_and_reports_overselling(place: Place) -> None:
     assert place.open_register()["test_event"] is True
     place.types("float 100", "drawer")
     while not place.is_ready():

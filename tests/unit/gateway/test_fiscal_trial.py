@@ -1,4 +1,4 @@
-"""The fiscal API for trials, without a socket: a request and a time in, an answer and the new state out."""
+"""The rules of the mock fiscal API, tested without sockets."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ Json = dict[str, Any]
 
 
 class Office:
-    """A client that keeps no rule by itself: each test says what is sent."""
+    """A client without validation, so that tests can send invalid requests."""
 
     def __init__(self, **settings: str) -> None:
         self.now = NOON
@@ -119,7 +119,7 @@ class Office:
     def send(
         self, method: str, path: str, content: Any = None, *, is_running: bool = False, **headers: str | None
     ) -> TrialResponse:
-        """Send it with the headers that are right, but for those that are given; None leaves one out."""
+        """Send a request with valid default headers. An override of None omits that header."""
         sent: dict[str, str | None] = {"x-api-version": VERSION, "authorization": f"Bearer {self.bearer}"}
         if method != "GET":
             sent["x-idempotency-key"] = self.new_key()
@@ -175,7 +175,7 @@ def changed(path: str, value: Any) -> Json:
 
 
 def says(given: TrialResponse, status: int, words: str) -> bool:
-    """Whether it is a refusal as all have it, which names the rule in these words."""
+    """True if the response is a well-formed error with this status and message fragment."""
     content = given.body["content"]
     assert (given.status, content["status"]) == (status, status), content
     assert content["code"].startswith("E_") and content["error"]
@@ -187,7 +187,7 @@ def says(given: TrialResponse, status: int, words: str) -> bool:
 
 
 @pytest.mark.parametrize("reading", ReplayHash)
-def test_every_reading_hashes_the_example_as_published(reading: ReplayHash) -> None:
+def test_every_hash_variant_matches_the_example(reading: ReplayHash) -> None:
     seed, made = SIGNATURE, []
     for text in SENT:
         content = json.loads(text)
@@ -209,7 +209,7 @@ def test_canonical_form_is_that_of_the_example() -> None:
 
 
 def office_of_the_example(**settings: str) -> Office:
-    """Its system, and the last record that it made online."""
+    """Return a client with the worked example's system and anchor record."""
     office = Office(**settings)
     system = replace(office.state.resources[office.system], id=SYSTEM)
     event = {"type": "INTENTION", "system": {"id": SYSTEM}, "operation": {"type": "EVENT"}}
@@ -248,9 +248,7 @@ def test_example_is_replayed_and_its_last_sale_is_closed_online() -> None:
         ("x_replay_remaining", "3", "belongs to replayed records only"),
     ],
 )
-def test_header_of_a_wrong_form_is_named_before_the_token_is_looked_at(
-    header: str, value: str | None, words: str
-) -> None:
+def test_headers_are_validated_before_authentication(header: str, value: str | None, words: str) -> None:
     office = Office()
     assert says(office.send("POST", "/records", office.intention(), authorization=None, **{header: value}), 400, words)
 
@@ -269,14 +267,14 @@ def test_header_of_a_wrong_form_is_named_before_the_token_is_looked_at(
         ("GET", "/systems/1", 404, "no 1 among"),
     ],
 )
-def test_path_or_method_that_there_is_not(method: str, path: str, status: int, words: str) -> None:
+def test_unknown_path_or_method_is_rejected(method: str, path: str, status: int, words: str) -> None:
     assert says(Office().send(method, path, {}), status, words)
 
 
 @pytest.mark.parametrize(
     "body", [b"", b"[]", b"\xff", b'{"content": NaN}', b'{"a": 1, "a": 2}', b"[" * 100_000, b"{}", b'{"content": {}}']
 )
-def test_body_that_is_no_request_is_refused(body: bytes) -> None:
+def test_malformed_body_is_rejected(body: bytes) -> None:
     headers = {"x-api-version": VERSION, "x-idempotency-key": Office().new_key()}
     given, _ = handle_request(Office().state, TrialRequest("POST", "/records", headers, body), TrialContext(NOON))
     assert given.status == 400
@@ -296,7 +294,7 @@ def test_token_lives_for_24_hours() -> None:
     assert says(office.send("POST", "/tokens", {"type": "API_KEY", "key": "a", "secret": "b"}), 401, "API key")
 
 
-def test_request_that_met_an_old_token_is_good_with_a_new_one_under_the_same_key() -> None:
+def test_expired_token_does_not_consume_the_idempotency_key() -> None:
     office, key = Office(), "5a8b1c00-0000-3000-8000-ffffffffffff"
     office.now += timedelta(hours=25)
     assert office.send("POST", "/records", office.intention(), x_idempotency_key=key).status == 401
@@ -357,11 +355,11 @@ def test_venue_is_set_up_in_one_order_only() -> None:
     subject = office.ok("POST", "/subjects", {"name": "bar-7"}, x_scope_identifier=unit)
     assert "credentials" not in office.ok("GET", f"/subjects/{subject['id']}")
     office.sign_in(TrialKey(**subject["credentials"]))
-    assert says(office.send("POST", "/locations", place), 422, "none of /taxpayers yet")
+    assert says(office.send("POST", "/locations", place), 422, "create one of /taxpayers first")
     assert office.send("GET", "/locations").body == {"results": []}, "another unit's are not shown"
 
 
-def test_taxpayer_location_and_system_are_commissioned_in_this_order_and_do_not_come_back() -> None:
+def test_commissioning_is_ordered_and_decommissioning_is_permanent() -> None:
     office = Office()
     state = office.state
     as_new = {id_: replace(one, state="ACQUIRED") for id_, one in state.resources.items() if one.collection != "files"}
@@ -376,7 +374,7 @@ def test_taxpayer_location_and_system_are_commissioned_in_this_order_and_do_not_
         assert office.ok("PATCH", path[collection], commissioned)["mode"] == "OPERATIVE"
     office.begin_sale()
     office.ok("PATCH", path["systems"], decommissioned)
-    assert says(office.send("PATCH", path["systems"], commissioned), 422, "does not come back")
+    assert says(office.send("PATCH", path["systems"], commissioned), 422, "decommissioning is permanent")
     assert says(office.send("POST", "/records", office.intention()), 422, "is DECOMMISSIONED")
 
 
@@ -395,7 +393,7 @@ def test_taxpayer_needs_a_siren_and_a_day() -> None:
 @pytest.mark.parametrize(
     ("path", "value", "words"),
     [
-        ("document.offline", True, "document.offline is no field"),
+        ("document.offline", True, "document.offline is not defined"),
         ("document.number", "B07-a", "capital letters"),
         ("document.number", "B" * 21, "1 to 20"),
         ("document.issued_at", "2026-07-04T19:10:05Z", "25 characters"),
@@ -453,7 +451,7 @@ def test_sums_are_checked_only_if_a_setting_says_so(path: str, value: Any, words
 
 
 @pytest.mark.parametrize("customer", [{"age": 30}, {"name": "\ud800"}, json.loads('{"a":' * 700 + "{}" + "}" * 700)])
-def test_record_that_nobody_could_hash_is_refused(customer: Json) -> None:
+def test_non_canonical_record_is_rejected(customer: Json) -> None:
     office = Office()
     given = office.send("POST", "/records", transaction(office.begin_sale(), {**RECEIPT, "customer": customer}))
     assert given.status == 400
@@ -472,7 +470,7 @@ def test_each_intention_is_closed_once() -> None:
     assert says(office.send("POST", "/records", by_offset), 422, "belongs to replayed records")
 
 
-def test_receipt_is_copied_and_taken_back_once() -> None:
+def test_receipt_can_be_duplicated_and_cancelled_once() -> None:
     office = Office()
     sold = {"id": office.sell("B07-1")["id"]}
     copy = office.intention({"type": "DUPLICATE", "record": sold, "number": "1", "reason": "guest asked"})
@@ -480,7 +478,7 @@ def test_receipt_is_copied_and_taken_back_once() -> None:
     cancellation = {"type": "CANCELLATION", "record": sold, "reason": "wrong drink"}
     office.ok("POST", "/records", transaction(office.begin_sale(), cancellation))
     again = transaction(office.begin_sale(), cancellation)
-    assert says(office.send("POST", "/records", again), 422, "was taken back")
+    assert says(office.send("POST", "/records", again), 422, "was cancelled")
 
 
 def test_record_may_finish_later() -> None:
@@ -530,7 +528,7 @@ def test_journal_names_duplicates_gaps_and_a_broken_chain() -> None:
 
 
 class Outage:
-    """The buffer of an office that lost its network after one event, and replays it as the rules say."""
+    """Builds a valid replay, anchored to one online event."""
 
     def __init__(self, office: Office) -> None:
         self.office = office
@@ -616,11 +614,11 @@ def test_replay_needs_both_headers_texts_as_offsets_and_no_replay_inside() -> No
     assert says(office.send("POST", "/records", whole, x_replay_remaining="0"), 400, "X-Replay-Hash is missing")
     assert says(office.send("POST", "/records", whole, x_replay_hash="aa=="), 400, "X-Replay-Remaining is missing")
     by_number = transaction(ANCHOR, RECEIPT, offset=0)
-    assert says(outage.replay(by_number, 0, hash_="aa=="), 400, "offset must be a text")
+    assert says(outage.replay(by_number, 0, hash_="aa=="), 400, "offset must be a string")
     assert says(outage.replay(whole, 0), 400, "must be one of TRANSACTION, EVENT, DUPLICATE, EXPORT")
 
 
-def test_network_lost_during_the_replay_changes_no_place_and_no_seed() -> None:
+def test_interrupted_replay_keeps_its_offsets_and_seeds() -> None:
     outage = Outage(Office())
     outage.sale(1)
     outage.sale(3, index=2)  # Sales that were made meanwhile joined the end.
@@ -632,7 +630,7 @@ def test_network_lost_during_the_replay_changes_no_place_and_no_seed() -> None:
     assert says(exact.replay(exact.office.intention(), 1), 422, "how many are left")
 
 
-def test_old_anchor_goes_on_while_the_answer_to_one_record_online_may_be_lost() -> None:
+def test_old_anchor_stays_valid_for_one_online_record() -> None:
     office = Office()
     outage = Outage(office)
     outage.sale(0)
@@ -648,12 +646,12 @@ def test_old_anchor_goes_on_while_the_answer_to_one_record_online_may_be_lost() 
     assert says(strict.replay(strict.office.intention(), 0), 422, "this outage is over")
 
 
-def test_open_questions_are_settings() -> None:
+def test_undocumented_behaviour_is_configurable() -> None:
     office = Office(replay_record="resolved", replay_base64="url", replay_hash="record_alone")
     outage = Outage(office)
     began = outage.replay(office.intention(), 1).body["content"]["id"]
     wrong = transaction(outage.anchor, RECEIPT, offset="0")
-    assert says(outage.replay(wrong, 0), 422, "what the replayed record became")
+    assert says(outage.replay(wrong, 0), 422, "the id of the replayed record")
     assert outage.replay(transaction(began, RECEIPT, offset="0"), 0).status == 200
     for place in ("record", "replayed_by"):
         office.state = replace(office.state, settings=office.state.settings.with_value("resolved_id", place))
@@ -672,7 +670,7 @@ def test_open_questions_are_settings() -> None:
 # --- What is typed ------------------------------------------------------------------------------------------------
 
 
-def test_trouble_is_typed_for_one_request_or_for_all() -> None:
+def test_fault_commands_are_parsed() -> None:
     assert parse_fault("always refuse 422") == ApiFault(ApiFaultKind.REFUSE, 422, is_persistent=True)
     assert parse_fault("drop 0") == ApiFault(ApiFaultKind.DROP, 0)
     assert parse_fault("down") == ApiFault(ApiFaultKind.DOWN, 1)

@@ -1,4 +1,4 @@
-"""What `tapmesh selftest` refuses, and what it says where people do something else, or a promise is broken."""
+"""Preconditions and verdicts of `tapmesh selftest`, with a fake operator and ledger."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock import ProductStock
 from mesh.core.currency import currency_of
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import SaleBody, Tender
 from mesh.spreadsheets.prices import read_prices
 from mesh.spreadsheets.stock import read_stock
 from mesh.views.config.automerge_document import ConfigFields, make_initial_change
@@ -39,10 +40,10 @@ SHELF = ProductStock("Bar A", "Beer", 3, ())
 
 @dataclass
 class Script(OperatorPrompts):
-    """Somebody at the register, whose sales arrive unless the cable is out; whatever is wrong is done by `also`."""
+    """A fake operator whose sales arrive unless the cable is out."""
 
     also: Callable[[Script, OperatorAction], bool] = lambda script, action: False
-    """Whether it has dealt with the action."""
+    """Fault injection hook. Returns True if it handled the action."""
     here: list[ReceivedSale] = field(default_factory=list)
     there: list[ReceivedSale] = field(default_factory=list)
     shelf: ProductStock = SHELF
@@ -90,7 +91,7 @@ class Script(OperatorPrompts):
 
 
 class Shop(ShopClient):
-    """One that gets what it wants."""
+    """A shop whose orders always succeed."""
 
     def __init__(self, script: Script) -> None:
         self.script = script
@@ -114,7 +115,7 @@ def played(
 
 
 def lost(script: Script, action: OperatorAction) -> bool:
-    """What was sold first is not there any more when the cable is back."""
+    """Lose the first offline sale on reconnection."""
     if action.kind is OperatorActionKind.CABLE_IN:
         script.there.pop(0)
     return False
@@ -140,21 +141,21 @@ def unnamed(script: Script, action: OperatorAction) -> bool:
 
 
 @pytest.mark.parametrize("number", [1, 2, 3, 4])
-def test_each_test_holds_where_everything_goes_as_it_should(number: int) -> None:
+def test_each_scenario_passes_on_a_working_register(number: int) -> None:
     assert played(number).outcome is SelftestVerdict.PASSED
 
 
 @pytest.mark.parametrize("number", [1, 2, 3, 4])
 def test_cable_that_was_not_pulled_proves_nothing(number: int) -> None:
     result = played(number, lambda _, action: action.kind is OperatorActionKind.CABLE_OUT)
-    assert (result.outcome, "another way here" in result.text) == (SelftestVerdict.NOT_DONE, True)
+    assert (result.outcome, "another connection" in result.text) == (SelftestVerdict.NOT_DONE, True)
 
 
 @pytest.mark.parametrize(
     ("number", "also", "outcome", "said"),
     [
         (2, lost, SelftestVerdict.FAILED, "receipt 1 has not arrived"),
-        (4, lost, SelftestVerdict.FAILED, "the bar is not paid it"),
+        (4, lost, SelftestVerdict.FAILED, "the bar is not paid for it"),
         (1, twice, SelftestVerdict.FAILED, "receipt 1 is there 2 times: EUR 6.50 more than was sold"),
         (
             2,
@@ -162,18 +163,18 @@ def test_cable_that_was_not_pulled_proves_nothing(number: int) -> None:
             SelftestVerdict.FAILED,
             "1 paid by card did not arrive",
         ),
-        (3, unnamed, SelftestVerdict.FAILED, "nobody tells them"),
+        (3, unnamed, SelftestVerdict.FAILED, "without being notified"),
         (
             3,
-            lambda _, action: action.do is OperatorActionKind.SELL,
+            lambda _, action: action.kind is OperatorActionKind.SELL,
             SelftestVerdict.FAILED,
             "1 paid in cash did not arrive",
         ),
-        (4, lambda _, action: action.do is OperatorActionKind.POWER_CUT, SelftestVerdict.NOT_DONE, "did not restart"),
-        (4, closed_in_order, SelftestVerdict.NOT_DONE, "in good order"),
+        (4, lambda _, action: action.kind is OperatorActionKind.POWER_CUT, SelftestVerdict.NOT_DONE, "did not restart"),
+        (4, closed_in_order, SelftestVerdict.NOT_DONE, "shut down cleanly"),
     ],
 )
-def test_what_was_wrong_is_said_with_what_it_means(
+def test_failures_are_explained(
     number: int, also: Callable[[Script, OperatorAction], bool], outcome: SelftestVerdict, said: str
 ) -> None:
     result = played(number, also)
@@ -181,11 +182,11 @@ def test_what_was_wrong_is_said_with_what_it_means(
 
 
 def test_no_test_begins_where_sales_do_not_arrive_with_the_cable_in() -> None:
-    with pytest.raises(NoSales, match="its money is safe there"):
+    with pytest.raises(NoSales, match="the sales are safe"):
         course(Script(lambda _, action: action.kind is OperatorActionKind.SELL)).check_connection()
 
 
-def test_wristband_that_is_booked_otherwise_is_named() -> None:
+def test_wrongly_posted_wristband_payment_is_reported() -> None:
     seen = RegisterSnapshot(
         (ReceivedSale(b"", SaleBody(1, b"", cash_sale("A", 1, {1: 1}).order, ()), -650),), frozenset(), ()
     )
@@ -198,13 +199,13 @@ def test_wristband_that_is_booked_otherwise_is_named() -> None:
 
 def test_device_of_a_real_event_is_refused_and_so_is_a_directory_without_a_ledger(tmp_path: Path) -> None:
     real = Venue().device("Bar A", Role.READER).write_directory(tmp_path / "bar")
-    with pytest.raises(RealEvent, match=r"no test was begun.*--test-event"):
+    with pytest.raises(RealEvent, match=r"no test was started.*--test-event"):
         find_ledger(real)
     with pytest.raises(LedgerNotFound, match="on the machine where that runs"):
         find_ledger(tmp_path)
 
 
-def test_what_is_missing_is_said_with_commands_that_make_it(tmp_path: Path) -> None:
+def test_missing_prerequisites_are_reported_with_commands(tmp_path: Path) -> None:
     venue = Venue()
     office, bar, books = Office(venue), Register(venue, "Bar 'À'"), SelftestLedger(tmp_path / "books.db", venue.root)
 

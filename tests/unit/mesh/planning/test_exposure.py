@@ -1,4 +1,4 @@
-"""The most that copies can cost: against venues worked out by hand, against simulated thieves, and as people see it."""
+"""The clone exposure bound: worked examples, simulated thieves and command output."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ def test_three_copied_wristbands_at_five_lone_readers_spend_the_ceiling_at_four_
         (replace(THREAT, per_tap_cap_minor=100, noticed_s=61.0), 2, 200),
     ],
 )
-def test_what_bounds_a_copy_in_one_part(threat: CloneThreat, taps: int, spent_minor: int) -> None:
+def test_spending_bound_per_partition(threat: CloneThreat, taps: int, spent_minor: int) -> None:
     assert (threat.taps, threat.spent_minor) == (taps, spent_minor)
 
 
-def test_unless_somebody_supposes_a_balance_only_limits_bound_a_copy() -> None:
+def test_only_limits_apply_without_an_assumed_balance() -> None:
     threat = replace(THREAT, balance_minor=None)
     assert threat.spent_minor == 6000
     assert replace(threat, limits=replace(LIMITS, ceiling_minor=90_000)).spent_minor == 20 * 2000
@@ -67,7 +67,7 @@ def test_unless_somebody_supposes_a_balance_only_limits_bound_a_copy() -> None:
     }
 
 
-def test_one_reader_that_hears_itself_exposes_nothing() -> None:
+def test_single_reader_has_no_exposure() -> None:
     assert compute_exposure(THREAT, zones=1, readers=1).worst.exposure_minor == 0
 
 
@@ -78,7 +78,7 @@ def test_one_reader_that_hears_itself_exposes_nothing() -> None:
     st.integers(1, 40),
     st.integers(2, 300),
 )
-def test_half_of_anything_never_makes_it_worse(
+def test_halving_a_factor_never_increases_exposure(
     lever: ExposureFactor, balance: int, ceiling: int, taps: int, readers: int
 ) -> None:
     limits = replace(LIMITS, ceiling_minor=ceiling, taps_max=taps)
@@ -106,7 +106,7 @@ card_cloned = 5
 
 
 def at_risk_minor(world: World) -> int:
-    """What copies spent, found by laying the logs of devices that never met side by side."""
+    """Compute the clones' spending by merging the logs of isolated devices."""
     merged = WristbandsView()
     for device in world.devices.values():
         own = device.storage.own
@@ -161,7 +161,7 @@ def example(tmp_path: Path) -> str:
     return str(path)
 
 
-def test_example_is_a_venue_that_can_be_asked_about_at_once(example: str) -> None:
+def test_example_plan_works_unchanged(example: str) -> None:
     assert Path(example).read_text(encoding="utf-8") == EXAMPLE
     done = run(example)
     assert done.exit_code == 0, done.output
@@ -178,20 +178,20 @@ def test_option_overrides_the_file(example: str, options: tuple[str, str]) -> No
     assert figures(example, *options)["exposure_minor"] < figures(example)["exposure_minor"]
 
 
-def test_what_is_on_wristbands_is_no_limit_and_only_a_question(example: str) -> None:
+def test_balance_is_only_a_what_if_option(example: str) -> None:
     """Nothing at a venue enforces a balance: the file's is for 'tapmesh plan'."""
     found = figures(example, "--ceiling", "100")
     assert (found["assumed"]["balance_minor"], found["spent_minor"]) == (None, 10_000)
     assert figures(example, "--ceiling", "100", "--balance", "60")["spent_minor"] == 6000
 
 
-def test_where_only_a_supposed_balance_bounds_the_loss_the_limit_to_set_is_named(example: str) -> None:
+def test_ceiling_is_recommended_if_only_the_balance_bounds_the_loss(example: str) -> None:
     words = " ".join(run(example, "--balance", "25").stdout.split())
     assert "Set an offline ceiling below EUR 25.00: EUR 12.50 leaves EUR 4625.00, whatever is on" in words
     assert figures(example, "--ceiling", "12.50")["exposure_minor"] == 462_500
 
 
-def test_without_any_limit_the_answer_is_which_one_to_set_and_what_it_would_then_be() -> None:
+def test_report_recommends_a_limit_if_none_is_set() -> None:
     done = run("--zone", "main=5")
     assert done.exit_code == 2
     assert "Set the per-tap cap: with --per-tap-cap 50 10 copied wristbands could cost up to EUR 6000.00" in " ".join(
@@ -200,7 +200,7 @@ def test_without_any_limit_the_answer_is_which_one_to_set_and_what_it_would_then
     assert figures("--zone", "main=5", "--per-tap-cap", "50")["exposure_minor"] == 600_000
 
 
-def test_plot_file_loads_nothing(example: str, tmp_path: Path) -> None:
+def test_plot_file_is_self_contained(example: str, tmp_path: Path) -> None:
     plot = tmp_path / "exposure.svg"
     assert run(example, "--plot", str(plot)).exit_code == 0
     svg = plot.read_text(encoding="utf-8")
@@ -212,12 +212,12 @@ def test_plot_file_loads_nothing(example: str, tmp_path: Path) -> None:
     [
         ((), "There is no venue yet"),
         (("--zone", "a=3", "--velocity", "9"), "write 12/10m"),
-        (("--zone", "a=3", "--velocity", "9/2h"), "velocity window s goes from 1 to 3600"),
+        (("--zone", "a=3", "--velocity", "9/2h"), "velocity window s must be from 1 to 3600"),
         (("--zone", "a=3", "--ceiling", "much"), "'much' is not an amount of EUR"),
         (("--zone", "a=3", "--pace", "0s"), "a tap takes a second at the least"),
     ],
 )
-def test_what_cannot_be_meant_gets_a_sentence(arguments: tuple[str, ...], said: str) -> None:
+def test_invalid_options_are_explained(arguments: tuple[str, ...], said: str) -> None:
     done = run(*arguments)
     assert done.exit_code == 2
     assert said in " ".join(done.stderr.split())
@@ -251,6 +251,6 @@ def test_suggestion_is_two_commands_that_can_be_typed() -> None:
 
 
 @pytest.mark.parametrize("wrong", [{"spend_minor": 0}, {"sale_minor": 0}, {"open_s": 0.0}, {"offline_s": 1e9}])
-def test_profile_that_cannot_be_is_refused(wrong: dict[str, Any]) -> None:
+def test_implausible_profile_is_rejected(wrong: dict[str, Any]) -> None:
     with pytest.raises(BadPlan):
         suggest(replace(FESTIVAL, **wrong))

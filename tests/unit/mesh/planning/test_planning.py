@@ -56,7 +56,7 @@ def distance_from_uniform(values: list[float], low: float, high: float) -> float
     return max(max(abs(at - rank / count), abs(at - (rank + 1) / count)) for rank, at in enumerate(expected))
 
 
-def test_without_outages_news_takes_one_gossip_in_a_zone_and_two_across_a_network() -> None:
+def test_propagation_takes_one_hop_in_a_zone_and_two_across_a_network() -> None:
     world = ContactGraph(WIRED, 1)
     assert world.earliest_arrivals("south", 10.0) == [10.0 + 2 * GOSSIP_S, 10.0 + GOSSIP_S]
     found = samples(replace(WIRED, thief=ThiefModel(60.0, 300.0)))
@@ -78,7 +78,7 @@ def test_clone_in_two_zones_that_nothing_joins_is_never_noticed_and_spends_the_b
         assert (sample.settled_s, sample.unreplicated_s) == (inf, inf)
 
 
-def test_courier_between_two_zones_brings_word_to_the_first_bar_within_one_round() -> None:
+def test_courier_informs_the_first_bar_within_one_round() -> None:
     """The next stop but one is at most a round away; which one is next is uniform in half a round."""
     found = samples(WALKED)
     earliest = ROUND_S / 2 + CONTACT_SETUP_S + 2 * GOSSIP_S - STAY_S
@@ -87,13 +87,13 @@ def test_courier_between_two_zones_brings_word_to_the_first_bar_within_one_round
     assert distance_from_uniform(first, earliest, earliest + ROUND_S / 2) < 1.63 / sqrt(len(found))
 
 
-def test_courier_between_two_zones_brings_word_to_the_other_bar_half_a_round_later() -> None:
+def test_courier_informs_the_other_bar_half_a_round_later() -> None:
     for sample in samples(WALKED, 200):
         assert sample.both_bars_s == pytest.approx(sample.first_bar_s + ROUND_S / 2)
         assert sample.every_reader_s == sample.both_bars_s
 
 
-def test_news_of_one_tap_reaches_the_other_zone_uniformly_over_a_whole_round() -> None:
+def test_arrival_in_the_other_zone_is_uniform_over_a_round() -> None:
     arrivals = [
         ContactGraph(WALKED, sample_seed(1, number)).earliest_arrivals("north", 0.0)[1] for number in range(SAMPLES)
     ]
@@ -101,7 +101,7 @@ def test_news_of_one_tap_reaches_the_other_zone_uniformly_over_a_whole_round() -
     assert distance_from_uniform(arrivals, earliest, earliest + ROUND_S) < 1.63 / sqrt(SAMPLES)
 
 
-def test_who_wanders_between_two_zones_walks_a_round() -> None:
+def test_random_walk_between_two_zones_equals_a_round() -> None:
     wandered = replace(WALKED, couriers=(CourierRoute((), ROUND_S / 2, STAY_S),))
     arrivals = [
         ContactGraph(wandered, sample_seed(1, number)).earliest_arrivals("north", 0.0)[1] for number in range(SAMPLES)
@@ -110,7 +110,7 @@ def test_who_wanders_between_two_zones_walks_a_round() -> None:
     assert distance_from_uniform(arrivals, earliest, earliest + ROUND_S) < 1.63 / sqrt(SAMPLES)
 
 
-def test_who_wanders_comes_to_every_other_zone_alike_and_stays_in_none() -> None:
+def test_random_walk_chooses_uniformly_among_other_zones() -> None:
     walk = RandomWalk(5, CourierRoute((), 300.0, 60.0), named_rng(1, "somebody"))
     stays = []
     for zone in range(5):
@@ -126,7 +126,7 @@ def test_who_wanders_comes_to_every_other_zone_alike_and_stays_in_none() -> None
     assert min(visits.values()) > 0.75 * max(visits.values())
 
 
-def test_first_tap_waits_for_the_courier_as_the_only_copy() -> None:
+def test_tap_is_unreplicated_until_the_courier_arrives() -> None:
     """The courier is the second device: at once where present, else at the next stay, a round at most."""
     alone = [sample.unreplicated_s for sample in samples(WALKED)]
     assert max(alone) <= ROUND_S - STAY_S + CONTACT_SETUP_S + 2 * GOSSIP_S
@@ -194,7 +194,7 @@ def test_refused_thief_goes_on_in_the_zone_that_hears_last() -> None:
     assert all((sample.taps, sample.spent_minor, sample.both_bars_s) == (3, 5000, 0.0) for sample in refused)
 
 
-def test_thief_stays_where_the_next_tap_is_taken_and_else_goes_where_news_comes_last() -> None:
+def test_thief_stays_while_approved_then_moves_to_the_slowest_zone() -> None:
     plan = replace(
         APART,
         zones=(PlannedZone("main", 2), PlannedZone("camp", 1), PlannedZone("forest", 1)),
@@ -208,7 +208,7 @@ def test_thief_stays_where_the_next_tap_is_taken_and_else_goes_where_news_comes_
     assert copy._next_approved_tap("main", 0.0, {"main": 60.0, "camp": 300.0, "forest": 300.0}) is None
 
 
-def test_copy_is_taken_once_a_pace_until_its_bar_has_heard() -> None:
+def test_clone_is_approved_at_the_thiefs_pace_until_detected() -> None:
     """The copy is shown at 0, and its bar hears of the first tap later: one tap a pace until then, at least."""
     poor = replace(WALKED, money=replace(MONEY, balance_minor=1_000_000, per_tap_cap_minor=100))
     for number in range(200):
@@ -220,7 +220,7 @@ def test_copy_is_taken_once_a_pace_until_its_bar_has_heard() -> None:
         assert sample.spent_minor == sample.taps * 100
 
 
-def test_reader_that_heard_of_the_original_refuses_the_copys_second_tap_even_without_its_first() -> None:
+def test_genuine_tap_alone_exposes_the_clones_second_tap() -> None:
     """The copy then shows a record whose parent another known tap consumed (`sibling` in
     mesh.views.wristbands.view)."""
     plan = replace(
@@ -306,7 +306,7 @@ def test_venue_that_only_gossips_has_no_cause_and_needs_no_change() -> None:
     assert (comparison.main_cause, comparison.best_change) == (None, None)
 
 
-def test_many_things_to_try_are_tried_on_fewer_clones() -> None:
+def test_more_variants_get_fewer_samples() -> None:
     assert [clones_to_compare(venues) for venues in (0, 13, 32, 10_000)] == [4_000, 4_000, 1_625, 500]
     assert analyse_plan(WALKED, 1, 40).comparison.clones == 40
 
@@ -331,12 +331,12 @@ def test_progress_goes_up_to_the_end() -> None:
         ("1h 30m", 5400),
     ],
 )
-def test_lengths_of_time_are_read_as_people_write_them(text: str, seconds: float) -> None:
+def test_durations_are_parsed(text: str, seconds: float) -> None:
     assert parse_length(text) == seconds
 
 
 @pytest.mark.parametrize("text", ["", "20", "m", "20 mi", "20 m in", "-5m", "5m1h", "25h", "1e9s", "٣m"])
-def test_what_is_no_length_of_time_is_refused(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(BadPlan):
         parse_length(text)
 

@@ -1,4 +1,4 @@
-"""The planning model's properties: nothing that helps makes anything later, and every process draws the same venue."""
+"""Monotonicity and determinism of the planning model."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from mesh.planning.plan import (
 TREE: Final = Path(__file__).resolve().parents[4]
 NAMES: Final = ("north", "south", "forest", "gate")
 END_S: Final = 20_000.0
-"""How far the slow way of computing arrivals looks."""
+"""Time horizon of the brute-force oracle."""
 SEEDS: Final = st.integers(0, 2**31)
 
 _outages = st.builds(

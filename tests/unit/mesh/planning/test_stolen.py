@@ -1,4 +1,4 @@
-"""The most that a stolen device can cost: worked out by hand, and played with the readers' own rules."""
+"""The stolen-device exposure bound: worked examples, and simulation with the readers' own rules."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_ceiling_below_the_cap_bounds_each_tap() -> None:
 
 
 def lone(world: World, number: int) -> list[Counter]:
-    """Bars that hear nothing of each other."""
+    """Return readers that are isolated from each other."""
     return [world.counter(f"bar {at}", Role.READER, view=WristbandsView()) for at in range(number)]
 
 
@@ -89,14 +89,14 @@ def limited(cap: int, ceiling: int, taps: int) -> World:
 
 
 class Thief:
-    """Has the key of a reader, and writes what he likes onto any wristband."""
+    """Forges wristband records with a stolen reader's key."""
 
     def __init__(self, world: World) -> None:
         self.device = world.device("stolen", Role.READER)
         self.event = world.event
 
     def write(self, chip: Chip, seq: int, used_up: int, allowance_seq: int, balance: int = 10_000_000) -> None:
-        """A fortune, and as much of the allowance used up as he says."""
+        """Write a large balance with the given offline usage."""
         is_small = len(chip.slots[0]) != len(BLANK_SLOT)
         version = PACKED_VERSION if is_small else RECORD_VERSION
         record = WristbandRecord(
@@ -118,9 +118,7 @@ class Thief:
 @pytest.mark.parametrize("chip", ChipKind)
 @settings(max_examples=25, deadline=None)
 @given(data=st.data())
-def test_no_play_with_a_stolen_key_takes_more_than_is_said_and_a_greedy_one_takes_all_of_it(
-    chip: ChipKind, data: st.DataObject
-) -> None:
+def test_bound_holds_and_a_greedy_thief_reaches_it(chip: ChipKind, data: st.DataObject) -> None:
     cap, ceiling = data.draw(st.integers(1, 60)), data.draw(st.integers(0, 60))
     world = limited(cap, ceiling, taps=data.draw(st.integers(1, 3)))
     bars, thief = lone(world, 2), Thief(world)
@@ -162,7 +160,7 @@ def test_copies_of_a_rich_wristband_take_the_default_worst_case_and_no_more(
 
 @pytest.mark.proves("C2", "S1.9")
 @pytest.mark.parametrize("chip", ChipKind)
-def test_till_that_is_cut_off_pays_out_made_up_money_up_to_the_ceiling_and_one_with_a_network_none(
+def test_only_offline_tills_pay_out_forged_balances_up_to_the_ceiling(
     chip: ChipKind,
 ) -> None:
     world = limited(cap=2000, ceiling=6000, taps=20)
@@ -204,7 +202,7 @@ def test_larger_danger_is_named_with_its_limit() -> None:
     assert (soon["worst"], soon["worst_minor"]) == ("copies", soon["exposure_minor"])
 
 
-def test_report_says_for_each_chip_whose_theft_is_enough(tmp_path: Path) -> None:
+def test_report_lists_the_devices_that_can_forge_each_chip(tmp_path: Path) -> None:
     plan = tmp_path / "venue-plan.toml"
     plan.write_text(EXAMPLE, encoding="utf-8")
     words = " ".join(CliRunner().invoke(exposure, [str(plan)]).stdout.split())
@@ -226,7 +224,7 @@ def test_limits_of_an_event_are_its_worst_case_and_only_its_chips_are_named(tmp_
     assert "ntag" not in " ".join(explain_theft(compute_exposure(threat, 1, 4), without, Currency("EUR", 2)))
 
 
-def test_chapter_on_planning_shows_what_the_example_answers(tmp_path: Path) -> None:
+def test_documentation_shows_the_example_output(tmp_path: Path) -> None:
     plan = tmp_path / "venue-plan.toml"
     plan.write_text(EXAMPLE, encoding="utf-8")
     chapter = (Path(__file__).parents[4] / "docs" / "PLANNING.md").read_text(encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The sales of a register come out in their order, whatever of its logs arrived first."""
+"""Ordering of a register's sales across logs, gaps and forks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from gateway.fiscal.ordering import MoneyLog, order_sales
 from mesh.core.chain import parse_genesis
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.till import TillAction, TillBody
 from tests.factory import LogWriter, Venue
 
@@ -45,19 +46,19 @@ def three_starts() -> tuple[LogWriter, LogWriter, LogWriter]:
     return first, second, third
 
 
-def test_logs_follow_each_other_whatever_came_first() -> None:
+def test_order_is_independent_of_arrival() -> None:
     for logs in itertools.permutations(map(held, three_starts())):
         assert numbers(*logs) == [1, 2, 3, 4, 5, 6]
 
 
-def test_a_log_whose_middle_is_missing_holds_back_what_stands_behind_it() -> None:
+def test_gap_blocks_later_sales() -> None:
     first, second, third = three_starts()
     found = order_sales([held(third), held(second, without=[1]), held(first)])
     assert [sale.number for _, sale in found.sales] == [1, 2]
     assert found.missing == {second.log_id}
 
 
-def test_a_log_whose_end_is_missing_holds_back_the_next_one() -> None:
+def test_truncated_log_blocks_its_successor() -> None:
     first, second, third = three_starts()
     assert numbers(held(first), held(second, without=[2]), held(third)) == [1, 2, 3]
 
@@ -67,14 +68,14 @@ def test_the_newest_log_may_end_anywhere() -> None:
     assert order_sales([held(first), held(second, without=[2])]).missing == frozenset()
 
 
-def test_a_log_that_is_not_here_at_all_holds_back_the_next_one() -> None:
+def test_absent_log_blocks_its_successor() -> None:
     first, second, third = three_starts()
     found = order_sales([held(third), held(first)])
     assert [sale.number for _, sale in found.sales] == [1, 2]
     assert found.missing == {second.log_id}
 
 
-def test_logs_without_sales_need_not_be_here() -> None:
+def test_logs_without_sales_may_be_absent() -> None:
     first = LogWriter(BAR)
     sell(first, 1)
     control = LogWriter(BAR, Lane.CONTROL)
@@ -83,7 +84,7 @@ def test_logs_without_sales_need_not_be_here() -> None:
     assert numbers(held(first), held(second)) == [1, 2]
 
 
-def test_other_entries_stand_between_sales() -> None:
+def test_other_entry_kinds_are_skipped() -> None:
     log = LogWriter(BAR)
     sell(log, 1)
     log.append(Kind.TILL, TillBody(TillAction.SIGN_IN, 1).encode())
@@ -93,14 +94,14 @@ def test_other_entries_stand_between_sales() -> None:
     assert numbers(held(log, without=[2])) == [1], "what is missing may be a sale"
 
 
-def test_people_can_give_up_what_will_never_come() -> None:
+def test_abandoned_logs_do_not_block() -> None:
     first, second, third = three_starts()
     assert numbers(held(first), held(third), given_up=[second.log_id]) == [1, 2, 5, 6]
     torn = held(second, without=[1])
     assert numbers(held(first), torn, held(third), given_up=[second.log_id]) == [1, 2, 4, 5, 6]
 
 
-def test_what_was_accepted_need_not_be_read_again() -> None:
+def test_declared_entries_may_be_omitted() -> None:
     first, second, third = three_starts()
     done = MoneyLog(held(first).genesis, (), declared_seq=2)
     begun = replace(held(second, without=[1]), declared_seq=1)

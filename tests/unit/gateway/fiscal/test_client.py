@@ -1,4 +1,4 @@
-"""One token for all systems, and one pace: who is told that it is too much makes the others wait too."""
+"""Token renewal and rate limiting, shared by all fiscal API clients."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TOKEN = {
 
 @dataclass
 class Api:
-    """Answers with what is next in its list, else well; remembers when it was asked what."""
+    """Returns scripted responses, then successes, and records each request with its time."""
 
     next: list[Response | RequestFailure] = field(default_factory=list)
     asked: list[tuple[float, str]] = field(default_factory=list)
@@ -51,7 +51,7 @@ def clients(api: Api, count: int, clock: MockClock) -> list[FiscalClient]:
     return [FiscalClient(api, tokens, pace) for _ in range(count)]
 
 
-async def test_systems_share_a_token_and_renew_it_before_its_end(mock_clock: MockClock) -> None:
+async def test_systems_share_a_token_and_renew_it_before_expiry(mock_clock: MockClock) -> None:
     api = Api()
     one, other = clients(api, 2, mock_clock)
     async with trio.open_nursery() as nursery:
@@ -71,7 +71,7 @@ async def test_token_that_is_refused_is_renewed_once(mock_clock: MockClock) -> N
     assert [path for _, path in api.asked] == ["/tokens", "/records"] * 2
 
 
-async def test_all_systems_wait_while_one_of_them_is_told_that_it_is_too_much(mock_clock: MockClock) -> None:
+async def test_rate_limit_pauses_all_systems(mock_clock: MockClock) -> None:
     api = Api([said(429, {}, retry_after="7")])
     one, other = clients(api, 2, mock_clock)
     await one.get("/records")
@@ -80,7 +80,7 @@ async def test_all_systems_wait_while_one_of_them_is_told_that_it_is_too_much(mo
     assert 7 <= trio.current_time() - began < 8
 
 
-async def test_pause_grows_where_the_api_names_none(mock_clock: MockClock) -> None:
+async def test_backoff_grows_without_retry_after(mock_clock: MockClock) -> None:
     api = Api([said(429, {}) for _ in range(9)])
     (client,) = clients(api, 1, mock_clock)
     for _ in range(10):
@@ -90,7 +90,7 @@ async def test_pause_grows_where_the_api_names_none(mock_clock: MockClock) -> No
     assert pauses == [1, 2, 4, 8, 16, 32, 60, 60, 60]
 
 
-async def test_secret_is_in_no_text(mock_clock: MockClock) -> None:
+async def test_secret_is_not_printed(mock_clock: MockClock) -> None:
     assert "secret" not in repr(ApiKey("key", "secret")).replace("secret=", "")
     answer = Answer(422, {"content": {"code": "E", "message": "m" * 5_000}}, "trace-1")
     assert "trace-1" in answer.message and len(answer.message) < 400

@@ -1,4 +1,4 @@
-"""What the agent reads of a real ledger: each sale once, in order, with the price list that it needs."""
+"""Incremental reading of sales and price lists from a real ledger."""
 
 from __future__ import annotations
 
@@ -15,15 +15,16 @@ from gateway.settlement.database import DATABASE_FILE
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.sale import PaymentMethod, Tender, open_amount_line
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Tender, open_amount_line
 from tests.factory import LogWriter, Venue
-from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, PRICES, sold
+from tests.unit.gateway.fiscal.test_records import BEERS, PRICES, sold
 
 BAR: Final = "Bar A"
 
 
 class Ledger:
-    """A settlement service's, and how its agent reads it."""
+    """A settlement ledger with a sales source that reads it."""
 
     def __init__(self, directory: Path) -> None:
         self.venue, self.directory, self.now_ms = Venue(), directory, 1_000
@@ -97,7 +98,7 @@ def test_register_that_was_enrolled_anew_counts_from_one_again(ledger: Ledger) -
     assert ledger.numbers() == [1, 2, 1]
 
 
-def test_typed_amount_takes_the_list_that_held_then_and_has_vat_for_it(ledger: Ledger) -> None:
+def test_typed_amount_uses_the_effective_price_list_with_an_open_product(ledger: Ledger) -> None:
     office = LogWriter(ledger.venue.device("office", Role.MANAGER), Lane.CONTROL)
     log = LogWriter(ledger.venue.device(BAR, Role.READER))
     typed = replace(

@@ -1,4 +1,4 @@
-"""What `tapmesh fiscal probe` concludes from answers."""
+"""Detection of API settings by `tapmesh fiscal probe`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.fiscal.settings import Settings
 
 
 class Api:
-    """It knows one reading of the hash and one alphabet."""
+    """Accepts only one hash variant and alphabet."""
 
     def __init__(self, reading: HashVariant, alphabet: Base64Alphabet) -> None:
         self.reads, self.settings, self.anchors = (reading, alphabet), Settings(), 0
@@ -33,7 +33,7 @@ class Api:
 
 
 @pytest.mark.parametrize(("reading", "alphabet"), list(product(HashVariant, Base64Alphabet)), ids=str)
-async def test_alphabet_of_hashes_is_found_whatever_letters_they_happen_to_have(
+async def test_base64_alphabet_is_detected_despite_ambiguous_hashes(
     reading: HashVariant, alphabet: Base64Alphabet
 ) -> None:
     for _ in range(20):

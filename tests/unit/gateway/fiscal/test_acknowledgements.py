@@ -1,4 +1,4 @@
-"""The way of a fiscal mark from the agent to the mesh: kept once, never taken back, and asked for in France alone."""
+"""Storage, signing and publication of fiscal acknowledgements."""
 
 from __future__ import annotations
 
@@ -45,9 +45,7 @@ def books(venue: Venue) -> EnrolledDevice:
     return venue.device("books", Role.SETTLEMENT)
 
 
-def test_agent_finds_again_what_it_put_and_a_mark_never_goes_back(
-    tmp_path: Path, venue: Venue, bar: EnrolledDevice
-) -> None:
+def test_acknowledgements_persist_and_never_regress(tmp_path: Path, venue: Venue, bar: EnrolledDevice) -> None:
     marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
     assert marks.newest() == {} and not (tmp_path / FISCAL_ACKS_FILE).exists()
     marks.put(mark)
@@ -61,7 +59,7 @@ def test_agent_finds_again_what_it_put_and_a_mark_never_goes_back(
     assert FiscalAckStore(tmp_path, venue.root).newest() == {mark.register: replace(outage, turn=1)}
 
 
-def test_new_machine_goes_on_from_the_marks_in_the_mesh(
+def test_new_machine_resumes_from_replicated_acknowledgements(
     tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
     mark, gateway = mark_about(bar), LogWriter(venue.device("gate", Role.GATEWAY), Lane.CONTROL)
@@ -76,7 +74,7 @@ def test_new_machine_goes_on_from_the_marks_in_the_mesh(
     assert marks.newest()[mark.register].turn == 3
 
 
-async def test_service_signs_what_changed_since(
+async def test_service_signs_only_changed_acknowledgements(
     tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
     marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
@@ -104,7 +102,7 @@ async def test_service_signs_what_changed_since(
 
 
 class Service:
-    """Gives one mark, and notes what it was asked for."""
+    """Serves one acknowledgement and records the requests."""
 
     def __init__(self, mark: bytes) -> None:
         self.mark, self.epoch, self.asked = mark, b"1" * 16, list[int]()
@@ -114,7 +112,7 @@ class Service:
         return StatementPage(self.epoch, 5, more=False, receipts=() if since else (self.mark,))
 
 
-async def test_of_marks_that_say_little_one_in_a_while_is_enough(
+async def test_minor_updates_are_rate_limited(
     tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
     mark, now_s, told = mark_about(bar), 0.0, list[FiscalAcksPublished]()
@@ -140,7 +138,7 @@ async def test_of_marks_that_say_little_one_in_a_while_is_enough(
         assert device.views.fiscal_marks.newest(mark.register) == mark
 
 
-async def test_gateway_asks_only_where_the_venue_says_so_and_publishes_each_mark_once(
+async def test_gateway_polls_only_if_configured_and_publishes_once(
     tmp_path: Path, venue: Venue, bar: EnrolledDevice, books: EnrolledDevice
 ) -> None:
     manager = venue.device("office", Role.MANAGER, Role.GATEWAY)

@@ -1,4 +1,4 @@
-"""What is replayed is hashed as the worked example says, by each of the six readings."""
+"""All six replay hash variants, checked against a worked example."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def test_three_records_are_hashed_as_in_the_worked_example(reading: HashVariant)
 
 
 @pytest.mark.proves("S4.6")
-def test_what_is_sent_has_the_bytes_of_the_worked_example() -> None:
+def test_requests_match_the_worked_example() -> None:
     recorded_at, record = BUFFER[1]
     seed = HASHES[HashVariant.WHOLE_CONTENT][0]
     assert canonical_json(replayed(recorded_at, record, seed)).decode() == (
@@ -121,7 +121,7 @@ def test_what_is_sent_has_the_bytes_of_the_worked_example() -> None:
     )
 
 
-def test_a_hash_can_be_written_for_addresses() -> None:
+def test_hash_can_use_url_safe_base64() -> None:
     assert encode_base64(b"\xfb\xff\xfe", Base64Alphabet.STANDARD) == "+//+"
     assert encode_base64(b"\xfb\xff\xfe", Base64Alphabet.URL) == "-__-"
 
@@ -139,5 +139,5 @@ def test_a_hash_can_be_written_for_addresses() -> None:
         ("x" * 300, "x" * 256),
     ],
 )
-def test_a_text_has_only_characters_that_every_program_writes_alike(text: str, cleaned: str) -> None:
+def test_sanitised_text_has_no_ambiguous_characters(text: str, cleaned: str) -> None:
     assert sanitise_text(text, 256) == cleaned

@@ -1,14 +1,16 @@
-"""What a register signed becomes what the fiscal API takes, byte for byte."""
+"""Conversion of signed sales into fiscal API records and payments."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Final
 from zoneinfo import ZoneInfo
 
 import pytest
 
+from gateway.fiscal.closings import CLOSING_COLUMNS, SALE_COLUMNS, Signed, closing_rows, sale_rows
 from gateway.fiscal.formats import canonical_json, document_number, format_euros, format_timestamp
 from gateway.fiscal.payments import PAYMENTS_MAX, build_payments
 from gateway.fiscal.receipt import NoVatCode, VatCodes, vat_codes
@@ -21,19 +23,12 @@ from gateway.fiscal.records import (
     records_of,
 )
 from gateway.fiscal.settings import Settings, WristbandPayment
+from gateway.fiscal_trial.record_shapes import RECORD
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind
 from mesh.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.entries.sale import (
-    DiscountReason,
-    LineKind,
-    Order,
-    OrderLine,
-    PaymentMethod,
-    SaleBody,
-    Tender,
-    open_amount_line,
-)
+from mesh.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender, open_amount_line
 from mesh.limits import AMOUNT_MINOR_MAX, PRODUCT_NAME_CHARS_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX
 from mesh.views.register.vat import net_amounts
 
@@ -151,7 +146,7 @@ def taken_back(sale: SaleBody, lines: int) -> SaleBody:
     return SaleBody(413, b"\1" * 16, order, (Tender(PaymentMethod.CASH, total, b""),), sale.nonce)
 
 
-def test_a_sale_that_is_taken_back_whole_is_cancelled() -> None:
+def test_full_refund_is_a_cancellation() -> None:
     sale = sold(*BEERS)
     begins, cancels = records(taken_back(sale, 2), sale)
     assert begins.time_ms == SOLD_MS, "its order repeats when the first sale was begun"
@@ -159,7 +154,7 @@ def test_a_sale_that_is_taken_back_whole_is_cancelled() -> None:
     assert golden(cancels, "id-of-412") == '{"reason":"Annulation","record":{"id":"id-of-412"},"type":"CANCELLATION"}'
 
 
-def test_a_line_that_is_taken_back_corrects_the_receipt_by_the_number_of_that_line() -> None:
+def test_partial_refund_is_a_correction_with_original_line_numbers() -> None:
     sale = sold(*BEERS)
     _, corrects = records(taken_back(sale, 1), sale)
     assert golden(corrects, "id-of-412") == (
@@ -172,7 +167,7 @@ def test_a_line_that_is_taken_back_corrects_the_receipt_by_the_number_of_that_li
     )
 
 
-def test_what_takes_back_a_sale_that_was_never_declared_is_a_receipt_of_its_own() -> None:
+def test_refund_of_an_undeclared_sale_is_a_receipt() -> None:
     _, receipt = records(taken_back(sold(*BEERS), 2))
     assert (receipt.kind, receipt.original_nonce) == (RecordOperation.RECEIPT, b"")
 
@@ -183,7 +178,7 @@ def entry_of(sale: SaleBody, at: int = 0) -> str:
     return canonical_json(body[at]).decode()
 
 
-def test_gifts_staff_prices_and_tips_say_what_they_are() -> None:
+def test_gifts_staff_prices_and_tips_are_labelled() -> None:
     gift, staff = (sold((LineKind.GOODS, 1, 1, 650, 2000), discount=discount) for discount in (650, 325))
     assert '"purpose":"GIFT"' in entry_of(gift) and '"value":{"base":"0.00","discount":"6.50"}' in entry_of(gift)
     assert '"purpose":"STANDARD"' in entry_of(staff) and '"value":{"base":"2.71","discount":"3.25"}' in entry_of(staff)
@@ -243,7 +238,7 @@ def test_a_sale_waits_for_the_price_list_that_it_names() -> None:
         records_of(entry, sale, DECLARED, None)
 
 
-def test_a_rate_that_france_does_not_have_shows_before_anything_is_sold() -> None:
+def test_unknown_vat_rate_is_rejected() -> None:
     with pytest.raises(NoVatCode, match="no VAT of 19 %"):
         records(sold((LineKind.GOODS, 1, 1, 500, 1900)))
 
@@ -266,12 +261,33 @@ def test_a_rate_that_france_does_not_have_shows_before_anything_is_sold() -> Non
             {"type": "CARD", "number": "************1234", "kind": "DEBIT"},
         ),
         (Tender(PaymentMethod.VOUCHER, 650, b"V17"), {"type": "VOUCHER", "number": "V17", "kind": "SINGLE"}),
+        (Tender(PaymentMethod.VOUCHER, 650, b""), {"type": "OTHER", "name": "Voucher"}),
         (Tender(PaymentMethod.GIVEN, 650, b""), {"type": "OTHER", "name": "Free"}),
     ],
 )
 def test_each_tender_is_a_payment(tender: Tender, payment: dict[str, str]) -> None:
     details = {"amount": "6.50", "currency": "EUR"}
     assert build_payments([tender], WristbandPayment.OTHER) == [{**payment, "details": details}]
+
+
+@pytest.mark.parametrize("method", PaymentMethod)
+def test_every_payment_method_is_declared_as_the_table_says(method: PaymentMethod) -> None:
+    row = PAYMENT_METHODS[method]
+    (payment,) = build_payments([Tender(method, -100, b"")] * (PAYMENTS_MAX + 1), WristbandPayment.OTHER)
+    assert (payment["type"], payment.get("name")) == (row.fiscal_type, row.fiscal_name)
+    assert payment["details"] == {"amount": "-11.00", "currency": "EUR"}
+    _, record = records(sold(*BEERS, by={method: 1500}))
+    reference = {"id": "01900000-0000-7000-8000-000000000001"}
+    RECORD({"type": "TRANSACTION", "record": reference, "operation": record.operation(AT, "")}, "content")
+
+
+@pytest.mark.parametrize("method", PaymentMethod)
+def test_export_tables_include_every_payment_method(method: PaymentMethod) -> None:
+    sale = sold(*BEERS, by={method: 1500})
+    entry = Entry(bytes(16), 7, b"", SOLD_MS, Kind.SALE, sale.encode(), b"")
+    sales = [Signed(SimpleNamespace(name="Bar A", serial=1), entry, sale)]
+    assert [row[SALE_COLUMNS.index("with VAT")] for row in sale_rows(sales, {}, PARIS)] == ["13.00", "2.00"]
+    assert [row[CLOSING_COLUMNS.index("with VAT")] for row in closing_rows(sales, PARIS)] == ["15.00"] * 3
 
 
 def test_a_wristband_can_be_declared_as_a_card_or_a_voucher() -> None:
@@ -329,5 +345,5 @@ def test_times_have_25_characters_also_when_clocks_go_back() -> None:
     assert {len(format_timestamp(time_ms, PARIS)) for time_ms in (0, SOLD_MS, 2**53)} == {25}
 
 
-def test_what_is_exempt_needs_no_code_of_a_rate() -> None:
+def test_exempt_items_need_no_rate_code() -> None:
     assert VatCodes({}, "EXEMPT").code_for(None) is VatCodes({}, "EXEMPT").code_for(0) is None

@@ -1,4 +1,4 @@
-"""One system of the fiscal API, request by request: online, through an outage, and stopped."""
+"""The fiscal submission state machine: online records, replays, stops and serialisation."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ import pytest
 
 from gateway.fiscal import phases
 from gateway.fiscal.chain import HOUR_MS, step
-from gateway.fiscal.protocol import PollRecord, RetryRequest, classify_response, idempotency_key
+from gateway.fiscal.protocol import PollRecord, RecordRequest, RetryRequest, classify_response, idempotency_key
 from gateway.fiscal.records import FiscalRecord, RecordSource, RecordStep
 from gateway.fiscal.serialisation import decode_chain, encode_chain
 from gateway.fiscal.settings import ReplayRecord, Settings
-from gateway.fiscal.state import Chain, InvalidChainEvent
+from gateway.fiscal.state import Chain, InFlightRequest, InvalidChainEvent, SendMode
+from mesh.core.codec import encode
 from mesh.errors import StorageError
-from tests.unit.gateway.fiscal.test_fiscal_records import BEERS, DECLARED, SOLD_MS, records, sold
+from tests.unit.gateway.fiscal.test_records import BEERS, DECLARED, SOLD_MS, records, sold
 
 SYSTEM: Final = "019b3a00-0000-7000-8000-000000000001"
 LAST: Final = phases.Online("anchor", "first-seed")
@@ -110,7 +111,7 @@ def test_an_outage_is_replayed_by_index_and_seed_and_ends_with_an_event() -> Non
     assert till.chain.phase == phases.Live(phases.Online("id5", "signature5"))
 
 
-def test_a_replayed_transaction_can_name_the_id_that_its_intention_got() -> None:
+def test_replayed_transaction_can_reference_the_resolved_id() -> None:
     till = Played(1, settings=Settings(replay_record=ReplayRecord.RESOLVED))
     till.loses_the_network()
     till.says(phases.ApiReachable())
@@ -121,7 +122,7 @@ def test_a_replayed_transaction_can_name_the_id_that_its_intention_got() -> None
 
 
 @pytest.mark.proves("S4.12")
-def test_a_replay_that_breaks_off_goes_on_where_it_was() -> None:
+def test_interrupted_replay_resumes() -> None:
     till = Played(2)
     till.loses_the_network()
     till.says(phases.ApiReachable())
@@ -142,7 +143,7 @@ def test_a_replay_that_breaks_off_goes_on_where_it_was() -> None:
     assert isinstance(till.chain.phase, phases.Replaying) and till.chain.phase.buffer.index == 2
 
 
-def test_an_answer_that_was_lost_online_is_asked_for_again_before_anything_is_replayed() -> None:
+def test_in_doubt_online_request_is_retried_before_the_replay() -> None:
     till = Played(2)
     till.due()
     lost = till.chain.request
@@ -159,7 +160,7 @@ def test_an_answer_that_was_lost_online_is_asked_for_again_before_anything_is_re
     assert (replay["type"], replay["record"], replay["seed"]) == ("REPLAY", {"id": "id2"}, "signature2")
 
 
-def test_a_lost_answer_alone_is_no_outage() -> None:
+def test_lost_response_alone_starts_no_replay() -> None:
     till = Played(1)
     till.due()
     till.accepted()
@@ -171,7 +172,7 @@ def test_a_lost_answer_alone_is_no_outage() -> None:
 
 
 @pytest.mark.proves("S4.11")
-def test_a_last_intention_is_named_online_by_the_id_that_the_server_gave_it() -> None:
+def test_intention_left_open_by_a_replay_is_referenced_by_id() -> None:
     till = Played(1)
     transaction = till.waiting.pop()
     till.loses_the_network()
@@ -186,7 +187,7 @@ def test_a_last_intention_is_named_online_by_the_id_that_the_server_gave_it() ->
     assert till.asks()["record"] == {"id": "resolved"}
 
 
-def test_an_outage_is_closed_before_what_was_sold_during_its_replay() -> None:
+def test_sales_during_a_replay_wait_until_it_is_closed() -> None:
     till = Played(1)
     till.loses_the_network()
     till.says(phases.ApiReachable())
@@ -268,7 +269,7 @@ def test_the_day_is_counted_by_the_clock_of_the_register() -> None:
 
 
 @pytest.mark.parametrize("is_found", [True, False])
-def test_what_was_lost_for_a_day_is_looked_for_and_not_repeated(is_found: bool) -> None:
+def test_request_with_an_expired_key_is_looked_up_instead_of_retried(is_found: bool) -> None:
     till = Played(1)
     till.due()
     till.says(phases.ResponseLost(), phases.ApiReachable())
@@ -291,7 +292,7 @@ def test_what_was_lost_for_a_day_is_looked_for_and_not_repeated(is_found: bool) 
         phases.RejectionCorrected(),
     ],
 )
-def test_what_cannot_happen_is_refused(event: phases.Event) -> None:
+def test_invalid_events_are_rejected(event: phases.Event) -> None:
     with pytest.raises(InvalidChainEvent):
         step(LIVE, event, DECLARED)
 
@@ -303,16 +304,27 @@ def test_records_out_of_their_order_are_refused() -> None:
         till.due()
 
 
-def test_a_sale_that_is_taken_back_needs_the_id_of_its_record() -> None:
+def test_refund_needs_the_original_record_id() -> None:
     till = Played(1)
     till.due()
     till.accepted()
     till.waiting[0] = replace(till.waiting[0], original_nonce=b"earlier")
-    with pytest.raises(InvalidChainEvent, match="say the id"):
+    with pytest.raises(InvalidChainEvent, match="needs the id"):
         till.due()
 
 
-def test_what_is_damaged_on_the_disk_is_said() -> None:
+def test_stored_tags_are_independent_of_class_names() -> None:
+    source = RecordSource(b"log", 7, RecordStep.TRANSACTION)
+    sending = InFlightRequest(RecordRequest({"k": "v"}, b"body"), SendMode.ONLINE, source, 1, 2)
+    chain = Chain("id", phases.Stopped(phases.StopReason.UNKNOWN, phases.New()), sending)
+    request, place = ["Request", ["headers", "k", "v"], b"body"], ["Place", b"log", 7, ["Step", 1]]
+    in_flight = ["Sending", request, ["How", "online"], place, 1, 2, "", False]
+    stored = encode(["Chain", "id", ["Stopped", ["Why", "unknown"], ["New"], ""], in_flight, None, None, 0, 0])
+    assert encode_chain(chain) == stored
+    assert decode_chain(stored) == chain
+
+
+def test_corrupt_stored_chain_raises_storage_error() -> None:
     for data in (b"", b"\x00", encode_chain(LIVE)[:-1], b"\x81\x63How"):
         with pytest.raises(StorageError):
             decode_chain(data)
@@ -321,7 +333,7 @@ def test_what_is_damaged_on_the_disk_is_said() -> None:
 # --- Requests and answers ---------------------------------------------------------------------------------------
 
 
-def test_a_key_is_a_uuid_of_version_4_that_says_entry_step_and_attempt() -> None:
+def test_idempotency_key_is_a_uuid4_of_entry_step_and_attempt() -> None:
     place = RecordSource(bytes(16), 7, RecordStep.INTENTION)
     places = (
         place,
@@ -352,5 +364,5 @@ def test_a_key_is_a_uuid_of_version_4_that_says_entry_step_and_attempt() -> None
         (200, None, phases.ResponseLost()),
     ],
 )
-def test_answers_are_read_by_status_and_state(status: int, content: object, meaning: object) -> None:
+def test_responses_are_classified_by_status_and_state(status: int, content: object, meaning: object) -> None:
     assert classify_response(status, {"content": content}) == meaning
