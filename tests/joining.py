@@ -73,7 +73,7 @@ class OpenOffice:
 
     async def join(self, code: JoinCode, directory: Path, *, at: Endpoint | None = None) -> JoinResult:
         with trio.fail_after(PATIENCE_S):
-            return await join_venue(code, directory, at=at or self.at, interface=None, tell=lambda text: None)
+            return await join_venue(code, directory, at=at or self.at, interface=None, report=lambda text: None)
 
 
 async def make_event(directory: Path, name: str = "Riverside") -> Path:

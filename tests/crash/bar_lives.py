@@ -1,7 +1,7 @@
-"""One reader at a bar, on a simulated disk: opened, selling, without power, and opened again.
+"""A real reader on a simulated disk, across power cuts. A "life" is one process lifetime.
 
-What runs is the product from the disk to the antenna: `open_device`, `DeviceJournal`, `TapLoop`, and the chip's profile
-talking to its emulator. Simulated are the disk under it, the power, and time (:mod:`mesh.testing.shell.machine`).
+`open_device`, the journal, the tap loop and the chip profile are production code. The chip, disk, power and time are
+simulated (:mod:`mesh.testing.shell.machine`).
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ CARD_MAC_KEY: Final = bytes(range(16))
 
 @dataclass
 class Life:
-    """What people at the bar have before them while the program runs."""
+    """The handles through which a test operates a running reader."""
 
     device: Device
     terminal: TapLoop
@@ -77,11 +77,11 @@ Person: TypeAlias = Callable[[Life], Awaitable[None]]
 
 
 async def nothing(life: Life) -> None:
-    """Open, and look."""
+    """A script that only starts the reader."""
 
 
 class Bar:
-    """One reader through several lives, each on the disk that is inserted for it."""
+    """One reader across restarts, each on a disk supplied by the test."""
 
     def __init__(self, vfs: DiskVfs, directory: Path) -> None:
         self._vfs = vfs
@@ -135,7 +135,7 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class Evening:
-    """The state every case begins with: a disk at rest, and a wristband with money on it."""
+    """The initial state of each case: a synced disk and a funded wristband."""
 
     disk: Image
     logs: frozenset[bytes]
@@ -143,7 +143,7 @@ class Evening:
 
 
 def before_doors(bar: Bar, chip: Chip) -> Evening:
-    """The bar is its own office and till: it publishes the venue and fills one wristband."""
+    """Publish the venue configuration and top up one wristband, using the reader as manager and till."""
     band, logs = EmulatedWristband("the wristband", blank_image(b"serial 1", chip)), list[bytes]()
 
     async def prepare(life: Life) -> None:

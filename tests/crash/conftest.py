@@ -1,4 +1,4 @@
-"""What the sweeps run on: a simulated disk, and one device whose keys are on the real one."""
+"""Fixtures for fault sweeps: a simulated disk, and a device whose keys are on the real disk."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""The settlement's ledger through several lives: what was answered is booked, once, whatever the disk does.
+"""The settlement ledger across crashes: every acknowledged batch is posted exactly once.
 
-A gateway sends batches in order and sends one again until it has the answer; behind it signatures are checked. Every
-state of an undisturbed ledger is known from a reference, so a ledger must always stand at one of two: where the last
-answer left it, or a step further.
+A gateway sends batches in order and retries each until it gets a response. After any fault, the ledger must match a
+fault-free reference, either at the last acknowledged step or one step later.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ State: TypeAlias = tuple[object, ...]
 
 @dataclass(frozen=True, slots=True)
 class Night:
-    """A venue's night as a gateway forwards it; None is a round of checking signatures."""
+    """The batches that a gateway forwards; None stands for a round of signature verification."""
 
     venue: Venue
     steps: tuple[tuple[OfferedBatch, ...] | None, ...]
@@ -37,7 +36,7 @@ class Night:
 
 @cache
 def night() -> Night:
-    """Sales, an abort that takes one back, a wristband spent twice, a log that forks, a signature that is bad."""
+    """Build a workload with sales, an abort, a double spend, a fork and a bad signature."""
     venue = Venue("Ledger")
     till = LogWriter(venue.device("till", Role.TILL))
     bars = [LogWriter(venue.device(name, Role.READER)) for name in ("bar A", "bar B", "rogue")]
@@ -70,7 +69,7 @@ def night() -> Night:
 
 
 def state_of(ledger: SqliteLedger) -> State:
-    """Everything that the ledger answers for, but the order in which logs changed."""
+    """Return the ledger's observable state, except for the order in which logs changed."""
     totals = ledger.totals()
     require(sum(totals.accounts.values()) == 0, "the books do not balance")
     ids = [heads.log_id for heads in ledger.heads()]
@@ -78,7 +77,7 @@ def state_of(ledger: SqliteLedger) -> State:
 
 
 def take(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:
-    """One step to its end; each transaction in it is durable when this returns."""
+    """Execute one step durably."""
     if step is not None:
         codes = {outcome.code for outcome in ledger.accept(step)}
         require(codes == {BatchStatus.ACCEPTED}, "a run was not taken")
@@ -89,7 +88,7 @@ def take(ledger: SqliteLedger, step: tuple[OfferedBatch, ...] | None) -> None:
 
 @cache
 def states(directory: Path) -> tuple[State, ...]:
-    """Where an undisturbed ledger stands before the first step, and after each."""
+    """Return the reference states before the first step and after each step."""
     ledger = SqliteLedger(directory / "reference.db", night().venue.root)
     found = [state_of(ledger)]
     for step in night().steps:
@@ -100,7 +99,7 @@ def states(directory: Path) -> tuple[State, ...]:
 
 
 class LedgerLives:
-    """One ledger whose lives end as told."""
+    """One ledger across process lifetimes."""
 
     def __init__(self, vfs: DiskVfs, path: Path) -> None:
         self.vfs = vfs
@@ -155,7 +154,7 @@ class LedgerLives:
 
 
 def _unverified(state: State) -> State:
-    """A state but for how far signatures were checked."""
+    """Strip signature verification progress from a state."""
     heads, receipts, totals, *rest = state
     assert isinstance(receipts, list) and isinstance(totals, LedgerTotals)
     said = [replace(receipt, verified_up_to=0) for receipt in receipts]

@@ -1,8 +1,7 @@
-"""A device's own.db through several lives, each of which may end at any operation of its disk.
+"""own.db across process lifetimes ("lives"), each of which may end at any disk operation.
 
-A life opens the store as every process does, compares what it finds with what the lives before acknowledged, opens new
-logs and works a script: taps with their intents, in several lanes. Whatever it acknowledged a peer may have seen, so
-that a peer's memory (`shown`) is kept over all lives: two entries at one seq of one log would convict the device.
+Each process opens the store, checks it against what earlier ones acknowledged, and runs a script of taps and intents.
+Peers may have seen any acknowledged entry, so `shown` persists across lives to detect a seq that is used twice.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ CHECKPOINT_PAGES: Final = 24
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One thing that a reader does and waits for: entries, writes beside them, or only those."""
+    """One transaction: entries, other writes, or both."""
 
     entries: tuple[EntryDraft, ...] = ()
     put: tuple[tuple[bytes, bytes], ...] = ()
@@ -52,7 +51,7 @@ class Step:
 
 @dataclass(slots=True)
 class Held:
-    """What own.db holds, as far as anybody is told of it."""
+    """The observable contents of own.db."""
 
     entries: dict[Place, bytes] = field(default_factory=dict)
     intents: dict[bytes, bytes] = field(default_factory=dict)
@@ -66,7 +65,7 @@ class Held:
 
 
 def script(life: int) -> list[Step]:
-    """A short evening: two taps committed, one given up, one unknown; a proof, a histogram, a case."""
+    """Two committed taps, one aborted and one unresolved, plus proofs and a latency histogram."""
     taps = [bytes([life, number]) * 8 for number in range(4)]
 
     def tap(number: int, kind: Kind = Kind.TAP) -> EntryDraft:
@@ -92,7 +91,7 @@ def script(life: int) -> list[Step]:
 
 
 class OwnLives:
-    """One device whose lives end as told. `pragmas` are for the controlled failure only."""
+    """One device across process lifetimes. `pragmas` weaken the store for negative controls."""
 
     def __init__(self, vfs: DiskVfs, path: Path, identity: Identity, *, pragmas: Sequence[str] = ()) -> None:
         self.vfs = vfs
@@ -191,7 +190,7 @@ class OwnLives:
 
 
 def held_in(store: BatchStore) -> Held:
-    """Everything in an own.db; each log is read as one run and its links are checked."""
+    """Read all of own.db, validating each log's hash chain."""
     held = Held(intents=dict(store.intents()), evidence=dict(store.evidence()))
     for log in store.logs():
         require([branch.number for branch in log.branches] == [0], "a log of this device forked")

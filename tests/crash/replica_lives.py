@@ -1,8 +1,7 @@
-"""A device's replica.db through several lives: what it may lose, what it may not, and how a peer fills it again.
+"""replica.db across crashes: it may roll back to an earlier state, and must then catch up from a peer.
 
-The real node says what to store, while it receives a log in order, a log that forks, an island that is joined later and
-one that turns out to be a fork. The first life is fed by hand, in that order; a later one finds what is left and gets
-the rest from a peer that has everything. The store may fall back to an earlier state. It may not be anything else.
+A real node receives an ordered log, a fork, a detached segment that is merged later, and one that proves to be a fork.
+The first process gets them in that order; later ones sync with a peer that has everything.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ ARRIVALS: Final = [
 
 
 class StoredMote(Mote):
-    """A node whose effects are written to replica.db: all that one event brings, in one transaction."""
+    """A node that writes each event's effects to replica.db in one transaction."""
 
     def __init__(self, world: World, device: EnrolledDevice, disk: BatchStore) -> None:
         super().__init__(world, device, "")
@@ -112,7 +111,7 @@ def _write_run(store: BatchStore, accepted: Accepted) -> None:
 
 
 def feed(mote: Mote) -> None:
-    """Everything arrives at a node, in the order of `ARRIVALS`."""
+    """Deliver `ARRIVALS` to a node in order."""
     peer = Puppet(mote, BACKUP)
     authors = {log.log_id: Puppet(mote, log.device) for log in (PLAIN, LATE, FORKED)}
     for log, first, last in ARRIVALS:
@@ -123,7 +122,7 @@ def feed(mote: Mote) -> None:
 
 
 def _until_equal(mote: StoredMote, digest: bytes) -> None:
-    """What a peer sends arrives, and time passes in between, until the node holds as much as the peer."""
+    """Deliver messages and advance time until the node has caught up with the peer."""
     for _ in range(ROUNDS_MAX):
         mote.world.settle()
         if mote.node.frontier.digest() == digest:
@@ -133,7 +132,7 @@ def _until_equal(mote: StoredMote, digest: bytes) -> None:
 
 
 class ReplicaLives:
-    """One replica whose lives end as told."""
+    """One replica across process lifetimes."""
 
     def __init__(self, vfs: DiskVfs, path: Path) -> None:
         self.vfs = vfs

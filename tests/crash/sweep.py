@@ -1,6 +1,6 @@
-"""The sweeps: a store lives under a disk that fails at one operation after the other, and is judged after each.
+"""Fault sweeps: inject a power cut or I/O error at each disk operation in turn, and check the store's invariants.
 
-What is swept is anything with :class:`Lives`: the device's own store, its replica, the settlement's ledger.
+A "life" is one process lifetime. own.db, replica.db and the settlement ledger each implement :class:`Lives`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from mesh.testing.disk import Disk, Error, Failure, Fate
 
 
 class Broken(AssertionError):
-    """A store did not keep what its program promised. A controlled failure must raise it."""
+    """A durability invariant was violated. Negative controls must raise this."""
 
 
 def require(holds: bool, otherwise: str) -> None:
@@ -40,7 +40,7 @@ class Lives(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Liar:
-    """What a disk promises and does not keep."""
+    """A guarantee that a faulty disk breaks."""
 
     sync: bool = False
     powersafe: bool = False
@@ -56,7 +56,7 @@ HONEST = Liar()
 
 @dataclass(slots=True)
 class Tally:
-    """What a sweep did and found: `broken` counts broken promises by their sentence."""
+    """The results of a sweep. `broken` counts violations by message."""
 
     cuts: int = 0
     lives: int = 0
@@ -86,14 +86,14 @@ class Tally:
 
 
 def measure(lives: Lives) -> int:
-    """How many operations an undisturbed first life takes."""
+    """Count the disk operations of a fault-free first life."""
     disk = Disk()
     assert lives.live(disk)
     return disk.operations
 
 
 def die_and_recover(lives: Lives, fate: Fate, seed: int, cuts: Sequence[int], liar: Liar = HONEST) -> int:
-    """Lives that end at these operations, one after the other; then one that ends well, and a look at what it left."""
+    """Crash at each of these operations in turn, then run to completion and check the result."""
     disk: Disk | None = None
     for cut in cuts:
         disk = liar.disk(disk, fate, seed, cut)
@@ -107,7 +107,7 @@ def die_and_recover(lives: Lives, fate: Fate, seed: int, cuts: Sequence[int], li
 
 
 def keeps_its_promises(tally: Tally) -> bool:
-    """Nothing was broken, and there was something to break."""
+    """Assert that the sweep found no violation and was not vacuous."""
     assert not tally.broken, f"{tally.first} (and {tally.broken.total() - 1} more of {tally.cuts}): {tally.broken}"
     return tally.cuts > 0
 
@@ -120,7 +120,7 @@ def power_cuts(
     every: int = 1,
     rotate: bool = False,
 ) -> Tally:
-    """The power goes once, before each operation of a life and before none; with every fate, or with each in turn."""
+    """Cut the power before each operation and after the last, varying the fate of unsynced writes."""
     tally = Tally()
     for number, cut in enumerate(range(1, measure(make()) + 2, every)):
         for fate in [fates[number % len(fates)]] if rotate else fates:
@@ -129,9 +129,9 @@ def power_cuts(
 
 
 def power_cuts_in_recovery(make: Callable[[], Lives], fates: Sequence[Fate], *, every: int = 1) -> Tally:
-    """The power goes, goes again at each operation of the recovery, and once more in the recovery from that.
+    """Cut the power, again at each operation of the recovery, and once more during the second recovery.
 
-    `every` skips first cuts; the second cuts are always complete.
+    `every` samples the first cuts; the second cuts are exhaustive.
     """
     tally = Tally()
     for number, cut in enumerate(range(1, measure(make()) + 2, every)):
@@ -150,10 +150,7 @@ def power_cuts_in_recovery(make: Callable[[], Lives], fates: Sequence[Fate], *, 
 
 
 def failures(make: Callable[[], Lives], error: Error, *, lasts: bool, reads: bool = False, every: int = 1) -> Tally:
-    """Each operation in turn fails, the process ends, another one starts on the same machine, and the power goes.
-
-    That goes either when the second process has worked, or as soon as it has looked at what is there.
-    """
+    """Fail each operation in turn and restart, then cut the power either after opening or after further work."""
     tally = Tally()
     counting = Disk(reads_count=reads)
     make().live(counting)

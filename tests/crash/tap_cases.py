@@ -1,4 +1,4 @@
-"""One order whose power goes anywhere and whose wristband is torn anywhere, what people do about it, and the books."""
+"""One order with a power cut and a torn wristband write, followed by recovery and an audit of the money."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ EUR: Final = Currency("EUR", 2)
 
 
 class Found(Enum):
-    """What is left of a tap: its intent on the disk, and what the wristband shows (r was read, w was to be written)."""
+    """The state after a crash: the stored intent, and the wristband's record (r was read, w was to be written)."""
 
     NOTHING = "no intent was durable"
     READ = "the wristband shows r"
@@ -48,7 +48,7 @@ class Found(Enum):
 
 
 class Ending(Enum):
-    """What people do once the bar is up again."""
+    """The action of staff and guest after the restart."""
 
     SAME_ORDER = "they want the same, with the same wristband"
     OTHER_ORDER = "they want something else, with the same wristband"
@@ -59,7 +59,7 @@ class Ending(Enum):
 
 
 class End(Enum):
-    """How the tap ended."""
+    """The tap's final state."""
 
     TAP = "charged, once"
     ABORT = "given up, durably"
@@ -108,7 +108,7 @@ class Case:
 
 
 class Tap:
-    """One case, from the order to the books."""
+    """The execution of one case, from order to audit."""
 
     def __init__(self, bar: Bar, evening: Evening, case: Case, *, lies_about_sync: bool = False) -> None:
         self._bar, self._evening, self._case = bar, evening, case
@@ -286,7 +286,7 @@ class Tap:
 
 
 def shown_as_paid(screens: Sequence[Screen]) -> dict[bytes, int]:
-    """Amounts by tap id of all that the screen called paid: serve."""
+    """Return the amounts that the screen showed as paid, by tap id."""
     paid: dict[bytes, int] = {}
     for screen in screens:
         match screen:

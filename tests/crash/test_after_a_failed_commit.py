@@ -13,8 +13,7 @@ from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
 from mesh.shell.identity.keys import Identity
-from mesh.shell.storage.own_logs import LogWriter as Pen
-from mesh.shell.storage.own_logs import OwnLogs
+from mesh.shell.storage import own_logs
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure
@@ -34,19 +33,19 @@ async def test_own_store_takes_no_second_entry_after_a_failed_one(
 ) -> None:
     vfs.insert(Disk())
     store = BatchStore(tmp_path / "own.db", Durability.POWER_CUT, vfs=vfs.name)
-    pen = Pen(OwnLogs(identity, store, []))
-    pen.append(Lane.MONEY, Kind.TAP, b"first")
+    writer = own_logs.LogWriter(own_logs.OwnLogs(identity, store, []))
+    writer.append(Lane.MONEY, Kind.TAP, b"first")
     fail_once(vfs.disk)
     with pytest.raises(StorageError, match="simulated EIO"):
-        pen.append(Lane.MONEY, Kind.TAP, b"second")
+        writer.append(Lane.MONEY, Kind.TAP, b"second")
     with pytest.raises(StorageError, match="an earlier write failed"):
-        pen.append(Lane.MONEY, Kind.TAP, b"third")
+        writer.append(Lane.MONEY, Kind.TAP, b"third")
     with pytest.raises(StorageError, match="an earlier write failed"):
-        pen.write(lambda store: store.put_intent(b"tap", b"body"))
+        writer.write(lambda store: store.put_intent(b"tap", b"body"))
     store.close()
 
 
-async def test_replica_that_could_not_write_a_run_writes_none_that_follow_it(vfs: DiskVfs, tmp_path: Path) -> None:
+async def test_replica_stops_writing_after_a_failed_batch(vfs: DiskVfs, tmp_path: Path) -> None:
     vfs.insert(Disk())
     path = tmp_path / "replica.db"
     writer = BatchStore(path, Durability.PROCESS, vfs=vfs.name)
@@ -81,7 +80,7 @@ async def test_replica_that_could_not_write_a_run_writes_none_that_follow_it(vfs
 
 @pytest.mark.proves("S1.17")
 @pytest.mark.full
-def test_process_on_a_full_disk_ends_with_code_4_and_the_next_one_finds_everything_it_had_said(
+def test_full_disk_exits_with_code_4_and_loses_no_acknowledged_entry(
     tmp_path: Path, require_program: Callable[[str], str]
 ) -> None:
     bar = Enrolled(Venue(), tmp_path, "bar A", Role.READER)

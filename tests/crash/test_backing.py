@@ -1,4 +1,4 @@
-"""What a holder said to keep for good is there after its power was cut, whenever that happens after it said so."""
+"""Entries that a replica reported as durable survive any later power cut."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def lost(vfs: DiskVfs, directory: Path, fate: Fate, *, lies: bool = False) -> in
 @pytest.mark.proves("B4")
 @pytest.mark.parametrize("fate", Fate)
 @pytest.mark.full
-def test_what_was_said_to_be_kept_survives_a_power_cut_at_any_operation(
+def test_entries_reported_durable_survive_a_power_cut_at_any_operation(
     vfs: DiskVfs, tmp_path: Path, fate: Fate
 ) -> None:
     assert lost(vfs, tmp_path, fate) == 0

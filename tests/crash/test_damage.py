@@ -1,4 +1,4 @@
-"""A damaged store: whatever page of it is gone, it is named or nothing was lost; it is set aside only on demand."""
+"""Store corruption is either harmless or reported, and a replica is quarantined only on request."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def outcome(directory: Path) -> str:
 
 @pytest.mark.parametrize("kind", ["garbage", "zeros", "one bit"])
 @pytest.mark.parametrize("name", [OWN, REPLICA])
-def test_any_damaged_page_is_named_or_was_not_needed(tmp_path: Path, name: str, kind: str) -> None:
+def test_any_damaged_page_is_reported_or_unused(tmp_path: Path, name: str, kind: str) -> None:
     rng = random.Random(kind)
     pages = (FIXTURE / name).stat().st_size // PAGE_BYTES
     outcomes = []
@@ -76,7 +76,7 @@ CHANGES: Final = {
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=str)
-def test_store_that_sqlite_calls_whole_and_is_no_set_of_chains_is_named(tmp_path: Path, change: str) -> None:
+def test_broken_chain_is_reported_although_sqlite_check_passes(tmp_path: Path, change: str) -> None:
     directory = Path(shutil.copytree(FIXTURE, tmp_path / "device"))
     database = apsw.Connection(str(directory / REPLICA))
     database.execute(CHANGES[change])
@@ -129,7 +129,7 @@ class Bar:
         return content
 
 
-def test_damaged_replica_is_named_with_what_to_do_and_nothing_replaces_it(tmp_path: Path) -> None:
+def test_damaged_replica_is_reported_with_advice_and_not_replaced(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     assert bar.start() == 16
     content = bar.damage(REPLICA)
@@ -139,7 +139,7 @@ def test_damaged_replica_is_named_with_what_to_do_and_nothing_replaces_it(tmp_pa
     assert (bar.directory / REPLICA).read_bytes() == content
 
 
-def test_damaged_replica_that_is_set_aside_is_kept_and_the_device_starts_with_all_it_sold(tmp_path: Path) -> None:
+def test_quarantine_keeps_the_damaged_file_and_all_own_sales(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     kept = {}
     for number in (1, 2):
@@ -202,7 +202,7 @@ def test_lone_device_without_its_replica_has_the_venue_document(tmp_path: Path, 
     assert trio.run(cap) == 5000
 
 
-def test_replica_set_aside_keeps_its_log_with_it(tmp_path: Path) -> None:
+def test_quarantine_moves_the_wal_too(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     bar.damage(REPLICA)
     (bar.directory / f"{REPLICA}-wal").write_bytes(b"its newest part")
@@ -211,19 +211,19 @@ def test_replica_set_aside_keeps_its_log_with_it(tmp_path: Path) -> None:
     assert not (bar.directory / f"{REPLICA}-wal").exists()
 
 
-def test_whole_replica_and_a_missing_one_are_not_set_aside(tmp_path: Path) -> None:
+def test_intact_or_missing_replica_is_not_quarantined(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     before = (bar.directory / REPLICA).read_bytes()
-    with pytest.raises(NothingToQuarantine, match="is whole"):
+    with pytest.raises(NothingToQuarantine, match="is intact"):
         quarantine_replica(bar.directory, bar.root)
     assert (bar.directory / REPLICA).read_bytes() == before
     for path in bar.directory.glob(f"{REPLICA}*"):
         path.unlink()
-    with pytest.raises(NothingToQuarantine, match="is not there"):
+    with pytest.raises(NothingToQuarantine, match="does not exist"):
         quarantine_replica(bar.directory, bar.root)
 
 
-async def test_replica_of_a_device_that_runs_is_not_set_aside(tmp_path: Path) -> None:
+async def test_running_device_is_not_quarantined(tmp_path: Path) -> None:
     bar = await trio.to_thread.run_sync(Bar, tmp_path)
     async with open_device(bar.directory):
         with pytest.raises(StoreInUse):
@@ -233,7 +233,7 @@ async def test_replica_of_a_device_that_runs_is_not_set_aside(tmp_path: Path) ->
 def test_damaged_own_store_is_named_and_never_replaced(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     content = bar.damage(OWN)
-    with pytest.raises(StoreDamaged, match=r"own\.db .*what this device sold.*nothing replaces it"):
+    with pytest.raises(StoreDamaged, match=r"own\.db .*this device's sales.*never replaced"):
         bar.start()
     with pytest.raises(NothingToQuarantine):
         quarantine_replica(bar.directory, bar.root)
@@ -241,14 +241,14 @@ def test_damaged_own_store_is_named_and_never_replaced(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("left", [None, b""], ids=["gone", "empty"])
-def test_own_store_that_is_gone_is_missed_and_not_made_anew(tmp_path: Path, left: bytes | None) -> None:
+def test_missing_own_store_is_reported_and_not_recreated(tmp_path: Path, left: bytes | None) -> None:
     bar = Bar(tmp_path)
     for path in bar.directory.glob("own.db*"):
         if not path.name.endswith(".made"):
             path.unlink()
     if left is not None:
         (bar.directory / OWN).write_bytes(left)
-    with pytest.raises(StoreMissing, match=r"own\.db is gone or empty.*put the file back"):
+    with pytest.raises(StoreMissing, match=r"own\.db is gone or empty.*restore it"):
         bar.start()
     assert not (bar.directory / OWN).exists() or (bar.directory / OWN).stat().st_size == 0
     (bar.directory / "own.db.made").unlink()
@@ -264,11 +264,11 @@ def test_power_cut_in_the_very_first_start_is_no_loss(tmp_path: Path) -> None:
     assert (bar / "own.db.made").exists()
 
 
-def test_command_sets_a_damaged_replica_aside_and_says_what_it_may_hold(tmp_path: Path) -> None:
+def test_quarantine_command_warns_about_the_files_contents(tmp_path: Path) -> None:
     bar = Bar(tmp_path)
     refused = run("mesh.commands.device:device", "set-aside", "--dir", bar.directory)
     assert refused.returncode == 2
-    assert "is whole" in refused.stderr
+    assert "is intact" in refused.stderr
     bar.damage(REPLICA)
     done = run("mesh.commands.device:device", "set-aside", "--dir", bar.directory)
     assert done.returncode == 0, done.stderr

@@ -1,7 +1,4 @@
-"""A whole reader on a simulated disk: the journal's taps, both stores, and every start from what a power cut left.
-
-Nothing is stepped around here: `open_device`, `DeviceJournal` and their threads run as they do at a bar.
-"""
+"""Power cuts under a complete reader, with the real `open_device`, journal and threads on a simulated disk."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The simulated disk does what it says: only then is a sweep over it worth anything."""
+"""The fault model of the simulated disk, on which every sweep depends."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a sale asks of the board between the wristband and the green light: nothing but to verify and to decrement."""
+"""The signatures and fsyncs on a sale's critical path."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_sale_verifies_one_seal_signs_what_it_writes_and_syncs_twice(
     assert bar.live(sells_two)
 
 
-def test_reader_whose_limits_let_nobody_pay_offline_says_so_before_doors(vfs: DiskVfs, tmp_path: Path) -> None:
+def test_reader_warns_at_startup_if_limits_forbid_offline_payment(vfs: DiskVfs, tmp_path: Path) -> None:
     """The first dry tap asks for a check, so there is no green one to say the time of."""
     bar = Bar(vfs, tmp_path)
     nobody = ConfiguredLimits(offline_taps_max=0)

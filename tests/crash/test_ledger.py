@@ -1,4 +1,4 @@
-"""The settlement's ledger on a disk that loses power or fails at any operation: what was answered is booked, once."""
+"""The settlement ledger posts acknowledged batches exactly once despite power cuts and I/O errors."""
 
 from __future__ import annotations
 

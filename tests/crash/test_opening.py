@@ -1,4 +1,4 @@
-"""What opening a store does to a file that is whole, is not, is not ours, or lies on a disk that refuses."""
+"""Opening a store after a failed commit, with a newer schema, or on a failing disk."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_retry_after_a_failed_commit_is_durable_because_opening_wrote_everything
     assert evidence_after_power_cut(vfs, path, again) == [(b"digest", CASE)]
 
 
-def test_retry_without_that_writes_nothing_succeeds_and_is_lost(vfs: DiskVfs, tmp_path: Path) -> None:
+def test_retry_without_the_startup_checkpoint_is_lost(vfs: DiskVfs, tmp_path: Path) -> None:
     """The controlled failure: a connection that is opened in any other way falls into the trap."""
     path = tmp_path / "own.db"
     again = vfs.insert(Disk(killed_by_a_failed_commit(vfs, path).medium))

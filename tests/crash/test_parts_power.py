@@ -1,7 +1,7 @@
-"""An order that is paid in three parts, whose power goes at any operation of the disk.
+"""Power cuts at every disk operation of a three-part split payment.
 
-Whatever was durable then: no part is paid twice, the order is not lost, and nobody is asked for cash twice. Staff and
-guests do what the screen says (:mod:`mesh.testing.shell.split_payments`), and know nothing else.
+No part is charged twice and the order is never lost. Simulated staff and guests act only on what the screen shows
+(:mod:`mesh.testing.shell.split_payments`).
 """
 
 from __future__ import annotations

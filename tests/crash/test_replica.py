@@ -1,4 +1,4 @@
-"""replica.db on a disk that loses power or fails: it may fall back, it opens, and a peer makes it whole again."""
+"""replica.db may roll back after a fault, but always reopens and catches up from a peer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A power cut between a sale that lands, the shop's requests and their answers: what was answered stays true."""
+"""Responses to the online shop stay valid across power cuts."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def work(ledger: SqliteLedger, answers: list[OrderRow]) -> None:
 
 @pytest.mark.proves("S3.9")
 @pytest.mark.full
-def test_power_cut_takes_back_no_answer_to_the_shop_and_counts_no_sale_twice(vfs: DiskVfs, tmp_path: Path) -> None:
+def test_power_cut_preserves_shop_responses_and_counts_no_sale_twice(vfs: DiskVfs, tmp_path: Path) -> None:
     path, whole, told = tmp_path / "settlement.db", vfs.insert(Disk()), list[OrderRow]()
     ledger = SqliteLedger(path, VENUE.root, vfs=vfs.name)
     began = whole.operations

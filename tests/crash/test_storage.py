@@ -1,4 +1,4 @@
-"""Storage that is full, slow, or holds too much already: the next order is refused in words, and nothing is lost."""
+"""A full or slow disk, or too many open taps, makes the reader refuse new orders without losing data."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def test_one_slow_write_refuses_nobody(bar: Bar, evening: Evening) -> None:
     assert bar.live(night)
 
 
-def test_more_open_taps_than_a_reader_can_mean_refuse_the_next_order_and_end_no_program(
+def test_too_many_open_taps_refuse_the_next_order_without_exiting(
     bar: Bar, evening: Evening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("reader.tap.machine.OPEN_INTENTS_MAX", 1)

@@ -1,8 +1,7 @@
-"""A tap whose power goes at any operation of the disk, and whose wristband is torn at any byte of the write.
+"""Taps with a power cut at any disk operation and a wristband write torn at any byte.
 
-No acknowledged tap is lost or charged twice, the log is unbroken, and each intent that was open ends in one row of the
-resolution table (docs/spec/tap.md). What exactly must hold is said in :mod:`tests.crash.tap_cases`, beside the
-set of entries, the wristband and the screens that it is said of.
+No acknowledged tap is lost or charged twice, the log stays intact, and each open intent follows the resolution table
+(docs/spec/tap.md). :mod:`tests.crash.tap_cases` has the invariants.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a bar tells of its taps: those too that went badly, and what kept them waiting."""
+"""Latency records of failed and delayed taps."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ASKED = 5
 
 
 @pytest.mark.proves("S2.10")
-def test_a_torn_tap_is_told_as_unfinished_with_the_stages_it_reached(vfs: DiskVfs, tmp_path: Path) -> None:
+def test_torn_tap_is_recorded_as_unfinished_with_its_stages(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
     evening = before_doors(bar, Chip.ISO_DEP)
 
@@ -43,7 +43,7 @@ def test_a_torn_tap_is_told_as_unfinished_with_the_stages_it_reached(vfs: DiskVf
 
 
 @pytest.mark.proves("S2.10")
-def test_a_tap_that_waits_for_the_settlement_service_is_told_as_unfinished(vfs: DiskVfs, tmp_path: Path) -> None:
+def test_tap_awaiting_an_online_check_is_recorded_as_unfinished(vfs: DiskVfs, tmp_path: Path) -> None:
     bar = Bar(vfs, tmp_path)
     evening = before_doors(bar, Chip.ISO_DEP)
 
@@ -63,7 +63,7 @@ def test_a_tap_that_waits_for_the_settlement_service_is_told_as_unfinished(vfs: 
 
 
 @pytest.mark.proves("S2.14")
-def test_a_tap_tells_how_long_it_waited_until_others_entries_were_taken_in(vfs: DiskVfs, tmp_path: Path) -> None:
+def test_tap_records_its_wait_for_the_views(vfs: DiskVfs, tmp_path: Path) -> None:
     """Whoever takes in entries, or verifies what a receipt covers, holds the views; they answered nobody meanwhile."""
     bar, clock_us = Bar(vfs, tmp_path), [0]
     evening = before_doors(bar, Chip.ISO_DEP)

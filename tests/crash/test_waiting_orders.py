@@ -1,4 +1,4 @@
-"""Orders that wait at a real terminal, in virtual time: who pays them, and how they end without a wristband."""
+"""Queued orders in virtual time: which wristband pays them, and when they expire."""
 
 from __future__ import annotations
 

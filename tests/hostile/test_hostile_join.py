@@ -28,8 +28,8 @@ async def _tell(at: Endpoint, secret: bytes, source: str = LOOPBACK) -> str:
     joining = JoinStream(trio.SSLStream(stream, device_context()))
     try:
         await joining.open()
-        await joining.send(encode_secret(secret), patience_s=PATIENCE_S)
-        return (await joining.receive(bytes_max=4096, patience_s=PATIENCE_S)).decode("utf-8", "replace")
+        await joining.send(encode_secret(secret), timeout_s=PATIENCE_S)
+        return (await joining.receive(bytes_max=4096, timeout_s=PATIENCE_S)).decode("utf-8", "replace")
     except ConnectionLost:
         return ""
     finally:

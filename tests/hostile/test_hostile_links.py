@@ -42,7 +42,7 @@ async def test_look_whether_the_port_answers_is_no_news(tmp_path: Path) -> None:
         stranger = await at.tcp()
         await stranger.send_all(b"GET / HTTP/1.1\r\n\r\n")
         await at.until_told("TLS was refused")
-        assert not [remark for remark in at.remarks if "without a word" in remark]
+        assert not [remark for remark in at.remarks if "without sending data" in remark]
 
 
 async def test_handshakes_that_stop_half_way_hold_nobody_up(tmp_path: Path) -> None:

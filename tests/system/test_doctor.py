@@ -121,10 +121,10 @@ def test_device_that_waits_for_its_certificate_says_so(bar: Path) -> None:
         (lambda bar: (bar / "root.pem").write_text("rubbish"), "identity", "does not hold a certificate"),
         (lambda bar: bar.chmod(0o777), "permissions", "chmod 700"),
         (lambda bar: (bar / "device.toml").write_text('zoen = "north"'), "settings", "did you mean 'zone'?"),
-        (lambda bar: (bar / "device.toml").write_text('zone = "nroth"'), "settings", "not in the venue document"),
+        (lambda bar: (bar / "device.toml").write_text('zone = "nroth"'), "settings", "not in the venue configuration"),
         (lambda bar: (bar / "device.toml").write_text('upstream = "shop.example"'), "upstream", "json+https://"),
-        (lambda bar: (bar / "device.toml").unlink(), "settings", "in which zone"),
-        (lambda bar: (bar / "replica.db").unlink(), "venue", "no venue document"),
+        (lambda bar: (bar / "device.toml").unlink(), "settings", "no zone is configured"),
+        (lambda bar: (bar / "replica.db").unlink(), "venue", "no venue configuration"),
     ],
 )
 @pytest.mark.full

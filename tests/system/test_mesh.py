@@ -152,7 +152,7 @@ def test_zone_must_be_said_where_the_venue_leaves_a_choice(tmp_path: Path) -> No
     bar = Enrolled(own_venue(), tmp_path, "bar A", Role.READER)
     done = run(NODE, "run", "--dir", bar.directory)
     assert done.returncode == 2
-    assert "Say --zone NAME" in done.stderr
+    assert "Pass --zone NAME" in done.stderr
 
 
 def test_program_ends_with_its_input_only_when_asked_to(tmp_path: Path) -> None:

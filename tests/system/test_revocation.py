@@ -89,7 +89,7 @@ def test_reader_revoked_while_linked_is_out_at_once_and_its_bar_is_paid(tmp_path
         assert (parted["peer"], "revoked" in parted["reason"]) == ("bar A", True)
         while "was revoked" not in str(a.until("parted", "note")):
             pass
-        until_note(b, "link to bar A did not come about", "revoked")
+        until_note(b, "link to bar A could not be established", "revoked")
         assert "bar A" not in status(b)["links"]
         assert status(b)["revoked"] == ["bar A"]
 
@@ -121,7 +121,7 @@ def test_revocation_heard_from_a_file_survives_the_loss_of_everything_that_peers
         file.unlink()
     with night.b.node() as b, night.a.node() as a:
         b.until("revoked")
-        until_note(b, "link to bar A did not come about", "revoked")
+        until_note(b, "link to bar A could not be established", "revoked")
         assert (status(a)["links"], status(b)["links"]) == ([], [])
     listed = [json.loads(line) for line in run(LOG, "ls", "--dir", night.b.directory, "--json").stdout.splitlines()]
     assert [log["revoked"] for log in listed if log["device"] == "bar B"] == [False]

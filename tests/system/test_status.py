@@ -90,4 +90,4 @@ def test_status_is_followed_until_it_is_interrupted(tmp_path: Path) -> None:
             following.until("status")
             selling.kill()
             assert following.wait() == 2
-            assert "what it showed as done is on its disk" in " ".join(following.stderr.read().split())
+            assert "Completed transactions are safe on its disk" in " ".join(following.stderr.read().split())

@@ -231,7 +231,7 @@ def measure_fsync(directory: Path) -> list[float]:
 
 def check_versions(device: ExaminedDevice) -> list[Diagnosis]:
     """Report versions and check that all dependencies are installed."""
-    versions: dict[str, str] = {
+    found: dict[str, str] = {
         "python": platform.python_version(),
         "sqlite": apsw.sqlite_lib_version(),
         "openssl": ssl.OPENSSL_VERSION,
@@ -247,11 +247,11 @@ def check_versions(device: ExaminedDevice) -> list[Diagnosis]:
         if match is None or "extra ==" in requirement:
             continue
         try:
-            versions[match[0]] = version(match[0])
+            found[match[0]] = version(match[0])
         except PackageNotFoundError:
             missing.append(match[0])
-    text = f"tapmesh {versions['tapmesh']}, Python {versions['python']}, SQLite {versions['sqlite']}, {versions['openssl']}"
-    facts: dict[str, Json] = {"versions": versions, "missing": missing}
+    text = f"tapmesh {found['tapmesh']}, Python {found['python']}, SQLite {found['sqlite']}, {found['openssl']}"
+    facts: dict[str, Json] = {"versions": found, "missing": missing}
     if missing:
         message = f"{text}; missing: {', '.join(missing)}"
         return [Diagnosis("versions", Severity.BAD, message, "install the program again, with its dependencies", facts)]

@@ -42,7 +42,8 @@ def _render_slip(assignment: DeviceAssignment, code: JoinCode) -> str:
     roles = ", ".join(sorted(role.value for role in assignment.roles))
     zone = f" in {assignment.zone}" if assignment.zone else ""
     code_html = "<br>".join(_escape(part) for part in _split_code(str(code)))
-    return f"<li>{svg}<div><strong>{_escape(assignment.name)}</strong>{_escape(roles + zone)}<code>{code_html}</code></div></li>"
+    name = _escape(assignment.name)
+    return f"<li>{svg}<div><strong>{name}</strong>{_escape(roles + zone)}<code>{code_html}</code></div></li>"
 
 
 def _split_code(code: str) -> tuple[str, str]:

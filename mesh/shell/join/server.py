@@ -152,8 +152,8 @@ class JoinServer:
     def _emit_joined(self, certificate: DeviceCertificate, address: str, *, first: bool) -> None:
         event = "joined" if first else "answered_again"
         done = "joined" if first else "was answered again"
-        remaining = self.waiting()
-        text = f"{certificate.name!r} {done} from {address}, fingerprint {certificate.fingerprint}; {len(remaining)} to come"
+        left = self.waiting()
+        text = f"{certificate.name!r} {done} from {address}, fingerprint {certificate.fingerprint}; {len(left)} to come"
         self.output.emit(
             event,
             text,
@@ -161,7 +161,7 @@ class JoinServer:
             address=address,
             fingerprint=certificate.fingerprint,
             serial=str(certificate.serial),
-            waiting=len(remaining),
+            waiting=len(left),
         )
         self.changed.set()
 

@@ -84,13 +84,10 @@ class JoinOffice:
         results: list[InvitationResult] = []
         records: list[join.JoinSheetLine] = []
         for assignment in assignments:
-            state = _standing(assignment, known.get(assignment.name), issued, now_s)
+            record = known.get(assignment.name)
+            state = _code_status(assignment, record, issued, now_s)
             if state is join.JoinCodeStatus.JOINED or (state is join.JoinCodeStatus.OPEN and not anew):
-                results.append(
-                    InvitationResult(
-                        assignment, None, state, _joined_as(assignment, known.get(assignment.name), issued)
-                    )
-                )
+                results.append(InvitationResult(assignment, None, state, _joined_as(assignment, record, issued)))
                 continue
             secret = secrets.token_bytes(SECRET_BYTES)
             records.append(join.JoinSheetLine(assignment, secret_digest(self.authority.root.venue_id, secret), until_s))
@@ -179,7 +176,7 @@ def _joined_as(
     )
 
 
-def _standing(
+def _code_status(
     assignment: join.DeviceAssignment, known: join.JoinSheetLine | None, issued: list[DeviceCertificate], now_s: float
 ) -> join.JoinCodeStatus:
     if join.find_name_holder(assignment, issued) is not None:

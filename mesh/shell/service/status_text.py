@@ -56,8 +56,8 @@ def _settlement(settlement: StatusDocument, *, running: bool) -> Iterator[str]:
 
 
 def _mesh(status: StatusDocument) -> Iterator[str]:
-    stored = status["held"]
-    yield f"holds {stored['entries']:,} entries of {_count(stored['logs'], 'log')} ({format_size(stored['bytes'])} on disk)"
+    stored, size = status["held"], format_size(status["held"]["bytes"])
+    yield f"holds {stored['entries']:,} entries of {_count(stored['logs'], 'log')} ({size} on disk)"
     if status["running"]:
         yield from _peers(status["peers"], status.get("upstreams") or ())
         yield from _missing(status["missing"], status["coming"])
@@ -186,9 +186,9 @@ def _replicas(logs: Sequence[StatusDocument]) -> Iterator[str]:
         under_replicated = sum(log["head_seq"] > max(log["kept_by_two"], log["receipt_seq"]) for log in money)
         more = "" if under_replicated == 0 else f"; not yet on a second one: {_count(under_replicated, 'log')}"
         yield f"copies on disk at {' and '.join(truncate(name, _NAME_CHARS) for name in holders[:2])}{more}"
-    acknowledged = sum(log["receipt_seq"] + 1 for log in money)
-    if acknowledged:
-        yield f"settled: {acknowledged:,} of {sum(log['head_seq'] + 1 for log in money):,} own money entries have a receipt"
+    settled = sum(log["receipt_seq"] + 1 for log in money)
+    if settled:
+        yield f"settled: {settled:,} of {sum(log['head_seq'] + 1 for log in money):,} own money entries have a receipt"
 
 
 def truncate(text: str, chars: int) -> str:

@@ -1,4 +1,4 @@
-"""The signer remembers: no caller, thread, copy or second process gets two entries at one seq out of one key."""
+"""No caller, thread, copy or child process can make a key sign two entries with one seq."""
 
 from __future__ import annotations
 
@@ -157,7 +157,7 @@ def test_same_entry_is_not_signed_twice_either(caller: Caller) -> None:
         caller.ask(log_id, 1, entry_id(caller.logs[log_id][0]), b"a sale")
 
 
-def test_seq_further_on_is_refused_and_leaves_no_hole(caller: Caller) -> None:
+def test_skipped_seq_is_refused_and_leaves_no_gap(caller: Caller) -> None:
     log_id = caller.open()
     with pytest.raises(signing.SeqSkipped):
         caller.ask(log_id, 2, entry_id(caller.logs[log_id][0]))
@@ -232,7 +232,7 @@ def test_seq_whose_signing_failed_is_spent_because_a_signature_may_have_been_mad
 
 
 @pytest.mark.parametrize("answer", [b"", bytes(SIGNATURE_BYTES - 1), bytes(SIGNATURE_BYTES + 1)], ids=len)
-def test_answer_that_is_no_signature_is_not_passed_on(caller: Caller, key: WatchedKey, answer: bytes) -> None:
+def test_malformed_signature_is_rejected(caller: Caller, key: WatchedKey, answer: bytes) -> None:
     log_id = caller.open()
     key.answer = answer
     with pytest.raises(KeyFailed, match="nothing was signed"):
@@ -268,7 +268,7 @@ def test_no_entry_is_signed_as_something_else(caller: Caller, key: WatchedKey, d
     assert key.signed == []
 
 
-def test_no_domain_is_the_beginning_of_another() -> None:
+def test_no_domain_is_a_prefix_of_another() -> None:
     domains = [SIGNATURE_DOMAIN, *(domain.value for domain in signing.Domain)]
     pairs = [(one, other) for one in domains for other in domains if one is not other]
     assert len(set(domains)) == len(domains) and not any(other.startswith(one) for one, other in pairs)

@@ -1,4 +1,4 @@
-"""The network of a device over streams in memory: who is let in, who is turned away, and that nobody is blamed."""
+"""Peer admission over in-memory streams."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ async def _run(
             await network.run()
 
 
-async def test_peer_for_whom_there_is_no_room_is_told_so_blamed_for_nothing_and_let_in_when_there_is(
+async def test_peer_over_the_link_limit_is_rejected_without_a_ban_and_admitted_later(
     tmp_path: Path, mock_clock
 ) -> None:
     venue, room = Venue(), Room()

@@ -1,4 +1,4 @@
-"""Links: real TLS 1.3 handshakes over loopback, and each stranger who is kept out."""
+"""Mutual TLS 1.3 handshakes over loopback, including rejected peers."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def test_two_devices_of_a_venue_know_each_other_after_the_handshake(bar_a:
         await trio.aclose_forcefully(tls)
 
 
-async def test_look_whether_the_port_answers_is_told_from_a_handshake_that_broke(bar_a: Identity) -> None:
+async def test_port_check_is_distinguished_from_a_failed_handshake(bar_a: Identity) -> None:
     async with _listening(bar_a) as (port, outcomes):
         for said, expected in ((b"", SilentDisconnect), (b"\x16\x03\x01", HandshakeRefused)):
             stream = await trio.open_tcp_stream("127.0.0.1", port)
@@ -213,9 +213,7 @@ def test_one_read_takes_every_record_that_has_arrived(bar_a: Identity, bar_b: Id
 
 
 @pytest.mark.parametrize("end", ["closed", "broken off", "forged"])
-def test_what_came_before_the_end_of_a_link_is_read_and_then_the_end(
-    bar_a: Identity, bar_b: Identity, end: str
-) -> None:
+def test_buffered_data_is_read_before_eof(bar_a: Identity, bar_b: Identity, end: str) -> None:
     server, client, wire = _joined(bar_a, bar_b)
     if end == "closed":
         with contextlib.suppress(ssl.SSLWantReadError):

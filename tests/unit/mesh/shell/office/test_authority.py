@@ -1,4 +1,4 @@
-"""Enrolment by the commands themselves: keys never move, nothing is overwritten, and who may not is refused."""
+"""Enrolment through the command line: private keys stay local, nothing is overwritten, bad requests fail."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def _sign(office: Office, request: Path, out: Path, name: str = "Bar A") -> tupl
 
 
 @pytest.mark.proves("S2.6")
-def test_enrolled_reader_holds_venue_document_and_every_device_before_doors(office: Office) -> None:
+def test_enrolled_reader_has_the_configuration_and_all_certificates(office: Office) -> None:
     bar_a = office.enrol("Bar A", "reader")
     bar_b = office.enrol("Bar B", "reader", "till")
     document, names = trio.run(_known_to, bar_b)
@@ -114,7 +114,7 @@ def test_enrolled_reader_holds_venue_document_and_every_device_before_doors(offi
     assert trio.run(_known_to, bar_a) == (document, ["Bar A", "manager"])
 
 
-def test_reader_enrolled_earlier_learns_of_later_ones_from_a_starter_loaded_twice(office: Office) -> None:
+def test_bootstrap_import_adds_later_devices_idempotently(office: Office) -> None:
     bar_a = office.enrol("Bar A", "reader")
     office.enrol("Bar B", "reader")
     office.done("venue", "edit", "--venue", office.venue, "--per-tap-cap", "20", "--add-zone", "east")
@@ -198,7 +198,7 @@ def test_keys_are_enrolled_once(office: Office) -> None:
     assert "enrolled with a key of this request" in office.refused(2, *again)
 
 
-def test_answer_that_was_lost_is_written_again_for_the_same_certificate(office: Office) -> None:
+def test_lost_response_is_reissued_for_the_same_certificate(office: Office) -> None:
     request, out = _request(office), office.directory / "answer"
     office.done(*_sign(office, request, out))
     again = office.directory / "again"
@@ -219,7 +219,7 @@ def test_enrolment_that_was_refused_for_its_name_can_go_on_under_the_same_direct
 
 
 @pytest.mark.proves("M7")
-def test_answer_for_another_device_is_refused(office: Office) -> None:
+def test_response_for_another_device_is_refused(office: Office) -> None:
     request, out = _request(office), office.directory / "answer"
     office.done(*_sign(office, request, out))
     other = office.directory / "other"
@@ -228,7 +228,7 @@ def test_answer_for_another_device_is_refused(office: Office) -> None:
     assert not (other / "device.pem").exists()
 
 
-def test_answer_cut_off_anywhere_is_refused_and_leaves_the_device_able_to_accept_the_whole_one(office: Office) -> None:
+def test_truncated_response_is_refused_and_can_be_retried(office: Office) -> None:
     request, out = _request(office), office.directory / "answer"
     office.done(*_sign(office, request, out))
     whole, cut = out.read_bytes(), office.directory / "cut"
@@ -247,7 +247,7 @@ def test_device_whose_power_failed_between_two_files_accepts_the_answer_again(of
 
 
 @pytest.mark.proves("M7")
-def test_starter_of_a_foreign_venue_is_refused_whole(office: Office, tmp_path: Path) -> None:
+def test_bootstrap_bundle_of_another_venue_is_refused(office: Office, tmp_path: Path) -> None:
     (tmp_path / "foreign").mkdir()
     foreign = Office(tmp_path / "foreign")
     foreign.done("venue", "init", foreign.venue, "--name", "Riverside", "--zone", "north", "--per-tap-cap", "50")
@@ -257,7 +257,7 @@ def test_starter_of_a_foreign_venue_is_refused_whole(office: Office, tmp_path: P
 
 
 @pytest.mark.proves("M7")
-def test_starter_with_any_damaged_run_stores_nothing(office: Office) -> None:
+def test_bootstrap_bundle_with_a_damaged_batch_stores_nothing(office: Office) -> None:
     bar_a = load_identity(office.enrol("Bar A", "reader"))
     office.enrol("Bar B", "reader")
     runs = list(export_bootstrap(load_identity(office.venue / "manager")))
@@ -300,14 +300,14 @@ def test_no_command_overwrites(office: Office) -> None:
         ("--name", "x" * 65),
     ],
 )
-def test_event_that_cannot_be_meant_leaves_nothing_behind(tmp_path: Path, options: tuple[str, str]) -> None:
+def test_invalid_event_leaves_no_files(tmp_path: Path, options: tuple[str, str]) -> None:
     given = {"--name": "Riverside", "--per-tap-cap": "50", "--zone": "north", options[0]: options[1]}
     arguments = [item for pair in given.items() for item in pair]
     Office(tmp_path).refused(2, "venue", "init", tmp_path / "event", *arguments)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_cap_of_nothing_is_refused_by_the_name_of_its_option(office: Office) -> None:
+def test_zero_cap_error_names_its_option(office: Office) -> None:
     for command in (("edit", "--venue", office.venue), ("init", office.directory / "x", "--name", "X", "--zone", "x")):
         assert "--per-tap-cap 0.00 would let no tap" in office.refused(2, "venue", *command, "--per-tap-cap", "0.00")
 
@@ -344,7 +344,7 @@ def test_every_kind_of_error_has_its_exit_code() -> None:
     assert [exit_code(error) for error in errors] == [2, 3, 4, 1]
 
 
-def test_version_is_told() -> None:
+def test_version_is_printed() -> None:
     result = CliRunner().invoke(main, ["--version"])
     assert result.exit_code == 0
     assert result.output.startswith("tapmesh, version ")
@@ -392,7 +392,7 @@ def test_name_means_the_device_that_has_it_now_and_a_fingerprint_the_one_that_ha
 
 
 @pytest.mark.proves("B6")
-def test_answer_that_is_written_again_is_for_the_device_that_has_the_name_now(office: Office) -> None:
+def test_reissued_response_is_for_the_active_device(office: Office) -> None:
     office.enrol("Bar A", "reader")
     office.done("venue", "retire", "Bar A", "--venue", office.venue)
     request = _request(office)
@@ -437,7 +437,7 @@ def test_event_that_is_older_than_small_wristbands_is_given_their_key_once(tmp_p
     assert trio.run(edit_document, venue, ConfigEdit()).card_mac_key == key
 
 
-async def test_event_goes_by_new_rules_of_money_once_every_reader_has_said_that_it_knows_them(tmp_path: Path) -> None:
+async def test_rules_are_upgraded_once_every_reader_supports_them(tmp_path: Path) -> None:
     fields = ConfigFields("Old", "EUR", 2, ("north",), 5000, b"2024", bytes(16))
     venue = tmp_path / "event"
     venue.mkdir()
@@ -452,5 +452,5 @@ async def test_event_goes_by_new_rules_of_money_once_every_reader_has_said_that_
         office.post(BatchImported(parse_genesis(said.run.entries[0], bar.root), said.run))
     await upgrade_rules(venue)
     assert (await edit_document(venue, ConfigEdit())).rules == RULES_LATEST
-    with pytest.raises(HasRules, match="counts by these rules already"):
+    with pytest.raises(HasRules, match="uses these rules already"):
         await upgrade_rules(venue)

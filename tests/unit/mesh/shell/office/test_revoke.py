@@ -1,4 +1,4 @@
-"""The office revokes: what it signs, what survives a command that was broken off, and what it says about money."""
+"""Revocation: cutoffs, recovery from interrupted commands, and the reported effect on money."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def refused(words: str) -> pytest.RaisesGroup[BadCutoffPosition]:
 
 
 @pytest.mark.proves("M7")
-async def test_default_cut_is_everything_that_the_office_holds_and_changes_no_money(office: Office) -> None:
+async def test_default_cutoff_covers_all_stored_entries_and_changes_no_balance(office: Office) -> None:
     outcome = await office.revoke()
     log = office.bar_log
     assert outcome.statement.cut == {log.log_id: Position(2, log.ids[2])}
@@ -98,7 +98,7 @@ async def test_default_cut_is_everything_that_the_office_holds_and_changes_no_mo
 
 
 @pytest.mark.proves("M7")
-async def test_later_statement_raises_the_cut_and_says_what_counts_again(office: Office) -> None:
+async def test_raising_the_cutoff_reports_reinstated_taps(office: Office) -> None:
     first = await office.revoke(CutoffPreset.NONE)
     assert [fact.amount_minor for fact in first.invalidated] == [650, 700]
     second = await office.revoke([office.place(1)])
@@ -151,7 +151,7 @@ async def test_fork_stays_outside_the_default_cut_unless_a_branch_is_named(offic
     assert named.statement.cut == {log.log_id: Position(2, branch.ids[2])}
 
 
-async def test_places_that_a_later_statement_does_not_name_stay(office: Office) -> None:
+async def test_later_statement_keeps_unnamed_positions(office: Office) -> None:
     second = LogWriter(office.bar, number=1)
     second.append(Kind.ABORT, b"")
     office.hold(second)
@@ -163,7 +163,7 @@ async def test_places_that_a_later_statement_does_not_name_stay(office: Office) 
     }
 
 
-async def test_place_that_is_nowhere_is_refused_unless_it_is_named_in_full(office: Office) -> None:
+async def test_unknown_position_needs_complete_ids(office: Office) -> None:
     for place in (
         CutoffPosition("abcdef", 1),
         office.place(9),

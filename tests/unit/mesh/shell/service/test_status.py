@@ -1,4 +1,4 @@
-"""Where a device stands, as its program answers: over its socket, from its files, and in words."""
+"""Device status over the socket, from files and as text."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def as_any(document: dict[str, Json]) -> dict[str, Any]:
 
 
 @pytest.mark.proves("B4")
-async def test_money_is_on_one_device_only_until_another_one_has_it_on_its_disk_for_good(tmp_path: Path) -> None:
+async def test_money_is_at_risk_until_durably_replicated(tmp_path: Path) -> None:
     venue = Venue()
     bar, other = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     with trio.fail_after(PATIENCE_S):
@@ -98,7 +98,7 @@ async def test_money_is_on_one_device_only_until_another_one_has_it_on_its_disk_
 
 
 @pytest.mark.proves("B4")
-async def test_receipt_makes_money_safe_that_no_peer_keeps(tmp_path: Path) -> None:
+async def test_acknowledged_money_is_safe_without_a_replica(tmp_path: Path) -> None:
     venue = Venue()
     bar, settlement = venue.device("bar A", Role.READER), venue.device("settlement", Role.SETTLEMENT)
     async with open_device(bar.write_directory(tmp_path / "a"), zone="north") as device:
@@ -143,7 +143,7 @@ async def test_answer_is_the_same_while_the_program_is_stopped(tmp_path: Path, f
     assert [bar["device"] for bar in stopped["open"]["named"]] == [bar["device"] for bar in running["open"]["named"]]
 
 
-async def test_device_that_starts_again_does_not_take_for_kept_what_nobody_said_again(tmp_path: Path) -> None:
+async def test_replicas_are_not_counted_after_a_restart_until_confirmed(tmp_path: Path) -> None:
     venue = Venue()
     bar, other = venue.device("bar A", Role.READER), venue.device("bar B", Role.READER)
     own, theirs = bar.write_directory(tmp_path / "a"), other.write_directory(tmp_path / "b")
@@ -177,7 +177,7 @@ async def asked(directory: Path) -> dict[str, Any]:
     return await trio.to_thread.run_sync(ask, directory)
 
 
-async def test_program_answers_whoever_asks_and_only_its_own_user(tmp_path: Path) -> None:
+async def test_socket_serves_only_its_owner(tmp_path: Path) -> None:
     async with serve_status(tmp_path, hello):
         assert stat.S_IMODE((tmp_path / SOCKET_FILE).stat().st_mode) == 0o600
         assert await asked(tmp_path) == await hello()
@@ -203,7 +203,7 @@ async def test_file_that_is_no_socket_is_left_alone_and_nothing_is_answered(tmp_
     assert (tmp_path / SOCKET_FILE).read_text() == "mine"
 
 
-async def test_directory_whose_path_is_longer_than_an_address_is_asked_all_the_same(tmp_path: Path) -> None:
+async def test_socket_works_with_an_overlong_path(tmp_path: Path) -> None:
     deep = tmp_path.joinpath(*["a directory with a long name"] * 6)
     deep.mkdir(parents=True)
     assert len(os.fsencode(deep)) > 150
@@ -214,7 +214,7 @@ async def test_directory_whose_path_is_longer_than_an_address_is_asked_all_the_s
 @pytest.mark.parametrize(
     "said", [b"GET / HTTP/1.1\r\n", b"x" * STATUS_REQUEST_BYTES_MAX * 2, b"status", b"\n"], ids=repr
 )
-async def test_anything_but_the_question_is_answered_by_hanging_up(tmp_path: Path, said: bytes) -> None:
+async def test_invalid_request_closes_the_connection(tmp_path: Path, said: bytes) -> None:
     async with serve_status(tmp_path, hello):
         with trio.fail_after(PATIENCE_S):
             stream = await trio.open_unix_socket(str(tmp_path / SOCKET_FILE))
@@ -226,7 +226,7 @@ async def test_anything_but_the_question_is_answered_by_hanging_up(tmp_path: Pat
         assert await asked(tmp_path) == await hello()
 
 
-async def test_client_that_reads_nothing_is_let_go_and_holds_up_nobody(
+async def test_stalled_client_is_dropped_without_blocking_others(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     async def much() -> dict[str, Json]:
@@ -250,13 +250,13 @@ async def test_client_that_reads_nothing_is_let_go_and_holds_up_nobody(
         await quick.aclose()
 
 
-async def test_more_clients_than_are_served_are_let_go_and_the_others_stay(tmp_path: Path) -> None:
+async def test_excess_clients_are_dropped(tmp_path: Path) -> None:
     async with serve_status(tmp_path, hello):
         streams = [await trio.open_unix_socket(str(tmp_path / SOCKET_FILE)) for _ in range(STATUS_CLIENTS_MAX)]
         for stream in streams:
             await stream.send_all(b"status\n")
             assert (await stream.receive_some()).endswith(b"\n")
-        with pytest.raises(NoStatusResponse, match="as many others are asking"):
+        with pytest.raises(NoStatusResponse, match="too many status clients"):
             await asked(tmp_path)
         await streams[0].aclose()
         await trio.testing.wait_all_tasks_blocked()
@@ -265,7 +265,7 @@ async def test_more_clients_than_are_served_are_let_go_and_the_others_stay(tmp_p
             await stream.aclose()
 
 
-async def test_questions_in_a_hurry_cost_one_answer(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
+async def test_rapid_requests_share_a_cached_response(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
     made = list[None]()
 
     async def count() -> dict[str, Json]:
@@ -331,7 +331,7 @@ NIGHT: Final[dict[str, Any]] = {
 }
 
 
-def test_what_readers_left_open_is_told_with_what_to_do() -> None:
+def test_unfinished_taps_are_reported_with_advice() -> None:
     one = {"device": "The bar behind the stage", "operation": "top_up", "amount": "EUR 20.00", "wristband": "3f9a-77c2"}
     lines = format_status({**NIGHT, "stopped": {"readers": 2, "unfinished": 7, "named": [one] * 7}})
     told = [line for line in lines if "wristband" in line]
@@ -356,7 +356,7 @@ def test_bars_that_did_not_close_are_named_with_when_they_were_last_heard_of() -
     ]
 
 
-def test_people_are_told_in_lines_that_fit_a_terminal() -> None:
+def test_text_fits_a_terminal() -> None:
     assert format_status(NIGHT) == [
         "Bar A (reader), zone north",
         "holds 12,340 entries of 31 logs (3.1 MB on disk)",
@@ -381,7 +381,7 @@ def shown(*arguments: str | Path) -> tuple[int, str]:
     return done.exit_code, " ".join(done.output.split())
 
 
-def test_device_that_no_program_runs_with_is_read_from_its_files(tmp_path: Path) -> None:
+def test_stopped_device_is_read_from_its_files(tmp_path: Path) -> None:
     venue = Venue()
     bar = venue.device("bar A", Role.READER)
     directory = bar.write_directory(tmp_path / "a")
@@ -401,14 +401,14 @@ def test_device_that_no_program_runs_with_is_read_from_its_files(tmp_path: Path)
     assert sorted((path.name, path.read_bytes()) for path in directory.glob("*.db")) == before
 
 
-def test_what_is_no_device_is_named(tmp_path: Path) -> None:
+def test_directory_without_a_device_is_reported(tmp_path: Path) -> None:
     assert shown()[0] == 2
     for directory, words in ((tmp_path / "nowhere", "there is no directory"), (tmp_path, "no enrolled device in")):
         code, text = shown(directory)
         assert (code, words in text) == (2, True)
 
 
-async def test_device_that_is_open_in_a_program_that_cannot_be_asked_is_not_said_to_be_unused(tmp_path: Path) -> None:
+async def test_locked_device_without_a_socket_is_not_reported_as_stopped(tmp_path: Path) -> None:
     directory = Venue().device("bar A", Role.READER).write_directory(tmp_path / "a")
     async with open_device(directory, zone="north"):
         code, text = await trio.to_thread.run_sync(partial(shown, directory))

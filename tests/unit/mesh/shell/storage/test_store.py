@@ -1,4 +1,4 @@
-"""Runs on disk: what was stored comes back byte for byte, from any place on, also after the process is gone."""
+"""Stored batches are read back byte for byte, from any position and after reopening."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_entries_at_one_seq_are_found_in_every_branch(store: BatchStore) -> None
 
 
 @given(lengths=st.lists(st.integers(1, 9), min_size=1, max_size=8), data=st.data())
-def test_however_runs_arrived_they_are_served_the_same(
+def test_served_entries_do_not_depend_on_batching(
     lengths: list[int], data: st.DataObject, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     store = BatchStore(tmp_path_factory.mktemp("store") / "replica.db", Durability.PROCESS)
@@ -110,7 +110,7 @@ def test_however_runs_arrived_they_are_served_the_same(
     store.close()
 
 
-def test_no_piece_is_larger_than_a_run_may_be(store: BatchStore) -> None:
+def test_served_chunks_respect_batch_limits(store: BatchStore) -> None:
     log = written(40, body=bytes(20_000))
     keep(store, log, 0, log.head_seq)
     piece = store.read_batch(log.log_id, Segment(0, 0, log.head_seq))
@@ -120,7 +120,7 @@ def test_no_piece_is_larger_than_a_run_may_be(store: BatchStore) -> None:
     assert pieces(store, log, Segment(0, 0, log.head_seq)) == log.entries
 
 
-def test_many_small_runs_are_served_as_few(store: BatchStore) -> None:
+def test_small_batches_are_merged_when_served(store: BatchStore) -> None:
     log = written(BATCH_ENTRIES_MAX + 100, body=b"")
     keep(store, log, 0, log.head_seq, length=1)
     piece = store.read_batch(log.log_id, Segment(0, 0, log.head_seq))
@@ -128,7 +128,7 @@ def test_many_small_runs_are_served_as_few(store: BatchStore) -> None:
     assert piece.count == BATCH_ENTRIES_MAX
 
 
-def test_what_is_not_held_is_no_piece_and_a_hole_is_damage(store: BatchStore) -> None:
+def test_absent_range_yields_nothing_and_a_gap_is_damage(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
     assert store.read_batch(LOG.log_id, Segment(0, 10, 12)) is None
     assert store.read_batch(LOG.log_id, Segment(7, 0, 3)) is None
@@ -141,7 +141,7 @@ def test_log_that_is_not_there_is_the_callers_mistake(store: BatchStore) -> None
         store.read_batch(bytes(16), Segment(0, 0, 0))
 
 
-def test_first_known_place_of_a_locator_is_found_and_strangers_are_passed_over(store: BatchStore) -> None:
+def test_locate_returns_the_first_known_position(store: BatchStore) -> None:
     keep(store, LOG, 0, LOG.head_seq)
     segments = [Segment(0, 0, LOG.head_seq)]
     at_nine, genesis = Position(9, LOG.ids[9]), Position(0, LOG.ids[0])
@@ -153,7 +153,7 @@ def test_first_known_place_of_a_locator_is_found_and_strangers_are_passed_over(s
     assert store.locate(LOG.log_id, [Segment(7, 0, 99)], [at_nine]) is None
 
 
-def test_island_that_is_joined_is_read_as_one_chain(store: BatchStore) -> None:
+def test_merged_detached_segment_is_read_as_one_chain(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
     keep(store, LOG, 10, 19, branch=1)
     (log,) = store.logs()
@@ -168,7 +168,7 @@ def test_island_that_is_joined_is_read_as_one_chain(store: BatchStore) -> None:
     assert store.read_entries(LOG.log_id, Segment(0, 0, 19)) == LOG.entries[:20]
 
 
-def test_island_that_turned_out_to_be_a_fork_hangs_from_its_parent(store: BatchStore) -> None:
+def test_detached_segment_can_be_attached_as_a_fork(store: BatchStore) -> None:
     branch = LOG.fork(6)
     branch.append(KIND, b"other")
     keep(store, LOG, 0, 9)
@@ -228,7 +228,7 @@ def reopened(path: Path) -> Frontier:
 
 @given(order=st.permutations([(0, 0, 4), (0, 5, 9), (0, 10, 19), (1, 11, 14), (1, 15, 18), (0, 25, 29), (2, 0, 11)]))
 @settings(max_examples=25)
-def test_frontier_is_the_same_after_reopening_with_forks_and_islands(
+def test_frontier_with_forks_and_detached_segments_survives_reopening(
     order: list[tuple[int, int, int]], tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     log, other = written(30), written(12, number=1)
@@ -322,7 +322,7 @@ def test_damaged_file_is_named_by_the_check(tmp_path: Path) -> None:
     store.close()
 
 
-def test_every_file_carries_our_name(tmp_path: Path) -> None:
+def test_every_file_has_the_application_id(tmp_path: Path) -> None:
     BatchStore(tmp_path / "own.db", Durability.POWER_CUT).close()
     database = sqlite3.connect(tmp_path / "own.db")
     assert database.execute("PRAGMA application_id").fetchone() == (APPLICATION_ID,)
@@ -346,13 +346,13 @@ def test_refused_request_leaves_nothing_of_its_transaction(store: BatchStore) ->
     assert store.intents() == [(b"tap", b"body")]
 
 
-def test_run_that_would_be_stored_twice_is_a_failure_of_storage(store: BatchStore) -> None:
+def test_duplicate_batch_is_a_storage_error(store: BatchStore) -> None:
     keep(store, LOG, 0, 9)
     with pytest.raises(StorageError), store.transaction():
         store.append_batch(validate_batch(LOG.log_id, LOG.entries[:5]), 0, verified=False)
 
 
-def test_run_and_intent_become_durable_together_or_not_at_all(tmp_path: Path) -> None:
+def test_batch_and_intent_commit_atomically(tmp_path: Path) -> None:
     path = tmp_path / "own.db"
     store = BatchStore(path, Durability.POWER_CUT)
     keep(store, LOG, 0, 4)
@@ -385,7 +385,7 @@ def test_intent_is_replaced_and_evidence_is_kept_once(store: BatchStore) -> None
     assert store.intents() == []
 
 
-def test_write_that_fails_at_a_read_of_its_transaction_is_the_last_one(store: BatchStore) -> None:
+def test_insert_that_fails_during_a_read_blocks_further_writes(store: BatchStore) -> None:
     keep(store, LOG, 0, 4)
 
     def held_already() -> None:

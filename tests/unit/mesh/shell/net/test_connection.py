@@ -1,4 +1,4 @@
-"""What comes over a connection ends that connection; what is wrong with our own disk ends the program."""
+"""Connection errors are contained, while storage errors and cancellation propagate."""
 
 from __future__ import annotations
 
@@ -19,9 +19,7 @@ from mesh.shell.net.connection import ConnectionGuard
         (ExceptionGroup("", [trio.BrokenResourceError(), ExceptionGroup("", [KeyError("x")])]), ["KeyError('x')"]),
     ],
 )
-def test_error_ends_its_connection_alone_and_is_told_in_a_line_unless_it_is_everyday(
-    error: Exception, told: list[str]
-) -> None:
+def test_error_is_suppressed_and_reported_unless_it_is_a_disconnect(error: Exception, told: list[str]) -> None:
     lines: list[str] = []
     with ConnectionGuard(lines.append):
         raise error
@@ -29,7 +27,7 @@ def test_error_ends_its_connection_alone_and_is_told_in_a_line_unless_it_is_ever
     assert all(part in line and "\n" not in line for part, line in zip(told, lines, strict=True))
 
 
-def test_failed_disk_comes_out_whatever_else_went_wrong() -> None:
+def test_storage_error_propagates_from_a_group() -> None:
     lines: list[str] = []
     with pytest.raises(ExceptionGroup) as raised, ConnectionGuard(lines.append):
         raise ExceptionGroup("", [ValueError("x"), StorageError("the disk failed")])
@@ -37,7 +35,7 @@ def test_failed_disk_comes_out_whatever_else_went_wrong() -> None:
     assert len(lines) == 1
 
 
-async def test_cancellation_comes_out() -> None:
+async def test_cancellation_propagates() -> None:
     with trio.CancelScope() as scope:
         scope.cancel()
         with ConnectionGuard():

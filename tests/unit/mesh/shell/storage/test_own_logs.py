@@ -1,4 +1,4 @@
-"""What was signed and never stored: its seq is spent, and the device goes on selling in a new log."""
+"""After a signed entry is rolled back, its seq is never reused and the device starts a new log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An office that was put back from an old copy: what the mesh tells it, and what it does not do before it was told."""
+"""An office restored from a backup recovers its registry from the mesh, and enrols nobody until then."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def event(tmp_path: Path) -> Event:
 
 
 @pytest.mark.proves("C4")
-async def test_office_put_back_revokes_what_was_enrolled_since_by_name_and_by_fingerprint(event: Event) -> None:
+async def test_restored_office_revokes_later_devices_by_name_and_fingerprint(event: Event) -> None:
     event.copy()
     bars = [await event.enrol(name) for name in ("Bar A", "Bar B")]
     with pytest.raises(NotIssued, match="venue publish"):
@@ -78,7 +78,7 @@ async def test_office_put_back_revokes_what_was_enrolled_since_by_name_and_by_fi
 
 
 @pytest.mark.proves("C4")
-async def test_office_put_back_gives_no_name_twice_and_no_code_to_a_device_that_runs(event: Event) -> None:
+async def test_restored_office_reissues_no_name_or_code(event: Event) -> None:
     event.copy()
     await event.enrol("Bar A")
     for refused in (partial(event.invite, "Bar A"), partial(event.invite, "Bar C")):
@@ -92,7 +92,7 @@ async def test_office_put_back_gives_no_name_twice_and_no_code_to_a_device_that_
 
 
 @pytest.mark.proves("C4")
-async def test_codes_printed_before_the_copy_are_void_once_the_office_is_known_to_have_gone_on(event: Event) -> None:
+async def test_recovery_voids_codes_issued_before_the_backup(event: Event) -> None:
     """A device may have joined with one of them and met nobody: then no other device can say that it was used."""
     event.invite("Bar A", "Bar B", venue=event.lost)
     event.copy()
@@ -127,7 +127,7 @@ async def test_statement_number_of_the_lost_office_is_not_signed_again(event: Ev
         assert device.trust.revocations.holding(bar.serial) == (unmet.statement,)
 
 
-async def test_name_that_two_learned_devices_have_is_not_guessed_at(event: Event) -> None:
+async def test_ambiguous_recovered_name_is_refused(event: Event) -> None:
     event.copy()
     first = await event.enrol("Bar A")
     retire(event.lost, "Bar A")
@@ -144,7 +144,7 @@ async def test_name_that_two_learned_devices_have_is_not_guessed_at(event: Event
     assert (await revoke(event.office, "Bar A", None)).device == second
 
 
-async def test_device_that_was_signed_for_twice_is_revoked_whole(event: Event) -> None:
+async def test_revocation_covers_duplicate_certificates(event: Event) -> None:
     """It had joined and met nobody; the office that was put back took it for new, and signed for the same keys."""
     event.copy()
     request = make_device(event.directory / "bar-a", "Bar A")
@@ -158,14 +158,14 @@ async def test_device_that_was_signed_for_twice_is_revoked_whole(event: Event) -
         await device.open_lane(Lane.CONTROL)
 
 
-def test_commands_of_an_office_put_back_say_what_is_unknown_and_the_way_out(tmp_path: Path) -> None:
+def test_restored_office_commands_explain_how_to_recover(tmp_path: Path) -> None:
     event = Event(tmp_path)
     trio.run(make_event, event.lost)
     event.copy()
     options = ("--role", Role.READER.value, "--venue", str(event.office), "--device", str(tmp_path / "bar-a"))
     refused = CliRunner().invoke(venue_command, ["enrol", "Bar A", *options])
     assert refused.exit_code == 2
-    assert "is not known here" in " ".join(refused.stderr.split())
+    assert "are unknown here" in " ".join(refused.stderr.split())
     for shown in ("show", "codes"):
         assert (
             "is not known here yet" in CliRunner().invoke(venue_command, [shown, "--venue", str(event.office)]).stdout

@@ -1,4 +1,4 @@
-"""A starter that is carried to a bar while it sells: taken at once, checked like a peer's, and passed on."""
+"""A running program verifies, stores and replicates a bootstrap bundle."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def hurry(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bootstrap_import, "_POLL_S", 0.01)
 
 
-async def test_bar_that_sells_learns_a_cap_and_a_revocation_from_a_file_and_keeps_them(tmp_path: Path) -> None:
+async def test_running_reader_imports_and_stores_a_cap_and_a_revocation(tmp_path: Path) -> None:
     event = await make_event(tmp_path / "event")
     bar, _ = await enrolled(event, "Bar A"), await enrolled(event, "Bar B")
     await edit_document(event, ConfigEdit(per_tap_cap_minor=3000))
@@ -74,15 +74,13 @@ async def test_file_of_another_event_or_with_a_damaged_entry_changes_nothing_at_
     async with selling(bar) as device:
         before = device.entries_held
         for data in (encode_bootstrap_bundle(await build_bootstrap(other)), damaged, b"no starter"):
-            with pytest.raises(BootstrapRejected, match="took nothing of it"):
+            with pytest.raises(BootstrapRejected, match="rejected the file"):
                 await trio.to_thread.run_sync(submit_bootstrap, bar, data)
         assert device.entries_held == before
         assert Role.READER in device.certificate.roles
 
 
-async def test_program_that_takes_no_files_is_named_and_finds_none_later(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_submission_times_out_and_removes_its_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bootstrap_import, "_RESPONSE_TIMEOUT_S", 0)
     with pytest.raises(BootstrapRejected, match="Stop it, load the file"):
         submit_bootstrap(tmp_path, b"")

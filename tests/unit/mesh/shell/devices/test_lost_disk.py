@@ -1,4 +1,4 @@
-"""What an operator reads about a lost disk: every kind of loss has its line, its amount, or says that it has none."""
+"""The report about a lost device lists every kind of loss with its amount."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_seals_of_a_revoked_device_come_with_a_warning() -> None:
     assert "a seal may also be from whoever has its disk" in text
 
 
-def test_without_a_bound_or_a_currency_that_is_said() -> None:
+def test_unknown_bound_and_currency_are_reported() -> None:
     text = told(bound=None, currency=None)
     assert "Nothing bounds its amount: the device could raise balances" in text
     assert "spent 800 minor units" in text

@@ -1,4 +1,4 @@
-"""A double spend that was proven once holds its card whatever becomes of replica.db."""
+"""Double spends are proven, and their wristbands stay blocked after the loss of replica.db."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def surfaced(device: Device) -> DoubleSpendDetected:
 
 
 @pytest.mark.proves("M4")
-async def test_card_stays_held_with_its_proof_after_the_replica_was_lost(tmp_path: Path) -> None:
+async def test_wristband_stays_blocked_after_the_replica_is_lost(tmp_path: Path) -> None:
     venue = Venue()
     till, bar_a, bar_c = (
         LogWriter(venue.device(name, role))
@@ -66,7 +66,7 @@ async def test_card_stays_held_with_its_proof_after_the_replica_was_lost(tmp_pat
         assert standing.status is WristbandStatus.HELD
 
 
-async def test_taps_of_a_proof_are_in_their_logs_again_for_everybody_after_the_replica_was_lost(tmp_path: Path) -> None:
+async def test_taps_of_a_proof_are_restored_to_their_logs_after_the_replica_is_lost(tmp_path: Path) -> None:
     """The bars that signed them may be gone by then: nobody else would ever hear of the double spend."""
     venue = Venue()
     till, bar_a, bar_c = (

@@ -1,4 +1,4 @@
-"""One link, over a stream in memory that breaks when it is told to."""
+"""A link over an in-memory stream that fails on demand."""
 
 from __future__ import annotations
 

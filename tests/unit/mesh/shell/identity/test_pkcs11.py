@@ -1,4 +1,4 @@
-"""Keys in tokens, as far as no token is needed: addresses, the last try of a PIN, and what errors tell people."""
+"""PKCS #11 logic that needs no token: URIs, PIN lockout protection and error messages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nacl.signing import SigningKey, VerifyKey
 from pkcs11 import TokenFlag
-from pkcs11 import exceptions as said
+from pkcs11 import exceptions as errors
 from pkcs11.types import SignMixin
 
 from mesh.core.kinds import Role
@@ -40,11 +40,11 @@ FILES = TEXT.map(lambda name: Path("/") / name.replace("/", "_").replace(".", "_
         pin_source=st.none() | FILES,
     )
 )
-def test_address_reads_as_it_was_written(uri: TokenUri) -> None:
+def test_uri_round_trips(uri: TokenUri) -> None:
     assert parse_token_uri(str(uri)) == uri
 
 
-def test_address_as_people_type_it_is_understood() -> None:
+def test_handwritten_uri_is_parsed() -> None:
     uri = parse_token_uri(f"PKCS11:token=bar%20a;type=private?{MODULE}&pin-source=file:///etc/tapmesh/pin")
     assert uri == URI and uri.display_name == "the token 'bar a'"
 
@@ -68,17 +68,17 @@ def test_address_as_people_type_it_is_understood() -> None:
         (f"pkcs11:token=a b?{MODULE}", "%XX"),
         (f"pkcs11:token=%FF?{MODULE}", "UTF-8"),
         (f"pkcs11:token=%0A?{MODULE}", "cannot be shown"),
-        (f"pkcs11:token=a?{MODULE}&pin-value=1234", "does not belong into a URI"),
+        (f"pkcs11:token=a?{MODULE}&pin-value=1234", "does not belong in a URI"),
     ],
 )
-def test_address_that_is_unclear_is_refused(text: str, complaint: str) -> None:
+def test_invalid_uri_is_refused(text: str, complaint: str) -> None:
     with pytest.raises(BadTokenUri, match=complaint) as refused:
         parse_token_uri(text)
     assert "1234" not in str(refused.value)
 
 
 @pytest.mark.parametrize("flag", [TokenFlag.USER_PIN_FINAL_TRY, TokenFlag.USER_PIN_LOCKED])
-def test_last_try_of_a_pin_is_left_to_people_however_often_a_program_restarts(flag: TokenFlag) -> None:
+def test_final_pin_attempt_is_never_used(flag: TokenFlag) -> None:
     with pytest.raises(pkcs11.TokenLocked, match="Nothing was signed"):
         pkcs11.require_pin_may_be_tried(URI, TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW | flag)
 
@@ -90,19 +90,19 @@ def test_pin_is_tried_after_a_wrong_one_while_several_tries_are_left() -> None:
 @pytest.mark.parametrize(
     ("error", "kind", "advice"),
     [
-        (said.PinLocked(), pkcs11.TokenLocked, "unlock"),
-        (said.PinIncorrect(), pkcs11.PinRefused, "/etc/tapmesh/pin"),
-        (said.PinLenRange(), pkcs11.PinRefused, "locks itself"),
-        (said.DeviceRemoved(), pkcs11.TokenUnavailable, "Put the token in"),
-        (said.TokenNotPresent(), pkcs11.TokenUnavailable, "Put the token in"),
-        (said.SessionHandleInvalid(), pkcs11.TokenUnavailable, "Put the token in"),
-        (said.UserNotLoggedIn(), pkcs11.TokenUnavailable, "logged out"),
-        (said.DeviceMemory(), pkcs11.TokenUnavailable, "DeviceMemory"),
-        (said.PKCS11Error("OS exception while loading"), pkcs11.TokenUnavailable, "libsofthsm2.so"),
+        (errors.PinLocked(), pkcs11.TokenLocked, "unlock"),
+        (errors.PinIncorrect(), pkcs11.PinRefused, "/etc/tapmesh/pin"),
+        (errors.PinLenRange(), pkcs11.PinRefused, "locks itself"),
+        (errors.DeviceRemoved(), pkcs11.TokenUnavailable, "Insert the token"),
+        (errors.TokenNotPresent(), pkcs11.TokenUnavailable, "Insert the token"),
+        (errors.SessionHandleInvalid(), pkcs11.TokenUnavailable, "Insert the token"),
+        (errors.UserNotLoggedIn(), pkcs11.TokenUnavailable, "logged out"),
+        (errors.DeviceMemory(), pkcs11.TokenUnavailable, "DeviceMemory"),
+        (errors.PKCS11Error("OS exception while loading"), pkcs11.TokenUnavailable, "libsofthsm2.so"),
     ],
 )
-def test_what_a_token_says_becomes_what_to_do(
-    error: said.PKCS11Error, kind: type[pkcs11.TokenUnavailable], advice: str
+def test_token_errors_are_translated_into_advice(
+    error: errors.PKCS11Error, kind: type[pkcs11.TokenUnavailable], advice: str
 ) -> None:
     explained = pkcs11._translate_error(URI, error)
     assert type(explained) is kind
@@ -141,7 +141,7 @@ def test_answer_of_another_length_is_a_wrong_signature(signature: bytes) -> None
             key.sign(b"a sale")
 
 
-def test_token_whose_public_key_is_another_ones_is_found_out_when_it_is_opened() -> None:
+def test_mismatched_public_key_is_detected_on_opening() -> None:
     with pytest.raises(pkcs11.WrongSignature):
         pkcs11.TokenKey(URI, FaultyToken(right=9), bytes(SigningKey(bytes([1]) * 32).verify_key))
 
@@ -164,7 +164,7 @@ def test_device_that_names_a_file_and_a_token_is_not_guessed(tmp_path: Path) -> 
         load_identity(bar.directory)
 
 
-def test_address_that_others_could_have_changed_is_not_followed(tmp_path: Path) -> None:
+def test_uri_file_writable_by_others_is_refused(tmp_path: Path) -> None:
     """It names a library that would run as this device."""
     bar = enrol(create_authority(tmp_path / "authority", "Riverside"), tmp_path / "bar", "Bar", Role.READER)
     (bar.directory / "log.key").unlink()
