@@ -156,8 +156,8 @@ def _build_clone_threat(
     if effective_cap is None:
         example_loss = plan.currency.format(threat.exposure_minor(plan.readers))
         raise BadPlan(
-            "No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap "
-            f"{EXAMPLE_CAP} {threat.wristbands} copied wristbands could cost up to {example_loss}. --venue takes the "
+            "No limit bounds what a cloned wristband can spend. Set the per-tap cap: with --per-tap-cap "
+            f"{EXAMPLE_CAP} {threat.wristbands} cloned wristbands could cost up to {example_loss}. --venue takes the "
             "limits of an event"
         )
     return threat

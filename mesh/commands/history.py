@@ -87,7 +87,7 @@ def history_lines(history: LostDeviceHistory) -> list[str]:
 
 
 def _log_line(log: RecoveredLog, money: Callable[[int], str]) -> str:
-    lane = "of a lane nobody knows" if log.lane is None else log.lane.name.lower()
+    lane = "(unknown lane)" if log.lane is None else log.lane.name.lower()
     text = f"log {log.log_id.hex()} {lane}: {log.entries} of {log.known_entries} known entries"
     if log.first_time_ms is not None and log.last_time_ms is not None:
         first, last = (format_time(ms, "%Y-%m-%d %H:%M UTC") for ms in (log.first_time_ms, log.last_time_ms))
@@ -123,7 +123,7 @@ def _inferred_tap_lines(title: str, witnessed_gaps: Sequence[WitnessedGap], hist
 
 def _gap_text(witnessed: WitnessedGap, money: Callable[[int], str]) -> str:
     if witnessed.gap.spent_minor is None or witnessed.gap.credited_minor is None:
-        return "UNKNOWN AMOUNT, its records do not lie on one line"
+        return "UNKNOWN AMOUNT, its records do not form one chain"
     parts = [("spent", witnessed.gap.spent_minor), ("credited", witnessed.gap.credited_minor)]
     return ", ".join(f"{what} {money(minor)}" for what, minor in parts if minor) or money(0)
 
@@ -131,7 +131,7 @@ def _gap_text(witnessed: WitnessedGap, money: Callable[[int], str]) -> str:
 def _unproven_text(records: Sequence[UnverifiedRecord], money: Callable[[int], str]) -> str:
     claimed = [record.said for record in records if record.said is not None]
     spent = sum(gap.spent_minor or 0 for gap in claimed)
-    tail = f". {len(claimed)} of them are of chips that cannot prove anything, and say {money(spent)} was spent"
+    tail = f". {len(claimed)} of them are from chips without signatures, and say {money(spent)} was spent"
     return f"{len(records)} records; they count nothing{tail if claimed else ''}"
 
 
@@ -163,7 +163,7 @@ def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> lis
     if recovery.unseen_sales_minor_max is None:
         bound = "Nothing bounds its amount: the device could raise balances"
     else:
-        bound = f"Sales at most {money(recovery.unseen_sales_minor_max)}: so much was on the wristbands last seen here"
+        bound = f"Sales at most {money(recovery.unseen_sales_minor_max)}: the last known balance of all wristbands"
     lines.append(f"What nobody received, of wristbands not used since, CANNOT BE KNOWN. {bound}.")
     return lines
 

@@ -85,7 +85,7 @@ def join(
         token = None if signer is None else parse_token_uri(signer)
         report_progress = partial(click.echo, err=True)
         joined = run_interruptible(
-            partial(join_venue, parsed, directory, at=at, interface=interface, tell=report_progress, token=token)
+            partial(join_venue, parsed, directory, at=at, interface=interface, report=report_progress, token=token)
         )
     _print_join_result(joined, directory)
 

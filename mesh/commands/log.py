@@ -145,7 +145,7 @@ def _trust_text(log_trust: LogTrust | None) -> str:
         return f", REVOKED, counts to {log_trust.counted_to}"
     if None in log_trust.cuts:
         return ", REVOKED, nothing of it counts"
-    return ", REVOKED, nothing of it counts until the entry of its cut arrives"
+    return ", REVOKED, nothing of it counts until its cutoff entry arrives"
 
 
 def _log_fields(inspected: InspectedLog, untrusted_from: int | None) -> dict[str, DisplayValue]:

@@ -38,8 +38,7 @@ _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 _NAMES_SHOWN_MAX: Final = 10
 
 
-class NoDeviceReached(LocalError):
-    """No device was reached, so nothing was published."""
+class NoDeviceReached(LocalError): ...
 
 
 @dataclass(slots=True)
@@ -71,7 +70,7 @@ class _Publication:
             await publishing.run()
             nursery.cancel_scope.cancel()
         self.reached = sorted(device.name for device in publishing.reached.values())
-        self.recovery = recover_registry(self.venue, program.device, has_met=publishing.was_in_sync)
+        self.recovery = recover_registry(self.venue, program.device, has_synced=publishing.was_in_sync)
         if (config := view.document()) is not None:
             self.warnings += unknown_zone_lines(publishing, config.zones)
         self.warnings += unreached_lines(publishing)
@@ -126,7 +125,7 @@ def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str 
         until_eof=False,
     )
     output = Output(as_json=False, shows_text=lambda event, fields: event not in _LINK_EVENTS)
-    run_program(options, publication.run, tells_ready=False, output=output, one_shot=True)
+    run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
     if publication.reached:
         echo(f"Published: the changes reached {_format_names(publication.reached)}, and will spread from there.")
         print_registry_update(publication.recovery)

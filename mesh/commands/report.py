@@ -117,7 +117,7 @@ def _register_lines(journal: RegisterJournal, logs: RegisterJournals, number: in
     currency = logs.currency
     yield f"{journal.register.name}, amounts in {currency.code}"
     if journal.missing:
-        yield f"{journal.missing} entries of it have not come to this device yet: what is shown may be too little."
+        yield f"{journal.missing} entries of it have not come to this device yet: totals may be too low."
     if journal.invalid:
         yield f"{journal.invalid} entries of it do not count: its log forked, it was revoked, or they break a rule."
     if not journal.days:

@@ -170,13 +170,13 @@ def _print_revocation(result: RevocationResult, money: Callable[[int], str]) -> 
     for log_id, position in sorted(statement.cut.items()):
         echo(f"  counts: log {log_id.hex()} up to entry {position.seq} ({position.id.hex()[:16]})")
     if not statement.cut:
-        echo("  nothing of it counts. If that is only because this office held none of its entries: let the manager's")
-        echo(f"  device meet the others, then 'tapmesh venue revoke {result.device.name!r} --cut held' counts them.")
+        echo("  nothing of it counts. If the office simply has not received its entries yet, sync the manager's")
+        echo(f"  device with the others; then 'tapmesh venue revoke {result.device.name!r} --cut held' counts them.")
     if result.left_out:
         echo(f"  {result.left_out} logs did not fit into the cutoff: none of their entries are valid.")
     for text, transactions in (("no longer count", result.invalidated), ("count again", result.reinstated)):
         if transactions:
-            echo(f"  {_summarise_transactions(transactions, money)} {text}, of what this office holds.")
+            echo(f"  {_summarise_transactions(transactions, money)} {text}, among the transactions known here.")
     if not (result.invalidated or result.reinstated):
         echo("  No transaction that this office knows of is affected.")
     echo("Sales after the cutoff are kept: the bar is paid from suspense, and no wristband is debited.")

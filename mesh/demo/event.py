@@ -69,11 +69,11 @@ def plan_event(directory: Path, seed: int) -> DemoEvent:
     rng = random.Random(seed)
     names = {"Till": NORTH, "Bar A": NORTH, "Bar B": NORTH, "Bar C": SOUTH, "Bar D": SOUTH}
     ports = free_udp_ports(len(names))
-    posts = {
+    readers = {
         name: DemoReader(name, zone, port, directory / name.lower().replace(" ", "-"))
         for (name, zone), port in zip(names.items(), ports, strict=True)
     }
-    bands = [
+    wristbands = [
         DemoWristband(
             f"wristband {number}", directory / f"band-{number}.json", rng.randbytes(8).hex(), rng.choice(TOP_UPS_MINOR)
         )
@@ -81,8 +81,8 @@ def plan_event(directory: Path, seed: int) -> DemoEvent:
     ]
     return DemoEvent(
         directory=directory,
-        readers=posts,
-        wristbands=bands,
+        readers=readers,
+        wristbands=wristbands,
         courier=directory / "courier",
         gateway=directory / "gateway",
         settlement=directory / "settlement",

@@ -143,8 +143,8 @@ async def _evaluate(demo: CloneDemo) -> DemoResult:
     checks |= _courier_checks(figures, demo) if demo.with_courier else _control_checks(demo)
     failed = [name for name, passed in checks.items() if not passed]
     figures["ok"] = not failed
-    case = proofs[0] if demo.with_courier and len(proofs) == 1 else None
-    return DemoResult(figures, failed, case, event.root.read_bytes())
+    proof = proofs[0] if demo.with_courier and len(proofs) == 1 else None
+    return DemoResult(figures, failed, proof, event.root.read_bytes())
 
 
 def _courier_checks(figures: dict[str, Any], demo: CloneDemo) -> dict[str, bool]:

@@ -176,9 +176,9 @@ def _masked_reference(response: Mapping[str, str]) -> bytes:
     return f"{masked} {authorisation if _AUTHORISATION.fullmatch(authorisation) else ''}".encode("ascii")
 
 
-def _declined(why: str) -> TerminalResponse:
-    return TerminalResponse(TerminalOutcome.DECLINED, reason=why)
+def _declined(reason: str) -> TerminalResponse:
+    return TerminalResponse(TerminalOutcome.DECLINED, reason=reason)
 
 
-def _unknown(why: str) -> TerminalResponse:
-    return TerminalResponse(TerminalOutcome.UNKNOWN, reason=join(": ", (why, _("what does the terminal show?"))))
+def _unknown(reason: str) -> TerminalResponse:
+    return TerminalResponse(TerminalOutcome.UNKNOWN, reason=join(": ", (reason, _("what does the terminal show?"))))

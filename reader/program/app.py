@@ -75,11 +75,7 @@ class ScreenOptions:
 
 
 async def serve(
-    program: Program,
-    radio: Antenna,
-    screens: ScreenOptions = ScreenOptions(),
-    equipment: EquipmentOptions = EquipmentOptions(),
-    stale_orders: Sequence[str] = (),
+    program: Program, radio: Antenna, screens: ScreenOptions, equipment: EquipmentOptions, stale_orders: Sequence[str]
 ) -> None:
     """Process orders and taps until the reader is told to quit, then log the shutdown."""
     device, is_online = program.device, partial(_is_online, program)
@@ -207,7 +203,7 @@ def _is_online(program: Program) -> bool:
 
 
 async def _open_page_servers(
-    program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, besides: PageInfo
+    program: Program, screens: ScreenOptions, live: LiveScreen, touches: TouchQueue, info: PageInfo
 ) -> list[PageServer]:
     """Create the server for the local screen and, if enabled, the server for tablets."""
     assert screens.page_port is not None, "without a page there is nothing to serve"
@@ -217,13 +213,13 @@ async def _open_page_servers(
         tablets = await open_tablets(
             directory, screens.tablets, program.device.certificate.name, program.network.report
         )
-        servers.append(PageServer(live, touches.put, tablets, besides, texts=screens.texts))
+        servers.append(PageServer(live, touches.put, tablets, info, texts=screens.texts))
         tablets.on_unpaired = servers[0].disconnect_tablet
     endpoint = await open_loopback_endpoint(directory, screens.page_port)
-    await besides.rank_products()
+    await info.rank_products()
     program.emit("screen", f"SCREEN {endpoint.address}", address=endpoint.address, port=endpoint.port)
     screens.opened(endpoint.address)
-    return [*servers, PageServer(live, touches.put, endpoint, besides, tablets, screens.texts)]
+    return [*servers, PageServer(live, touches.put, endpoint, info, tablets, screens.texts)]
 
 
 async def _shut_down(program: Program, machine: TapState) -> None:
@@ -247,7 +243,7 @@ async def check_readiness(directory: Path, radio: Antenna, output: Output) -> No
     finally:
         radio.close()
     if result.obstacle is not None:
-        raise NotReadyToSell(f"{result.obstacle}. Nothing was charged: this was a trial")
+        raise NotReadyToSell(f"{result.obstacle}. Nothing was charged: this was a dry run")
 
 
 async def warm_up(device: Device, output: Output, *, radio: Antenna) -> WarmUpResult:

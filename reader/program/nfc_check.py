@@ -28,9 +28,7 @@ def nfc_device(examined: ExaminedDevice) -> list[Diagnosis]:
     except NoReaderDevice as error:
         return [from_error("nfc", error)]
     if path == NO_DEVICE:
-        return [
-            Diagnosis("nfc", Severity.GOOD, "none is wanted: this register takes cash and cards only", facts=details)
-        ]
+        return [Diagnosis("nfc", Severity.GOOD, "disabled: this register takes cash and cards only", facts=details)]
     if path.startswith("udp"):
         text = f"{path} is for emulated wristbands: for trying out, not for a bar"
         return [Diagnosis("nfc", Severity.REMARK, text, 'plug the NFC reader in, and set device = "usb"', details)]

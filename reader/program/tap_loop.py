@@ -82,7 +82,7 @@ class TapLoop:
         self._priority = precedence or TapPriority()
         self.until_painted: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """Waits until the latest screen is visible. Background work stays paused until then."""
-        self.ask_card_terminal: Callable[[events.RequestCardPayment], None] = lambda asked: None
+        self.ask_card_terminal: Callable[[events.RequestCardPayment], None] = lambda request: None
         """Starts a bank card payment, whose result must arrive as a :class:`BankCardResult` command."""
         self._antenna = trio.CapacityLimiter(1)
         self._handled_uid: bytes | None = None

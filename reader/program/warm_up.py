@@ -65,7 +65,7 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
 
     async def views() -> str:
         terms = venue.terms()
-        config = "no venue document yet" if terms is None else f"venue document {terms.document.hex()[:8]}"
+        config = "no venue configuration yet" if terms is None else f"venue configuration {terms.document.hex()[:8]}"
         wristbands = sum(1 for _ in device.cards.cards())
         return f"{config}, {len(device.devices.all())} devices' keys, {wristbands} wristbands"
 
@@ -73,7 +73,7 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
         await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
         return "the log for this start is signed, and will be stored with the first sale"
 
-    async def look() -> str:
+    async def poll() -> str:
         assert antenna is not None
         found = await device.surroundings.in_thread(antenna.poll)
         return "no wristband on it" if found is None else "there is a wristband on it"
@@ -81,9 +81,9 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
     await step("views", views)
     await step("store", store)
     if antenna is not None:
-        await step("antenna", look)
+        await step("antenna", poll)
     terms = venue.terms()
-    obstacle: str | None = "there is no venue document yet: let this device meet another one first"
+    obstacle: str | None = "there is no venue configuration yet: connect this device to another one first"
     if terms is not None:
         rig = _DryRunRig()
 
@@ -115,9 +115,7 @@ async def _dry_taps(
                 case Red(refusal=refusal):
                     rig.decline_reason = refusal.staff
                 case _:
-                    rig.decline_reason = (
-                        "its limits let no wristband pay the least amount without the settlement service"
-                    )
+                    rig.decline_reason = "the offline limits allow no payment without the settlement service"
             break
         nursery.cancel_scope.cancel()
     durations_ms = [tap.total_us / 1000 for tap in terminal.recorder.take() if tap.total_us]

@@ -119,7 +119,7 @@ def test_changed_byte_is_found_in_its_entry_and_the_file_is_blamed(tmp_path: Pat
     assert code == 4
     assert (first["log"], first["seq"], first["blame"], first["device"]) == (log.log_id.hex(), at, "file", "Bar A")
     assert all(found["blame"] == "file" for found in rest[:-1])
-    assert "the file's fault" in said
+    assert "is file corruption" in said
     text = run(LOG, "verify", path, "--root", _root(venue, tmp_path)).stdout.splitlines()
     assert len(text) == 1
     assert f"seq {at}:" in text[0]
@@ -205,7 +205,7 @@ def test_bad_signature_that_later_entries_vouch_for_is_its_authors(tmp_path: Pat
     code, (first, totals), said = _verify(_replica(tmp_path / "copy", log), _root(venue, tmp_path))
     assert (code, first["seq"], first["blame"], totals["findings"]) == (3, 6, "author", 1)
     assert "BAD SIGNATURE" in first["text"]
-    assert "the file is whole" in said
+    assert "the file is intact" in said
 
 
 @pytest.mark.proves("B2")

@@ -186,13 +186,13 @@ def stall(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (("open", "new"), "The first time say its name"),
+        (("open", "new"), "To create one, give its name"),
         (("open", "new", "--name", " "), "cannot be the stall's name"),
         (("open", "new", "--name", "x" * 65), "cannot be the stall's name"),
         (("open", "new", "--name", "Marie", "--currency", "ERU"), "Did you mean EUR?"),
         (("open", "new", "--name", "Marie", "--prices", "wrong.csv"), "line 2: 'dear' is not an amount of EUR"),
         (("open", "new", "--name", "Marie", "--prices", "none.csv"), "the price list cannot be read"),
-        (("open", "else", "--name", "Marie"), "it is no stall"),
+        (("open", "else", "--name", "Marie"), "it is not a stall"),
         (("open", "no/where", "--name", "Marie"), "No such file or directory"),
         (("open", "stall", "--name", "Ben"), "is called 'Marie', and keeps that name"),
         (("open", "stall", "--currency", "CHF"), "sells in EUR"),
@@ -220,7 +220,7 @@ def test_a_full_disk_leaves_no_half_a_stall(tmp_path: Path, require_program: Cal
     full = (require_program("prlimit"), "--fsize=20000", "--")
     done = run("tests.system.inside:enter", *full, STALL, "open", tmp_path / "stall", "--name", "Marie")
     assert done.returncode == 4
-    assert "the disk takes no more" in " ".join(done.stderr.split())
+    assert "writing to the disk failed" in " ".join(done.stderr.split())
     assert list(tmp_path.iterdir()) == []
 
 

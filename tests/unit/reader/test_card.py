@@ -1,4 +1,4 @@
-"""The two slots of a wristband: what it shows, whatever was torn, and what may be written next."""
+"""The two-slot rules, including torn writes, and construction of the next wristband record."""
 
 from __future__ import annotations
 
@@ -111,13 +111,13 @@ def test_any_history_with_a_torn_end_shows_its_last_whole_record(
         assert isinstance(view, card.ValidWristband) and (view.record, view.idle) == (made[-2][0], idle)
 
 
-def test_a_record_of_a_writer_unknown_here_is_not_answered_with_the_one_before_it() -> None:
+def test_child_from_unknown_writer_does_not_fall_back_to_its_parent() -> None:
     (_, sealed_first), (second, sealed_second) = chain((2000, BAR), (-650, STRANGER))
     assert card.read_card((sealed_first, sealed_second), keys_by_id) == card.UnreadableWristband(second)
     assert card.read_card((sealed_second, card.BLANK_SLOT), keys_by_id) == card.UnreadableWristband(second)
 
 
-def test_a_record_over_one_of_an_unknown_writer_is_the_card() -> None:
+def test_valid_child_of_unknown_writers_record_is_current() -> None:
     _, (second, sealed_second), (third, sealed_third) = chain((2000, BAR), (-650, STRANGER), (-100, BAR))
     assert card.read_card((sealed_third, sealed_second), keys_by_id) == card.ValidWristband(
         third, sealed_third, idle=1, previous=second
@@ -161,7 +161,7 @@ def test_one_flipped_bit_breaks_a_seal(bit: int) -> None:
     assert card.open_slot(bytes(flipped), keys_by_id).state in {card.SlotState.BROKEN, card.SlotState.UNKNOWN_WRITER}
 
 
-def test_of_two_keys_with_one_id_either_may_have_sealed() -> None:
+def test_all_keys_with_a_colliding_id_are_tried() -> None:
     [(record, sealed)] = chain((2000, BAR))
     both: Callable[[bytes], list[bytes]] = lambda key: [OTHER.public_key, BAR.public_key]  # noqa: E731
     assert card.open_slot(sealed, both).state is card.SlotState.VALID

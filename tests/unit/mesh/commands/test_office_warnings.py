@@ -1,4 +1,4 @@
-"""What the office's commands print about chips and about long lists of devices."""
+"""Office warnings about chip capacity, and the formatting of long device lists."""
 
 import pytest
 from click.testing import CliRunner

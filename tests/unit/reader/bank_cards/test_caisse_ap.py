@@ -1,4 +1,4 @@
-"""Caisse-AP with a card terminal: what is sent, when an answer is whole, and what it says about the money."""
+"""Caisse-AP: request encoding, response framing, and classification as paid, declined or unknown."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def read(*pieces: bytes) -> MessageReader:
 
 
 async def answer_to(*pieces: bytes, hangs_up: bool = True) -> TerminalResponse:
-    """What a till makes of a terminal that says this, whatever it is asked."""
+    """Send a request to a fake terminal with a canned response, and return the result."""
     till, terminal = trio.testing.memory_stream_pair()
     for piece in pieces:
         await terminal.send_all(piece)
@@ -64,7 +64,7 @@ def test_smallest_amount_has_the_two_digits_that_a_terminal_needs() -> None:
 @pytest.mark.parametrize(
     "request_", [PaymentRequest(0, "978"), PaymentRequest(-650, "978"), PaymentRequest(2**31, "978")]
 )
-def test_amount_that_no_terminal_can_take_is_the_tills_own_fault(request_: PaymentRequest) -> None:
+def test_out_of_range_amount_is_a_local_error(request_: PaymentRequest) -> None:
     with pytest.raises(LocalError, match="takes amounts from"):
         request_.fields()
 
@@ -75,7 +75,7 @@ def test_till_needs_a_number_of_two_digits(till: int) -> None:
         PaymentRequest(650, "978", till).fields()
 
 
-def test_answer_is_the_same_in_whatever_pieces_it_arrives() -> None:
+def test_parsing_is_independent_of_chunk_boundaries() -> None:
     data = encode_message(PAID)
     assert all(read(data[:cut], data[cut:]).fields == PAID for cut in range(len(data)))
     assert read(*(data[at : at + 1] for at in range(len(data)))).fields == PAID
@@ -118,9 +118,7 @@ def test_answer_longer_than_any_real_one_is_refused() -> None:
 
 
 @pytest.mark.parametrize("pause_s", [0, 10])
-async def test_terminal_that_never_stops_sending_is_given_up(
-    pause_s: float, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_endless_response_is_aborted(pause_s: float, autojump_clock: trio.testing.MockClock) -> None:
     till, terminal = trio.testing.memory_stream_pair()
 
     async def send_for_ever() -> None:
@@ -135,8 +133,8 @@ async def test_terminal_that_never_stops_sending_is_given_up(
         nursery.cancel_scope.cancel()
 
 
-async def test_paid_answer_that_is_cut_anywhere_is_never_taken_for_a_refusal() -> None:
-    """And it counts as paid only once everything is there that says how much was taken from whom."""
+async def test_truncated_approval_is_never_a_decline() -> None:
+    """A response counts as paid only once all echoed fields have arrived."""
     data = encode_message(PAID)
     enough = data.index(b"AA016")
     for cut in range(len(data)):
@@ -144,7 +142,7 @@ async def test_paid_answer_that_is_cut_anywhere_is_never_taken_for_a_refusal() -
         assert outcome is TerminalOutcome.UNKNOWN or (cut >= enough and outcome is TerminalOutcome.PAID)
 
 
-async def test_refusal_that_is_cut_anywhere_is_never_taken_for_a_payment() -> None:
+async def test_truncated_decline_is_never_an_approval() -> None:
     data = encode_message(RED_BUTTON)
     for cut in range(len(data)):
         assert (await answer_to(data[:cut])).outcome is not TerminalOutcome.PAID
@@ -225,5 +223,5 @@ async def test_red_button_on_the_terminal_is_a_refusal_without_an_amount() -> No
     )
 
 
-async def test_refusal_for_a_reason_that_is_new_is_a_refusal() -> None:
+async def test_decline_with_unknown_reason_code_is_a_decline() -> None:
     assert await outcome_of(RED_BUTTON | {"AF": "57"}) is TerminalOutcome.DECLINED

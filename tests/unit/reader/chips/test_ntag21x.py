@@ -1,4 +1,4 @@
-"""The profile of NTAG215 and 216 over their memory: which pages are written, who may write, and what is refused."""
+"""The NTAG21x profile against the chip model: page layout, password protection, torn writes and rejected chips."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SMALL = [Chip.NTAG215, Chip.NTAG216]
 
 @dataclass
 class Band:
-    """A wristband on the table; `left` is how many bytes are programmed until it is pulled away."""
+    """An emulated wristband that leaves the field after `left` more bytes are programmed."""
 
     image: CardImage
     left: int = 10_000
@@ -54,7 +54,7 @@ class Band:
         return chip, read_card(chip.read_slots(), lambda key: [], card.mac_key)
 
     def tap(self, operation: Operation, amount_minor: int) -> WristbandRecord:
-        """What a reader does, without its store."""
+        """Perform the chip I/O of one tap."""
         chip, view = self.read()
         assert isinstance(view, BlankWristband | ValidWristband)
         current = view.record if isinstance(view, ValidWristband) else None
@@ -80,13 +80,13 @@ def band(request: pytest.FixtureRequest) -> Band:
 
 
 def phone(band: Band, command: bytes) -> bytes:
-    """What a phone that holds the wristband now is answered; what it may program is programmed."""
+    """Send commands as an unauthenticated phone would, applying any writes that the chip allows."""
     data, offset, program = PagedChip(LAYOUTS[band.image.chip]).answer(command, band.image.memory)
     band.image = band.image.programmed(offset, program)
     return data
 
 
-def test_wristband_is_topped_up_and_spent_with_exactly_the_commands_that_are_reckoned_with(band: Band) -> None:
+def test_top_up_and_sale_send_exactly_the_commands_of_the_timing_model(band: Band) -> None:
     chip = band.held()
     assert (chip.capacity, chip.seal_kind) == (MAC_RECORD_BYTES, SealKind.MAC)
     layout = LAYOUTS[band.image.chip]
@@ -141,8 +141,8 @@ def test_tap_torn_at_any_byte_leaves_a_wristband_that_any_reader_of_the_event_ca
 @pytest.mark.parametrize(
     "config", [bytes(4), b"\xff" * 4, b"\x00\x00\x00\xff", b"\x04\x00\x00\x28", b"\x04\x00\x00\xd0"]
 )
-def test_protection_torn_to_anything_is_put_right_with_the_next_record(band: Band, config: bytes) -> None:
-    """What an interrupted page holds is up to the chip."""
+def test_torn_protection_page_is_repaired_by_the_next_write(band: Band, config: bytes) -> None:
+    """The contents of a torn page are undefined."""
     band.tap(Operation.TOP_UP, 2000)
     layout = LAYOUTS[band.image.chip]
     band.image = band.image.programmed(layout.config * PAGE_BYTES, config)
@@ -156,8 +156,8 @@ def test_wristband_of_another_event_is_turned_away_when_it_is_read(band: Band) -
         band.read(WristbandContext(CARD.card, CARD.event, b"x" * 16))
 
 
-def test_copy_without_the_word_that_the_password_is_answered_with_is_turned_away(band: Band) -> None:
-    """What can be read of a wristband, on a chip that lets its serial number be set: the secret word cannot be read."""
+def test_clone_without_the_password_acknowledge_is_rejected(band: Band) -> None:
+    """A clone with the same uid and readable memory still lacks the write-only password acknowledge."""
     band.tap(Operation.TOP_UP, 2000)
     layout = LAYOUTS[band.image.chip]
     copy = Band(band.image.programmed((layout.config + 2) * PAGE_BYTES, bytes(8)))
@@ -165,7 +165,7 @@ def test_copy_without_the_word_that_the_password_is_answered_with_is_turned_away
         copy.read()
 
 
-def test_event_without_a_key_or_a_device_without_a_document_says_why_it_takes_no_such_wristband(band: Band) -> None:
+def test_missing_mac_key_or_configuration_is_explained(band: Band) -> None:
     chip = band.held()
     chip.select()
     with pytest.raises(ChipRefused, match="no venue document yet"):
@@ -194,7 +194,7 @@ def test_ntag_of_a_later_production_run_is_taken() -> None:
 
 
 @pytest.mark.parametrize(("is_there", "error"), [(True, ChipRefused), (False, ChipLost)])
-def test_chip_that_is_silent_is_told_from_one_that_is_gone(is_there: bool, error: type[Exception]) -> None:
+def test_unresponsive_chip_is_distinguished_from_removed_chip(is_there: bool, error: type[Exception]) -> None:
     def transceive(command: bytes) -> bytes:
         raise ChipLost("nothing heard")
 

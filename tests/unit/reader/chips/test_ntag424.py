@@ -1,4 +1,4 @@
-"""An NTAG 424 DNA as it is sold: what the chip answers by its data sheet, and that it works as a wristband."""
+"""The NTAG 424 DNA model against its data sheet, and the ISO-DEP profile against that model."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_chip_answers_as_its_data_sheet_says(commands: list[str], said: str) -> 
 
 @dataclass
 class Band:
-    """A wristband on the table; `left` is how many bytes are programmed until it is pulled away."""
+    """An emulated wristband that leaves the field after `left` more bytes are programmed."""
 
     image: CardImage
     left: int = 10_000
@@ -90,7 +90,7 @@ class Band:
         return chip, read_card(chip.read_slots(), lambda key: [BAR.public_key], None)
 
     def tap(self, operation: Operation, amount_minor: int) -> WristbandRecord:
-        """What a reader does, without its store."""
+        """Perform the chip I/O of one tap."""
         chip, view = self.read()
         assert isinstance(view, BlankWristband | ValidWristband)
         current = view.record if isinstance(view, ValidWristband) else None
@@ -109,7 +109,7 @@ def band() -> Band:
     return Band(blank_image(b"serial 1", Chip.NTAG424))
 
 
-def test_wristband_is_topped_up_and_spent_with_exactly_the_commands_that_are_reckoned_with(band: Band) -> None:
+def test_top_up_and_sale_send_exactly_the_commands_of_the_timing_model(band: Band) -> None:
     reckoned = [command for _, command in tap_commands(is_type_4=True)]
     for operation, amount in ((Operation.TOP_UP, 2000), (Operation.SALE, 650)):
         band.tap(operation, amount)
@@ -151,8 +151,8 @@ def test_tap_torn_at_any_byte_leaves_a_wristband_that_any_reader_can_go_on_with(
         assert isinstance(again, ValidWristband) and again.record.balance == balance + 100
 
 
-def test_chip_that_hides_its_number_cannot_be_a_wristband(band: Band) -> None:
-    """It can be told to make up a uid for each activation, and has no serial number that anybody may read."""
+def test_chip_with_random_uid_is_rejected(band: Band) -> None:
+    """In random ID mode the chip has no stable identifier that is readable without a key."""
     ask = activate_chip(band.image)
     with pytest.raises(ChipRefused, match="another number at each tap"):
         IsoDepChip(b"", lambda command: ask(command, band.image.memory).data).select()

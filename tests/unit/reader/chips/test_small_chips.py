@@ -1,4 +1,4 @@
-"""Wristbands with small chips: a record in 24 bytes, torn anywhere, and what the venue makes of it."""
+"""Packed 24-byte records on NTAG21x chips: encoding, MACs, torn writes, capacity and validation of their taps."""
 
 from __future__ import annotations
 
@@ -133,14 +133,14 @@ def test_one_flipped_bit_breaks_a_mac(bit: int) -> None:
     assert open_slot(expand(bytes(slot), CARD, EVENT), nobody, MAC_KEY).state is SlotState.BROKEN
 
 
-def test_record_is_worth_nothing_on_another_chip_at_another_event_or_under_another_key() -> None:
+def test_mac_is_bound_to_chip_event_and_key() -> None:
     slot = on_chip(SECOND)
     for card, event, key in ((b"x" * 8, EVENT, MAC_KEY), (CARD, b"x" * 4, MAC_KEY), (CARD, EVENT, b"x" * 16)):
         assert open_slot(expand(slot, card, event), nobody, key).state is SlotState.BROKEN
     assert open_slot(expand(slot, CARD, EVENT), nobody).state is SlotState.UNKNOWN_WRITER, "nothing is judged unseen"
 
 
-def test_password_is_each_cards_own() -> None:
+def test_password_differs_per_wristband() -> None:
     secret, answer = derive_chip_password(MAC_KEY, CARD)
     assert (len(secret), len(answer)) == (4, 2)
     assert derive_chip_password(MAC_KEY, b"x" * 8)[0] != secret != derive_chip_password(b"x" * 16, CARD)[0]
@@ -199,9 +199,7 @@ def test_first_write_torn_at_any_byte_leaves_a_blank_card(count: int, garbage: b
         ({"period": PACKED_PERIOD_MAX + 1}, AllowanceUsedUp, "Nothing was charged"),
     ],
 )
-def test_what_a_small_chip_cannot_hold_is_refused_before_anything_is_written(
-    change: dict[str, int], error: type[Exception], said: str
-) -> None:
+def test_field_overflow_is_rejected_before_writing(change: dict[str, int], error: type[Exception], said: str) -> None:
     record = replace(FIRST, **change)  # type: ignore[arg-type]
     with pytest.raises(error, match=said):
         check_capacity(record, EUR)

@@ -1,4 +1,4 @@
-"""What a reader keeps of taps that are under way, in its own store: across a restart nothing of it is lost."""
+"""The tap journal restores unfinished taps, the last sale and receipt numbers after a restart."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def test_taps_that_were_under_way_are_there_after_a_restart(tmp_path: Path
     assert after == [OpenIntent(torn, False, 0), OpenIntent(paid, True, 1)]
 
 
-async def test_the_last_sale_of_earlier_runs_is_known_until_it_is_taken_back(tmp_path: Path) -> None:
+async def test_last_sale_is_restored_until_it_is_voided(tmp_path: Path) -> None:
     venue = Venue()
     bar = venue.device("bar", Role.READER, Role.TILL)
     directory = bar.write_directory(tmp_path / "bar")

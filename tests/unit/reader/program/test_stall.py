@@ -1,4 +1,4 @@
-"""A stall is there whole or not at all, and its settings and prices change as people expect."""
+"""Atomic stall creation, and updates to a stall's settings and prices."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def holds(directory: Path, name: str) -> bool:
     return (directory / name).exists()
 
 
-async def test_what_a_power_cut_left_of_a_stall_is_cleared_away_and_the_same_command_makes_it(
+async def test_interrupted_creation_is_cleaned_up_and_can_be_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     directory = tmp_path / "stall"
@@ -74,17 +74,17 @@ async def test_a_stall_may_be_called_like_its_office(tmp_path: Path, name: str) 
         ('printer = "a\\\\b" # mine\n', 'printer = "a\\\\b" # mine\n'),
     ],
 )
-def test_a_setting_takes_the_place_of_the_one_before_and_touches_nothing_else(before: str, after: str) -> None:
+def test_updating_a_setting_preserves_other_lines(before: str, after: str) -> None:
     found = stall.set_toml_values(before, {"printer": "a\\b"})
     assert found == after and tomllib.loads(found)["printer"] == "a\\b"
 
 
-def test_a_file_that_is_written_unusually_is_left_to_its_writer() -> None:
+def test_unusual_toml_is_not_rewritten() -> None:
     with pytest.raises(BadSettings, match='write printer = "new" into it'):
         stall.set_toml_values('"printer" = "old"\n', {"printer": "new"})
 
 
-def test_it_is_said_what_another_price_list_changes() -> None:
+def test_price_changes_are_listed() -> None:
     before = Catalogue(
         (Product(1, "Beer", "", 650, 2000), Product(2, "Fries", "", 435, 1000), Product(3, "Tea", "", 2, 0))
     )

@@ -1,4 +1,4 @@
-"""The table of chip times against the figures that the makers print, and what a whole tap takes by it."""
+"""The chip timing model, checked against the data sheets, the air time budget and docs/CHIPS.md."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_page_of_a_type_2_chip_takes_five_milliseconds_of_which_four_are_program
 
 
 @pytest.mark.parametrize("chip", Chip)
-def test_whole_tap_fits_the_budget_of_the_air(chip: Chip) -> None:
+def test_tap_fits_the_air_time_budget(chip: Chip) -> None:
     stages = whole_tap(chip)
     assert list(stages) == ["sense", "read", "write", "read_back"]
     assert sum(cost.total_us for cost in stages.values()) < 80_000

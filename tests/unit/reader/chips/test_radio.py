@@ -1,4 +1,4 @@
-"""The code for USB readers, down to the bytes that nfcpy's driver sends to a PN532: everything but the air."""
+"""Polling and frame exchange through nfcpy's real PN532 driver, against a simulated board."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PACKED_RECORD = expand(bytes(range(0x81, 0x81 + 24)), CARD.card, CARD.event)
 
 
 class Memory:
-    """A wristband's image, programmed by whoever answers for it."""
+    """A wristband image with an emulated chip that applies writes to it."""
 
     def __init__(self, image: CardImage) -> None:
         self.image = image
@@ -112,7 +112,7 @@ def test_wristband_that_is_taken_away_and_a_device_that_is_unplugged_are_told_ap
 
 
 class Reporting(Transport):
-    """A device that answers a look for wristbands with its error frame, so many times."""
+    """A board that responds to the first few polls with an error frame."""
 
     errors = 0
 
@@ -161,7 +161,7 @@ def test_answer_that_comes_late_is_not_taken_for_that_of_the_next_command() -> N
     assert find(radio).read_slots() == (bytes(MAC_RECORD_BYTES), bytes(MAC_RECORD_BYTES))
 
 
-class Patient(Transport):
+class TimeoutSpy(Transport):
     """Notes how long the device waits for a chip, and the host for the device."""
 
     device_ms = 0.0
@@ -179,8 +179,8 @@ class Patient(Transport):
 
 @pytest.mark.parametrize("kind", Chip)
 def test_host_waits_longer_for_a_chip_than_the_device_does(kind: Chip) -> None:
-    """An ACR122U cannot give a command up: its late answer would be taken for that of the next command."""
-    transport = Patient()
+    """An ACR122U cannot abort a command, so a late response would be attributed to the next command."""
+    transport = TimeoutSpy()
     transport.chip = Memory(blank_image(b"serial 1", kind)).on_antenna()
     chip = find(Radio(frontend(transport)))
     for _ in range(2):
@@ -208,8 +208,8 @@ def test_answer_that_was_damaged_on_air_is_asked_for_once_more() -> None:
 @pytest.mark.parametrize(
     ("uid", "known"), [("08112233", ""), ("80112233", "80112233"), ("08112233445566", "08112233445566")]
 )
-def test_uid_that_a_chip_makes_up_for_each_tap_says_nothing_about_the_wristband(uid: str, known: str) -> None:
-    """Four bytes that begin with 08: left in, they would make another card of it at every tap."""
+def test_random_uid_is_ignored(uid: str, known: str) -> None:
+    """A 4-byte uid that starts with 08 is random and would give a new wristband id on every tap."""
     transport = Transport()
     band = Memory(blank_image(b"serial 1", Chip.ISO_DEP)).on_antenna()
     transport.chip = replace(band, uid=bytes.fromhex(uid))
@@ -219,7 +219,7 @@ def test_uid_that_a_chip_makes_up_for_each_tap_says_nothing_about_the_wristband(
     assert radio.activate(found).select() == ChipIdentity(bytes.fromhex(known), b"serial 1")
 
 
-def test_application_that_says_nothing_unless_it_is_asked_is_asked() -> None:
+def test_select_includes_le_so_that_the_applet_returns_its_serial() -> None:
     """ISO/IEC 7816-3: a command without Le has no data in its answer."""
     applet, memory = Applet(b"serial 1"), bytes(FILE_BYTES)
 
@@ -230,7 +230,7 @@ def test_application_that_says_nothing_unless_it_is_asked_is_asked() -> None:
     assert IsoDepChip(b"uid", by_the_standard).select().serial == b"serial 1"
 
 
-def test_other_cards_are_turned_away_with_a_reason() -> None:
+def test_unsupported_cards_are_rejected_with_a_reason() -> None:
     transport = Transport()
     radio = Radio(frontend(transport))
     transport.chip = OnAntenna(b"\x01\x02\x03\x04", 0x08, lambda command: NAK)

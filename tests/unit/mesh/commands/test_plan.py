@@ -1,4 +1,4 @@
-"""`tapmesh plan` as an operator meets it: the example runs, mistakes get a sentence with a line, options override."""
+"""`tapmesh plan`: the example file, option overrides, error messages and agreement with docs/PLANNING.md."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def run(*arguments: str) -> Result:
 
 
 def figures(*arguments: str) -> dict[str, Any]:
-    """What `--json` prints."""
+    """Return the parsed `--json` output."""
     done = run(*arguments, *FEW, "--json")
     assert done.exit_code == 0, done.output
     found: dict[str, Any] = json.loads(done.stdout)
@@ -93,7 +93,7 @@ def test_option_overrides_the_file(example: Path, options: tuple[str, str]) -> N
     assert figures(str(example), *options) != figures(str(example))
 
 
-def test_never_is_null_in_json_with_a_field_that_says_so_and_a_sentence_on_the_screen() -> None:
+def test_infinite_delay_is_null_in_json_and_explained_in_text() -> None:
     apart = ("--zone", "north=1", "--zone", "south=1")
     found = figures(*apart)
     assert found["clones"]["overall"]["every_reader"]["p50"] == {"seconds": None, "never": True}
@@ -134,7 +134,7 @@ def test_curves_have_letters_and_on_a_terminal_with_colours_also_those(
     assert all(f"{letter} " in drawn for letter in "beg")
 
 
-def test_plot_is_left_out_where_the_encoding_has_no_dots() -> None:
+def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
     written = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
     show(analyse_plan(example_plan(), 1, 20), Console(file=written, width=80))
     written.seek(0)
@@ -191,8 +191,8 @@ def test_mistake_in_the_file_gets_its_line_and_what_to_write(
     ("arguments", "said"),
     [
         ((), "There is no venue to plan yet"),
-        (("--zone", "main"), "--zone: 'main' is half of it: write --zone main=12"),
-        (("--zone", "main=many"), "--zone: 'many' is no number of readers: write --zone main=12"),
+        (("--zone", "main"), "--zone: 'main' is incomplete: write --zone main=12"),
+        (("--zone", "main=many"), "--zone: 'many' is not a number of readers: write --zone main=12"),
         (("--zone", "main=1"), "a clone needs two readers"),
         (("--zone", "a=2", "--outage", "b=1m/9m"), "--outage: there is no zone 'b'; the zones are a"),
         (("--zone", "a=2", "--outage", "a=1m"), "--outage: '1m' does not say how long and how often: write 6m/40m"),
@@ -220,7 +220,7 @@ def test_option_that_breaks_the_plan_is_not_blamed_on_the_file(example: Path) ->
     assert "line" not in done.stderr
 
 
-def test_mistake_of_an_option_is_said_although_the_file_has_another_one(tmp_path: Path) -> None:
+def test_option_error_is_reported_even_if_the_file_is_also_invalid(tmp_path: Path) -> None:
     path = tmp_path / "plan.toml"
     path.write_text(EXAMPLE.replace('"forest", "gate"]', '"forst", "gate"]'), encoding="utf-8")
     assert "'forst'" in run(str(path), *FEW).stderr
@@ -230,7 +230,7 @@ def test_mistake_of_an_option_is_said_although_the_file_has_another_one(tmp_path
     assert "forst" not in done.stderr
 
 
-def test_what_an_operator_may_not_have_meant_is_said() -> None:
+def test_suspicious_plans_get_a_warning() -> None:
     alone = PlanDraft(zones=example_plan().zones, networks=(("food", "main"),)).plan()
     said = " ".join(warnings(alone))
     assert "The network food,main has no gateway" in said
@@ -245,7 +245,7 @@ def test_rounds_and_outages_are_read_with_their_times() -> None:
     assert parse_outage("6m / 40m") == OutagePattern(360.0, 2400.0)
 
 
-def test_who_wanders_is_written_alike_in_the_file_and_as_an_option(tmp_path: Path) -> None:
+def test_random_courier_route_parses_the_same_from_file_and_option(tmp_path: Path) -> None:
     path = tmp_path / "plan.toml"
     path.write_text(EXAMPLE.replace('["main", "forest", "gate"]', '"any"').replace('"20m"', '"5m"'), encoding="utf-8")
     found = figures(str(path))

@@ -1,4 +1,4 @@
-"""What `tapmesh latency` makes of the figures, for people and for programs."""
+"""Text and JSON output of `tapmesh latency`."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ def test_one_reader_is_shown_by_stage() -> None:
     assert said.find_reader(one.device.fingerprint.replace(" ", "").upper()) is one
 
 
-def test_a_reader_that_nobody_or_several_are_called_is_asked_for_again() -> None:
-    with pytest.raises(ReaderLookupError, match="measured were those of 'Bar A', 'Bar B'"):
+def test_unknown_or_ambiguous_reader_name_is_an_error() -> None:
+    with pytest.raises(ReaderLookupError, match="available: 'Bar A', 'Bar B'"):
         report("Bar A", "Bar B").find_reader("Bar C")
-    with pytest.raises(ReaderLookupError, match="say the fingerprint of one"):
+    with pytest.raises(ReaderLookupError, match="specify a fingerprint"):
         report("Bar A", "bar a").find_reader("Bar A")

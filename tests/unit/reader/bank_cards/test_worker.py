@@ -1,4 +1,4 @@
-"""A card terminal has one request at a time, whatever staff types meanwhile."""
+"""The card terminal worker runs one request at a time and never queues another."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class _Slow:
         self.asked: list[int] = []
         self.done = trio.Event()
 
-    async def take(self, amount_minor: int, currency: Currency, *, is_refund: bool = False) -> TerminalResponse:
+    async def charge(self, amount_minor: int, currency: Currency, *, is_refund: bool = False) -> TerminalResponse:
         self.asked.append(amount_minor)
         await self.done.wait()
         return TerminalResponse(TerminalOutcome.PAID, b"1")
@@ -28,18 +28,18 @@ class _Slow:
 
 async def test_request_that_comes_while_the_terminal_is_busy_charges_nothing(autojump_clock: object) -> None:
     send, said = trio.open_memory_channel[Command](8)
-    desk, terminal = CardTerminalWorker(Endpoint("127.0.0.1", 1), lambda: Currency("EUR", 2), send), _Slow()
-    desk._terminal = terminal  # type: ignore[assignment]
+    worker, terminal = CardTerminalWorker(Endpoint("127.0.0.1", 1), lambda: Currency("EUR", 2), send), _Slow()
+    worker._terminal = terminal  # type: ignore[assignment]
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(desk.run)
+        nursery.start_soon(worker.run)
         for request in (1, 2, 3, 4):
-            desk.submit(RequestCardPayment(100 * request, request))
+            worker.submit(RequestCardPayment(100 * request, request))
             await trio.testing.wait_all_tasks_blocked()
         assert [await said.receive() for _ in range(3)] == [
             BankCardResult(CardNotCharged(STILL_BUSY), request) for request in (2, 3, 4)
         ]
         terminal.done.set()
         assert await said.receive() == BankCardResult(CardCharged(b"1"), 1) and terminal.asked == [100]
-        desk.submit(RequestCardPayment(500, 5))
+        worker.submit(RequestCardPayment(500, 5))
         assert await said.receive() == BankCardResult(CardCharged(b"1"), 5)
         nursery.cancel_scope.cancel()

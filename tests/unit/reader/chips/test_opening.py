@@ -1,4 +1,4 @@
-"""Opening the NFC device: no start finds a reader deaf, and each way to fail has its own sentence."""
+"""Opening an NFC reader: recovery after a crash, exclusive access and error messages."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from reader.chips.profile import ChipLost, NoReaderDevice
 from reader.chips.radio import LazyRadio, open_radio
 from reader.chips.timing import Chip
 from tests.serial_board import SPEEDS, SerialBoard
-from tests.unit.reader.chips.test_nfc_hardware import Memory, find
+from tests.unit.reader.chips.test_radio import Memory, find
 
 PATH = "tty:USB0:pn532"
 FIRST_BAUD = 115_200
@@ -34,7 +34,7 @@ FIRST_BAUD = 115_200
 
 @pytest.fixture
 def board(monkeypatch: pytest.MonkeyPatch) -> SerialBoard:
-    """On the one serial line of this machine, which can do all speeds."""
+    """A simulated PN532 on the only serial port, which supports every baud rate."""
     made = SerialBoard()
     monkeypatch.setattr("serial.Serial", made.opened)
     monkeypatch.setattr("nfc.clf.pn532.os.system", lambda command: 0)
@@ -43,9 +43,7 @@ def board(monkeypatch: pytest.MonkeyPatch) -> SerialBoard:
 
 
 @pytest.mark.parametrize("left_at", SPEEDS[4:8])
-def test_board_that_a_killed_program_left_at_any_speed_is_found_and_is_set_back_when_closed(
-    board: SerialBoard, left_at: int
-) -> None:
+def test_board_left_at_any_baud_rate_is_found_and_reset_on_close(board: SerialBoard, left_at: int) -> None:
     board.speed = left_at
     with closing(open_radio(PATH)) as radio:
         assert radio.poll() is None
@@ -53,10 +51,10 @@ def test_board_that_a_killed_program_left_at_any_speed_is_found_and_is_set_back_
     assert (board.speed, board.is_open) == (FIRST_BAUD, False)
 
 
-def test_start_that_is_refused_lets_the_antenna_go(
+def test_failed_start_releases_the_nfc_reader(
     board: SerialBoard, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """As with an address that is not there yet at boot: the service manager tries again, and must find it."""
+    """The service manager retries a failed start, for example at boot, and the reader must be free then."""
     speeds = []
 
     async def warm_up(device: object, output: object, *, radio: LazyRadio) -> None:
@@ -74,14 +72,16 @@ def test_start_that_is_refused_lets_the_antenna_go(
 
 
 @pytest.mark.parametrize("command", ["run", "warm"])
-def test_folder_is_looked_at_before_the_antenna_is_touched(board: SerialBoard, tmp_path: Path, command: str) -> None:
-    """So a second program beside a selling bar, which is refused for the device's lock, leaves its antenna alone."""
+def test_device_directory_is_checked_before_the_nfc_reader_is_opened(
+    board: SerialBoard, tmp_path: Path, command: str
+) -> None:
+    """A duplicate process must fail on the directory lock without disturbing the running one's NFC reader."""
     done = CliRunner().invoke(cli.reader, [command, "--dir", str(tmp_path / "nope"), "--device", PATH])
     assert done.exit_code == 2 and str(tmp_path / "nope") in done.output
     assert not board.is_open
 
 
-def test_directory_of_another_user_is_told_with_whose_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_directory_error_names_its_owner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A device that joined as root and runs as the user tapmesh."""
     monkeypatch.setattr(os, "access", lambda path, mode: False)
     done = CliRunner().invoke(cli.reader, ["warm", "--dir", str(tmp_path)])
@@ -90,7 +90,7 @@ def test_directory_of_another_user_is_told_with_whose_it_is(tmp_path: Path, monk
 
 
 def test_serial_line_is_open_for_one_program_only(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first goes on: the second changes nothing of the line, whose speed is the same for both."""
+    """A second open must not change the baud rate, which all users of the port share."""
     _, other_end = pty.openpty()
     port = os.ttyname(other_end)
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: ([port], "pn532", False))
@@ -101,7 +101,7 @@ def test_serial_line_is_open_for_one_program_only(monkeypatch: pytest.MonkeyPatc
         assert first.baudrate == 921_600 and termios.tcgetattr(other_end)[5] == termios.B921600
 
 
-def told(path: str) -> str:
+def error_message(path: str) -> str:
     with pytest.raises(NoReaderDevice) as refused:
         open_radio(path)
     assert str(refused.value).endswith("Nothing was charged")
@@ -118,7 +118,7 @@ def told(path: str) -> str:
         (errno.EIO, r"plug it in", r"plug it in again"),
     ],
 )
-def test_each_way_to_fail_has_its_own_sentence_with_what_mends_it(
+def test_each_failure_has_its_own_message_and_fix(
     monkeypatch: pytest.MonkeyPatch, number: int, usb: str, line: str
 ) -> None:
     """nfcpy says why only where one device was asked for by its number on the bus; 'usb' finds nothing then."""
@@ -129,16 +129,16 @@ def test_each_way_to_fail_has_its_own_sentence_with_what_mends_it(
 
     monkeypatch.setattr(nfc.clf.device, "connect", connect)
     monkeypatch.setattr(nfc.clf.transport.USB, "find", lambda path: [(1, 1, 1, 3), (0x054C, 0x06C1, 1, 4)])
-    assert re.search(usb, told("usb"))
+    assert re.search(usb, error_message("usb"))
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", Mock(side_effect=OSError(number, os.strerror(number))))
-    assert re.search(line, told(PATH))
+    assert re.search(line, error_message(PATH))
 
 
-def test_path_that_names_no_reader_is_told_with_one_that_does(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "say 'usb', or 'tty:USB0:pn532'" in told("/dev/ttyUSB0")
-    assert "there is no /dev/ttyNOSUCH9" in told("tty:NOSUCH9:pn532")
+def test_invalid_path_error_suggests_a_valid_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "use 'usb', or 'tty:USB0:pn532'" in error_message("/dev/ttyUSB0")
+    assert "there is no /dev/ttyNOSUCH9" in error_message("tty:NOSUCH9:pn532")
     monkeypatch.setattr(nfc.clf.transport.TTY, "find", lambda path: (["/dev/ttyUSB0"], "pn53", False))
-    assert "names no kind of NFC reader" in told("tty:USB0:pn53")
+    assert "names no kind of NFC reader" in error_message("tty:USB0:pn53")
 
 
 def test_each_usb_reader_that_can_be_ordered_gets_its_rule_and_every_file_is_installed() -> None:

@@ -1,4 +1,4 @@
-"""What `tapmesh demo --fiscal` says of a journal, also of one that is wrong; and which options do not go with it."""
+"""The fiscal demo's journal checks, exit code and option validation."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def played() -> FiscalDemo:
 
 
 def journal() -> Journal:
-    """What the trial API says after such a day."""
+    """Build the mock API's journal for that day."""
     records = [
         {"operation": "RECEIPT", "number": f"BAR-AAAAAAAA-{1 + at:06}", "total": "6.50", "is_replayed": True}
         for at in range(SALES)
@@ -52,7 +52,7 @@ def failed(said: Journal) -> int:
     return sum(not holds for holds in outcome.checks.values())
 
 
-def test_whole_journal_keeps_every_promise() -> None:
+def test_complete_journal_passes_every_check() -> None:
     assert failed(journal()) == 0
 
 
@@ -68,7 +68,7 @@ def test_whole_journal_keeps_every_promise() -> None:
     ],
     ids=["lost", "twice", "order", "amount", "chain", "unfinished"],
 )
-def test_whatever_is_wrong_with_a_journal_is_said(spoil: Callable[[dict[str, Any]], object]) -> None:
+def test_each_journal_fault_fails_a_check(spoil: Callable[[dict[str, Any]], object]) -> None:
     said = journal()
     spoil(said[0])
     assert failed(said) > 0
@@ -82,10 +82,10 @@ def test_exit_code_says_whether_every_check_held(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr("mesh.demo.cli.play_day", play)
     done = CliRunner().invoke(demo, ["--fiscal", "--json"])
     assert (done.exit_code, json.loads(done.stdout)) == (code, {"ok": holds})
-    assert ("these did not hold: in order" in done.stderr) is not holds
+    assert ("these checks failed: in order" in done.stderr) is not holds
 
 
 @pytest.mark.parametrize("other", ["--phone", "--no-courier"])
-def test_options_of_the_other_story_are_refused(other: str) -> None:
+def test_clone_demo_options_are_rejected(other: str) -> None:
     done = CliRunner().invoke(demo, ["--fiscal", other])
-    assert done.exit_code == 2 and "--fiscal is a story of its own" in done.output
+    assert done.exit_code == 2 and "--fiscal cannot be combined" in done.output
