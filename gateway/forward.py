@@ -23,18 +23,9 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch
+from mesh import limits
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
-from mesh.limits import (
-    BATCH_BYTES_MAX,
-    BATCH_ENTRIES_MAX,
-    UPSTREAM_BATCH_BYTES_MAX,
-    UPSTREAM_BATCH_BYTES_MIN,
-    UPSTREAM_QUICK_S,
-    UPSTREAM_RETRY_S,
-    UPSTREAM_RETRY_S_MAX,
-    UPSTREAM_RUNS_PER_BATCH_MAX,
-)
 
 _PER_BATCH_OVERHEAD_BYTES = 32
 """Upper bound on the CBOR framing of one batch: array header, log id, count and length."""
@@ -43,7 +34,7 @@ _RETRIES_AT_FULL_RATE = 16
 _RETRY_SLOWDOWN_MAX = 20
 _INITIAL_UPLOAD_BYTES = 16 * 1024
 """The initial and minimum upload size: four seconds at 32 kbit/s."""
-_TYPICAL_ENTRY_BYTES = BATCH_BYTES_MAX // BATCH_ENTRIES_MAX
+_TYPICAL_ENTRY_BYTES = limits.BATCH_BYTES_MAX // limits.BATCH_ENTRIES_MAX
 
 
 class Randomness(Protocol):
@@ -116,12 +107,12 @@ class UploadPacer:
 
     def took(self, sent_bytes: int, seconds: float) -> None:
         """Record an upload's round-trip time. Only a full upload can increase the size."""
-        if seconds > 2 * UPSTREAM_QUICK_S:
+        if seconds > 2 * limits.UPSTREAM_QUICK_S:
             self.lost()
-        elif seconds < UPSTREAM_QUICK_S and sent_bytes >= self.bytes_wanted:
-            self.bytes_wanted = min(2 * self.bytes_wanted, UPSTREAM_BATCH_BYTES_MAX)
-            if seconds * UPSTREAM_BATCH_BYTES_MIN < UPSTREAM_QUICK_S * sent_bytes:
-                self.bytes_wanted = max(self.bytes_wanted, UPSTREAM_BATCH_BYTES_MIN)
+        elif seconds < limits.UPSTREAM_QUICK_S and sent_bytes >= self.bytes_wanted:
+            self.bytes_wanted = min(2 * self.bytes_wanted, limits.UPSTREAM_BATCH_BYTES_MAX)
+            if seconds * limits.UPSTREAM_BATCH_BYTES_MIN < limits.UPSTREAM_QUICK_S * sent_bytes:
+                self.bytes_wanted = max(self.bytes_wanted, limits.UPSTREAM_BATCH_BYTES_MIN)
 
     def lost(self) -> None:
         """Halve the size after an upload that got no response."""
@@ -132,7 +123,7 @@ class Upload:
     """Collects the batches of one request. `bytes_wanted` is the target size and `bytes_max` the hard limit."""
 
     def __init__(
-        self, bytes_max: int = UPSTREAM_BATCH_BYTES_MAX, *, bytes_wanted: int = UPSTREAM_BATCH_BYTES_MAX
+        self, bytes_max: int = limits.UPSTREAM_BATCH_BYTES_MAX, *, bytes_wanted: int = limits.UPSTREAM_BATCH_BYTES_MAX
     ) -> None:
         self.sent: list[SentBatch] = []
         self._wanted = bytes_wanted
@@ -147,19 +138,19 @@ class Upload:
     @property
     def is_full(self) -> bool:
         """True if the target size is reached, or a batch of maximum size would no longer fit."""
-        return self.size_bytes >= self._wanted or self.room_bytes < BATCH_BYTES_MAX
+        return self.size_bytes >= self._wanted or self.room_bytes < limits.BATCH_BYTES_MAX
 
     @property
     def room_bytes(self) -> int:
         """The size of the largest blob that still fits; zero or negative if none does."""
-        if len(self.sent) >= UPSTREAM_RUNS_PER_BATCH_MAX:
+        if len(self.sent) >= limits.UPSTREAM_RUNS_PER_BATCH_MAX:
             return 0
         return self._free_bytes - _PER_BATCH_OVERHEAD_BYTES
 
     @property
     def run_entries_max(self) -> int | None:
         """The number of entries to read per batch, or None if the upload is large enough for full batches."""
-        return None if self._wanted >= BATCH_BYTES_MAX else max(1, self._wanted // _TYPICAL_ENTRY_BYTES // 4)
+        return None if self._wanted >= limits.BATCH_BYTES_MAX else max(1, self._wanted // _TYPICAL_ENTRY_BYTES // 4)
 
     def add(self, sent: SentBatch) -> None:
         """Add a batch whose blob is at most `room_bytes` long."""
@@ -242,8 +233,8 @@ class Forwarder:
         ordered = sorted(missing, key=lambda gap: (gap.target.log_id in self._refused, lane(gap.target.log_id) or 0))
         control = [gap for gap in ordered if lane(gap.target.log_id) is Lane.CONTROL]
         control = [gap for gap in control if gap.target.log_id not in self._refused]
-        is_backlog = sum(gap.entries for gap in ordered) > BATCH_ENTRIES_MAX
-        is_slow = self.pace.bytes_wanted < UPSTREAM_BATCH_BYTES_MAX
+        is_backlog = sum(gap.entries for gap in ordered) > limits.BATCH_ENTRIES_MAX
+        is_slow = self.pace.bytes_wanted < limits.UPSTREAM_BATCH_BYTES_MAX
         if control and is_backlog and is_slow and self._control_only_upload != self._upload_count - 1:
             self._control_only_upload = self._upload_count
             return control
@@ -307,7 +298,7 @@ class Forwarder:
 
     def _backoff_s(self, attempts: int) -> float:
         """Exponential backoff, with jitter so that gateways do not all retry at once."""
-        longest = min(UPSTREAM_RETRY_S_MAX, UPSTREAM_RETRY_S * 2.0 ** min(attempts - 1, 16))
+        longest = min(limits.UPSTREAM_RETRY_S_MAX, limits.UPSTREAM_RETRY_S * 2.0 ** min(attempts - 1, 16))
         return longest * self._random.uniform(0.5, 1.0)
 
 

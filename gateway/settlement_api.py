@@ -20,24 +20,13 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
+from mesh import limits
 from mesh.core.acknowledgement import STORE_EPOCH_BYTES
 from mesh.core.codec import Value, decode_array, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, Position
 from mesh.errors import PeerError
-from mesh.limits import (
-    ACK_BYTES_MAX,
-    ACKS_PER_RESPONSE_MAX,
-    BATCH_ENTRIES_MAX,
-    BRANCHES_PER_LOG_MAX,
-    ENTRY_SEQ_MAX,
-    LOGS_MAX,
-    REFUSAL_CHARS_MAX,
-    STORE_EPOCHS_MAX,
-    UPSTREAM_BATCH_BYTES_MAX,
-    UPSTREAM_RUNS_PER_BATCH_MAX,
-)
 
-EPOCHS_PER_REQUEST_MAX: Final = STORE_EPOCHS_MAX - 1
+EPOCHS_PER_REQUEST_MAX: Final = limits.STORE_EPOCHS_MAX - 1
 """The succession must have room for the service's current epoch too."""
 EVIDENCE_PER_REQUEST_MAX: Final = 4
 """Signed statements of each kind in a succession request."""
@@ -138,7 +127,7 @@ def encode_succession_request(request: SuccessionRequest) -> bytes:
 
 def decode_succession_request(body: bytes) -> SuccessionRequest:
     """Parse a request, or raise a `PeerError`. The evidence is not verified."""
-    match decode_array(body, bytes_max=(2 * EVIDENCE_PER_REQUEST_MAX + 1) * ACK_BYTES_MAX):
+    match decode_array(body, bytes_max=(2 * EVIDENCE_PER_REQUEST_MAX + 1) * limits.ACK_BYTES_MAX):
         case [list(epochs), list(successions), list(receipts)]:
             return SuccessionRequest(
                 tuple(map(_parse_epoch, _parse_byte_strings(epochs, EPOCHS_PER_REQUEST_MAX, "epochs"))),
@@ -155,9 +144,9 @@ def encode_upload(runs: Sequence[OfferedBatch]) -> bytes:
 
 def decode_upload(body: bytes) -> list[OfferedBatch]:
     """Parse an upload. The entries in each batch are validated later, when they are stored."""
-    items = decode_array(body, bytes_max=UPSTREAM_BATCH_BYTES_MAX)
-    if not 1 <= len(items) <= UPSTREAM_RUNS_PER_BATCH_MAX:
-        raise BadSettlementMessage(f"an upload has 1 to {UPSTREAM_RUNS_PER_BATCH_MAX} batches, not {len(items)}")
+    items = decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX)
+    if not 1 <= len(items) <= limits.UPSTREAM_RUNS_PER_BATCH_MAX:
+        raise BadSettlementMessage(f"an upload has 1 to {limits.UPSTREAM_RUNS_PER_BATCH_MAX} batches, not {len(items)}")
     return [_parse_batch(item) for item in items]
 
 
@@ -171,7 +160,7 @@ def _parse_batch(item: object) -> OfferedBatch:
 
 def encode_upload_response(answer: UploadResponse) -> bytes:
     outcomes: list[Value] = [
-        [int(o.code), o.stored, o.known, o.set_aside, o.need_from, o.sentence[:REFUSAL_CHARS_MAX]]
+        [int(o.code), o.stored, o.known, o.set_aside, o.need_from, o.sentence[: limits.REFUSAL_CHARS_MAX]]
         for o in answer.outcomes
     ]
     return encode([answer.epoch, outcomes, list(answer.receipts)])
@@ -179,7 +168,7 @@ def encode_upload_response(answer: UploadResponse) -> bytes:
 
 def decode_upload_response(body: bytes, runs_count: int) -> UploadResponse:
     """Parse the response to an upload of `runs_count` batches."""
-    match decode_array(body, bytes_max=UPSTREAM_BATCH_BYTES_MAX):
+    match decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX):
         case [bytes(epoch), list(outcomes), list(receipts)] if len(outcomes) == runs_count:
             return UploadResponse(_parse_epoch(epoch), tuple(map(_parse_result, outcomes)), _parse_statements(receipts))
         case _:
@@ -189,14 +178,14 @@ def decode_upload_response(body: bytes, runs_count: int) -> UploadResponse:
 def _parse_result(item: object) -> BatchResult:
     match item:
         case [int(code), stored, known, set_aside, need_from, str(message)] if (
-            len(message) <= REFUSAL_CHARS_MAX and code is not True and code in set(BatchStatus)
+            len(message) <= limits.REFUSAL_CHARS_MAX and code is not True and code in set(BatchStatus)
         ):
             return BatchResult(
                 BatchStatus(code),
-                _parse_int(stored, BATCH_ENTRIES_MAX),
-                _parse_int(known, BATCH_ENTRIES_MAX),
-                _parse_int(set_aside, BATCH_ENTRIES_MAX),
-                _parse_int(need_from, ENTRY_SEQ_MAX),
+                _parse_int(stored, limits.BATCH_ENTRIES_MAX),
+                _parse_int(known, limits.BATCH_ENTRIES_MAX),
+                _parse_int(set_aside, limits.BATCH_ENTRIES_MAX),
+                _parse_int(need_from, limits.ENTRY_SEQ_MAX),
                 message,
             )
         case _:
@@ -209,8 +198,8 @@ def encode_heads(answer: HeadsResponse) -> bytes:
 
 
 def decode_heads(body: bytes) -> HeadsResponse:
-    match decode_array(body, bytes_max=UPSTREAM_BATCH_BYTES_MAX):
-        case [bytes(epoch), list(logs)] if len(logs) <= LOGS_MAX:
+    match decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX):
+        case [bytes(epoch), list(logs)] if len(logs) <= limits.LOGS_MAX:
             return HeadsResponse(_parse_epoch(epoch), tuple(map(_parse_log_heads, logs)))
         case _:
             raise BadSettlementMessage("heads are [epoch, [[log_id, heads], ...]]")
@@ -218,7 +207,9 @@ def decode_heads(body: bytes) -> HeadsResponse:
 
 def _parse_log_heads(item: object) -> LogHeads:
     match item:
-        case [bytes(log_id), list(heads)] if len(log_id) == LOG_ID_BYTES and 1 <= len(heads) <= BRANCHES_PER_LOG_MAX:
+        case [bytes(log_id), list(heads)] if (
+            len(log_id) == LOG_ID_BYTES and 1 <= len(heads) <= limits.BRANCHES_PER_LOG_MAX
+        ):
             return LogHeads(log_id, tuple(map(_parse_position, heads)))
         case _:
             raise BadSettlementMessage("a log's heads are [log_id(16), [[seq, id(32)], ...]]")
@@ -227,7 +218,7 @@ def _parse_log_heads(item: object) -> LogHeads:
 def _parse_position(item: object) -> Position:
     match item:
         case [seq, bytes(entry_id)] if len(entry_id) == ID_BYTES:
-            return Position(_parse_int(seq, ENTRY_SEQ_MAX), entry_id)
+            return Position(_parse_int(seq, limits.ENTRY_SEQ_MAX), entry_id)
         case _:
             raise BadSettlementMessage("a head is [seq, id(32)]")
 
@@ -237,7 +228,7 @@ def encode_statement_page(answer: StatementPage) -> bytes:
 
 
 def decode_statement_page(body: bytes) -> StatementPage:
-    match decode_array(body, bytes_max=UPSTREAM_BATCH_BYTES_MAX):
+    match decode_array(body, bytes_max=limits.UPSTREAM_BATCH_BYTES_MAX):
         case [bytes(epoch), next_since, bool(more), list(receipts)]:
             return StatementPage(_parse_epoch(epoch), _parse_int(next_since, 2**53), more, _parse_statements(receipts))
         case _:
@@ -245,7 +236,7 @@ def decode_statement_page(body: bytes) -> StatementPage:
 
 
 def _parse_statements(items: Sequence[object]) -> tuple[bytes, ...]:
-    return _parse_byte_strings(items, ACKS_PER_RESPONSE_MAX + BRANCHES_PER_LOG_MAX, "receipts")
+    return _parse_byte_strings(items, limits.ACKS_PER_RESPONSE_MAX + limits.BRANCHES_PER_LOG_MAX, "receipts")
 
 
 def _parse_byte_strings(items: Sequence[object], count_max: int, label: str) -> tuple[bytes, ...]:

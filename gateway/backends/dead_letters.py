@@ -19,7 +19,7 @@ _LIST: Final = "SELECT address, name, card, answer FROM refused JOIN worth USING
 
 @dataclass(frozen=True, slots=True)
 class DeadLetter:
-    """One undelivered tap, with the backend's error."""
+    """An undelivered tap, with the backend's error."""
 
     upstream: str
     tap: str
@@ -37,4 +37,7 @@ def read_dead_letters(path: Path) -> list[DeadLetter]:
             rows = select(db, _LIST)
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be read ({error})") from error
-    return [DeadLetter(display_name(key), tap.hex(), band.hex(), redact(reason)) for key, tap, band, reason in rows]
+    return [
+        DeadLetter(display_name(key), tap.hex(), wristband.hex(), redact(reason))
+        for key, tap, wristband, reason in rows
+    ]

@@ -86,11 +86,11 @@ class LocalLedger(SqliteLedger):
         aborts, loss_candidates = self._ingest.aborts.of_record, self.outbox.loss_candidates
         affected = {
             wristband
-            for wristband, transactions in independent.items()
-            if wristband in loss_candidates or any(tx.consumed in aborts for tx in transactions)
+            for wristband, taps in independent.items()
+            if wristband in loss_candidates or any(tx.consumed in aborts for tx in taps)
         }
         self.outbox.enqueue_independent(
-            {wristband: transactions for wristband, transactions in independent.items() if wristband not in affected}
+            {wristband: taps for wristband, taps in independent.items() if wristband not in affected}
         )
         affected.update(recomputed, self.outbox.wristbands_consuming(self._ingest.aborted_records))
         for wristband in sorted(affected):

@@ -145,10 +145,9 @@ class PostgresBackend:
         try:
             import psycopg  # noqa: PLC0415  (optional dependency)
         except ImportError:
-            return BackendResponse(
-                DeliveryStatus.MISCONFIGURED,
-                f"{self._address} needs a library that is not installed: pip install 'tapmesh[postgres]', and start "
-                f"this program again. {_TAPS_KEPT}",
+            return self._misconfigured(
+                f"needs a library that is not installed: pip install 'tapmesh[postgres]', and start "
+                f"this program again. {_TAPS_KEPT}"
             )
         # psycopg's warnings would duplicate the errors that this method returns.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
@@ -159,10 +158,7 @@ class PostgresBackend:
                 try:
                     return self._transact(session, events, currency, checkpoint)
                 except UnicodeError:
-                    return BackendResponse(
-                        DeliveryStatus.MISCONFIGURED,
-                        f"{self._address} has an invalid host name or encoding. {_TAPS_KEPT}",
-                    )
+                    return self._misconfigured(f"has an invalid host name or encoding. {_TAPS_KEPT}")
                 except psycopg.Error as error:
                     response = self._classify_error(error, has_sent_rows=session.has_sent_rows)
                     is_stale = was_open and session.connection is not None and session.connection.broken
@@ -212,6 +208,9 @@ class PostgresBackend:
                 checkpoint = cursor.advance(events[-1].tap)
         return BackendResponse(DeliveryStatus.ACCEPTED, checkpoint=checkpoint)
 
+    def _misconfigured(self, problem: str) -> BackendResponse:
+        return BackendResponse(DeliveryStatus.MISCONFIGURED, f"{self._address} {problem}")
+
     def _classify_error(self, error: psycopg.Error, *, has_sent_rows: bool) -> BackendResponse:
         """Classify an error, and say what the operator can do."""
         import psycopg  # noqa: PLC0415
@@ -220,39 +219,28 @@ class PostgresBackend:
         detail = redact(message, *self._address.secrets).partition("\n")[0]
         is_outage = not has_sent_rows or state.startswith(_OUTAGES)
         if has_sent_rows and (state.startswith(_REJECTIONS) or isinstance(error, psycopg.DataError)):
-            return BackendResponse(
-                DeliveryStatus.REFUSED, f"{self._address} rejects the batch ({detail}). {_TAPS_KEPT}"
-            )
+            text = f"{self._address} rejects the batch ({detail}). {_TAPS_KEPT}"
+            return BackendResponse(DeliveryStatus.REFUSED, text)
         match error:
             case psycopg.ProgrammingError() if is_outage and not state:
                 cause = detail.partition('"')[0].rstrip(": ")  # libpq quotes the bad part, perhaps half a password.
                 remedy = "percent-encode special characters, or use a passfile"
-                return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED,
-                    f"{self._address} is not a valid address ({cause}): {remedy}. {_TAPS_KEPT}",
-                )
+                return self._misconfigured(f"is not a valid address ({cause}): {remedy}. {_TAPS_KEPT}")
             case psycopg.errors.InsufficientPrivilege() if "schema" in detail or "database" in detail:
                 grant = _GRANT.format(tables="tapmesh_tap, tapmesh_cursor")
                 remedy = f"ask the owner to run this once:\n{TABLE};\n{CURSOR_TABLE};\n{grant}"
-                return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED, f"{self._address} has no table for taps ({detail}): {remedy}"
-                )
+                return self._misconfigured(f"has no table for taps ({detail}): {remedy}")
             case psycopg.errors.InsufficientPrivilege():
                 grant = _GRANT.format(tables="tapmesh_tap")
                 remedy = f"this user lacks privileges. Ask the owner to run:\n{grant}"
-                return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED, f"{self._address} may not be written to ({detail}): {remedy}"
-                )
+                return self._misconfigured(f"may not be written to ({detail}): {remedy}")
             case psycopg.errors.UndefinedColumn() | psycopg.errors.InvalidColumnReference() if is_outage:
                 remedy = f"the table tapmesh_tap has another schema. Rename it, or give it these columns:\n{TABLE};"
-                return BackendResponse(
-                    DeliveryStatus.MISCONFIGURED, f"{self._address} cannot store taps ({detail}): {remedy}"
-                )
+                return self._misconfigured(f"cannot store taps ({detail}): {remedy}")
             case _:
                 kind = DeliveryStatus.TIMED_OUT if state in _TIMEOUTS else DeliveryStatus.FAILED
-                return BackendResponse(
-                    kind, f"{self._address} cannot be written to now: {detail}. {_TAPS_KEPT}", is_outage=is_outage
-                )
+                text = f"{self._address} cannot be written to now: {detail}. {_TAPS_KEPT}"
+                return BackendResponse(kind, text, is_outage=is_outage)
 
 
 def _upsert(connection: psycopg.Connection[Any], events: Sequence[BackendEvent], currency: str) -> None:

@@ -42,7 +42,7 @@ class _PendingFiscalAck:
     ack: FiscalMark
     data: bytes
     since_s: float
-    published_position: tuple[int, int] | None
+    mesh_position: tuple[int, int] | None
     """The position of the newest acknowledgement in the mesh at `since_s`."""
 
 
@@ -107,11 +107,9 @@ class FiscalAckRelay:
         if published.place >= ack.place:
             del self._pending[register]
             return None
-        if published.place != pending.published_position:
+        if published.place != pending.mesh_position:
             # Another gateway has published meanwhile: restart the delay.
-            pending = self._pending[register] = replace(
-                pending, since_s=self._now(), published_position=published.place
-            )
+            pending = self._pending[register] = replace(pending, since_s=self._now(), mesh_position=published.place)
         state_changed = (published.state, published.system) != (ack.state, ack.system)
         is_much_later = ack.acknowledged_ms - published.acknowledged_ms >= FISCAL_MARK_DELAY_S_MAX * 1000
         has_waited = self._now() - pending.since_s >= FISCAL_MARK_DELAY_S_MAX

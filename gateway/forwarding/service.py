@@ -78,12 +78,11 @@ class UpstreamReporter:
 async def report_status(program: Program, upstreams: UpstreamManager) -> None:
     """Emit the `status` event, with totals and the status of each upstream."""
     statuses, entries = await upstreams.statuses(), program.device.entries_held
-    counters = [sender.counters for sender in upstreams.senders.values()]
+    counters = [service.counters for service in upstreams.senders.values()]
     reached, remaining = all(status.reached for status in statuses), sum(status.remaining for status in statuses)
     refused = [text for status in statuses for text in status.refused]
-    sent = sum(counts.sent for counts in counters) + sum(
-        worker.delivered_count for worker in upstreams.workers.values()
-    )
+    sent = sum(counts.sent for counts in counters)
+    sent += sum(backend.delivered_count for backend in upstreams.workers.values())
     stored, published = sum(counts.stored for counts in counters), sum(counts.published for counts in counters)
     state = "reached" if reached else "not reached"
     text = (

@@ -14,17 +14,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias
 
+from gateway.settlement import ledger
 from gateway.settlement.authorisation import tap_minor_max
 from gateway.settlement.ingest import LedgerIngest
-from gateway.settlement.ledger import (
-    Account,
-    WristbandPostings,
-    compute_postings,
-    contra_line,
-    is_independent,
-    overdraft_account,
-    tap_fingerprint,
-)
 from gateway.settlement.logs import LedgerLogs
 from gateway.settlement.online_checks import OnlineCheckTable
 from gateway.settlement.reissues import ReissueTracker
@@ -61,9 +53,8 @@ class WristbandAccounts:
         recomputed = self._ingest.dirty if self.on_posted is None else self._ingest.dirty.copy()
         self.recompute_dirty()
         if self.on_posted is not None:
-            self.on_posted(
-                {wristband: taps for wristband, taps in new.items() if wristband not in recomputed}, recomputed
-            )
+            independent = {wristband: taps for wristband, taps in new.items() if wristband not in recomputed}
+            self.on_posted(independent, recomputed)
         self._ingest.aborted_records.clear()
 
     def add_new_taps(self) -> None:
@@ -79,13 +70,13 @@ class WristbandAccounts:
                 dirty.add(wristband)
                 continue
             for tx in ingest.new_taps[wristband]:
-                if not is_independent(tx, fingerprints, ingest.aborts):
+                if not ledger.is_independent(tx, fingerprints, ingest.aborts):
                     dirty.add(wristband)
                     break
-                contra, debit = contra_line(tx)
+                contra, debit = ledger.contra_line(tx)
                 sums[_COLUMN[contra]] += debit
-                sums[0] -= debit
-                fingerprints += tap_fingerprint(tx)
+                sums[0] -= debit  # Column 0 is card liability.
+                fingerprints += ledger.tap_fingerprint(tx)
             else:
                 added.append((wristband, sums, fingerprints))
         self._rows.write_sums(added)
@@ -110,34 +101,33 @@ class WristbandAccounts:
                 )
         dirty.clear()
 
-    def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: WristbandPostings) -> None:
+    def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
         sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
         if postings.is_plain:
-            fingerprints = b"".join(map(tap_fingerprint, transactions))
+            fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
             for (_, account), amount in postings.lines.items():
                 sums[_COLUMN[account]] += amount
-        self._rows.write_books(
-            (wristband, sums, fingerprints), {} if postings.is_plain else postings.lines, postings.conflicts
-        )
+        lines = {} if postings.is_plain else postings.lines
+        self._rows.write_books((wristband, sums, fingerprints), lines, postings.conflicts)
 
     # -- Reading ---------------------------------------------------------------------------------------------------
 
-    def accounts(self) -> dict[Account, int]:
+    def accounts(self) -> dict[ledger.Account, int]:
         """Return the balance of every ledger account."""
-        accounts = dict.fromkeys(Account, 0) | self._rows.balances()
+        accounts = dict.fromkeys(ledger.Account, 0) | self._rows.balances()
         for wristband, overdraft in self._rows.debtors():
-            target = overdraft_account(
+            target = ledger.overdraft_account(
                 self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._consumed_record
             )
             accounts[target] += overdraft
-            accounts[Account.CARD_LIABILITY] -= overdraft
+            accounts[ledger.Account.CARD_LIABILITY] -= overdraft
         return accounts
 
     def account(self, wristband: bytes) -> WristbandAccount:
         """Compute a wristband's account from all its taps."""
         return self._compute_postings(wristband, self._transactions(wristband)).account
 
-    def history(self, wristband: bytes) -> tuple[list[Transaction], WristbandPostings]:
+    def history(self, wristband: bytes) -> tuple[list[Transaction], ledger.WristbandPostings]:
         """Return a wristband's transactions and the postings computed from them."""
         transactions = self._transactions(wristband)
         return transactions, self._compute_postings(wristband, transactions)
@@ -146,10 +136,10 @@ class WristbandAccounts:
         """Return the reimbursement claims, sorted by wristband."""
         return sorted(self._ingest.claims.items())
 
-    def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> WristbandPostings:
+    def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
         ingest = self._ingest
         claims = ingest.claims.get(wristband, ())
-        return compute_postings(
+        return ledger.compute_postings(
             transactions, self._logs.contexts, ingest.aborts, self._consumed_record, claims, self._logs.rules_version()
         )
 
@@ -158,11 +148,6 @@ class WristbandAccounts:
 
     def _transactions(self, wristband: bytes) -> list[Transaction]:
         logs = self._logs.contexts
-        transactions = [
-            Transaction._make((*tx[:8], logs[tx.log].author.key_id, b"")) for tx in self._rows.taps(wristband)
-        ]
+        taps = [Transaction._make((*tx[:8], logs[tx.log].author.key_id, b"")) for tx in self._rows.taps(wristband)]
         # The id of a voided sale is stored only in the void's entry. Voids are rare, so reading it is cheap.
-        return [
-            tx._replace(voided=self._logs.tap(tx).about) if tx.operation == Operation.VOID else tx
-            for tx in transactions
-        ]
+        return [tx._replace(voided=self._logs.tap(tx).about) if tx.operation == Operation.VOID else tx for tx in taps]

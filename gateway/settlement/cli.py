@@ -16,6 +16,7 @@ from typing import Final
 import click
 import trio
 
+from gateway.settlement import takings_report
 from gateway.settlement.app import run_settlement
 from gateway.settlement.audit import REBUILD_NEEDED, audit
 from gateway.settlement.backups import LedgerFileState, back_up, inspect_ledger_file, missing_wal_warning
@@ -28,14 +29,6 @@ from gateway.settlement.show import format_ledger
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.takings import compute_takings
-from gateway.settlement.takings_report import (
-    payment_lines,
-    product_lines,
-    product_rows,
-    takings_lines,
-    takings_rows,
-    wristband_rows,
-)
 from mesh.commands.output import echo, exit_on_error
 from mesh.errors import LocalError, StorageError
 from mesh.shell.identity.keys import load_identity
@@ -165,18 +158,18 @@ def show_takings(directory: Path, to_csv: Path | None, to_wristbands: Path | Non
             config, report, names = ledger.document(), compute_takings(ledger, _start_of_hour), cashier_names(ledger)
         if config is None:
             raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
-        for line in takings_lines(report, config.currency, _format_hour):
+        for line in takings_report.takings_lines(report, config.currency, _format_hour):
             echo(line)
-        for line in payment_lines(report, config.currency, lambda number: names.get(number, "")):
+        for line in takings_report.payment_lines(report, config.currency, lambda number: names.get(number, "")):
             echo(line)
-        for line in product_lines(report.products, config.currency):
+        for line in takings_report.product_lines(report.products, config.currency):
             echo(line)
         if to_products is not None:
-            write_new_file(to_products, _encode_csv(product_rows(report.products, config.currency)))
+            write_new_file(to_products, _encode_csv(takings_report.product_rows(report.products, config.currency)))
         if to_csv is not None:
-            write_new_file(to_csv, _encode_csv(takings_rows(report, config.currency, _format_hour)))
+            write_new_file(to_csv, _encode_csv(takings_report.takings_rows(report, config.currency, _format_hour)))
         if to_wristbands is not None:
-            write_new_file(to_wristbands, _encode_csv(wristband_rows(report, config.currency)))
+            write_new_file(to_wristbands, _encode_csv(takings_report.wristband_rows(report, config.currency)))
 
 
 @settlement.command("stock")

@@ -19,7 +19,7 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
     """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
     totals = ledger.totals()
     return {
-        **_counts(totals),
+        **ledger_counts(totals),
         "epoch": ledger.epoch.hex(),
         "accounts": {account.name.lower(): totals.accounts[account] for account in Account},
         "sales_minor": -totals.accounts[Account.VENUE_SALES],
@@ -152,10 +152,10 @@ def suspect_device_warning(device: ImplicatedDevice) -> str:
 
 def status_report(ledger: VenueLedger, name: str) -> dict[str, object]:
     """Return the service's name, epoch, newest supported rules version and counts."""
-    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **_counts(ledger.totals())}
+    return {"service": name, "epoch": ledger.epoch.hex(), "rules": RULES_LATEST, **ledger_counts(ledger.totals())}
 
 
-def _counts(totals: LedgerTotals) -> dict[str, object]:
+def ledger_counts(totals: LedgerTotals) -> dict[str, int]:
     return {
         "logs": totals.logs,
         "entries": totals.entries,

@@ -18,11 +18,7 @@ from gateway.settlement.status import serve_status
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError
-from mesh.limits import (
-    HANDSHAKE_S_MAX,
-    SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX,
-    UPSTREAM_BATCH_BYTES_MAX,
-)
+from mesh.limits import HANDSHAKE_S_MAX, SETTLEMENT_CONNECTIONS_PER_DEVICE_MAX, UPSTREAM_BATCH_BYTES_MAX
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.tls import HandshakeRefused, handshake, server_context

@@ -25,6 +25,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from gateway import settlement_api as api
 from gateway.settlement.authorisation import CheckRow
 from gateway.settlement.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.fiscal_marks import FiscalAckStore
@@ -33,18 +34,6 @@ from gateway.settlement.results import HeadState, UnverifiedEntries
 from gateway.settlement.rows import OrderRow
 from gateway.settlement.stock import ShopOrderRequest
 from gateway.settlement.venue_ledger import VenueLedger
-from gateway.settlement_api import (
-    BatchResult,
-    BatchStatus,
-    HeadsResponse,
-    StatementPage,
-    UploadResponse,
-    decode_succession_request,
-    decode_upload,
-    encode_heads,
-    encode_statement_page,
-    encode_upload_response,
-)
 from mesh.core.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import verify_signature
@@ -111,7 +100,9 @@ class SettlementService:
                 return await self._post(request, peer)
             case "GET", "/v1/heads":
                 heads = await self._in_thread(self._ledger.heads)
-                return Response(HTTPStatus.OK, CBOR, encode_heads(HeadsResponse(self._ledger.epoch, tuple(heads))))
+                return Response(
+                    HTTPStatus.OK, CBOR, api.encode_heads(api.HeadsResponse(self._ledger.epoch, tuple(heads)))
+                )
             case "GET", "/v1/receipts":
                 return await self._get_acks(request)
             case "GET", "/v1/checks":
@@ -167,7 +158,7 @@ class SettlementService:
 
     async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
-            batches = decode_upload(request.body)
+            batches = api.decode_upload(request.body)
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, f"the upload cannot be read, nothing was stored: {error}")
         results, revoked = await self._in_thread(lambda: (self._ledger.accept(batches), self._ledger.revoked_serials()))
@@ -177,17 +168,21 @@ class SettlementService:
             self.on_revoked(newly_revoked)
         self._on_upload(_summarise_upload(peer.name, results))
         accepted = [
-            batch.log_id for batch, result in zip(batches, results, strict=True) if result.code is BatchStatus.ACCEPTED
+            batch.log_id
+            for batch, result in zip(batches, results, strict=True)
+            if result.code is api.BatchStatus.ACCEPTED
         ]
         states = await self._in_thread(lambda: self._ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
         acks = self._sign(states[:ACKS_PER_RESPONSE_MAX])
         return Response(
-            HTTPStatus.OK, CBOR, encode_upload_response(UploadResponse(self._ledger.epoch, tuple(results), acks))
+            HTTPStatus.OK,
+            CBOR,
+            api.encode_upload_response(api.UploadResponse(self._ledger.epoch, tuple(results), acks)),
         )
 
     async def _post_succession(self, request: Request) -> Response:
         try:
-            succession_request = decode_succession_request(request.body)
+            succession_request = api.decode_succession_request(request.body)
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, f"the request cannot be read: {error}")
         try:
@@ -203,8 +198,8 @@ class SettlementService:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         changes = await self._in_thread(lambda: self._ledger.changes(since, ACKS_PER_RESPONSE_MAX))
         acks = self._sign(changes.heads)
-        response = StatementPage(self._ledger.epoch, changes.next_since, changes.more, acks)
-        return Response(HTTPStatus.OK, CBOR, encode_statement_page(response))
+        response = api.StatementPage(self._ledger.epoch, changes.next_since, changes.more, acks)
+        return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
     async def _get_checks(self, request: Request) -> Response:
         since = _parse_since(request)
@@ -212,8 +207,8 @@ class SettlementService:
             return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         page = await self._in_thread(lambda: self._ledger.answered(since, ACKS_PER_RESPONSE_MAX))
         responses = tuple(sign_decision(self._signer.sign, check, self._certificate.der) for check in page.questions)
-        response = StatementPage(self._ledger.epoch, page.next_since, page.more, responses)
-        return Response(HTTPStatus.OK, CBOR, encode_statement_page(response))
+        response = api.StatementPage(self._ledger.epoch, page.next_since, page.more, responses)
+        return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
     async def _get_fiscal_acks(self, request: Request, marks: FiscalAckStore) -> Response:
         since = _parse_since(request)
@@ -225,8 +220,8 @@ class SettlementService:
         except StorageError as error:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
         signed = tuple(sign_mark(self._signer.sign, ack, self._certificate.der) for ack in page.marks)
-        response = StatementPage(page.epoch, page.next_since, page.more, signed)
-        return Response(HTTPStatus.OK, CBOR, encode_statement_page(response))
+        response = api.StatementPage(page.epoch, page.next_since, page.more, signed)
+        return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
     async def _report(self, path: str) -> Response:
         if path == "/v1/ledger":
@@ -257,13 +252,13 @@ def revoked_message(peer: DeviceCertificate) -> str:
     )
 
 
-def _summarise_upload(sender: str, results: Sequence[BatchResult]) -> UploadSummary:
+def _summarise_upload(sender: str, results: Sequence[api.BatchResult]) -> UploadSummary:
     return UploadSummary(
         sender,
         stored=sum(result.stored for result in results),
         known=sum(result.known for result in results),
         set_aside=sum(result.set_aside for result in results),
-        refused=tuple(result.sentence for result in results if result.code is BatchStatus.REFUSED),
+        refused=tuple(result.sentence for result in results if result.code is api.BatchStatus.REFUSED),
     )
 
 
@@ -287,12 +282,7 @@ def sign_decision(sign: SignStatement, check: CheckRow, certificate: bytes) -> b
     decision = check.judgement
     assert decision is not None, "only decided checks are signed"
     response = CheckResponse(
-        check.card,
-        check.record_hash,
-        decision.verdict,
-        decision.allowed_minor,
-        check.entries,
-        certificate,
+        check.card, check.record_hash, decision.verdict, decision.allowed_minor, check.entries, certificate
     )
     return sign_check_response(sign, response)
 

@@ -10,18 +10,8 @@ from typing import Final
 
 import apsw
 
-from gateway.settlement import rows
+from gateway.settlement import database, rows
 from gateway.settlement.authorisation import CheckRow
-from gateway.settlement.database import (
-    SCHEMA_VERSION,
-    begin_epoch,
-    close,
-    open_database,
-    open_read_only,
-    schema_version,
-    select,
-    transaction,
-)
 from gateway.settlement.ledger import AbortRow, Account, PostingLines
 from gateway.settlement.schema import clear_derived_tables, create_missing_tables
 from gateway.settlement.venue_ledger import VenueLedger
@@ -102,16 +92,16 @@ class SqliteRows:
         self._random_bytes = random_bytes
         self._db = db
         self.epoch: bytes
-        ((self.epoch,),) = select(db, "SELECT epoch FROM store")
+        ((self.epoch,),) = database.select(db, "SELECT epoch FROM store")
 
     def begin_epoch(self) -> None:
-        self.epoch = begin_epoch(self._db, self._random_bytes)
+        self.epoch = database.begin_epoch(self._db, self._random_bytes)
 
     def transaction(self) -> AbstractContextManager[None]:
-        return transaction(self._db)
+        return database.transaction(self._db)
 
     def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
-        return [kind._make(row) for row in select(self._db, _SELECT_ALL[kind])]
+        return [kind._make(row) for row in database.select(self._db, _SELECT_ALL[kind])]
 
     def keep(self, row: rows.WritableRow) -> None:
         self._db.execute(_UPSERT[type(row)], row)
@@ -126,9 +116,11 @@ class SqliteRows:
     def entries(self, log: int, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> list[tuple[bytes, bytes]]:
         if first_seq == last_seq:
             # There is almost always one row, and ORDER BY would cost more than the lookup.
-            return sorted(select(self._db, "SELECT id, data FROM entry WHERE log = ? AND seq = ?", (log, first_seq)))
+            return sorted(
+                database.select(self._db, "SELECT id, data FROM entry WHERE log = ? AND seq = ?", (log, first_seq))
+            )
         query = "SELECT id, data FROM entry WHERE log = ? AND seq BETWEEN ? AND ? ORDER BY seq, id"
-        return select(self._db, query, (log, first_seq, last_seq))
+        return database.select(self._db, query, (log, first_seq, last_seq))
 
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]:
         query = "SELECT id FROM entry WHERE log = ? AND seq BETWEEN ? AND ?"
@@ -136,13 +128,13 @@ class SqliteRows:
 
     def set_aside(self, log: int) -> list[rows.QuarantineRow]:
         query = "SELECT log, seq, id, reason FROM set_aside WHERE log = ? ORDER BY seq, id, reason"
-        return [rows.QuarantineRow._make(row) for row in select(self._db, query, (log,))]
+        return [rows.QuarantineRow._make(row) for row in database.select(self._db, query, (log,))]
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         self._db.executemany(_ADD_TAP, [(wristband, *tx[:8]) for wristband, tx in taps])
 
     def taps(self, card: bytes) -> list[Transaction]:
-        return [Transaction._make((*row, b"", b"")) for row in select(self._db, _TAPS, (card,))]
+        return [Transaction._make((*row, b"", b"")) for row in database.select(self._db, _TAPS, (card,))]
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
         return self._select_set("SELECT card FROM tap WHERE log = ? AND seq >= ?", (log, first_seq))
@@ -151,7 +143,7 @@ class SqliteRows:
         return self._select_set("SELECT card FROM tap WHERE log = ? AND tap_id = ?", (log, tap_id))
 
     def _select_set(self, query: str, values: tuple[apsw.SQLiteValue, ...]) -> set[bytes]:
-        return {value for (value,) in select(self._db, query, values)}
+        return {value for (value,) in database.select(self._db, query, values)}
 
     # -- Postings --------------------------------------------------------------------------------------------------
 
@@ -175,7 +167,9 @@ class SqliteRows:
 
     def _write_lines(self, wristband: bytes, lines: PostingLines) -> None:
         """Write only the difference, because most of a wristband's lines are unchanged."""
-        selected = select(self._db, "SELECT posting, account, amount_minor FROM line WHERE card = ?", (wristband,))
+        selected = database.select(
+            self._db, "SELECT posting, account, amount_minor FROM line WHERE card = ?", (wristband,)
+        )
         stored = {(posting, account): amount for posting, account, amount in selected}
         removed = [(wristband, posting, account) for posting, account in stored.keys() - lines.keys()]
         new = [(wristband, *key, amount) for key, amount in lines.items() if stored.get(key) != amount]
@@ -192,41 +186,44 @@ class SqliteRows:
     def taken(self, bar: str, product: int) -> list[StockMovement]:
         return [
             StockMovement._make(row)
-            for row in select(self._db, "SELECT * FROM taken WHERE bar = ? AND product = ?", (bar, product))
+            for row in database.select(self._db, "SELECT * FROM taken WHERE bar = ? AND product = ?", (bar, product))
         ]
 
     # -- Sums and lists --------------------------------------------------------------------------------------------
 
     def count(self) -> tuple[int, int, int]:
-        (counts,) = select(self._db, "SELECT (SELECT count(*) FROM entry), count(*), count(DISTINCT card) FROM tap")
+        (counts,) = database.select(
+            self._db, "SELECT (SELECT count(*) FROM entry), count(*), count(DISTINCT card) FROM tap"
+        )
         return counts
 
     def balances(self) -> dict[Account, int]:
-        selected = select(self._db, "SELECT account, sum(amount_minor) FROM line GROUP BY account")
+        selected = database.select(self._db, "SELECT account, sum(amount_minor) FROM line GROUP BY account")
         balances = {Account(account): amount for account, amount in selected}
         columns = ", ".join(f"coalesce(sum({account.name.lower()}), 0)" for account in rows.SUMMED_ACCOUNTS)
-        (sums,) = select(self._db, f"SELECT {columns} FROM sums")
+        (sums,) = database.select(self._db, f"SELECT {columns} FROM sums")
         for account, amount in zip(rows.SUMMED_ACCOUNTS, sums, strict=True):
             balances[account] = balances.get(account, 0) + amount
         return balances
 
     def debtors(self) -> list[tuple[bytes, int]]:
-        return select(self._db, _DEBTORS, (int(Account.CARD_LIABILITY),))
+        return database.select(self._db, _DEBTORS, (int(Account.CARD_LIABILITY),))
 
     def creditors(self, limit: int) -> list[tuple[bytes, int]]:
-        return select(self._db, _CREDITORS, (int(Account.CARD_LIABILITY), limit))
+        return database.select(self._db, _CREDITORS, (int(Account.CARD_LIABILITY), limit))
 
     def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
         query = _POSTED.format(operations=", ".join("?" * len(operations)))
-        return select(self._db, query, (int(account), *operations))
+        return database.select(self._db, query, (int(account), *operations))
 
     def cards_in_conflict(self, limit: int) -> list[bytes]:
         query = "SELECT DISTINCT card FROM conflict ORDER BY card LIMIT ?"
-        return [wristband for (wristband,) in select(self._db, query, (limit,))]
+        return [wristband for (wristband,) in database.select(self._db, query, (limit,))]
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
         return [
-            wristband for (wristband,) in select(self._db, _UNEXPLAINED, (but_for_record, but_for_operation, limit))
+            wristband
+            for (wristband,) in database.select(self._db, _UNEXPLAINED, (but_for_record, but_for_operation, limit))
         ]
 
 
@@ -251,18 +248,20 @@ class SqliteLedger(VenueLedger):
         belongs to another venue or, with `read_only`, does not exist.
         """
         if read_only:
-            self._db = open_read_only(path, root.venue_id)
+            self._db = database.open_read_only(path, root.venue_id)
         else:
-            self._db = open_database(path, root.venue_id, vfs=vfs, new_epoch=new_epoch, random_bytes=random_bytes)
+            self._db = database.open_database(
+                path, root.venue_id, vfs=vfs, new_epoch=new_epoch, random_bytes=random_bytes
+            )
         try:
             create_missing_tables(self._db, read_only=read_only)
             super().__init__(SqliteRows(self._db, random_bytes), root)
-            has_current_schema = schema_version(self._db) == SCHEMA_VERSION
+            has_current_schema = database.schema_version(self._db) == database.SCHEMA_VERSION
         except (apsw.Error, PeerError, StorageError) as error:
-            close(self._db)
+            database.close(self._db)
             raise StorageError(f"{path} cannot be read ({error}); it was left as it is") from error
         if not read_only and not (self.is_up_to_date and has_current_schema):
             self.book_anew(progress)
 
     def close(self) -> None:
-        close(self._db)
+        database.close(self._db)

@@ -10,6 +10,7 @@ import trio
 
 from gateway.settlement.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.database import DATABASE_FILE
+from gateway.settlement.report import ledger_counts
 from gateway.settlement.service import SettlementService
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.venue_ledger import VenueLedger
@@ -67,15 +68,7 @@ def ledger_on_disk(directory: Path, root: VenueRoot, certificate: DeviceCertific
 
 def _summarise(store: VenueLedger, certificate: DeviceCertificate) -> tuple[Json, list[Alert]]:
     totals = store.totals()
-    ledger: Json = {
-        "epoch": store.epoch.hex(),
-        "logs": totals.logs,
-        "entries": totals.entries,
-        "verified": totals.verified,
-        "taps": totals.taps,
-        "cards": totals.cards,
-        "balanced": totals.balanced,
-    }
+    ledger: Json = {"epoch": store.epoch.hex(), **ledger_counts(totals), "balanced": totals.balanced}
     return ledger, list(_alerts(store, certificate, balanced=totals.balanced))
 
 

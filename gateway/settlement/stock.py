@@ -165,10 +165,7 @@ class LedgerStock:
         names = self._logs.stock.bar_names(log.certificate.name for log in self._logs.by_id.values())
         stocks = [
             ProductStock(
-                names[key[0]],
-                product_name(self._logs.catalogue, key[1]),
-                delivered,
-                tuple(self._withdrawals(key)),
+                names[key[0]], product_name(self._logs.catalogue, key[1]), delivered, tuple(self._withdrawals(key))
             )
             for key, delivered in self._logs.stock.delivered().items()
         ]

@@ -42,11 +42,7 @@ class KeepAliveConnection:
         try:
             stream = self._stream or await self.open()
             response = await exchange(
-                stream,
-                self._connection,
-                request,
-                host=self._address.authority,
-                body_bytes_max=body_bytes_max,
+                stream, self._connection, request, host=self._address.authority, body_bytes_max=body_bytes_max
             )
             is_reusable = self._connection.our_state is h11.DONE and self._connection.their_state is h11.DONE
         finally:

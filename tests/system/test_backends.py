@@ -141,7 +141,7 @@ def test_unwritable_local_ledger_is_not_fatal_and_a_damaged_one_is_recreated(sel
     with shop(tmp_path, secret_of(seller.directory)) as backend:
         backend.open()
         with gateway(seller, backend.address) as program:
-            assert "cannot be used" in program.until("unreachable")["text"]
+            assert "failed and will be reopened" in program.until("unreachable")["text"]
             program.type("status")
             status = program.until("status")
             assert status["reached"] is False and status["remaining"] >= 4

@@ -169,7 +169,7 @@ def verify(store: VenueLedger) -> None:
 @cache
 def expected() -> dict[str, object]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("gateway.settlement.accounts.is_independent", lambda *_: False)
+        patch.setattr("gateway.settlement.ledger.is_independent", lambda *_: False)
         patch.setattr(WristbandPostings, "is_plain", False)
         return books_in_sqlite([], frozenset())
 
