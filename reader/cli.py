@@ -8,10 +8,10 @@ from typing import Any, Final, Literal
 
 import click
 
+from mesh.commands.options import dir_option
 from mesh.commands.output import exit_on_error
 from mesh.commands.running import run_interruptible
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.system.output import Output
 
@@ -46,16 +46,8 @@ def reader() -> None:
     flag_value=SCREEN_PORT,
     help=f"Serve the register's web page to this machine's browser [port: {SCREEN_PORT}].",
 )
-@click.option(
-    "--tablets",
-    type=EndpointType(),
-    help="With --screen: also serve tablets at this local address.",
-)
-@click.option(
-    "--card-terminal",
-    type=CardTerminalType(),
-    help="Address of a Caisse-AP bank card terminal, or 'by hand' for a standalone terminal.",
-)
+@click.option("--tablets", type=EndpointType(), help="With --screen: also serve tablets at this local address.")
+@click.option("--card-terminal", type=CardTerminalType(), help="Caisse-AP card terminal, or 'by hand' if standalone.")
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
 @click.option("--texts", help=TEXTS_HELP)
 @click.option("--view", "fills_terminal", is_flag=True, help="Show a full-screen view in this terminal.")
@@ -114,7 +106,7 @@ def print_texts() -> None:
 
 
 @reader.command()
-@click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="Device directory.")
+@dir_option
 @click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def warm(directory: Path, device_path: str, as_json: bool) -> None:

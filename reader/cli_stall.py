@@ -15,6 +15,7 @@ import click
 import trio
 from click.core import ParameterSource
 
+from mesh.commands.options import DIRECTORY, FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.currencies import known_currency
 from mesh.core.device_name import plain_name
@@ -22,7 +23,6 @@ from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
-from mesh.shell.service.device_directory import DeviceDirectory
 from mesh.shell.service.program import ProgramOptions
 from mesh.shell.service.settings import BY_PARAMETER, read_settings
 from mesh.shell.system.files import read_file
@@ -34,7 +34,6 @@ _CHANGES_SHOWN_MAX: Final = 40
 _DEFAULT_CURRENCY: Final = "EUR"
 _SAVED_OPTIONS: Final = ("device_path", "screen_port", "card_terminal", "printer", "texts")
 """Options that are saved as defaults for later runs."""
-_PRICES = click.Path(path_type=Path, dir_okay=False)
 _Notify: TypeAlias = Callable[[str], None]
 
 
@@ -56,9 +55,9 @@ def _load_saved_options(context: click.Context, _: click.Parameter, directory: P
 
 
 @stall.command("open")
-@click.argument("directory", type=DeviceDirectory(), is_eager=True, callback=_load_saved_options)
+@click.argument("directory", type=DIRECTORY, is_eager=True, callback=_load_saved_options)
 @click.option("--name", help="Name printed on receipts; required for a new stall.")
-@click.option("--prices", type=_PRICES, help="Price list: a CSV file with the columns product and price.")
+@click.option("--prices", type=FILE, help="Price list: a CSV file with the columns product and price.")
 @click.option("--currency", help=f"ISO 4217 currency code of a new stall [default: {_DEFAULT_CURRENCY}].")
 @click.option("--card-terminal", type=CardTerminalType(), help="Bank card terminal: its address, or 'by hand'.")
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
@@ -186,8 +185,8 @@ def _reopen(directory: Path, name: str | None, prices: Path | None, currency: st
 
 
 @stall.command("prices")
-@click.argument("prices", type=_PRICES)
-@click.argument("directory", type=DeviceDirectory())
+@click.argument("prices", type=FILE)
+@click.argument("directory", type=DIRECTORY)
 def prices_command(prices: Path, directory: Path) -> None:
     """Replace the stall's price list with the CSV file PRICES.
 

@@ -10,21 +10,17 @@ import click
 import trio
 
 from mesh.commands.office_warnings import chip_amount_lines
-from mesh.commands.options import (
-    FILE,
-    venue_option,
-)
-from mesh.commands.output import echo, exit_on_error
-from mesh.commands.publish import network_options, try_publish
+from mesh.commands.options import FILE, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.publish import network_options, read_config, try_publish
 from mesh.core.currency import Currency
 from mesh.entries.catalogue import Catalogue, Product
 from mesh.limits import PRICES_CSV_BYTES_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.lists import known_prices, record_prices
-from mesh.shell.office.venue import edit_document
 from mesh.shell.system.files import read_file
 from mesh.spreadsheets.prices import TaxRules, read_prices
-from mesh.views.config.automerge_document import ConfigEdit, FiscalCountry
+from mesh.views.config.automerge_document import FiscalCountry
 
 PRICES_GROUP: Final = "tapmesh.prices"
 
@@ -54,8 +50,7 @@ def publish(prices: Path, venue: Path, peers: tuple[Endpoint, ...], interface: s
         published = trio.run(record_prices, venue, read_prices(data, current.currency, _fiscal_rules(current.fiscal)))
         echo(_summarise_changes(current.lists, published))
         highest = {"the highest price": max((product.price_minor for product in published.products), default=0)}
-        for line in chip_amount_lines(trio.run(edit_document, venue, ConfigEdit()), highest):
-            echo(line)
+        echo_lines(chip_amount_lines(read_config(venue), highest))
         if_unreached = "No bar was reached, so none has the new prices yet"
         try_publish(venue, peers, interface, mdns=mdns, subject="list", if_unreached=if_unreached)
 

@@ -7,13 +7,7 @@ from pathlib import Path
 import click
 
 from mesh.commands.history import history_command
-from mesh.commands.options import (
-    DIRECTORY,
-    FILE,
-    dir_option,
-    existing_dir_option,
-    signer_option,
-)
+from mesh.commands.options import DIRECTORY, FILE, dir_option, existing_dir_option, signer_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.settings import settings_command
 from mesh.core.certificate import DeviceCertificate, parse_venue_root

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from importlib.metadata import entry_points
@@ -11,9 +10,8 @@ from typing import Final
 
 import click
 
-from mesh.commands.options import (
-    dir_option,
-)
+from mesh.commands.inspection import print_json
+from mesh.commands.options import dir_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo
 from mesh.core.kinds import Role
 from mesh.shell.doctor import device, network
@@ -61,8 +59,7 @@ def doctor(context: click.Context, directory: Path, device_path: str | None, no_
                 _print_check(check)
     ready = is_ready(checks)
     if in_json:
-        report: dict[str, Json] = {"ready": ready, "checks": [_check_fields(check) for check in checks]}
-        echo(json.dumps(report, ensure_ascii=False))
+        print_json({"ready": ready, "checks": [_check_fields(check) for check in checks]})
     else:
         failed = sum(check.severity is Severity.BAD for check in checks)
         echo(READY if ready else f"{NOT_READY}: {failed} of {len(checks)} checks failed")

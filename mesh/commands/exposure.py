@@ -8,14 +8,12 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-import trio
 from rich.console import Console
 
-from mesh.commands.options import (
-    FILE,
-)
+from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.plan import split_assignment, with_readers
+from mesh.commands.publish import read_config
 from mesh.core.currency import Currency
 from mesh.core.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.limits import PLAN_BYTES_MAX
@@ -27,9 +25,7 @@ from mesh.planning.plan import BadPlan, VenuePlan, parse_length
 from mesh.planning.plan_file import EXAMPLE, read_plan
 from mesh.planning.plot import require_plot_file
 from mesh.planning.stolen import ChipKind, StolenDeviceExposure
-from mesh.shell.office.venue import edit_document
 from mesh.shell.system.files import read_file
-from mesh.views.config.automerge_document import ConfigEdit
 from mesh.views.config.document import VenueConfig
 
 WRISTBANDS_MAX: Final = 1_000_000
@@ -74,7 +70,7 @@ def exposure(
         return
     with exit_on_error():
         draft = _load_draft(plan_file, options)
-        config = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
+        config = None if venue is None else read_config(venue)
         if config is not None:
             draft = replace(draft, currency=config.currency.code)
         if plot is not None:
@@ -156,8 +152,8 @@ def _build_clone_threat(
     if effective_cap is None:
         example_loss = plan.currency.format(threat.exposure_minor(plan.readers))
         raise BadPlan(
-            "No limit bounds what a cloned wristband can spend. Set the per-tap cap: with --per-tap-cap "
-            f"{EXAMPLE_CAP} {threat.wristbands} cloned wristbands could cost up to {example_loss}. --venue takes the "
+            "No limit bounds what a copied wristband can spend. Set the per-tap cap: with --per-tap-cap "
+            f"{EXAMPLE_CAP} {threat.wristbands} copied wristbands could cost up to {example_loss}. --venue takes the "
             "limits of an event"
         )
     return threat

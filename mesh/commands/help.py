@@ -50,10 +50,7 @@ COMMANDS_BY_ROLE: Final[dict[str, dict[str, str]]] = {
 
 EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
     "bench": ("tapmesh bench sync --entries 20000 --logs 10",),
-    "catalogue": (
-        "tapmesh catalogue publish prices.csv --venue ./event",
-        "tapmesh catalogue show --venue ./event",
-    ),
+    "catalogue": ("tapmesh catalogue publish prices.csv --venue ./event", "tapmesh catalogue show --venue ./event"),
     "courier": (
         "tapmesh courier run --dir ./phone --zone north",
         "walk south                               (type this on arrival in zone south)",
@@ -99,14 +96,8 @@ EXAMPLES: Final[dict[str, tuple[str, ...]]] = {
         "tapmesh settlement verify --dir ./settlement",
         "tapmesh settlement backup friday.db --dir ./settlement",
     ),
-    "stock": (
-        "tapmesh stock deliver stock.csv --venue ./event",
-        "tapmesh stock show --venue ./event",
-    ),
-    "staff": (
-        "tapmesh staff publish staff.csv --venue ./event",
-        "tapmesh staff show --venue ./event",
-    ),
+    "stock": ("tapmesh stock deliver stock.csv --venue ./event", "tapmesh stock show --venue ./event"),
+    "staff": ("tapmesh staff publish staff.csv --venue ./event", "tapmesh staff show --venue ./event"),
     "stall": (
         "tapmesh stall open ./crepes --name 'Crêpes Marie' --prices prices.csv",
         "tapmesh stall open ./crepes",

@@ -12,10 +12,8 @@ from pathlib import Path
 import click
 
 from mesh.commands.inspection import PartlyUnreadableStore, format_time
-from mesh.commands.options import (
-    EXISTING_DIRECTORY,
-)
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.options import EXISTING_DIRECTORY
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.entries.definition import DisplayValue as Field
 from mesh.shell.devices.lost_disk import LostDeviceHistory, recover_history
 from mesh.views.monitoring.lost_devices import (
@@ -53,8 +51,7 @@ def history_command(directory: Path, name: str | None, as_json: bool) -> None:
         if as_json:
             echo(json.dumps(_history_fields(history)))
         else:
-            for line in history_lines(history):
-                echo(line)
+            echo_lines(history_lines(history))
         if history.problems:
             raise PartlyUnreadableStore(
                 f"{'; '.join(history.problems)}. The report covers only the readable entries. Keep a copy of these "
@@ -73,14 +70,10 @@ def history_lines(history: LostDeviceHistory) -> list[str]:
     lines.append(f"Held, nothing of it is lost: {_sums_text(recovery.held, money)}")
     if recovery.not_counted:
         lines.append(f"  of that not counted against wristbands: {_sums_text(recovery.not_counted, money)}")
-    lines += _inferred_tap_lines("Shown by wristbands only", recovery.shown, history)
-    lines += _inferred_tap_lines(
-        "Shown by wristbands, several taps together, the last of them its", recovery.together, history
-    )
-    lines += _inferred_tap_lines(
-        "Given up by the device itself, to be credited and not missed", recovery.given_up, history
-    )
-    lines += _inferred_tap_lines("By nobody known, perhaps its, before a record of another", recovery.perhaps, history)
+    lines += _gap_lines("Shown by wristbands only", recovery.shown, history)
+    lines += _gap_lines("Shown by wristbands, several taps together, the last of them its", recovery.together, history)
+    lines += _gap_lines("Given up by the device itself, to be credited and not missed", recovery.given_up, history)
+    lines += _gap_lines("By nobody known, perhaps its, before a record of another", recovery.perhaps, history)
     if recovery.hearsay:
         lines.append(f"Said to be its, without a seal that proves it: {_unproven_text(recovery.hearsay, money)}")
     return lines + _unknown_lines(recovery, money)
@@ -94,30 +87,20 @@ def _log_line(log: RecoveredLog, money: Callable[[int], str]) -> str:
         text += f", {first} to {last} by its clock"
     if not log.missing:
         return text
-    missing_sales = (
-        "amount unknown" if log.missing_sales_minor is None else f"sales of {money(log.missing_sales_minor)}"
-    )
-    return f"{text}; {log.missing} MISSING, {missing_sales}"
+    sales = "amount unknown" if log.missing_sales_minor is None else f"sales of {money(log.missing_sales_minor)}"
+    return f"{text}; {log.missing} MISSING, {sales}"
 
 
-def _inferred_tap_lines(title: str, witnessed_gaps: Sequence[WitnessedGap], history: LostDeviceHistory) -> list[str]:
+def _gap_lines(title: str, witnessed_gaps: Sequence[WitnessedGap], history: LostDeviceHistory) -> list[str]:
     if not witnessed_gaps:
         return []
     money = _amount_formatter(history)
     lines = [f"{title}: {_total_text(witnessed_gaps, money)}"]
     for witnessed in witnessed_gaps:
-        seqs = (
-            f"{witnessed.gap.first_seq}"
-            if witnessed.gap.writes == 1
-            else f"{witnessed.gap.first_seq} to {witnessed.gap.last_seq}"
-        )
-        where = (
-            f"{history.names[witnessed.shown_in.log_id]!r} "
-            f"{witnessed.shown_in.log_id.hex()[:8]}:{witnessed.shown_in.seq}"
-        )
-        lines.append(
-            f"  wristband {witnessed.card.hex()}, write {seqs}: {_gap_text(witnessed, money)}, read by {where}"
-        )
+        gap, entry = witnessed.gap, witnessed.shown_in
+        seqs = f"{gap.first_seq}" if gap.writes == 1 else f"{gap.first_seq} to {gap.last_seq}"
+        tap = f"{history.names[entry.log_id]!r} {entry.log_id.hex()[:8]}:{entry.seq}"
+        lines.append(f"  wristband {witnessed.card.hex()}, write {seqs}: {_gap_text(witnessed, money)}, read by {tap}")
     return lines
 
 
@@ -136,19 +119,12 @@ def _unproven_text(records: Sequence[UnverifiedRecord], money: Callable[[int], s
 
 
 def _total_text(witnessed_gaps: Sequence[WitnessedGap], money: Callable[[int], str]) -> str:
-    spent, credited = (sum(values) for values in _known_amounts(witnessed_gaps))
+    spent = sum(witnessed.gap.spent_minor or 0 for witnessed in witnessed_gaps)
+    credited = sum(witnessed.gap.credited_minor or 0 for witnessed in witnessed_gaps)
     unclear = sum(witnessed.gap.spent_minor is None for witnessed in witnessed_gaps)
     tail = f", and {unclear} of unknown amount" if unclear else ""
     writes = sum(witnessed.gap.writes for witnessed in witnessed_gaps)
     return f"{writes} taps, spent {money(spent)}, credited {money(credited)}{tail}"
-
-
-def _known_amounts(witnessed_gaps: Sequence[WitnessedGap]) -> tuple[list[int], list[int]]:
-    gaps = [witnessed.gap for witnessed in witnessed_gaps]
-    return (
-        [gap.spent_minor for gap in gaps if gap.spent_minor is not None],
-        [gap.credited_minor for gap in gaps if gap.credited_minor is not None],
-    )
 
 
 def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> list[str]:
@@ -194,10 +170,10 @@ def _history_fields(history: LostDeviceHistory) -> dict[str, Field]:
         "logs": [_log_fields(log) for log in recovery.logs],
         "held": _sum_fields(recovery.held),
         "not_counted": _sum_fields(recovery.not_counted),
-        "shown": [_inferred_tap_fields(item) for item in recovery.shown],
-        "together": [_inferred_tap_fields(item) for item in recovery.together],
-        "perhaps": [_inferred_tap_fields(item) for item in recovery.perhaps],
-        "given_up": [_inferred_tap_fields(item) for item in recovery.given_up],
+        "shown": [_gap_fields(item) for item in recovery.shown],
+        "together": [_gap_fields(item) for item in recovery.together],
+        "perhaps": [_gap_fields(item) for item in recovery.perhaps],
+        "given_up": [_gap_fields(item) for item in recovery.given_up],
         "hearsay": [
             {
                 "card": item.card.hex(),
@@ -229,7 +205,7 @@ def _sum_fields(sums: Sequence[OperationTotal]) -> dict[str, Field]:
     return {total.operation.name: {"taps": total.taps, "amount_minor": total.amount_minor} for total in sums}
 
 
-def _inferred_tap_fields(witnessed: WitnessedGap) -> dict[str, Field]:
+def _gap_fields(witnessed: WitnessedGap) -> dict[str, Field]:
     return {
         "card": witnessed.card.hex(),
         "first_write": witnessed.gap.first_seq,

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from mesh.commands.output import echo
+from mesh.commands.output import echo, echo_lines
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.output import Json
 
@@ -71,8 +71,7 @@ def print_lines(lines: Iterable[str], *, follow: bool) -> None:
     """Print a report. With `follow`, redraw a terminal, or separate reports by a blank line in a pipe."""
     if follow and sys.stdout.isatty():
         click.echo(_HOME_AND_CLEAR, nl=False)
-    for line in lines:
-        echo(line)
+    echo_lines(lines)
     if follow and not sys.stdout.isatty():
         echo("")
 

@@ -13,15 +13,9 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
-from mesh.commands.options import (
-    DIRECTORY,
-    interface_option,
-    out_option,
-    signer_option,
-    venue_option,
-)
-from mesh.commands.output import echo, exit_on_error
-from mesh.commands.publish import sync_registry, warn_if_restored
+from mesh.commands.options import DIRECTORY, interface_option, out_option, signer_option, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.publish import read_config, sync_registry, warn_if_restored
 from mesh.commands.running import run_interruptible
 from mesh.core.device_name import plain_name
 from mesh.core.join import DeviceAssignment, JoinCodeStatus, code_status
@@ -36,13 +30,11 @@ from mesh.shell.join.server import WELCOME_PORT, JoinServerOptions, run_join_ser
 from mesh.shell.net.network import Endpoint
 from mesh.shell.office.authority import MANAGER_DIRECTORY
 from mesh.shell.office.join_codes import InvitationResult, open_office
-from mesh.shell.office.venue import edit_document
 from mesh.shell.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.system.files import read_file, require_absent, write_new_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_output import queue_standard_output
 from mesh.spreadsheets.devices import read_device_list
-from mesh.views.config.automerge_document import ConfigEdit
 
 DEVICE_DIRECTORY: Final = Path("/var/lib/tapmesh/device")
 _HOUR_S: Final = 3600
@@ -109,10 +101,9 @@ def enrol_from_csv(venue: Path, source: Path, page: Path | None, hours: float | 
     if page is not None:
         require_absent(page)
     office = open_office(venue)
-    config = trio.run(edit_document, venue, ConfigEdit())
-    assignments = read_device_list(
-        read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices"), config.zones
-    )
+    config = read_config(venue)
+    data = read_file(source, bytes_max=JOIN_CSV_BYTES_MAX, meaning="the list of devices")
+    assignments = read_device_list(data, config.zones)
     now_s = time.time()
     until_s = None if hours is None else int(now_s + hours * _HOUR_S)
     invitations = office.invite(assignments, until_s=until_s, now_s=now_s, anew=anew)
@@ -123,8 +114,7 @@ def enrol_from_csv(venue: Path, source: Path, page: Path | None, hours: float | 
     for invitation in invitations:
         echo(_format_invitation(invitation))
     echo(f"{len(issued)} codes for {len(invitations)} devices. Each works once, for the named device only.")
-    for line in _mismatch_lines(invitations, venue):
-        echo(line)
+    echo_lines(_mismatch_lines(invitations, venue))
     if page is not None and issued:
         echo(f"To print: {page}. Keep it safe: anyone who has that page can join as these devices.")
     if issued:
@@ -135,22 +125,17 @@ def _mismatch_lines(invitations: Sequence[InvitationResult], venue: Path) -> Ite
     """Describe enrolled devices whose roles or zone differ from the CSV file, and how to change them."""
     for invitation in invitations:
         enrolled, listed = invitation.joined_as, invitation.place
-        if enrolled is not None and enrolled.roles != listed.roles:
-            yield (
-                f"{enrolled.name} differs from the list: enrolled as {_format_roles(enrolled)}, the list says "
-                f"{_format_roles(listed)}."
-            )
+        if enrolled is None:
+            continue
+        name, differs = enrolled.name, f"{enrolled.name} differs from the list"
+        if enrolled.roles != listed.roles:
+            yield f"{differs}: enrolled as {_format_roles(enrolled)}, the list says {_format_roles(listed)}."
             yield "  Nothing was changed. Roles are in its certificate, so it must enrol again: let it run until"
-            yield (
-                f"  'tapmesh status' says 'no money', stop it, tapmesh venue retire {enrolled.name!r} --venue {venue},"
-            )
+            yield f"  'tapmesh status' says 'no money', stop it, tapmesh venue retire {name!r} --venue {venue},"
             yield "  import this list again, and join with the new code in a new directory."
-        if enrolled is not None and enrolled.zone != listed.zone and listed.zone is not None:
+        if enrolled.zone != listed.zone and listed.zone is not None:
             toml = json.dumps(listed.zone, ensure_ascii=False)
-            yield (
-                f"{enrolled.name} differs from the list: it joined for {_format_zone(enrolled)}, the list says "
-                f"{_format_zone(listed)}."
-            )
+            yield f"{differs}: it joined for {_format_zone(enrolled)}, the list says {_format_zone(listed)}."
             yield f"  Nothing was changed. Write zone = {toml} into its device.toml, and start it again."
 
 
@@ -165,11 +150,8 @@ def _format_roles(assignment: DeviceAssignment) -> str:
 def _format_invitation(invitation: InvitationResult) -> str:
     if invitation.code is not None:
         return f"{invitation.code}  {_format_device(invitation.place)}"
-    reason = (
-        "is enrolled already"
-        if invitation.standing is JoinCodeStatus.JOINED
-        else "has a code already (--new-codes replaces it)"
-    )
+    has_joined = invitation.standing is JoinCodeStatus.JOINED
+    reason = "is enrolled already" if has_joined else "has a code already (--new-codes replaces it)"
     return f"{'-':<29}  {invitation.place.name} {reason}"
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -70,13 +71,9 @@ def latency(query: str | None, place: Path | None, directory: Path | None, follo
       tapmesh latency /var/lib/tapmesh/bar-a --reader "Bar B"
       tapmesh latency ./gateway --follow
     """
-    with exit_on_error():
-        path = resolve_device_directory(place, directory)
-        try:
-            for report in _poll_reports(path, follow=follow):
-                _print_report(report, query, as_json=as_json, follow=follow)
-        except KeyboardInterrupt:
-            return
+    with exit_on_error(), suppress(KeyboardInterrupt):
+        for report in _poll_reports(resolve_device_directory(place, directory), follow=follow):
+            _print_report(report, query, as_json=as_json, follow=follow)
 
 
 class LatencyReport:
@@ -180,29 +177,17 @@ def report_lines(report: LatencyReport) -> list[str]:
 
 
 def reader_lines(reader: ReaderLatency) -> list[str]:
-    return [
-        f"{reader.device.name}, {reader.device.fingerprint}",
-        "",
-        *_tables(reader.latency),
-        *_tail_lines(reader.latency),
-    ]
+    title = f"{reader.device.name}, {reader.device.fingerprint}"
+    return [title, "", *_tables(reader.latency), *_tail_lines(reader.latency)]
 
 
 def _tables(latency: LatencyStats) -> list[str]:
+    def rows(measures: Iterable[Measure], indent: str = "  ") -> list[str]:
+        measured = [measure for measure in measures if measure in latency.distributions]
+        return [_format_row(indent + measure_label(measure), latency, measure) for measure in measured]
+
     heading = f"{'milliseconds':<34}{'taps':>8}" + "".join(f"{name.replace('_', '.'):>9}" for name in QUANTILES)
-    lines = [heading]
-    lines += [
-        _format_row(measure_label(measure), latency, measure) for measure in TOTALS if measure in latency.distributions
-    ]
-    lines += ["", "Stages"]
-    lines += [
-        _format_row(f"  {measure_label(stage)}", latency, stage) for stage in STAGES if stage in latency.distributions
-    ]
-    lines += ["", "Inside them, waiting for"]
-    lines += [
-        _format_row(f"  {measure_label(cause)}", latency, cause) for cause in CAUSES if cause in latency.distributions
-    ]
-    return lines
+    return [heading, *rows(TOTALS, ""), "", "Stages", *rows(STAGES), "", "Inside them, waiting for", *rows(CAUSES)]
 
 
 def measure_label(measure: Measure) -> str:
@@ -241,13 +226,8 @@ def _count_fields(latency: LatencyStats) -> dict[str, Json]:
 
 
 def _reader_fields(reader: ReaderLatency) -> dict[str, Json]:
-    device = reader.device
-    return {
-        "name": device.name,
-        "fingerprint": device.fingerprint,
-        **_count_fields(reader.latency),
-        **_quantile_fields(reader.latency),
-    }
+    device, stats = reader.device, reader.latency
+    return {"name": device.name, "fingerprint": device.fingerprint, **_count_fields(stats), **_quantile_fields(stats)}
 
 
 def _tail_fields(latency: LatencyStats) -> list[Json]:

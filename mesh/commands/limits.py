@@ -11,10 +11,9 @@ import click
 import trio
 
 from mesh.commands.office_warnings import chip_limit_lines
-from mesh.commands.options import (
-    DIRECTORY,
-)
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.options import DIRECTORY
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.publish import read_config
 from mesh.core.currency import Currency, currency_of
 from mesh.core.offline_limits import DEFAULT_LIMITS, ConfiguredLimits
 from mesh.errors import LocalError
@@ -84,7 +83,7 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
     with exit_on_error():
         if venue is None and not suggests:
             raise NoVenue("give --venue with the event's directory, or --suggest; nothing was changed")
-        config = None if venue is None else trio.run(edit_document, venue, ConfigEdit())
+        config = None if venue is None else read_config(venue)
         if suggests:
             _print_suggestion(config.currency if config else currency_of(currency), venue, options)
             return
@@ -92,8 +91,7 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
         changes = _parse_changes(config, options, next_period=next_period)
         if changes != DEFAULT_LIMITS:
             config = trio.run(partial(edit_document, venue, ConfigEdit(limits=changes)))
-        for line in limit_lines(config):
-            echo(line)
+        echo_lines(limit_lines(config))
 
 
 def limit_lines(config: VenueConfig) -> list[str]:

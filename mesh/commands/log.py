@@ -12,10 +12,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from mesh.commands.inspection import PartlyUnreadableStore, format_time
-from mesh.commands.options import (
-    FILE,
-    existing_dir_option,
-)
+from mesh.commands.options import FILE, existing_dir_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.core.certificate import parse_venue_root
 from mesh.entries.definition import DisplayValue

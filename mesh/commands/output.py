@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final, NoReturn
 
@@ -57,6 +57,11 @@ def exit_on_error() -> Iterator[None]:
 
 def echo(text: str) -> None:
     click.echo(text)
+
+
+def echo_lines(lines: Iterable[str]) -> None:
+    for line in lines:
+        echo(line)
 
 
 def _print_and_exit(error: TapmeshError) -> NoReturn:

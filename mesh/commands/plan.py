@@ -14,9 +14,7 @@ import click
 from rich.console import Console
 from rich.progress import Progress
 
-from mesh.commands.options import (
-    FILE,
-)
+from mesh.commands.options import FILE
 from mesh.commands.output import echo, exit_on_error
 from mesh.limits import PLAN_BYTES_MAX, PLAN_SAMPLES_MAX, PLAN_SEED_MAX
 from mesh.planning.analysis import analyse_plan, as_json
@@ -34,13 +32,7 @@ from mesh.shell.system.files import read_file
 @click.option("--zone", "zones", multiple=True, metavar="NAME=READERS", help="Readers in a zone; repeatable.")
 @click.option("--gateway", "gateways", multiple=True, metavar="ZONE", help="Zone with a gateway; repeatable.")
 @click.option("--network", "networks", multiple=True, metavar="ZONE,ZONE", help="Zones on one network; repeatable.")
-@click.option(
-    "--outage",
-    "outages",
-    multiple=True,
-    metavar="ZONE=6m/40m",
-    help="The zone is offline for 6 of every 40 minutes on average.",
-)
+@click.option("--outage", "outages", multiple=True, metavar="ZONE=6m/40m", help="Offline 6 minutes in 40, on average.")
 @click.option(
     "--blackout",
     "blackouts",

@@ -17,11 +17,8 @@ import trio
 
 from mesh.commands.device import describe_device
 from mesh.commands.office_warnings import merge_lines, unknown_zone_lines, unreached_lines
-from mesh.commands.options import (
-    interface_option,
-    venue_option,
-)
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.options import interface_option, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.shell.net.network import Endpoint
@@ -32,6 +29,7 @@ from mesh.shell.office.venue import build_bootstrap, edit_document
 from mesh.shell.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.system.output import Output
 from mesh.views.config.automerge_document import ConfigEdit
+from mesh.views.config.document import VenueConfig
 
 _LINK_EVENTS: Final = frozenset({"met", "parted", "in_step"})
 """Connection events to suppress: three lines per device would bury the result."""
@@ -77,6 +75,11 @@ class _Publication:
         self.warnings += merge_lines(view, before)
 
 
+def read_config(venue: Path) -> VenueConfig:
+    """Return the office's current venue configuration."""
+    return trio.run(edit_document, venue, ConfigEdit())
+
+
 def network_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the peer discovery options `--peer`, `--mdns` and `--interface`."""
     for option in (
@@ -111,7 +114,7 @@ def publish(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, 
 
 def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str | None, *, mdns: bool) -> None:
     """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
-    config = trio.run(edit_document, venue, ConfigEdit())
+    config = read_config(venue)
     trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
     publication = _Publication(venue)
     options = ProgramOptions(
@@ -129,8 +132,7 @@ def publish_to_devices(venue: Path, peers: tuple[Endpoint, ...], interface: str 
     if publication.reached:
         echo(f"Published: the changes reached {_format_names(publication.reached)}, and will spread from there.")
         print_registry_update(publication.recovery)
-    for line in publication.warnings:
-        echo(line)
+    echo_lines(publication.warnings)
     if not publication.reached:
         raise NoDeviceReached(
             "no device was reached: nothing was published or fetched. Is this machine on the devices' network? To "

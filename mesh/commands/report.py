@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from io import StringIO
@@ -12,11 +11,9 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import PartlyUnreadableStore, format_time, resolve_device_directory
-from mesh.commands.options import (
-    FILE,
-)
-from mesh.commands.output import echo, exit_on_error
+from mesh.commands.inspection import PartlyUnreadableStore, format_time, print_json, resolve_device_directory
+from mesh.commands.options import FILE
+from mesh.commands.output import echo, echo_lines, exit_on_error
 from mesh.core.currency import Currency
 from mesh.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.errors import LocalError, PeerError
@@ -51,10 +48,7 @@ class NoSuchZReport(LocalError):
 @click.option("--of", "name", help="Name of another register whose logs this device stores.")
 @click.option("--z", "number", type=click.IntRange(min=1), help="Show this Z report in full.")
 @click.option(
-    "--csv",
-    "to_csv",
-    type=FILE,
-    help="Export to a new CSV file, by day, hour, product, VAT rate and payment method.",
+    "--csv", "to_csv", type=FILE, help="Export to a new CSV file, by day, hour, product, VAT rate and payment method."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per day.")
 def report(
@@ -81,8 +75,7 @@ def report(
             if as_json:
                 _print_json(journal, logs)
             else:
-                for line in _register_lines(journal, logs, number):
-                    echo(line)
+                echo_lines(_register_lines(journal, logs, number))
         if to_csv is not None:
             days = ((journal.register.name, daily) for journal in logs.journals for daily in journal.days)
             write_new_file(to_csv, _encode_csv(spreadsheet_rows(days, logs.product_name, _format_hour, logs.currency)))
@@ -233,7 +226,7 @@ def _print_json(journal: RegisterJournal, logs: RegisterJournals) -> None:
     for daily in journal.days:
         fields = z_report.z_report_fields(daily.day, _heading(journal, logs))
         integrity = {"ties_out": daily.ties_out, "missing_entries": journal.missing, "not_counted": journal.invalid}
-        echo(json.dumps({**fields, "fingerprint": journal.register.fingerprint, **integrity}, ensure_ascii=False))
+        print_json({**fields, "fingerprint": journal.register.fingerprint, **integrity})
 
 
 def _encode_csv(table: Iterable[Sequence[object]]) -> bytes:

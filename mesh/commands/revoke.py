@@ -15,12 +15,9 @@ import click
 import trio
 
 from mesh.commands.device import describe_device
-from mesh.commands.options import (
-    FILE,
-    venue_option,
-)
+from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
-from mesh.commands.publish import print_registry_update, sync_registry
+from mesh.commands.publish import print_registry_update, read_config, sync_registry
 from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.core.kinds import Operation
@@ -36,9 +33,8 @@ from mesh.shell.office.revoke import (
     revoke,
     rotate_bundle_key,
 )
-from mesh.shell.office.venue import NoDocument, build_bootstrap, edit_document
+from mesh.shell.office.venue import NoDocument, build_bootstrap
 from mesh.shell.system.files import require_absent, write_new_file
-from mesh.views.config.automerge_document import ConfigEdit
 
 _LOG_POSITION: Final = re.compile(
     rf"([0-9a-f]{{4,{2 * LOG_ID_BYTES}}}):([0-9]{{1,10}})(?::([0-9a-f]{{4,{2 * ID_BYTES}}}))?"
@@ -153,7 +149,7 @@ def _combine_cutoffs(cutoffs: Sequence[CutoffPreset | CutoffPosition]) -> Cutoff
 def _amount_formatter(venue: Path) -> Callable[[int], str]:
     """Return an amount formatter. Falls back to minor units: a broken configuration must not block a revocation."""
     try:
-        return trio.run(edit_document, venue, ConfigEdit()).currency.format
+        return read_config(venue).currency.format
     except NoDocument:
         return lambda minor: f"{minor} minor units"
 

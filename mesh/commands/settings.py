@@ -66,11 +66,7 @@ def _settings_callback(
 
 @click.command("settings")
 @click.option(
-    "--dir",
-    "directory",
-    type=click.Path(path_type=Path, file_okay=False),
-    required=True,
-    help="Device directory.",
+    "--dir", "directory", type=click.Path(path_type=Path, file_okay=False), required=True, help="Device directory."
 )
 @click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 def settings_command(directory: Path, in_json: bool) -> None:

@@ -8,10 +8,7 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.options import (
-    FILE,
-    venue_option,
-)
+from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.commands.publish import network_options, try_publish
 from mesh.errors import LocalError

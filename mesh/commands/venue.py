@@ -13,14 +13,9 @@ from mesh.commands.device import describe_device
 from mesh.commands.join import codes, enrol_from_csv, root, welcome
 from mesh.commands.limits import limit_lines, limits_command
 from mesh.commands.office_warnings import chip_limit_lines
-from mesh.commands.options import (
-    DIRECTORY,
-    FILE,
-    out_option,
-    venue_option,
-)
-from mesh.commands.output import echo, exit_on_error
-from mesh.commands.publish import moved, publish, sync_registry, warn_if_restored
+from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
+from mesh.commands.output import echo, echo_lines, exit_on_error
+from mesh.commands.publish import moved, publish, read_config, sync_registry, warn_if_restored
 from mesh.commands.revoke import retire_command, revoke_command, rotate_command
 from mesh.commands.vouchers import vouchers
 from mesh.core.currencies import known_currency
@@ -105,13 +100,12 @@ def init(
         cap_minor = _parse_cap(money, cap)
         fields = ConfigFields(name, money.code, money.exponent, zones, cap_minor, b"", b"")
         root = trio.run(partial(create_venue, directory, manager, fields, is_test=is_test))
-        config = trio.run(edit_document, directory, ConfigEdit())
+        config = read_config(directory)
     echo(f"{name!r} is ready in {directory}. Venue fingerprint {root.fingerprint}")
     if is_test:
         echo(TEST_EVENT)
     echo(f"At most {money.format(cap_minor)} a tap; zones: {', '.join(sorted(set(zones)))}.")
-    for line in chip_limit_lines(config):
-        echo(line)
+    echo_lines(chip_limit_lines(config))
     echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
 
 
@@ -269,7 +263,7 @@ def edit(
         cap_minor = None
         # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
         if cap is not None or fiscal is not None:
-            config = trio.run(edit_document, venue, ConfigEdit())
+            config = read_config(venue)
             cap_minor = None if cap is None else _parse_cap(config.currency, cap)
             if fiscal == (NO_FISCAL if config.fiscal is None else config.fiscal.value):
                 fiscal = None  # Unchanged. This also avoids adding the field to venues that do not need it.
@@ -292,7 +286,7 @@ def show(venue: Path) -> None:
     with exit_on_error():
         sync_registry(venue)
         authority = open_authority(venue / AUTHORITY_DIRECTORY)
-        config = trio.run(edit_document, venue, ConfigEdit())
+        config = read_config(venue)
     warn_if_restored(venue)
     if authority.root.is_test:
         echo(TEST_EVENT)
@@ -324,5 +318,4 @@ def _print_configuration(config: VenueConfig) -> None:
         echo(f"Each sale goes to the fiscal API of {config.fiscal.name}, within a day")
     if config.rules < RULES_LATEST:
         echo(f"Money is counted by rules {config.rules}, as earlier versions do: 'tapmesh venue edit --newest-rules'")
-    for line in limit_lines(config):
-        echo(line)
+    echo_lines(limit_lines(config))

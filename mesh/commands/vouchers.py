@@ -7,10 +7,7 @@ from pathlib import Path
 import click
 import trio
 
-from mesh.commands.options import (
-    FILE,
-    venue_option,
-)
+from mesh.commands.options import FILE, venue_option
 from mesh.commands.output import echo, exit_on_error
 from mesh.limits import VOUCHERS_MAX
 from mesh.shell.office.lists import make_vouchers

@@ -24,14 +24,10 @@ from mesh.demo.stage import LineStage, PanelStage, SilentStage, Stage
 @click.option("--seed", default=1, show_default=True, type=click.IntRange(min=1), help="Seed for ids and amounts.")
 @click.option("--no-courier", is_flag=True, help="Control run: no logs are carried, so the clone is approved again.")
 @click.option(
-    "--phone",
-    is_flag=True,
-    help="Carry the logs with your phone, via a QR code. Falls back to a local browser.",
+    "--phone", is_flag=True, help="Carry the logs with your phone, via a QR code. Falls back to a local browser."
 )
 @click.option(
-    "--fiscal",
-    is_flag=True,
-    help="Run the fiscal demo instead: French tax reporting through a day-long outage.",
+    "--fiscal", is_flag=True, help="Run the fiscal demo instead: French tax reporting through a day-long outage."
 )
 @click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")

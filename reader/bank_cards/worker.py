@@ -14,8 +14,6 @@ from reader.bank_cards.terminal import CardTerminal, TerminalOutcome, TerminalRe
 from reader.tap.commands import BankCardResult, Command
 from reader.tap.events import CardCharged, CardNotCharged, CardResultUnknown, RequestCardPayment
 
-BY_HAND: Final = "by hand"
-"""Configured instead of an address if staff key amounts into a standalone terminal."""
 STILL_BUSY: Final = _("the terminal is still busy with the card before")
 
 

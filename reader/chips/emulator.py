@@ -18,14 +18,7 @@ import nfc.clf
 from mesh.errors import LocalError
 from reader.chips import timing
 from reader.chips.image import CardImage, load_image, save_image
-from reader.chips.iso_dep import (
-    AID,
-    FILE_BYTES,
-    INS_READ_BINARY,
-    INS_SELECT,
-    INS_UPDATE_BINARY,
-    STATUS_OK,
-)
+from reader.chips.iso_dep import AID, FILE_BYTES, INS_READ_BINARY, INS_SELECT, INS_UPDATE_BINARY, STATUS_OK
 from reader.chips.loopback import LoopbackWristband
 from reader.chips.ntag21x import PAGE_BYTES, SLOT_PAGES
 from reader.chips.ntag424_memory import Ntag424

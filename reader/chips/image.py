@@ -138,12 +138,9 @@ def load_image(path: Path) -> CardImage:
             earlier = [snapshot for snapshot in history if isinstance(snapshot, bytes) and len(snapshot) == len(memory)]
         case _:
             raise BadImage(f"{path} is not a wristband's image of this version")
-    serial_bytes = SERIAL_BYTES if _CHIP_BY_MEMORY_SIZE.get(len(memory)) is Chip.ISO_DEP else 0
-    if len(memory) not in _CHIP_BY_MEMORY_SIZE or (len(uid), len(serial), len(earlier)) != (
-        UID_BYTES,
-        serial_bytes,
-        len(history),
-    ):
+    chip = _CHIP_BY_MEMORY_SIZE.get(len(memory))
+    serial_bytes = SERIAL_BYTES if chip is Chip.ISO_DEP else 0
+    if chip is None or (len(uid), len(serial), len(earlier)) != (UID_BYTES, serial_bytes, len(history)):
         raise BadImage(f"{path} is not a wristband's image: a field has the wrong size")
     return CardImage(uid, serial, memory, tuple(earlier))
 

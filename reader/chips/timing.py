@@ -68,11 +68,7 @@ class Chip(Enum):
     NTAG216 = "ntag216"
 
 
-LAYOUTS: Final = {
-    Chip.NTAG213: ntag21x.NTAG213,
-    Chip.NTAG215: ntag21x.NTAG215,
-    Chip.NTAG216: ntag21x.NTAG216,
-}
+LAYOUTS: Final = {Chip.NTAG213: ntag21x.NTAG213, Chip.NTAG215: ntag21x.NTAG215, Chip.NTAG216: ntag21x.NTAG216}
 FRAME_BYTES: Final = {Chip.ISO_DEP: 256, Chip.NTAG424: 128}
 """Maximum frame size of each ISO-DEP chip. Chips not listed here are Type 2."""
 NOTHING: Final = ExchangeTime(0.0, 0.0)

@@ -100,8 +100,8 @@ def test_infinite_delay_is_null_in_json_and_explained_in_text() -> None:
     assert found["clones"]["same_zone"] is None
     assert found["money"]["to_gateway"]["p50"] == {"seconds": None, "never": True}
     shown = " ".join(run(*apart, *FEW).stdout.split())
-    assert "100 % of the clones are never refused by every reader, until somebody carries the news." in shown
-    assert "100 % of the taps are never at a gateway, until somebody carries the news." in shown
+    assert "100 % of the clones are never refused by every reader, unless a courier is added." in shown
+    assert "100 % of the taps are never at a gateway, unless a courier is added." in shown
 
 
 def test_json_is_the_only_output(example: Path) -> None:
@@ -152,7 +152,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
         ('"6m/40m"', '"6m of 40m"', "line 19: outage: '6m of 40m' does not say how long and how often"),
         ('"6m/40m"', '"40m/6m"', "line 19: zone 'main' cannot be down 40m/6m"),
         ('"6m/40m"', '"6 mi/40m"', "line 19: outage"),
-        ('every = "20m"', 'evry = "20m"', "line 40: 'evry' is no key of a courier (did you mean 'every'?)"),
+        ('every = "20m"', 'evry = "20m"', "line 40: 'evry' is not a key of a courier (did you mean 'every'?)"),
         ('every = "20m"', "", "line 38: this courier has no every: add it"),
         ('every = "20m"', 'every = "2m"', "line 40: 3 stops of 1m each take longer"),
         (
@@ -162,7 +162,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
         ),
         ('name = "food"', 'name = "main"', "line 22: there are two zones 'main'"),
         ("balance = 60.00", "balance = 60.001", "line 7: balance: '60.001' may be thousands or decimals"),
-        ("balance = 60.00", "balance = 0", "line 7: balance must be more than nothing"),
+        ("balance = 60.00", "balance = 0", "line 7: balance must be positive"),
         ('pace = "1m"', "pace = 60", "line 13: pace must be a text in quotes"),
         (
             'travel = "5m"',
@@ -173,7 +173,7 @@ def test_plot_is_omitted_if_the_encoding_lacks_braille() -> None:
         ("gateway = true", 'gateway = "yes"', "line 33: gateway must be true or false"),
         ('zones = ["main", "food", "gate"]', 'zones = "main"', "line 36: zones must be a list of zones"),
         ('name = "main"', "name = main", "is not TOML: Invalid value (at line 17, column 8)"),
-        ("[money] ", "[mony]  ", "'mony' is no key (did you mean 'money'?)"),
+        ("[money] ", "[mony]  ", "'mony' is not a key (did you mean 'money'?)"),
     ],
 )
 def test_mistake_in_the_file_gets_its_line_and_what_to_write(
@@ -196,7 +196,7 @@ def test_mistake_in_the_file_gets_its_line_and_what_to_write(
         (("--zone", "main=1"), "a clone needs two readers"),
         (("--zone", "a=2", "--outage", "b=1m/9m"), "--outage: there is no zone 'b'; the zones are a"),
         (("--zone", "a=2", "--outage", "a=1m"), "--outage: '1m' does not say how long and how often: write 6m/40m"),
-        (("--zone", "a=2", "--courier", "a,b"), "--courier: 'a,b' is no round"),
+        (("--zone", "a=2", "--courier", "a,b"), "--courier: 'a,b' is not a valid round"),
         (("--zone", "a=2", "--courier", "a,b:20"), "--courier: '20' is not a length of time"),
         (("--zone", "a=2", "--network", "a"), "a network joins two zones or more"),
         (("--zone", "a=2", "--gateway", "b"), "--gateway: there is no zone 'b'"),
@@ -252,7 +252,7 @@ def test_random_courier_route_parses_the_same_from_file_and_option(tmp_path: Pat
     assert found == figures(str(path), "--courier", "any:5m/1m")
     assert any("any:3m45s instead of 5m" in change["what"] for change in found["changes"])
     said = run(str(path), "--courier", "any:1m/2m").stderr
-    assert "who comes to another zone every 1m cannot stay 2m in each" in " ".join(said.split())
+    assert "who changes zone every 1m cannot stay 2m in each" in " ".join(said.split())
 
 
 # -- The page ----------------------------------------------------------------------------------------------------------

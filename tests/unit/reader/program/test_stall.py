@@ -106,7 +106,7 @@ async def test_the_doctor_looks_for_no_network_around_a_stall(tmp_path: Path, mo
     def looked(*_: object) -> None:
         raise AssertionError("the network was looked at")
 
-    for name in ("own_addresses", "look_around"):
+    for name in ("own_addresses", "survey_network"):
         monkeypatch.setattr(network, name, looked)
     (check,) = network.check_network(ExaminedDevice(tmp_path / "stall", None, 0.0))
     assert check.severity is Severity.GOOD and "without one" in check.found
