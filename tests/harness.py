@@ -1,4 +1,4 @@
-"""A mesh in memory: the real node of every device, over links that behave as badly as links do, from one seed.
+"""An in-memory mesh of real nodes on unreliable links, deterministic for a seed.
 
 ::
 
@@ -7,14 +7,11 @@
     log = bar.open_log()
     bar.append(log, Kind.TAP, body)
     world.connect(bar, till)
-    world.run(200)          # two hundred random steps: bytes, store answers, time
-    world.heal()            # every link that is there carries everything, until nothing moves any more
+    world.run(200)          # random steps: deliveries, store reads, ticks
+    world.heal()            # run until the connected nodes have converged
 
-What it shares with a venue: bytes arrive on each link in order, in any chunks; links are independent of each other; a
-cut loses whatever was on the way, in the middle of frames too; each side hears of it at its own time; the store answers
-later. What the shell does with effects (`mesh.shell.devices.device`, `mesh.shell.net.link`) is done here without I/O.
-Nothing
-reads a clock or draws a random number but `World.random`, so a seed is a whole run.
+Each link delivers bytes in order, in arbitrary fragments. A broken link loses data in flight, even mid-frame, and each
+end notices at a different time. Store reads complete asynchronously.
 """
 
 from __future__ import annotations
@@ -43,65 +40,66 @@ from mesh.views.wristbands.view import WristbandsView
 from tests.factory import EnrolledDevice, LogWriter
 
 STEP_S: Final = 0.05
-"""How far time moves when it is time's turn."""
+"""Clock advance per random tick."""
 TICK_S: Final = 0.25
-"""How often a device looks at its clock when nothing happens."""
+"""Tick interval while healing."""
 ROUNDS_MAX: Final = 120
-"""Keepalives until a healed world must have come to rest; it needs a handful, and those that show that it has."""
+"""Keepalive intervals within which a healing mesh must converge."""
 QUIET_ROUNDS: Final = math.ceil((max(COMPARE_PAUSE_S_MAX, QUARANTINE_PAUSE_S) + KEEPALIVE_S) / KEEPALIVE_S)
-"""Keepalives without a change after which nothing can follow any more: the longest pause of all is over."""
+"""Unchanged keepalive intervals that outlast every backoff, and so prove quiescence."""
 
 
 class MemoryStore:
-    """What `mesh.shell.storage.store.BatchStore` does, in dictionaries: runs stay as they arrived, each with a verified
-    tip."""
+    """A minimal `BatchSource`. Unlike the simulator's store, it makes random short reads if given an `rng`."""
 
-    def __init__(self, chance: random.Random | None = None) -> None:
-        """With `chance` it reads less at once than it could, now and then."""
-        self._chance = chance
+    def __init__(self, rng: random.Random | None = None) -> None:
+        self._rng = rng
         self._branches: dict[tuple[bytes, int], list[EntryBatch]] = {}
 
     def add(self, accepted: events.Accepted) -> None:
-        runs = self._branches.setdefault((accepted.run.log_id, accepted.branch), [])
-        if runs:
-            assert (accepted.run.first_seq, accepted.run.prev) == (runs[-1].last_seq + 1, runs[-1].tip_id)
-        runs.append(accepted.run)
+        batches = self._branches.setdefault((accepted.run.log_id, accepted.branch), [])
+        if batches:
+            assert (accepted.run.first_seq, accepted.run.prev) == (batches[-1].last_seq + 1, batches[-1].tip_id)
+        batches.append(accepted.run)
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
         moved = self._branches.pop((log_id, branch))
-        runs = self._branches[log_id, into]
-        assert (moved[0].first_seq, moved[0].prev) == (runs[-1].last_seq + 1, runs[-1].tip_id)
-        runs.extend(moved)
+        batches = self._branches[log_id, into]
+        assert (moved[0].first_seq, moved[0].prev) == (batches[-1].last_seq + 1, batches[-1].tip_id)
+        batches.extend(moved)
 
     def entries(self, log_id: bytes) -> list[bytes]:
-        """Everything held of a log, each entry once."""
-        held = [
-            entry for (log, _), runs in self._branches.items() if log == log_id for r in runs for entry in r.entries
+        stored = [
+            entry
+            for (log, _), batches in self._branches.items()
+            if log == log_id
+            for r in batches
+            for entry in r.entries
         ]
-        return sorted(set(held), key=entry_id)
+        return sorted(set(stored), key=entry_id)
 
     def read(self, log_id: bytes, segments: Iterable[Segment]) -> list[bytes]:
         """The raw entries of consecutive segments."""
         found: list[bytes] = []
         for segment in segments:
-            runs = self._branches[log_id, segment.branch]
-            held = {run.first_seq + at: entry for run in runs for at, entry in enumerate(run.entries)}
-            found += [held[seq] for seq in range(segment.first_seq, segment.last_seq + 1)]
+            batches = self._branches[log_id, segment.branch]
+            stored = {batch.first_seq + at: entry for batch in batches for at, entry in enumerate(batch.entries)}
+            found += [stored[seq] for seq in range(segment.first_seq, segment.last_seq + 1)]
         return found
 
     def read_batch(self, log_id: bytes, segment: Segment) -> Chunk | None:
         entries: list[bytes] = []
         cut = False
-        for run in self._branches.get((log_id, segment.branch), ()):
-            first, last = max(run.first_seq, segment.first_seq), min(run.last_seq, segment.last_seq)
+        for batch in self._branches.get((log_id, segment.branch), ()):
+            first, last = max(batch.first_seq, segment.first_seq), min(batch.last_seq, segment.last_seq)
             if first > last:
                 continue
-            taken = run.entries[first - run.first_seq : last - run.first_seq + 1]
+            taken = batch.entries[first - batch.first_seq : last - batch.first_seq + 1]
             if entries and len(entries) + len(taken) > BATCH_ENTRIES_MAX:
                 break
             entries += taken
-            cut = last < run.last_seq
-            if self._chance is not None and self._chance.random() < 0.2:
+            cut = last < batch.last_seq
+            if self._rng is not None and self._rng.random() < 0.2:
                 break
         return Chunk(len(entries), encode_batch(entries), segment.first_seq + len(entries), cut) if entries else None
 
@@ -109,26 +107,26 @@ class MemoryStore:
         return self.read(log_id, [segment])
 
     def locate(self, log_id: bytes, segments: Sequence[Segment], locator: Sequence[Position]) -> Position | None:
-        held = {Position(seq, entry_id(entry)) for seq, entry in self._entries_at(log_id, segments)}
-        return next((position for position in locator if position in held), None)
+        stored = {Position(seq, entry_id(entry)) for seq, entry in self._entries_at(log_id, segments)}
+        return next((position for position in locator if position in stored), None)
 
     def measure(self, log_id: bytes, segments: Sequence[Segment]) -> int:
         return sum(len(entry) for _, entry in self._entries_at(log_id, segments))
 
     def _entries_at(self, log_id: bytes, segments: Sequence[Segment]) -> Iterator[tuple[int, bytes]]:
-        """What is held of these segments, with its seqs: nothing of an island that was joined meanwhile."""
+        """Yield (seq, entry) pairs. A detached segment that has since been joined yields nothing."""
         for segment in segments:
-            for run in self._branches.get((log_id, segment.branch), ()):
-                for seq, entry in enumerate(run.entries, run.first_seq):
+            for batch in self._branches.get((log_id, segment.branch), ()):
+                for seq, entry in enumerate(batch.entries, batch.first_seq):
                     if segment.first_seq <= seq <= segment.last_seq:
                         yield seq, entry
 
     def everything(self) -> frozenset[bytes]:
-        return frozenset(entry for runs in self._branches.values() for run in runs for entry in run.entries)
+        return frozenset(entry for batches in self._branches.values() for batch in batches for entry in batch.entries)
 
 
 class End:
-    """One side of a link: what its owner has still to say, and the bytes on their way to the other side."""
+    """One end of a link: its outbox, and the bytes in flight to the other end."""
 
     def __init__(self, owner: Mote, number: int) -> None:
         self.owner = owner
@@ -138,21 +136,21 @@ class End:
         self.wire = bytearray()
         self.up = True
         self.broken = False
-        """What is written from now on is lost; the owner has not been told yet."""
+        """True if writes are lost although the owner has not seen `LinkDown` yet."""
         self.sent: list[type[Message]] = []
 
     @property
     def waits(self) -> bool:
-        """Whether its owner may have something to say."""
+        """True if the outbox has work."""
         return bool(self.outbox.frames or self.outbox.transfers)
 
     def speak(self) -> None:
-        """Put what leaves next onto the wire, or read what comes after it."""
+        """Write the next bytes to the wire, or read the next chunk from the store."""
         data, _ = self.outbox.take()
-        job = None if data else self.outbox.to_read()
-        if job is not None:
-            log_key = self.owner.node.frontier.logs[job.effect.log_id].genesis.certificate.log_key
-            located = job.read(self.owner.store, log_key, 1)
+        transfer = None if data else self.outbox.to_read()
+        if transfer is not None:
+            log_key = self.owner.node.frontier.logs[transfer.effect.log_id].genesis.certificate.log_key
+            located = transfer.read(self.owner.store, log_key, 1)
             if located is not None:
                 self.owner.post(located)
         self.sent += [type(message) for message in messages_in(data)]
@@ -171,7 +169,7 @@ def messages_in(data: bytes | bytearray) -> list[Message]:
 
 
 class Mote:
-    """One device: its node, store and cards view. Own entries are in the store before anybody hears of them."""
+    """A device: its node, store and wristband view."""
 
     def __init__(self, world: World, device: EnrolledDevice, zone: str) -> None:
         self.world = world
@@ -208,8 +206,8 @@ class Mote:
     def own(self, log: LogWriter, first_seq: int = 0) -> None:
         """Entries of `log` from `first_seq` on were just written by this device."""
         self.world.written.update(log.entries[first_seq:])
-        for run in runs_of(log, first_seq):
-            self.post(events.OwnAppended(run))
+        for batch in runs_of(log, first_seq):
+            self.post(events.OwnAppended(batch))
 
     def carry_out(self, effect: events.Effect) -> None:
         match effect:
@@ -220,9 +218,9 @@ class Mote:
             case events.Close():
                 self.closed.append(effect)
                 self.world.hang_up(self.ends[effect.link])
-            case events.Accepted(run, _, genesis):
+            case events.Accepted(batch, _, genesis):
                 self.store.add(effect)
-                self._fold(run, effect)
+                self._fold(batch, effect)
                 assert genesis.certificate.log_key
             case events.Relabel(log_id, branch, into):
                 self.store.relabel(log_id, branch, into)
@@ -244,7 +242,7 @@ class Mote:
                 self._take_note(effect)
 
     def _take_note(self, effect: events.Effect) -> None:
-        """Effects that nothing has to be done about."""
+        """Record an informational effect."""
         match effect:
             case events.PeerPlan():
                 self.plans.append(effect)
@@ -256,17 +254,17 @@ class Mote:
                 pass
 
     def answer(self) -> None:
-        """The store gets round to the oldest question: it says what it holds by now."""
-        asked = self.questions.popleft()
-        self.post(events.ReadBackDone(asked.token, [self.store.read(asked.log_id, piece) for piece in asked.pieces]))
+        """Complete the oldest pending `ReadBack` from the store's current contents."""
+        read = self.questions.popleft()
+        self.post(events.ReadBackDone(read.token, [self.store.read(read.log_id, segments) for segments in read.pieces]))
 
-    def _fold(self, run: EntryBatch, accepted: events.Accepted) -> None:
+    def _fold(self, batch: EntryBatch, accepted: events.Accepted) -> None:
         if accepted.genesis.lane is not Lane.MONEY:
             return
-        self.cards.open_log(run.log_id, accepted.genesis)
-        if run.log_id in self.contested:
-            self.cards.contest(run.log_id, self.contested[run.log_id])
-        self.surfaced += self.cards.fold(run)
+        self.cards.open_log(batch.log_id, accepted.genesis)
+        if batch.log_id in self.contested:
+            self.cards.contest(batch.log_id, self.contested[batch.log_id])
+        self.surfaced += self.cards.fold(batch)
 
     def _contest(self, log_id: bytes, seq: int) -> None:
         self.contested[log_id] = seq
@@ -276,7 +274,7 @@ class Mote:
             self.surfaced += self.cards.contest(log_id, seq)
 
     def verify_everything(self) -> None:
-        """What the background check does: report each entry whose own signature is bad."""
+        """Emulate background verification by reporting every stored forged entry."""
         for log_id, log in list(self.node.frontier.logs.items()):
             for seq in self.world.forged.get(log_id, ()):
                 if any(b.from_seq <= seq <= b.head.seq for b in log.branches.values()):
@@ -284,7 +282,7 @@ class Mote:
 
 
 class Puppet:
-    """A peer that a test moves by hand: it says what it is told to, and remembers what it hears."""
+    """A scripted peer."""
 
     def __init__(self, mote: Mote, device: EnrolledDevice, zone: str = "", *, hello: bool = True) -> None:
         self.mote = mote
@@ -301,8 +299,8 @@ class Puppet:
     def say(self, message: Message) -> None:
         self.mote.post(events.Received(self.end.number, encode_message(message)))
 
-    def send_run(self, run: EntryBatch) -> None:
-        self.say(BatchMessage(run.log_id, len(run.entries), encode_batch(run.entries)))
+    def send_run(self, batch: EntryBatch) -> None:
+        self.say(BatchMessage(batch.log_id, len(batch.entries), encode_batch(batch.entries)))
 
     def leave(self) -> None:
         if self.connected:
@@ -310,7 +308,7 @@ class Puppet:
             self.mote.post(events.LinkDown(self.end.number))
 
     def heard(self) -> list[Message]:
-        """What was said to it since it was asked last, answers from the store included."""
+        """Drain the node's outbox and return the messages received since the last call."""
         while self.end.waits:
             self.end.speak()
         found = messages_in(self.end.wire)
@@ -321,20 +319,20 @@ class Puppet:
 def runs_of(
     log: LogWriter, first_seq: int = 0, last_seq: int | None = None, *, length: int = BATCH_ENTRIES_MAX
 ) -> list[EntryBatch]:
-    """Checked runs over part of a log."""
+    """Split a range of a log into validated batches."""
     entries = log.entries[first_seq : None if last_seq is None else last_seq + 1]
     return [validate_batch(log.log_id, entries[at : at + length]) for at in range(0, len(entries), length)]
 
 
 @dataclass
 class World:
-    """Devices, links, and the only source of time and chance."""
+    """The devices and links, and the only source of time and randomness."""
 
     seed: int = 0
     now: float = 0.0
     motes: list[Mote] = field(default_factory=list)
     written: set[bytes] = field(default_factory=set)
-    """Every entry anybody signed and let go: what each device must hold in the end."""
+    """Every published entry: the set on which all devices must converge."""
     forged: dict[bytes, list[int]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -347,7 +345,7 @@ class World:
         return self._numbers
 
     def join(self, device: EnrolledDevice, zone: str = "") -> Mote:
-        """A device comes up. The same device twice is a key that was copied."""
+        """Start a device. Joining the same device twice simulates a copied key."""
         mote = Mote(self, device, zone)
         self.motes.append(mote)
         return mote
@@ -368,7 +366,7 @@ class World:
         return near
 
     def hang_up(self, end: End) -> None:
-        """This side is gone after what it has on the wire; the other side hears of it later."""
+        """Flush and close one end. The other end notices later."""
         end.up = False
         del end.owner.ends[end.number]
         end.outbox.close()
@@ -377,7 +375,7 @@ class World:
             self._falling.append(end.other)
 
     def cut(self, end: End) -> None:
-        """The connection breaks: what is on the wire arrives up to some byte, or not at all."""
+        """Break the link, truncating the data in flight at a random byte."""
         for side in (end, end.other):
             if side is not None and side.up:
                 del side.wire[self.random.randint(0, len(side.wire)) :]
@@ -395,7 +393,7 @@ class World:
     # -- Steps -----------------------------------------------------------------------------------------------------
 
     def step(self) -> bool:
-        """Do one thing that could happen next, chosen by chance; False if nothing is waiting to happen."""
+        """Perform a random pending action. Return False if there is none."""
         choices: list[Callable[[], None]] = []
         for end in self.ends:
             if end.waits:
@@ -414,7 +412,7 @@ class World:
         self._fall(end)
 
     def _deliver(self, end: End) -> None:
-        """Some bytes of the wire arrive: one, a few, or all of them."""
+        """Deliver a random prefix of the bytes in flight."""
         other = end.other
         assert other is not None
         count = self.random.choice((1, self.random.randint(1, len(end.wire)), len(end.wire)))
@@ -428,13 +426,13 @@ class World:
             mote.post(events.Tick())
 
     def run(self, steps: int) -> None:
-        """That many random steps; now and then it is time's turn."""
+        """Perform random steps, with occasional ticks."""
         for _ in range(steps):
             if self.random.random() < 0.05 or not self.step():
                 self.tick()
 
     def settle(self) -> None:
-        """Everything that is under way arrives; time stands still but for the pause before news is told."""
+        """Deliver everything in flight, advancing the clock only to flush announcements."""
         for _ in range(1_000_000):
             if not self.step():
                 self.tick(STEP_S)
@@ -443,7 +441,7 @@ class World:
         raise AssertionError("the mesh talks for ever without time passing")
 
     def heal(self) -> None:
-        """Time passes until the mesh has come to rest: for longer than any pause nothing changed, nothing wanted."""
+        """Run until no digest changes and no fetch is pending for `QUIET_ROUNDS`."""
         quiet = 0
         for _ in range(ROUNDS_MAX):
             before = [mote.node.frontier.digest() for mote in self.motes]

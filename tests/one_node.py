@@ -1,10 +1,10 @@
-"""One node, moved event by event: everything it answers, in order, with what it sends as messages instead of bytes.
+"""Drives a single node event by event, and returns its effects with outgoing frames decoded.
 
 ::
 
     bar = OneNode(venue.device("bar", Role.READER), "north")
     bar.meets(1, venue.device("till", Role.TILL))
-    assert bar.hears(1, Want(log_id, target, ())) == [Said(1, Missing(log_id, target))]
+    assert bar.hears(1, Want(log_id, target, ())) == [SentMessage(1, Missing(log_id, target))]
 """
 
 from __future__ import annotations
@@ -24,18 +24,34 @@ from tests.factory import EnrolledDevice, LogWriter
 
 
 @dataclass(frozen=True)
-class Said:
+class SentMessage:
     """A message that is sent on a link."""
 
     link: int
     message: Message
 
 
-Answer: TypeAlias = events.Effect | Said
+DecodedEffect: TypeAlias = events.Effect | SentMessage
+
+
+class Effects(list[DecodedEffect]):
+    """Compares equal to any interleaving that preserves the order on each link and the order of local effects."""
+
+    __hash__ = None
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, list) and sorted(self, key=_channel) == sorted(other, key=_channel)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
+def _channel(effect: DecodedEffect) -> int:
+    return getattr(effect, "link", -1)
 
 
 class OneNode:
-    """The node of one device, at a time that only the test moves."""
+    """A node with a manual clock."""
 
     def __init__(self, device: EnrolledDevice, zone: str = "north", *, now: float = 100.0) -> None:
         self.venue = device.venue
@@ -46,46 +62,50 @@ class OneNode:
     def digest(self) -> bytes:
         return self.node.frontier.digest()
 
-    def does(self, event: events.Event) -> list[Answer]:
-        return [_readable(effect) for effect in self.node.handle(event, self.now)]
+    def does(self, event: events.Event) -> list[DecodedEffect]:
+        effects = Effects(map(_readable, self.node.handle(event, self.now)))
+        for index, effect in enumerate(effects):
+            if isinstance(effect, events.Serve) and effect.pushed:
+                assert any(isinstance(earlier, events.Accepted) for earlier in effects[:index]), "pushed before stored"
+        return effects
 
-    def hears(self, link: int, message: Message) -> list[Answer]:
+    def hears(self, link: int, message: Message) -> list[DecodedEffect]:
         return self.does(events.Received(link, encode_message(message)))
 
-    def hears_run(self, link: int, run: EntryBatch, *, hops: int = HOPS_MAX) -> list[Answer]:
-        return self.hears(link, BatchMessage(run.log_id, len(run.entries), encode_batch(run.entries), hops))
+    def hears_run(self, link: int, batch: EntryBatch, *, hops: int = HOPS_MAX) -> list[DecodedEffect]:
+        return self.hears(link, BatchMessage(batch.log_id, len(batch.entries), encode_batch(batch.entries), hops))
 
     def meets(self, link: int, peer: EnrolledDevice, zone: str = "north") -> None:
-        """A link to a peer that holds the same at this moment."""
+        """Connect a peer that is already in sync."""
         self.does(events.LinkUp(link, peer.certificate))
         hello = Hello(self.venue.root.venue_id, zone, self.digest)
         assert self.hears(link, hello) == [events.PeerReady(link, peer.certificate), events.InSync(link)]
 
-    def ticks(self, seconds: float) -> list[Answer]:
-        """A tick after that much time."""
+    def ticks(self, seconds: float) -> list[DecodedEffect]:
+        """Advance the clock and deliver a `Tick`."""
         self.now += seconds
         return self.does(events.Tick())
 
-    def appends(self, log: LogWriter, first_seq: int = 0) -> list[Answer]:
-        """Everything of a log of this device from `first_seq` on came onto its disk."""
+    def appends(self, log: LogWriter, first_seq: int = 0) -> list[DecodedEffect]:
+        """Report the entries of an own log from `first_seq` as durable."""
         return self.does(events.OwnAppended(run_of(log, first_seq)))
 
 
-def _readable(effect: events.Effect) -> Answer:
+def _readable(effect: events.Effect) -> DecodedEffect:
     match effect:
         case events.Send(link, data):
             assert int.from_bytes(data[:4], "big") == len(data) - 4
-            return Said(link, decode_message(data[4:]))
+            return SentMessage(link, decode_message(data[4:]))
         case _:
             return effect
 
 
 KIND: Final = 99
-"""A kind that nobody knows: entries of it cost nothing to make and mean nothing."""
+"""An unknown entry kind, for filler entries."""
 
 
 def written(device: EnrolledDevice, count: int, *, number: int = 0, lane: Lane = Lane.MONEY) -> LogWriter:
-    """A log of so many entries, its genesis included."""
+    """Return a log of `count` entries, including its genesis."""
     log = LogWriter(device, lane, number=number)
     for _ in range(count - 1):
         log.append(KIND, b"")
@@ -93,7 +113,7 @@ def written(device: EnrolledDevice, count: int, *, number: int = 0, lane: Lane =
 
 
 def holding(device: EnrolledDevice, *logs: LogWriter) -> OneNode:
-    """A node that has read these logs from its store, whole."""
+    """Return a node that has restored these logs."""
     bar = OneNode(device)
     for log in logs:
         tips = [at(log, 0), at(log)] if log.head_seq else [at(log)]
@@ -103,12 +123,11 @@ def holding(device: EnrolledDevice, *logs: LogWriter) -> OneNode:
 
 
 def run_of(log: LogWriter, first_seq: int = 0, last_seq: int | None = None) -> EntryBatch:
-    """One checked run over part of a log."""
     return validate_batch(log.log_id, log.entries[first_seq : None if last_seq is None else last_seq + 1])
 
 
 def at(log: LogWriter, seq: int = -1) -> Position:
-    """The position of one entry of a log; of its head unless told otherwise."""
+    """Return the position of an entry, by default the head."""
     return Position(seq % len(log.ids), log.ids[seq])
 
 
@@ -116,13 +135,13 @@ def genesis_of(log: LogWriter) -> Genesis:
     return parse_genesis(log.entries[0], log.device.venue.root)
 
 
-def taken(run: EntryBatch, log: LogWriter, *, branch: int = 0, parent: int | None = None) -> events.Accepted:
-    """What a node says of a run that it took in from a peer, attached to the beginning of its log."""
+def taken(batch: EntryBatch, log: LogWriter, *, branch: int = 0, parent: int | None = None) -> events.Accepted:
+    """Return the expected effect for an attached batch from a peer."""
     return events.Accepted(
-        run, branch, genesis_of(log), on_disk=False, attached=True, parent=parent, signatures_verified=False
+        batch, branch, genesis_of(log), on_disk=False, attached=True, parent=parent, signatures_verified=False
     )
 
 
-def hung_up(link: int, reason: str, *, blame_peer: bool) -> list[Answer]:
-    """How a node ends a link: the peer is told why, then it is closed."""
-    return [Said(link, Bye(reason)), events.Close(link, reason, blame_peer)]
+def hung_up(link: int, reason: str, *, blame_peer: bool) -> list[DecodedEffect]:
+    """Return the expected effects for closing a link."""
+    return [SentMessage(link, Bye(reason)), events.Close(link, reason, blame_peer)]

@@ -1,7 +1,7 @@
-"""Many overlay policies on one simulated network, in virtual time: for tests of what comes of them together.
+"""A virtual-time network of overlays, for testing the graph that they form.
 
-Discovery is heard late and by each at its own moment; a dial takes some milliseconds, or seconds where nobody answers;
-a device without power says nothing, and is found gone after a silence.
+Discovery reaches each device after a random delay. A dial takes milliseconds, or times out if the peer is unreachable.
+A device without power is detected only by the idle timeout.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ SILENCE_S: Final = 5.0
 
 @dataclass
 class Node:
-    """One device: its policy, and the links that its carrier has."""
+    """A device's overlay and its open links."""
 
     name: str
     zone: str
@@ -42,12 +42,12 @@ class Node:
 
 
 def zones_apart(one: Node, other: Node) -> bool:
-    """Zones that do not talk but through bridges."""
+    """The default partition: only bridges reach other zones."""
     return one.zone != other.zone and not (one.bridges or other.bridges)
 
 
 class Overlays:
-    """The devices and everything between them."""
+    """The simulated network."""
 
     def __init__(self, seed: int, *, wanted: int = LINKS_WANTED) -> None:
         self.chance = random.Random(seed)
@@ -59,7 +59,7 @@ class Overlays:
         self._asked = 0
         self._numbers = 0
 
-    # -- Who is there ----------------------------------------------------------------------------------------------
+    # -- Devices ---------------------------------------------------------------------------------------------------
 
     def add(self, zone: str = "north", *, bridges: bool = False, kept: tuple[str, ...] = ()) -> Node:
         name = f"{self.chance.getrandbits(64):016x}"
@@ -76,13 +76,13 @@ class Overlays:
         return node
 
     def announce(self, node: Node, to: Iterable[Node] | None = None) -> None:
-        """Let others hear of a device, each a while later."""
+        """Let other devices discover `node`, each after a random delay."""
         for other in list(self.nodes.values() if to is None else to):
             if other is not node:
-                self.after(self.chance.uniform(*HEARD_S), partial(self._hears, other, node))
+                self.after(self.chance.uniform(*HEARD_S), partial(self._discover, other, node))
 
     def all_together(self, count: int, zone: str = "north") -> list[Node]:
-        """So many devices are switched on in one zone, and hear of each other."""
+        """Start `count` devices in one zone and let them discover each other."""
         nodes = [self.add(zone) for _ in range(count)]
         for node in nodes:
             self.announce(node, nodes)
@@ -91,18 +91,18 @@ class Overlays:
     def cut_power(self, node: Node) -> None:
         node.on = False
         for number, peer in list(node.links.items()):
-            self.after(SILENCE_S, partial(self._part, self.nodes[peer], number))
+            self.after(SILENCE_S, partial(self._close, self.nodes[peer], number))
         node.links.clear()
 
     def separate(self, apart: Callable[[Node, Node], bool]) -> None:
-        """From now on some do not hear each other; their links are found dead after a silence."""
+        """Partition the network. Links across the partition time out."""
         self.apart = apart
         for node in self.nodes.values():
             for number, peer in list(node.links.items()):
                 if apart(node, self.nodes[peer]):
-                    self.after(SILENCE_S, partial(self._part, node, number))
+                    self.after(SILENCE_S, partial(self._close, node, number))
 
-    def _hears(self, node: Node, of: Node) -> None:
+    def _discover(self, node: Node, of: Node) -> None:
         if node.on and of.on and not self.apart(node, of):
             self.feed(node, overlay_events.CandidateFound(of.name, of.zone))
 
@@ -120,7 +120,7 @@ class Overlays:
         self.now = end
 
     def feed(self, node: Node, event: overlay_events.Event) -> None:
-        """Give a policy an event and carry out what it says."""
+        """Deliver an event and carry out its effects."""
         if not node.on:
             return
         for effect in node.overlay.handle(event, self.now):
@@ -145,12 +145,12 @@ class Overlays:
                 if peer is None or not peer.on or self.apart(node, peer):
                     self.after(DIAL_S_MAX, lambda: self.feed(node, overlay_events.DialFailed(candidate)))
                 else:
-                    self.after(self.chance.uniform(*HANDSHAKE_S), lambda: self._through(node, peer, candidate))
+                    self.after(self.chance.uniform(*HANDSHAKE_S), lambda: self._connect(node, peer, candidate))
             case overlay_events.Drop(number, reason):
                 node.dropped.append(self.now)
-                self._part(node, number, reason)
+                self._close(node, number, reason)
 
-    def _through(self, node: Node, peer: Node, candidate: str) -> None:
+    def _connect(self, node: Node, peer: Node, candidate: str) -> None:
         rooms = (
             node.overlay.has_room(peer.name, self.now, bridges=peer.bridges, candidate=candidate),
             peer.overlay.has_room(node.name, self.now, bridges=node.bridges, candidate=None),
@@ -164,27 +164,27 @@ class Overlays:
             one.links[number] = other.name
             one.most = max(one.most, sum(self.nodes[name].zone == one.zone for name in one.links.values()))
             self.feed(one, overlay_events.LinkOpened(number, other.name, other.bridges, dialled))
-            self.after(HELLO_S, partial(self._says, one, overlay_events.LinkReady(number, other.zone)))
-            self.after(IN_STEP_S, partial(self._says, one, overlay_events.LinkInSync(number)))
+            self.after(HELLO_S, partial(self._notify, one, overlay_events.LinkReady(number, other.zone)))
+            self.after(IN_STEP_S, partial(self._notify, one, overlay_events.LinkInSync(number)))
 
-    def _says(self, node: Node, event: overlay_events.LinkReady | overlay_events.LinkInSync) -> None:
+    def _notify(self, node: Node, event: overlay_events.LinkReady | overlay_events.LinkInSync) -> None:
         if event.link in node.links:
             self.feed(node, event)
 
-    def _part(self, node: Node, number: int, reason: str = "") -> None:
+    def _close(self, node: Node, number: int, reason: str = "") -> None:
         peer = node.links.pop(number, None)
         if peer is None:
             return
         other = self.nodes[peer]
         if other.links.get(number) == node.name:
-            self.after(HELLO_S, lambda: self._part(other, number, reason))
+            self.after(HELLO_S, lambda: self._close(other, number, reason))
         self.feed(node, overlay_events.LinkClosed(number, wait_turn=reason == TAKE_TURNS))
 
     def lose(self, node: Node, of: Node) -> None:
         """Discovery tells a device that another left."""
         self.feed(node, overlay_events.CandidateLost(of.name))
 
-    # -- What came of it -------------------------------------------------------------------------------------------
+    # -- Results ---------------------------------------------------------------------------------------------------
 
     @property
     def running(self) -> list[Node]:
@@ -194,7 +194,7 @@ class Overlays:
         return [len(set(node.links.values())) for node in (self.running if nodes is None else nodes)]
 
     def parts(self) -> list[set[str]]:
-        """The names of the running devices, by connected part of the graph."""
+        """Return the connected components of running devices."""
         left, found = {node.name for node in self.running}, []
         while left:
             part, edge = set(), {min(left)}

@@ -1,4 +1,4 @@
-"""Logs of filler entries, and checked pieces of them: what a frontier is made of, without nodes and links."""
+"""Filler logs and batches for testing the frontier, ingester and fetch scheduler without a node."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesh.replication.ingest import Ingester
 from tests.factory import EnrolledDevice, LogWriter
 
 FILLER: Final = 999
-"""A kind that means nothing to anybody."""
+"""An unknown entry kind."""
 
 
 def filled(device: EnrolledDevice, entries: int, *, number: int = 0, lane: Lane = Lane.MONEY) -> LogWriter:
@@ -28,7 +28,7 @@ def filled(device: EnrolledDevice, entries: int, *, number: int = 0, lane: Lane 
 
 
 def forked(log: LogWriter, at_seq: int, entries: int, text: bytes = b"other") -> LogWriter:
-    """The same log up to `at_seq`, where another entry stands, and so on to that many entries altogether."""
+    """Return a fork that diverges at `at_seq` and has `entries` entries in total."""
     other = log.fork(at_seq)
     for seq in range(at_seq, entries):
         other.append(FILLER, text + b"%d" % seq)
@@ -36,7 +36,7 @@ def forked(log: LogWriter, at_seq: int, entries: int, text: bytes = b"other") ->
 
 
 def part(log: LogWriter, first_seq: int, last_seq: int) -> EntryBatch:
-    """The entries `first_seq` to `last_seq` as one checked run."""
+    """Return an inclusive range of entries as a batch."""
     return validate_batch(log.log_id, log.entries[first_seq : last_seq + 1])
 
 
@@ -67,45 +67,44 @@ def is_in_flight(fetches: FetchScheduler, link: int, log_id: bytes) -> bool:
     return pending is not None and pending.requested is not None and pending.requested[0] == link
 
 
-class Desk:
-    """An intake that knows some logs and holds nothing of them yet; each call returns the effects it had."""
+class IngestDriver:
+    """An ingester with these logs opened but empty. Each method returns the resulting effects."""
 
     def __init__(self, *logs: LogWriter) -> None:
         self.frontier = Frontier()
-        self.intake = Ingester(self.frontier, logs[0].device.venue.root)
+        self.ingester = Ingester(self.frontier, logs[0].device.venue.root)
         for log in logs:
             self.frontier.open_log(log.log_id, genesis_of(log))
 
-    def take(self, *runs: EntryBatch) -> list[Effect]:
+    def take(self, *batches: EntryBatch) -> list[Effect]:
         effects: list[Effect] = []
-        for run in runs:
-            self.intake._ingest(run, effects)
+        for batch in batches:
+            self.ingester._ingest(batch, effects)
         return effects
 
     def answer(self, token: int, *entries: Sequence[bytes]) -> list[Effect]:
-        """What the store holds of each piece that was asked for."""
+        """Complete a `ReadBack` with the entries of each requested range."""
         effects: list[Effect] = []
-        self.intake.on_read_back(token, entries, effects)
+        self.ingester.on_read_back(token, entries, effects)
         return effects
 
-    def own(self, run: EntryBatch) -> list[Effect]:
+    def own(self, batch: EntryBatch) -> list[Effect]:
         effects: list[Effect] = []
-        self.intake.append_own(run, effects)
+        self.ingester.append_own(batch, effects)
         return effects
 
     def contest(self, log: LogWriter, seq: int) -> list[Effect]:
         effects: list[Effect] = []
-        self.intake.distrust(log.log_id, seq, effects)
+        self.ingester.distrust(log.log_id, seq, effects)
         return effects
 
     def restored(self, log: LogWriter) -> list[Effect]:
-        """What follows when the branches that are held of a log come from the disk."""
         effects: list[Effect] = []
-        self.intake.on_restored(self.frontier.logs[log.log_id], effects)
+        self.ingester.on_restored(self.frontier.logs[log.log_id], effects)
         return effects
 
     def news(self) -> dict[bytes, Position]:
-        """The heads that neighbours should hear of since this was asked last."""
-        heads = dict(self.intake.new_heads)
-        self.intake.new_heads.clear()
+        """Drain the heads that are queued for announcement."""
+        heads = dict(self.ingester.new_heads)
+        self.ingester.new_heads.clear()
         return heads

@@ -173,21 +173,7 @@ def read_mark(fields: list[Value]) -> FiscalMark:
     match fields:
         case [version, _, *_] if type(version) is int and version != MARK_VERSION:
             raise BadMark(f"version {version} of a fiscal mark is not known here")
-        case [
-            version,
-            register,
-            receipt,
-            turn,
-            system,
-            log_id,
-            seq,
-            record_id,
-            signature,
-            state,
-            acknowledged,
-            recorded,
-            *rest,
-        ]:
+        case [version, register, receipt, turn, system, log_id, seq, record_id, signature, state, ack, recorded, *rest]:
             pass
         case _:
             raise BadMark("a fiscal mark is an array of fifteen fields (docs/spec/entry.md)")
@@ -203,7 +189,7 @@ def read_mark(fields: list[Value]) -> FiscalMark:
         and _is_text(record_id)
         and _is_text(signature)
         and _is_within(state, max(FiscalState))
-        and _is_within(acknowledged, TIME_MS_MAX)
+        and _is_within(ack, TIME_MS_MAX)
         and _is_within(recorded, TIME_MS_MAX)
         and len(rest) == 2
     ):
@@ -217,7 +203,7 @@ def read_mark(fields: list[Value]) -> FiscalMark:
         record_id=record_id,
         signature=signature,
         state=FiscalState(state),
-        acknowledged_ms=acknowledged,
+        acknowledged_ms=ack,
         recorded_ms=recorded,
         begun=_begun(rest[0]),
         outage=_outage(rest[1]),

@@ -24,20 +24,12 @@ from typing import Final
 from mesh.core.entry import Position
 from mesh.errors import PeerError
 from mesh.limits import BUCKETS_COUNT, FRONTIER_LOGS_PER_FRAME_MAX, LOGS_MAX
+from mesh.replication import messages
 from mesh.replication.digest_exchange import DigestAction, DigestExchange
 from mesh.replication.events import Effect, InSync, Send
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Frontier, LogState, LogSummary
 from mesh.replication.ingest import Ingester
-from mesh.replication.messages import (
-    Announce,
-    BucketLogs,
-    Buckets,
-    Digest,
-    FrontierPart,
-    SummaryRequest,
-    encode_message,
-)
 from mesh.replication.peer import PeerState
 from mesh.replication.progress import ProgressTracker
 
@@ -117,7 +109,9 @@ class AntiEntropy:
         digest = self._frontier.main_digest()
         self._links[link_id].sent_at = now
         self._exchange.on_sent(link_id, digest, now)
-        effects.append(Send(link_id, encode_message(Digest(digest, self._frontier.quarantine_digest()))))
+        effects.append(
+            Send(link_id, messages.encode_message(messages.Digest(digest, self._frontier.quarantine_digest())))
+        )
 
     def advance(self, now: float, effects: list[Effect], *, at_tick: bool) -> None:
         """Take the due actions on links that are catching up.
@@ -139,34 +133,38 @@ class AntiEntropy:
             self.due_at = now + CATCH_UP_PAUSE_S
 
     def _send_buckets(self, link_id: int, effects: list[Effect]) -> None:
-        effects.append(Send(link_id, encode_message(Buckets(tuple(self._frontier.bucket_digests())))))
+        effects.append(Send(link_id, messages.encode_message(messages.Buckets(tuple(self._frontier.bucket_digests())))))
 
     # -- Logs ------------------------------------------------------------------------------------------------------
 
     def receive(
-        self, link_id: int, message: Buckets | BucketLogs | SummaryRequest | FrontierPart, effects: list[Effect]
+        self,
+        link_id: int,
+        message: messages.Buckets | messages.BucketLogs | messages.SummaryRequest | messages.FrontierPart,
+        effects: list[Effect],
     ) -> None:
         """Handle one message of a comparison."""
         match message:
-            case Buckets(digests):
+            case messages.Buckets(digests):
                 self._progress.on_buckets(link_id, digests)
                 effects += [
-                    Send(link_id, encode_message(response)) for response in bucket_logs(self._frontier, digests)
+                    Send(link_id, messages.encode_message(response))
+                    for response in bucket_logs(self._frontier, digests)
                 ]
-            case BucketLogs():
+            case messages.BucketLogs():
                 self._progress.on_bucket_logs(link_id, message.buckets)
                 diff = diff_buckets(self._frontier, message)
                 self._links[link_id].has |= {log.log_id: log.heads()[-1] for log in diff.same if log.heads()}
                 self._send_frontier(link_id, diff.ours, effects)
                 if diff.theirs is not None:
-                    effects.append(Send(link_id, encode_message(diff.theirs)))
-            case SummaryRequest():
+                    effects.append(Send(link_id, messages.encode_message(diff.theirs)))
+            case messages.SummaryRequest():
                 self._send_frontier(link_id, requested_summaries(self._frontier, message), effects)
-            case FrontierPart(logs):
+            case messages.FrontierPart(logs):
                 for summary in logs:
                     self._on_summary(link_id, summary)
 
-    def on_announce(self, link_id: int, message: Announce) -> None:
+    def on_announce(self, link_id: int, message: messages.Announce) -> None:
         has = self._links[link_id].has
         for log_id, head in message.heads:
             self._record_peer_head(link_id, log_id, max(head, has.get(log_id, head)))
@@ -174,7 +172,7 @@ class AntiEntropy:
                 self._offer(link_id, log_id, head)
 
     def _send_frontier(self, link_id: int, logs: Sequence[LogSummary], effects: list[Effect]) -> None:
-        effects += [Send(link_id, encode_message(part)) for part in frontier_parts(self._frontier, logs)]
+        effects += [Send(link_id, messages.encode_message(part)) for part in frontier_parts(self._frontier, logs)]
 
     def _on_summary(self, link_id: int, summary: LogSummary) -> None:
         if summary.heads:
@@ -212,11 +210,11 @@ class BucketDiff:
     same: tuple[LogState, ...]
     ours: list[LogSummary]
     """Our summaries of logs that the peer lacks or stores differently."""
-    theirs: SummaryRequest | None
+    theirs: messages.SummaryRequest | None
     """A request for the peer's logs whose digests we do not recognise."""
 
 
-def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[BucketLogs]:
+def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[messages.BucketLogs]:
     """Yield our log digests for the buckets that differ from `theirs`, with whole buckets in each frame."""
     ours = frontier.bucket_digests()
     buckets: set[int] = set()
@@ -226,19 +224,19 @@ def bucket_logs(frontier: Frontier, theirs: Sequence[bytes]) -> Iterator[BucketL
             continue
         logs = frontier.bucket_logs(index)
         if digests and len(digests) + len(logs) > LOGS_PER_FRAME:
-            yield BucketLogs(frozenset(buckets), tuple(digests))
+            yield messages.BucketLogs(frozenset(buckets), tuple(digests))
             buckets, digests = set(), []
         buckets.add(index)
         digests += logs
         while len(digests) > FRONTIER_LOGS_PER_FRAME_MAX:
             # Authors can choose their logs' bucket. A partial list only makes the peer send more summaries.
-            yield BucketLogs(frozenset(buckets), tuple(digests[:FRONTIER_LOGS_PER_FRAME_MAX]))
+            yield messages.BucketLogs(frozenset(buckets), tuple(digests[:FRONTIER_LOGS_PER_FRAME_MAX]))
             del digests[:FRONTIER_LOGS_PER_FRAME_MAX]
     if buckets:
-        yield BucketLogs(frozenset(buckets), tuple(digests))
+        yield messages.BucketLogs(frozenset(buckets), tuple(digests))
 
 
-def diff_buckets(frontier: Frontier, message: BucketLogs) -> BucketDiff:
+def diff_buckets(frontier: Frontier, message: messages.BucketLogs) -> BucketDiff:
     theirs = set(message.digests)
     ours: dict[bytes, bytes] = {}
     for index in sorted(message.buckets):
@@ -247,19 +245,19 @@ def diff_buckets(frontier: Frontier, message: BucketLogs) -> BucketDiff:
     return BucketDiff(
         same=tuple(frontier.logs[log_id] for digest, log_id in ours.items() if digest in theirs),
         ours=[frontier.logs[log_id].summary() for digest, log_id in ours.items() if digest not in theirs],
-        theirs=SummaryRequest(unknown) if unknown else None,
+        theirs=messages.SummaryRequest(unknown) if unknown else None,
     )
 
 
-def requested_summaries(frontier: Frontier, message: SummaryRequest) -> list[LogSummary]:
+def requested_summaries(frontier: Frontier, message: messages.SummaryRequest) -> list[LogSummary]:
     """Return the requested summaries. Logs that have changed since are left to announcements or the next round."""
     requested = set(message.digests)
     all_logs = (item for index in range(BUCKETS_COUNT) for item in frontier.bucket_logs(index).items())
     return [frontier.logs[log_id].summary() for digest, log_id in all_logs if digest in requested]
 
 
-def frontier_parts(frontier: Frontier, logs: Sequence[LogSummary]) -> Iterator[FrontierPart]:
+def frontier_parts(frontier: Frontier, logs: Sequence[LogSummary]) -> Iterator[messages.FrontierPart]:
     """Pack summaries into frames in lane order, because the peer fetches logs in the order it learns of them."""
     by_lane = sorted(logs, key=lambda summary: frontier.logs[summary.log_id].genesis.lane)
     for start in range(0, len(by_lane), LOGS_PER_FRAME):
-        yield FrontierPart(tuple(by_lane[start : start + LOGS_PER_FRAME]))
+        yield messages.FrontierPart(tuple(by_lane[start : start + LOGS_PER_FRAME]))

@@ -1,4 +1,4 @@
-"""The bundle key: who can open a generation, which one is used, and that no order of arrival changes the answer."""
+"""Sealed key distribution: encryption, entry encoding and rotation."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from itertools import permutations
 from typing import Final
 
+import nacl.bindings
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -14,7 +15,7 @@ from nacl.public import SealedBox
 from nacl.signing import SigningKey, VerifyKey
 
 from mesh.core import bundle_key
-from mesh.core.codec import encode
+from mesh.core.codec import TooLarge, Value, encode
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import PeerError
@@ -82,12 +83,6 @@ def test_box_opens_for_its_device_alone_and_only_unchanged() -> None:
             bundle_key.open_box(name, box[:at] + bytes([box[at] ^ 1]) + box[at + 1 :], seed_of(bar))
 
 
-def test_box_that_holds_another_key_than_its_entry_says_is_refused() -> None:
-    box = bundle_key.seal_for(key_of("another"), BARS[0].certificate.link_key, key_of("seed"))
-    with pytest.raises(bundle_key.BoxDoesNotOpen):
-        bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(key_of("a"))), box, seed_of(BARS[0]))
-
-
 def test_link_key_that_is_no_point_gets_no_box() -> None:
     with pytest.raises(bundle_key.UnusableLinkKey):
         bundle_key.seal_for(key_of("a"), bytes(32), key_of("seed"))
@@ -104,7 +99,7 @@ def test_courier_holds_no_bundle_key_whatever_else_it_is() -> None:
 # -- The entry -----------------------------------------------------------------------------------------------------
 
 
-def test_entry_says_again_what_was_sealed_and_the_largest_fits() -> None:
+def test_sealed_keys_round_trip_and_the_largest_entry_fits() -> None:
     boxes = {2**159 - 1 - number: bytes(80) for number in range(BUNDLE_BOXES_PER_ENTRY_MAX)}
     name = bundle_key.KeyName(BUNDLE_GENERATION_MAX, bytes(16))
     body = bundle_key.encode_sealed_keys(name, boxes)
@@ -251,3 +246,173 @@ def test_order_of_entries_and_revocations_does_not_matter(data: st.DataObject) -
     exposed = {(g, k) for g, k in names for key, gen, h in counted if (gen, key) == (g, k) and set(h) & set(gone)}
     safe = sorted(((-generation, bundle_key.key_id(key)) for generation, key in names - exposed))
     assert view.current() == (bundle_key.KeyName(-safe[0][0], safe[0][1]) if safe else None)
+
+
+KEY: Final = bytes(range(32))
+ID: Final = b"I" * 16
+DUMMY_BOX: Final = b"B" * 80
+DEVICE: Final = SigningKey(hashlib.sha256(b"device").digest())
+SEED: Final = hashlib.sha256(b"one time").digest()
+
+
+def sealed_box() -> bytes:
+    return bundle_key.seal_for(KEY, bytes(DEVICE.verify_key), SEED)
+
+
+# -- The box -----------------------------------------------------------------------------------------------------------
+
+
+def test_id_of_a_key_is_half_a_digest_under_its_own_domain() -> None:
+    assert bundle_key.key_id(KEY) == hashlib.sha256(b"tapmesh/bundle-key/1" + KEY).digest()[:16]
+
+
+def test_box_is_the_one_time_key_and_the_key_sealed_with_it() -> None:
+    box = sealed_box()
+    one_time_public, _ = nacl.bindings.crypto_box_seed_keypair(SEED)
+    assert (len(box), box[:32]) == (80, one_time_public)
+    assert box == sealed_box()
+    assert box != bundle_key.seal_for(KEY, bytes(DEVICE.verify_key), KEY)
+
+
+def test_box_opens_with_the_devices_seed_to_the_key_that_was_named() -> None:
+    assert bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(KEY)), sealed_box(), bytes(DEVICE)) == KEY
+    assert bundle_key.open_box(bundle_key.KeyName(2, bundle_key.key_id(KEY)), sealed_box(), bytes(DEVICE)) == KEY
+
+
+def test_box_for_another_device_or_with_another_key_does_not_open() -> None:
+    with pytest.raises(bundle_key.BoxDoesNotOpen, match="not sealed for this device"):
+        bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(KEY)), sealed_box(), bytes(32))
+    with pytest.raises(bundle_key.BoxDoesNotOpen, match="does not match its key id"):
+        bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(bytes(32))), sealed_box(), bytes(DEVICE))
+    with pytest.raises(bundle_key.BoxDoesNotOpen):
+        bundle_key.open_box(bundle_key.KeyName(1, bundle_key.key_id(KEY)), b"", bytes(DEVICE))
+
+
+def test_invalid_link_key_is_refused() -> None:
+    with pytest.raises(bundle_key.UnusableLinkKey, match="main subgroup"):
+        bundle_key.seal_for(KEY, b"\xff" * 32, SEED)
+
+
+@pytest.mark.parametrize("role", [role for role in Role if role is not Role.COURIER])
+def test_each_role_but_the_couriers_holds_the_key_alone_and_with_others(role: Role) -> None:
+    assert bundle_key.may_hold_bundle_key(frozenset({role})) is True
+    assert bundle_key.may_hold_bundle_key(frozenset({role, Role.MANAGER})) is True
+    assert bundle_key.may_hold_bundle_key(frozenset({role, Role.COURIER})) is False
+
+
+def test_device_without_a_role_holds_nothing() -> None:
+    assert bundle_key.may_hold_bundle_key(frozenset()) is False
+    assert bundle_key.may_hold_bundle_key(frozenset({Role.COURIER})) is False
+
+
+# -- The entry ---------------------------------------------------------------------------------------------------------
+
+
+def body(boxes: Value, *, generation: Value = 3, identifier: Value = ID, version: Value = 1) -> bytes:
+    return encode([version, generation, identifier, boxes])
+
+
+def test_body_has_the_specified_encoding_with_its_boxes_in_order_of_serial_numbers() -> None:
+    boxes = {300: b"C" * 80, 5: DUMMY_BOX, 255: b"A" * 80}
+    pairs: list[Value] = [[b"\x05", DUMMY_BOX], [b"\xff", b"A" * 80], [b"\x01\x2c", b"C" * 80]]
+    assert bundle_key.encode_sealed_keys(bundle_key.KeyName(3, ID), boxes) == body(pairs)
+
+
+def test_body_is_read_back_field_by_field() -> None:
+    pairs: list[Value] = [[b"\x05", DUMMY_BOX], [b"\x01\x2c", b"C" * 80]]
+    read = bundle_key.decode_sealed_keys(body(pairs))
+    assert read == bundle_key.SealedKeys(bundle_key.KeyName(3, ID), {5: DUMMY_BOX, 300: b"C" * 80})
+    assert bundle_key.decode_sealed_keys(body([])) == bundle_key.SealedKeys(bundle_key.KeyName(3, ID), {})
+
+
+def test_names_are_ordered_by_generation_and_then_by_key() -> None:
+    names = [bundle_key.KeyName(2, b"a" * 16), bundle_key.KeyName(1, b"b" * 16), bundle_key.KeyName(1, b"a" * 16)]
+    assert sorted(names) == [names[2], names[1], names[0]]
+
+
+def test_generations_are_good_up_to_their_bound_and_no_further() -> None:
+    for generation in (1, BUNDLE_GENERATION_MAX):
+        assert bundle_key.decode_sealed_keys(body([], generation=generation)).name == bundle_key.KeyName(generation, ID)
+    for generation in (0, -1, BUNDLE_GENERATION_MAX + 1):
+        with pytest.raises(bundle_key.BadBundleKey, match="generations are"):
+            bundle_key.decode_sealed_keys(body([], generation=generation))
+
+
+@pytest.mark.parametrize("identifier", [b"", ID[:15], ID + b"\x00"])
+def test_key_id_of_the_wrong_length_is_refused(identifier: bytes) -> None:
+    with pytest.raises(bundle_key.BadBundleKey, match="id has 16 bytes"):
+        bundle_key.decode_sealed_keys(body([], identifier=identifier))
+
+
+@pytest.mark.parametrize(
+    ("data", "said"),
+    [
+        (body([], version=2), "version 2"),
+        (body([], version=0), "version 0"),
+        (body([], version=True), "a bundle key is"),
+        (body([], generation=True), "a bundle key is"),
+        (body([], generation="1"), "a bundle key is"),
+        (body([], identifier="I" * 16), "a bundle key is"),
+        (body(None), "a bundle key is"),
+        (encode([1, 3, ID]), "a bundle key is"),
+        (encode([1, 3, ID, [], 0]), "a bundle key is"),
+    ],
+)
+def test_body_with_a_wrong_shape_is_invalid(data: bytes, said: str) -> None:
+    with pytest.raises(bundle_key.BadBundleKey, match=said):
+        bundle_key.decode_sealed_keys(data)
+
+
+@pytest.mark.parametrize(
+    "pair",
+    [
+        [b"\x06", DUMMY_BOX[:79]],
+        [b"\x06", DUMMY_BOX + b"\x00"],
+        [b"\x06"],
+        [b"\x06", DUMMY_BOX, 0],
+        [6, DUMMY_BOX],
+        [b"\x06", "B" * 80],
+        None,
+    ],
+)
+def test_box_with_a_wrong_shape_invalidates_the_entry_wherever_it_stands(pair: Value) -> None:
+    first: Value = [b"\x05", DUMMY_BOX]
+    alone: list[Value] = [pair]
+    for pairs in (alone, [first, pair]):
+        with pytest.raises(bundle_key.BadBundleKey, match="a box is"):
+            bundle_key.decode_sealed_keys(body(pairs))
+
+
+def test_serial_number_is_one_that_a_certificate_can_have() -> None:
+    largest = (2**159 - 1).to_bytes(20, "big")
+    assert bundle_key.decode_sealed_keys(body([[largest, DUMMY_BOX]])).boxes == {2**159 - 1: DUMMY_BOX}
+    assert bundle_key.decode_sealed_keys(body([[b"\x01", DUMMY_BOX]])).boxes == {1: DUMMY_BOX}
+    for serial in (b"", b"\x00", b"\x00\x05", b"\x80" + bytes(19)):
+        with pytest.raises(bundle_key.BadBundleKey, match="serial number"):
+            bundle_key.decode_sealed_keys(body([[serial, DUMMY_BOX]]))
+
+
+def test_each_device_has_one_box_and_they_are_in_order() -> None:
+    first: Value = [b"\x05", DUMMY_BOX]
+    second: Value = [b"\x06", DUMMY_BOX]
+    again: Value = [b"\x05", b"C" * 80]
+    for pairs in ([second, first], [first, first], [first, again], [first, second, again]):
+        with pytest.raises(bundle_key.BadBundleKey, match="in order"):
+            bundle_key.decode_sealed_keys(body(pairs))
+
+
+def test_entry_has_the_maximum_of_boxes_and_not_one_more() -> None:
+    def boxes(count: int) -> dict[int, bytes]:
+        return {1000 + number: DUMMY_BOX for number in range(count)}
+
+    most = boxes(BUNDLE_BOXES_PER_ENTRY_MAX)
+    assert bundle_key.decode_sealed_keys(bundle_key.encode_sealed_keys(bundle_key.KeyName(1, ID), most)).boxes == most
+    with pytest.raises(bundle_key.BadBundleKey, match="at most"):
+        bundle_key.decode_sealed_keys(
+            bundle_key.encode_sealed_keys(bundle_key.KeyName(1, ID), boxes(BUNDLE_BOXES_PER_ENTRY_MAX + 1))
+        )
+
+
+def test_body_longer_than_any_entrys_is_not_decoded() -> None:
+    with pytest.raises(TooLarge):
+        bundle_key.decode_sealed_keys(bytes(ENTRY_BODY_BYTES_MAX + 1))

@@ -1,4 +1,4 @@
-"""The currency of a new event: what people type, and what ISO 4217 does not have."""
+"""ISO 4217 lookup and typo suggestions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One entry: its bytes, its id, its signature. `tests/vectors/entry.json` lists what is refused, form by form."""
+"""Entry encoding, ids and signatures."""
 
 from __future__ import annotations
 

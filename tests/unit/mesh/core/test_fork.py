@@ -1,4 +1,4 @@
-"""Fork proofs: they convict who signed twice, nobody else, and nothing about them can be changed."""
+"""Building and verifying fork proofs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Zones: what people call them, and the plain name that devices say to each other."""
+"""ASCII zone names."""
 
 from __future__ import annotations
 

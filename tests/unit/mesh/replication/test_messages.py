@@ -1,4 +1,4 @@
-"""What nodes say: `tests/vectors/wire.json` holds each message and what is refused; here are the bounds."""
+"""Encoding and limits of wire messages."""
 
 from __future__ import annotations
 
@@ -9,10 +9,17 @@ from hypothesis import strategies as st
 from mesh import limits
 from mesh.core.entry import Position
 from mesh.errors import PeerError
+from mesh.limits import (
+    BRANCHES_PER_LOG_MAX,
+    FRONTIER_LOGS_PER_FRAME_MAX,
+    ZONE_CHARS_MAX,
+)
 from mesh.replication import messages
 from mesh.replication.anti_entropy import LOGS_PER_FRAME as FRONTIER_LOGS_PER_FRAME
 from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK
 from mesh.replication.frontier import DetachedSegment, LogSummary
+from mesh.replication.messages import BadMessage, FrontierPart, Hello, decode_message, encode_message
+from tests.factory import Venue
 
 IDS = st.binary(min_size=32, max_size=32)
 LOG_IDS = st.binary(min_size=16, max_size=16)
@@ -124,3 +131,31 @@ def test_long_reason_is_cut_where_it_is_said() -> None:
 def test_empty_frame_is_refused() -> None:
     with pytest.raises(PeerError):
         messages.decode_message(b"")
+
+
+VENUE = Venue()
+
+
+def test_zone_of_exactly_its_bound_is_received() -> None:
+    hello = Hello(VENUE.root.venue_id, "z" * ZONE_CHARS_MAX, bytes(32))
+    assert decode_message(encode_message(hello)[4:]) == hello
+    with pytest.raises(BadMessage):
+        decode_message(encode_message(Hello(VENUE.root.venue_id, "z" * (ZONE_CHARS_MAX + 1), bytes(32)))[4:])
+
+
+def test_frontier_of_exactly_its_bound_is_received() -> None:
+    logs = tuple(LogSummary(number.to_bytes(16, "big"), (), ()) for number in range(FRONTIER_LOGS_PER_FRAME_MAX + 1))
+    full = FrontierPart(logs[1:])
+    assert decode_message(encode_message(full)[4:]) == full
+    with pytest.raises(BadMessage):
+        decode_message(encode_message(FrontierPart(logs))[4:])
+
+
+def test_heads_and_detached_segments_of_a_log_are_bounded_together() -> None:
+    place = Position(1, bytes(32))
+    half = BRANCHES_PER_LOG_MAX // 2
+    full = FrontierPart((LogSummary(b"l" * 16, (place,) * half, (DetachedSegment(0, place),) * half),))
+    assert decode_message(encode_message(full)[4:]) == full
+    over = FrontierPart((LogSummary(b"l" * 16, (place,) * (half + 1), (DetachedSegment(0, place),) * half),))
+    with pytest.raises(BadMessage):
+        decode_message(encode_message(over)[4:])

@@ -1,4 +1,4 @@
-"""One node and peers that a test moves by hand: what it asks for, what it refuses, and whom it blames."""
+"""A node with a store, against scripted peers."""
 
 from __future__ import annotations
 
@@ -11,14 +11,11 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import (
     BRANCHES_PER_LOG_MAX,
-    KEEPALIVE_S,
-    LINK_SILENCE_S_MAX,
     WANT_RETRY_S,
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
 from mesh.replication import messages
 from mesh.replication.announcements import REMIND_PAUSE_S
-from mesh.replication.events import Close, LinkUp, Received
 from mesh.replication.frontier import Branch
 from mesh.replication.node import Node
 from tests.factory import LogWriter, Venue
@@ -68,7 +65,7 @@ def served(mote: Mote, log: LogWriter) -> Puppet:
 # -- What is taken, and from whom ----------------------------------------------------------------------------------
 
 
-def test_author_pushes_its_own_run_unasked(mote: Mote) -> None:
+def test_author_pushes_its_own_batch_unasked(mote: Mote) -> None:
     log = written(4)
     author = Puppet(mote, AUTHOR)
     author.send_run(runs_of(log)[0])
@@ -76,7 +73,7 @@ def test_author_pushes_its_own_run_unasked(mote: Mote) -> None:
     assert author.connected
 
 
-def test_run_that_was_neither_asked_for_nor_is_its_authors_closes_the_link(mote: Mote) -> None:
+def test_unsolicited_batch_closes_the_link(mote: Mote) -> None:
     log = written(4)
     relay = Puppet(mote, RELAY)
     relay.send_run(runs_of(log)[0])
@@ -87,7 +84,7 @@ def test_run_that_was_neither_asked_for_nor_is_its_authors_closes_the_link(mote:
     assert isinstance(relay.heard()[-1], messages.Bye)
 
 
-def test_late_answer_to_an_old_want_is_no_offence(mote: Mote) -> None:
+def test_late_response_to_an_old_want_is_no_offence(mote: Mote) -> None:
     log = written(4)
     relay = served(mote, log)
     mote.world.tick(WANT_RETRY_S + 1)
@@ -97,15 +94,15 @@ def test_late_answer_to_an_old_want_is_no_offence(mote: Mote) -> None:
     assert held(mote, log) == 4
 
 
-def test_piece_of_a_log_whose_beginning_is_not_held_closes_the_link(mote: Mote) -> None:
+def test_chunk_of_a_log_whose_beginning_is_not_stored_closes_the_link(mote: Mote) -> None:
     author = Puppet(mote, AUTHOR)
     author.send_run(runs_of(written(4), 2)[0])
     assert not author.connected
-    assert "beginning" in mote.closed[-1].reason
+    assert "genesis is unknown" in mote.closed[-1].reason
 
 
 @pytest.mark.proves("S1.11")
-def test_run_with_a_forged_tip_closes_the_link_and_leaves_nothing_behind(mote: Mote) -> None:
+def test_batch_with_a_forged_tip_closes_the_link_and_leaves_nothing_behind(mote: Mote) -> None:
     log = written(4)
     log.entries[3] = flipped(log.entries[3], -1)
     author = Puppet(mote, AUTHOR)
@@ -125,7 +122,7 @@ def test_log_of_another_venue_closes_the_link(mote: Mote) -> None:
 
 
 @pytest.mark.proves("S1.15")
-def test_same_run_again_changes_nothing(mote: Mote) -> None:
+def test_same_batch_again_changes_nothing(mote: Mote) -> None:
     log = written(6)
     author = Puppet(mote, AUTHOR)
     author.send_run(runs_of(log)[0])
@@ -157,7 +154,7 @@ def test_announcer_that_never_serves_loses_its_place_and_the_entry_arrives_from_
     assert of(messages.Want, liar.heard()) == []
 
 
-def test_want_says_what_is_held_at_growing_distances(mote: Mote) -> None:
+def test_want_says_what_is_stored_at_growing_distances(mote: Mote) -> None:
     log = written(100)
     Puppet(mote, AUTHOR).send_run(runs_of(log, 0, 39)[0])
     for run in runs_of(log, 40, 80, length=1):
@@ -174,7 +171,7 @@ def test_want_says_what_is_held_at_growing_distances(mote: Mote) -> None:
     assert all(log.ids[position.seq] == position.id for position in want.locator)
 
 
-def test_answer_starts_after_the_highest_entry_that_both_have(mote: Mote) -> None:
+def test_response_starts_after_the_highest_entry_that_both_have(mote: Mote) -> None:
     log = written(20)
     Puppet(mote, AUTHOR).send_run(runs_of(log)[0])
     relay = Puppet(mote, RELAY)
@@ -189,13 +186,6 @@ def test_answer_starts_after_the_highest_entry_that_both_have(mote: Mote) -> Non
     assert of(messages.Want, heard) == [
         messages.Want(log.log_id, stranger, tuple(mote.node.frontier.logs[log.log_id].locator()))
     ]
-
-
-def test_want_of_something_that_is_not_held_is_answered_as_missing(mote: Mote) -> None:
-    relay = Puppet(mote, RELAY)
-    target = Position(3, bytes(32))
-    relay.say(messages.Want(bytes(16), target, ()))
-    assert messages.Missing(bytes(16), target) in relay.heard()
 
 
 def test_more_wants_than_an_honest_peer_keeps_open_close_the_link(mote: Mote) -> None:
@@ -269,7 +259,7 @@ def test_digest_does_not_depend_on_the_order_in_which_logs_came() -> None:
     assert len(digests) == 1
 
 
-def test_news_of_one_log_is_coalesced_and_not_sent_back_where_it_came_from(mote: Mote) -> None:
+def test_announcements_are_coalesced_and_not_echoed(mote: Mote) -> None:
     log = written(5)
     author, relay = Puppet(mote, AUTHOR), Puppet(mote, RELAY)
     author.heard()
@@ -281,7 +271,7 @@ def test_news_of_one_log_is_coalesced_and_not_sent_back_where_it_came_from(mote:
     assert of(messages.Announce, author.heard()) == []
 
 
-def test_who_brings_a_long_log_is_not_told_of_each_piece_of_it(mote: Mote) -> None:
+def test_sender_of_a_long_log_gets_no_announcements_of_it(mote: Mote) -> None:
     log = written(9)
     relay = served(mote, log)
     for run in runs_of(log, length=3)[:2]:
@@ -300,7 +290,7 @@ def test_who_brings_a_long_log_is_not_told_of_each_piece_of_it(mote: Mote) -> No
     assert of(messages.Announce, other.heard()) == [messages.Announce(((log.log_id, head_of(log)),))]
 
 
-def test_shorter_branch_of_a_forked_log_is_told_to_who_knows_the_longer_one(mote: Mote) -> None:
+def test_shorter_fork_is_announced_to_a_peer_with_the_longer_one(mote: Mote) -> None:
     log = written(9)
     fork = log.fork(3)
     fork.append(KIND, b"another")
@@ -330,27 +320,6 @@ def test_own_entries_are_pushed_to_whoever_has_what_they_follow(mote: Mote) -> N
 # -- Links ---------------------------------------------------------------------------------------------------------
 
 
-def test_what_a_peer_says_when_it_leaves_moves_no_cursor(mote: Mote) -> None:
-    mote.node.handle(LinkUp(9, RELAY.certificate), 0.0)
-    hello = messages.encode_message(messages.Hello(VENUE.root.venue_id, "", bytes(32)))
-    heard = mote.node.handle(Received(9, hello + messages.encode_message(messages.Bye("gone\x1b[2J\r\nREADY"))), 0.0)
-    assert [effect.reason for effect in heard if isinstance(effect, Close)] == ["the peer said: gone [2J  READY"]
-
-
-def test_silent_peer_is_dropped_without_blame(mote: Mote) -> None:
-    peer = Puppet(mote, RELAY)
-    mote.world.tick(LINK_SILENCE_S_MAX + 0.1)
-    assert not peer.connected
-    assert not mote.closed[-1].blame_peer
-
-
-def test_quiet_link_is_kept_alive_with_digests(mote: Mote) -> None:
-    peer = Puppet(mote, RELAY)
-    peer.heard()
-    mote.world.tick(KEEPALIVE_S)
-    assert peer.heard() == [messages.Digest(mote.node.frontier.digest())]
-
-
 def test_reader_takes_another_zone_only_from_couriers_and_gateways() -> None:
     mote = World().join(SELF, "north")
     assert not Puppet(mote, RELAY, "south").connected
@@ -376,7 +345,7 @@ def settle(mote: Mote) -> None:
 
 @pytest.mark.proves("B2")
 @pytest.mark.parametrize("longer", [0, 1, 5])
-def test_fork_is_kept_proven_and_contested_closes_no_link_and_stalls_no_other_log(mote: Mote, longer: int) -> None:
+def test_fork_is_kept_proven_and_untrusted_closes_no_link_and_stalls_no_other_log(mote: Mote, longer: int) -> None:
     log = written(4)
     branch = log.fork(2)
     for _ in range(2 + longer):
@@ -398,7 +367,7 @@ def test_fork_is_kept_proven_and_contested_closes_no_link_and_stalls_no_other_lo
 
 
 @pytest.mark.proves("B2")
-def test_proof_in_anybodys_control_log_contests_a_log_that_is_not_even_held(mote: Mote) -> None:
+def test_proof_in_anybodys_control_log_distrusts_a_log_that_is_not_even_stored(mote: Mote) -> None:
     log, branch = written(3), written(2)
     branch.append(KIND, b"other")
     witness = World().join(RELAY)
@@ -464,7 +433,7 @@ def test_fork_below_all_that_are_kept_is_proven_to_those_who_never_see_its_branc
     assert [len(mote.proofs) for mote in (one, other)] == [2, 1]
 
 
-def test_run_over_two_islands_convicts_nobody(mote: Mote) -> None:
+def test_batch_over_two_detached_segments_convicts_nobody(mote: Mote) -> None:
     log = written(12)
     author = Puppet(mote, AUTHOR)
     for first, last in ((0, 1), (8, 9), (4, 5)):
@@ -477,7 +446,7 @@ def test_run_over_two_islands_convicts_nobody(mote: Mote) -> None:
     assert mote.node.frontier.logs[log.log_id].detached() == []
 
 
-def test_gap_before_an_island_is_asked_for(mote: Mote) -> None:
+def test_gap_before_a_detached_segment_is_asked_for(mote: Mote) -> None:
     log = written(10)
     author, relay = Puppet(mote, AUTHOR), Puppet(mote, RELAY)
     author.send_run(runs_of(log, 0, 1)[0])
@@ -489,7 +458,7 @@ def test_gap_before_an_island_is_asked_for(mote: Mote) -> None:
     assert want.locator[0] == Position(1, log.ids[1])
 
 
-def test_island_with_a_bad_signature_inside_is_not_kept(mote: Mote) -> None:
+def test_detached_segment_with_a_bad_signature_inside_is_not_kept(mote: Mote) -> None:
     log = written(4)
     log.append_forged(KIND, b"")
     log.append(KIND, b"vouches")
@@ -541,7 +510,7 @@ def test_what_somebody_else_signs_with_a_devices_key_is_kept_by_it_once(
     assert sorted(mote.store.entries(log.log_id)) == sorted([*clone.entries[: last + 1], log.entries[4]])
 
 
-def test_bad_signature_found_later_contests_the_log_from_there(mote: Mote) -> None:
+def test_bad_signature_found_later_distrusts_the_log_from_there(mote: Mote) -> None:
     log = written(2)
     log.append_forged(KIND, b"")
     log.append(KIND, b"vouches")

@@ -1,4 +1,4 @@
-"""When a node wants to be woken: as late as possible, and never too late. Ticks come at its deadline only."""
+"""The node wakes only when a timer is due."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from mesh.replication.events import Close, LinkDown, LinkUp
 from mesh.replication.messages import Announce, Digest
 from mesh.replication.node import KEEPALIVE_EARLY_S
 from tests.factory import Venue
-from tests.one_node import Answer, OneNode, Said, at, written
+from tests.one_node import DecodedEffect, OneNode, SentMessage, at, written
 
 VENUE: Final = Venue("Sleep")
 SELF, PEER, OTHER = (VENUE.device(name, Role.READER) for name in ("this one", "peer", "other"))
 
 
-def wake(bar: OneNode) -> list[Answer]:
+def wake(bar: OneNode) -> list[DecodedEffect]:
     """Sleep until the deadline, which is in the future."""
     assert bar.now < bar.node.deadline() < math.inf
     bar.now = bar.node.deadline()
@@ -40,7 +40,7 @@ def test_idle_node_wakes_for_its_keepalives_only() -> None:
     bar.meets(1, PEER)
     for _ in range(5):
         assert bar.node.deadline() == bar.now + KEEPALIVE_S
-        assert wake(bar) == [Said(1, Digest(bar.digest))]
+        assert wake(bar) == [SentMessage(1, Digest(bar.digest))]
         bar.hears(1, Digest(bar.digest))
 
 
@@ -49,7 +49,7 @@ def test_keepalives_that_are_due_at_almost_the_same_time_cost_one_wake() -> None
     bar.meets(1, PEER)
     bar.now += KEEPALIVE_EARLY_S
     bar.meets(2, OTHER)
-    assert wake(bar) == [Said(link, Digest(bar.digest)) for link in (1, 2)]
+    assert wake(bar) == [SentMessage(link, Digest(bar.digest)) for link in (1, 2)]
     assert bar.node.deadline() == bar.now + KEEPALIVE_S
 
 
@@ -59,9 +59,9 @@ def test_keepalive_that_is_due_later_keeps_its_time() -> None:
     later = 2 * KEEPALIVE_EARLY_S
     bar.now += later
     bar.meets(2, OTHER)
-    assert wake(bar) == [Said(1, Digest(bar.digest))]
+    assert wake(bar) == [SentMessage(1, Digest(bar.digest))]
     assert bar.node.deadline() == bar.now + later
-    assert wake(bar) == [Said(2, Digest(bar.digest))]
+    assert wake(bar) == [SentMessage(2, Digest(bar.digest))]
 
 
 def test_peer_that_falls_silent_is_left_when_its_time_is_over() -> None:
@@ -89,17 +89,19 @@ def test_want_that_brings_nothing_is_retried_elsewhere_in_time() -> None:
     bar.meets(2, OTHER)
     announce = Announce(((log.log_id, at(log)),))
     asked_at = bar.now
-    asked = [answer.link for link in (1, 2) for answer in bar.hears(link, announce) if isinstance(answer, Said)]
+    asked = [answer.link for link in (1, 2) for answer in bar.hears(link, announce) if isinstance(answer, SentMessage)]
     assert asked == [1]
     while len(asked) == 1:
         asked += [
-            answer.link for answer in wake(bar) if isinstance(answer, Said) and type(answer.message) is not Digest
+            answer.link
+            for answer in wake(bar)
+            if isinstance(answer, SentMessage) and type(answer.message) is not Digest
         ]
     assert asked == [1, 2]
     assert bar.now == asked_at + WANT_RETRY_S
 
 
-def test_link_that_is_catching_up_is_looked_at_again_soon() -> None:
+def test_link_that_is_catching_up_is_examined_again_soon() -> None:
     bar, log = OneNode(SELF), written(SELF, 2)
     bar.meets(1, PEER)
     bar.appends(log)

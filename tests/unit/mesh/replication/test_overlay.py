@@ -1,4 +1,4 @@
-"""The policy of links, rule by rule, on one device whose surroundings are said line by line."""
+"""Peer selection of one device: targets, capacity, backoff and rotation."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def test_where_there_are_few_devices_each_is_linked() -> None:
     assert sorted(one.links.values()) == [name(0), name(1), name(2)]
 
 
-def test_links_that_came_count_but_half_of_those_wanted_are_dialled_from_here() -> None:
+def test_inbound_links_count_but_half_must_be_outbound() -> None:
     one = One()
     one.found(*map(name, range(20)))
     for number in range(LINKS_WANTED):
@@ -134,7 +134,7 @@ def test_links_that_came_count_but_half_of_those_wanted_are_dialled_from_here() 
     assert len(one.dials) == LINKS_WANTED // 2
 
 
-def test_newcomer_over_the_most_is_turned_away_and_one_below_it_let_in() -> None:
+def test_peer_over_capacity_is_refused() -> None:
     one = One()
     one.found(*map(name, range(20)))
     for number in range(MOST - 1):
@@ -145,7 +145,7 @@ def test_newcomer_over_the_most_is_turned_away_and_one_below_it_let_in() -> None
     assert one.has_room(name(18)), "a newer link to somebody who is linked takes the place of the older"
 
 
-def test_bridge_is_let_in_where_there_is_no_room_for_others() -> None:
+def test_bridge_is_admitted_where_there_is_no_room_for_others() -> None:
     one = One()
     one.found(*map(name, range(20)))
     for number in range(MOST):
@@ -154,7 +154,7 @@ def test_bridge_is_let_in_where_there_is_no_room_for_others() -> None:
     assert one.has_room(name(19), bridges=True)
 
 
-def test_whoever_discovery_did_not_tell_of_is_let_in_once_it_had_its_time() -> None:
+def test_undiscovered_peer_is_exempt_after_startup() -> None:
     one = One()
     one.found(*map(name, range(20)))
     for number in range(MOST):
@@ -164,7 +164,7 @@ def test_whoever_discovery_did_not_tell_of_is_let_in_once_it_had_its_time() -> N
     assert one.has_room(name(99)), "it came by an address from a person"
 
 
-def test_no_more_links_than_there_are_places_for_anybody() -> None:
+def test_total_links_are_bounded() -> None:
     one = One(Overlay(OWN, "north", random.Random(1).uniform, 0.0, discovers=False))
     for number in range(LINKS_MAX):
         assert one.has_room(name(number))
@@ -172,7 +172,7 @@ def test_no_more_links_than_there_are_places_for_anybody() -> None:
     assert not one.has_room(name(LINKS_MAX), bridges=True)
 
 
-def test_those_of_whom_discovery_tells_late_make_room_the_newest_first() -> None:
+def test_late_discovery_drops_the_newest_excess_links() -> None:
     one = One()
     one.now = SETTLE_S
     for number in range(MOST + 2):
@@ -199,7 +199,7 @@ def test_of_two_devices_that_hear_of_each_other_the_smaller_dials_first_and_the_
     assert len(larger.dials) == 1
 
 
-def test_courier_on_foot_waits_for_nobody_and_dials_only_where_it_is() -> None:
+def test_transient_courier_dials_its_own_zone_without_delay() -> None:
     courier = One(Overlay("f" * 16, "north", random.Random(1).uniform, 0.0, is_transient=True))
     courier.found(name(1))
     courier.found(name(2), zone="south")
@@ -314,7 +314,7 @@ def test_lost_name_ends_no_link_and_is_dialled_no_more() -> None:
     assert name(1) not in one.dialled[before:]
 
 
-def test_address_from_a_person_is_dialled_whenever_nobody_from_there_is_linked() -> None:
+def test_static_peer_is_dialled_whenever_disconnected() -> None:
     one = One(Overlay(OWN, "north", random.Random(1).uniform, 0.0, static_peers=("10.0.0.9:7000",)))
     one.nodes["10.0.0.9:7000"] = name(7)
     one.found(*map(name, range(20)))
@@ -341,7 +341,7 @@ def test_address_whose_device_is_linked_already_is_not_dialled_over_and_over() -
 # -- Rotation ----------------------------------------------------------------------------------------------------------
 
 
-def test_rotation_dials_the_new_one_first_and_says_goodbye_to_an_old_one_then() -> None:
+def test_rotation_connects_before_it_disconnects() -> None:
     one = settled(50)
     first = set(one.links.values())
     one.run(ROTATE_S * 1.5)
@@ -354,7 +354,7 @@ def test_rotation_dials_the_new_one_first_and_says_goodbye_to_an_old_one_then() 
     assert len(one.links) == LINKS_WANTED
 
 
-def test_rotation_that_meets_nobody_gives_nothing_up() -> None:
+def test_failed_rotation_closes_nothing() -> None:
     one = settled(50)
     before = set(one.links.values())
     one.refuse = {name(number) for number in range(50)} - before
@@ -364,7 +364,7 @@ def test_rotation_that_meets_nobody_gives_nothing_up() -> None:
 
 
 @pytest.mark.parametrize("in_step", [False, True])
-def test_link_that_is_not_in_step_yet_is_not_given_up(in_step: bool) -> None:
+def test_link_that_is_not_in_sync_yet_is_not_dropped(in_step: bool) -> None:
     one = settled(0)
     one.silent = {name(number) for number in range(50)}
     one.found(*one.silent)

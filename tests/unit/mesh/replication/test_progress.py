@@ -1,4 +1,4 @@
-"""How far a node and its peers are, as people who wait are told."""
+"""Sync progress reporting."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_peer_that_told_our_digest_holds_what_we_hold() -> None:
     assert (peer(node).in_step, peer(node).they_lack, peer(node).we_lack) == (True, NOTHING, NOTHING)
 
 
-def test_peer_in_step_lacks_what_came_here_since_until_it_says_that_it_has_it() -> None:
+def test_peer_in_sync_lacks_what_came_here_since_until_it_says_that_it_has_it() -> None:
     node = holding(COURIER, SHORT, CONTROL)
     node.meets(1, TILL)
     node.meets(2, BAR)
@@ -83,7 +83,7 @@ def test_equal_bucket_says_that_nothing_of_it_is_lacking() -> None:
     assert peer(node).they_lack == EntryDeficit(1, 10)
 
 
-def test_what_is_known_to_exist_is_named_with_who_has_it_until_it_is_held() -> None:
+def test_missing_log_lists_its_peers_until_it_arrives() -> None:
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG, 5)),)))
     node.hears(2, Announce(((LOG.log_id, at(LOG, 9)),)))
@@ -97,7 +97,7 @@ def test_what_is_known_to_exist_is_named_with_who_has_it_until_it_is_held() -> N
     assert (status(node).entries, status(node).logs) == (10, 1)
 
 
-def test_liar_that_cannot_serve_what_it_told_is_not_waited_for() -> None:
+def test_unserved_offer_is_no_longer_reported() -> None:
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
     node.hears(1, Missing(LOG.log_id, at(LOG)))
@@ -105,7 +105,7 @@ def test_liar_that_cannot_serve_what_it_told_is_not_waited_for() -> None:
 
 
 @pytest.mark.proves("B4")
-def test_plan_counts_down_as_its_runs_arrive() -> None:
+def test_plan_counts_down_as_its_batches_arrive() -> None:
     node = newcomer()
     node.hears(1, Announce(((LOG.log_id, at(LOG)),)))
     assert status(node).coming == InboundTransfer(0, 0), "nobody said how much it is"

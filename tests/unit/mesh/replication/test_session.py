@@ -1,4 +1,4 @@
-"""One link: what may be said when, and what a peer can make us hold."""
+"""Framing and handshake states."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_noise_on_the_line_is_refused() -> None:
             Session(VENUE_ID).receive(noise)
 
 
-def test_run_with_the_shape_of_a_want_is_no_message() -> None:
+def test_batch_with_the_shape_of_a_want_is_no_message() -> None:
     with pytest.raises(BadMessage):
         live().receive(b"\x00\x00\x00\x02\x81\x05")
 

@@ -1,4 +1,4 @@
-"""The price list: as people save it, the same at every bar, and what an order by it comes to."""
+"""Price lists, from prices.csv to an order's totals."""
 
 from __future__ import annotations
 
@@ -195,7 +195,7 @@ def test_an_order_says_why_somebody_pays_less_and_keeps_the_hour_that_it_was_beg
         [1, [], [[1, "Beer", "", 650, None], [1, "Fries", "", 1, None]]],
     ],
 )
-def test_list_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+def test_list_that_breaks_a_rule_is_invalid(body: list[object]) -> None:
     with pytest.raises(PeerError):
         decode_catalogue(encode(body))  # type: ignore[arg-type]
 

@@ -309,7 +309,9 @@ def test_invalid_event_leaves_no_files(tmp_path: Path, options: tuple[str, str])
 
 def test_zero_cap_error_names_its_option(office: Office) -> None:
     for command in (("edit", "--venue", office.venue), ("init", office.directory / "x", "--name", "X", "--zone", "x")):
-        assert "--per-tap-cap 0.00 would let no tap" in office.refused(2, "venue", *command, "--per-tap-cap", "0.00")
+        assert "--per-tap-cap 0.00 would decline every sale" in office.refused(
+            2, "venue", *command, "--per-tap-cap", "0.00"
+        )
 
 
 def test_authority_key_that_others_can_read_signs_nothing(office: Office) -> None:

@@ -1,0 +1,177 @@
+"""Sending and tracking durability acknowledgements."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import pytest
+
+from mesh.core.kinds import Role
+from mesh.limits import TRACKED_REPLICAS_MAX
+from mesh.replication.durability import OwnLogReplicas
+from mesh.replication.events import LinkDown, LinkUp, OwnAppended, ReadBack, ReadBackDone, Stored
+from mesh.replication.messages import DurableAck, Hello
+from tests.factory import EnrolledDevice, LogWriter, Venue
+from tests.one_node import DecodedEffect, OneNode, SentMessage, holding, run_of, written
+
+VENUE: Final = Venue()
+BAR: Final = VENUE.device("bar", Role.READER)
+TILL: Final = VENUE.device("till", Role.TILL)
+COURIER: Final = VENUE.device("courier", Role.COURIER)
+LOG: Final = written(BAR, 10)
+EARLIER: Final = written(BAR, 4, number=1)
+OTHER: Final = written(TILL, 5)
+
+
+def kept(answers: Sequence[DecodedEffect]) -> list[DecodedEffect]:
+    """What was said about copies."""
+    return [answer for answer in answers if isinstance(answer, SentMessage) and isinstance(answer.message, DurableAck)]
+
+
+def own_log(node: OneNode, log: LogWriter = LOG) -> OwnLogReplicas:
+    (found,) = [own for own in node.node.status(node.now).own_logs if own.log_id == log.log_id]
+    return found
+
+
+# -- The holder ----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.proves("B4")
+def test_only_the_author_gets_an_ack_after_fsync() -> None:
+    holder = holding(COURIER, LOG, OTHER)
+    holder.meets(1, BAR)
+    holder.meets(2, VENUE.device("bystander", Role.READER))
+    assert holder.does(Stored(((LOG.log_id, 7), (OTHER.log_id, 4)))) == [SentMessage(1, DurableAck(((LOG.log_id, 7),)))]
+
+
+def test_ack_is_repeated_only_when_the_log_grew() -> None:
+    holder = holding(COURIER, LOG)
+    holder.meets(1, BAR)
+    holder.does(Stored(((LOG.log_id, 7),)))
+    assert holder.does(Stored(((LOG.log_id, 7),))) == []
+    assert holder.does(Stored(((LOG.log_id, 6),))) == []
+    assert holder.does(Stored(((LOG.log_id, 9),))) == [SentMessage(1, DurableAck(((LOG.log_id, 9),)))]
+
+
+def test_author_is_acknowledged_again_on_connect() -> None:
+    holder = holding(COURIER, LOG, EARLIER, OTHER)
+    holder.does(Stored(((LOG.log_id, 9), (EARLIER.log_id, 3), (OTHER.log_id, 4))))
+    said = kept(_greeting(holder, 1, BAR))
+    assert said == [SentMessage(1, DurableAck(((LOG.log_id, 9), (EARLIER.log_id, 3))))]
+    holder.does(LinkDown(1))
+    assert kept(_greeting(holder, 2, BAR)) == [SentMessage(2, DurableAck(((LOG.log_id, 9), (EARLIER.log_id, 3))))]
+
+
+def _greeting(holder: OneNode, link: int, peer: EnrolledDevice, digest: bytes = bytes(32)) -> list[DecodedEffect]:
+    """A peer comes that holds something else, unless told otherwise."""
+    holder.does(LinkUp(link, peer.certificate))
+    return holder.hears(link, Hello(VENUE.root.venue_id, "north", digest))
+
+
+def test_equal_hellos_need_only_an_empty_ack() -> None:
+    holder = holding(COURIER, LOG, EARLIER)
+    holder.does(Stored(((LOG.log_id, 9), (EARLIER.log_id, 3))))
+    assert kept(_greeting(holder, 1, BAR, holder.digest)) == [SentMessage(1, DurableAck(()))]
+
+
+def test_ack_is_explicit_while_some_entries_are_not_durable() -> None:
+    holder = holding(COURIER, LOG, EARLIER)
+    holder.does(Stored(((LOG.log_id, 8), (EARLIER.log_id, 3))))
+    said = DurableAck(((LOG.log_id, 8), (EARLIER.log_id, 3)))
+    assert kept(_greeting(holder, 1, BAR, holder.digest)) == [SentMessage(1, said)]
+    unheard = holding(COURIER, LOG, EARLIER)
+    unheard.does(Stored(((LOG.log_id, 9),)))
+    assert kept(_greeting(unheard, 1, BAR, unheard.digest)) == [SentMessage(1, DurableAck(((LOG.log_id, 9),)))]
+
+
+def test_forked_log_is_not_acknowledged() -> None:
+    fork = LOG.fork(5)
+    fork.append(99, b"other")
+    holder = holding(COURIER, LOG)
+    holder.meets(1, BAR)
+    (token,) = [answer.token for answer in holder.hears_run(1, run_of(fork, 5)) if isinstance(answer, ReadBack)]
+    holder.does(ReadBackDone(token, [LOG.entries[4:10]]))
+    assert holder.node.untrusted_from == {LOG.log_id: 5}
+    assert kept(holder.does(Stored(((LOG.log_id, 9),)))) == []
+
+
+# -- The author ----------------------------------------------------------------------------------------------------
+
+
+def author() -> OneNode:
+    node = holding(BAR, LOG, EARLIER)
+    node.meets(1, COURIER)
+    node.meets(2, TILL)
+    return node
+
+
+@pytest.mark.proves("B4")
+def test_restart_forgets_acks() -> None:
+    bar = author()
+    assert own_log(bar) == OwnLogReplicas(LOG.log_id, 9, -1, -1, ())
+    assert bar.hears(1, DurableAck(((LOG.log_id, 6),))) == []
+    assert own_log(bar) == OwnLogReplicas(LOG.log_id, 9, 6, -1, (COURIER.certificate,))
+    bar.hears(2, DurableAck(((LOG.log_id, 8), (EARLIER.log_id, 3))))
+    assert own_log(bar) == OwnLogReplicas(LOG.log_id, 9, 8, 6, (TILL.certificate, COURIER.certificate))
+    assert own_log(bar, EARLIER).kept_by_one == 3
+
+
+def test_empty_ack_covers_only_the_entries_under_the_hello() -> None:
+    bar = author()
+    longer = LOG.fork()
+    longer.append(99, b"")
+    bar.does(OwnAppended(run_of(longer, 10)))
+    bar.hears(1, DurableAck(()))
+    assert (own_log(bar).head_seq, own_log(bar).kept_by_one, own_log(bar, EARLIER).kept_by_one) == (10, 9, 3)
+
+
+def test_empty_ack_is_ignored_if_the_hellos_differed() -> None:
+    bar = holding(BAR, LOG)
+    _greeting(bar, 1, COURIER)
+    bar.hears(1, DurableAck(()))
+    assert own_log(bar).kept_by_one == -1
+
+
+@pytest.mark.parametrize(
+    "said", [(OTHER.log_id, 3), (bytes(16), 0), (LOG.log_id, 10), (LOG.log_id, 2**32 - 1)], ids=str
+)
+def test_ack_of_unknown_entries_is_ignored(said: tuple[bytes, int]) -> None:
+    bar = author()
+    assert bar.hears(1, DurableAck((said, (LOG.log_id, 2)))) == []
+    assert own_log(bar).kept_by_one == 2
+
+
+def test_reconnect_discards_earlier_acks() -> None:
+    bar = author()
+    bar.hears(1, DurableAck(((LOG.log_id, 9),)))
+    bar.does(LinkDown(1))
+    assert own_log(bar).kept_by_one == 9, "the disk is there, whoever it is linked to"
+    bar.meets(3, COURIER)
+    assert own_log(bar).kept_by_one == -1
+    bar.hears(3, DurableAck(((LOG.log_id, 4),)))
+    assert own_log(bar).kept_by_one == 4
+
+
+def test_replica_on_a_revoked_device_is_not_counted() -> None:
+    bar = author()
+    bar.hears(1, DurableAck(((LOG.log_id, 9),)))
+    bar.hears(2, DurableAck(((LOG.log_id, 5),)))
+    bar.node.restore_revocation(VENUE.revocation(COURIER))
+    assert own_log(bar) == OwnLogReplicas(LOG.log_id, 9, 5, -1, (TILL.certificate,))
+
+
+def test_untrusted_entries_never_count_as_replicated() -> None:
+    bar = author()
+    bar.hears(1, DurableAck(((LOG.log_id, 9),)))
+    bar.node.untrusted_from[LOG.log_id] = 4
+    assert own_log(bar).kept_by_one == 3
+
+
+def test_only_the_most_complete_replicas_are_tracked() -> None:
+    bar = author()
+    for number in range(TRACKED_REPLICAS_MAX + 4):
+        bar.meets(10 + number, VENUE.device(f"holder {number}", Role.READER))
+        bar.hears(10 + number, DurableAck(((LOG.log_id, number % 10),)))
+    own = own_log(bar)
+    assert (own.kept_by_one, own.kept_by_two, len(own.holders)) == (9, 8, TRACKED_REPLICAS_MAX)
