@@ -27,7 +27,7 @@ def render_poster(settings: str) -> str:
     values = dict(line.split("=", 1) for line in lines if "=" in line and not line.startswith("#"))
     name, password = values.get("ssid", ""), values.get("wpa_passphrase", "")
     if not name or not password:
-        raise BadAccessPointConfig("this is no hostapd.conf with an ssid and a wpa_passphrase; no poster was made")
+        raise BadAccessPointConfig("this is not a hostapd.conf with an ssid and a wpa_passphrase; no poster was made")
     address = f"http://{ACCESS_POINT[0]}"
     join = f"WIFI:T:WPA;S:{name.translate(_ESCAPED)};P:{password.translate(_ESCAPED)};;"
     page = Template(files(__package__).joinpath("poster.html").read_text("utf-8"))

@@ -136,7 +136,7 @@ def read_tap(body: bytes, author: LogAuthor, *, entry_id: bytes, log: int, seq: 
     if isinstance(result, TapRejection):
         return result
     (values,) = taps
-    assert values is not None, "a body that cannot be read is refused as malformed"
+    assert values is not None, "an undecodable body is rejected as malformed"
     tap_id, operation, amount, _, written, _ = values[:6]
     written_hash = record_hash(written)[:HASH_PREFIX_BYTES]
     identifier = entry_id[:HASH_PREFIX_BYTES]

@@ -1,4 +1,4 @@
-"""A sale's lines stand behind the tap that paid it, in one commit, and neither replication nor the books notice."""
+"""SALE entries: validation, and their commitment to the tap that paid them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ ORDER = Order(b"", 0, 0, 1_780_000_000_000, (open_amount_line(650),))
 SALE = SaleBody(1, NONCE, ORDER, (Tender(PaymentMethod.WRISTBAND, 650, derive_tap_id(NONCE, ORDER, 0)),))
 
 
-async def test_a_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_the_tap_alone(tmp_path: Path) -> None:
+async def test_tap_and_its_sale_are_one_commit_that_replicates_and_books_like_the_tap_alone(tmp_path: Path) -> None:
     venue = Venue()
     till, bar = LogWriter(venue.device("till", Role.TILL)), venue.device("bar", Role.READER)
     band = Wristband(venue, 1)
@@ -72,7 +72,7 @@ def test_lines_cannot_be_changed_without_changing_the_tap() -> None:
     assert derive_tap_id(NONCE, ORDER, 0) == hashlib.sha256(b"tapmesh/order/1" + written).digest()[:16]
 
 
-def test_sale_whose_tenders_do_not_pay_its_lines_counts_for_nothing() -> None:
+def test_sale_whose_tenders_do_not_pay_its_lines_is_invalid() -> None:
     venue = Venue()
     log = LogWriter(venue.device("bar", Role.READER))
     short = replace(SALE, tenders=(Tender(PaymentMethod.CASH, 600, b""),))

@@ -31,7 +31,7 @@ async def _carry(source: trio.abc.ReceiveStream, sink: trio.abc.SendStream, paus
         await sink.send_all(data)
 
 
-async def test_body_that_takes_minutes_arrives_because_something_of_it_always_comes(
+async def test_slow_body_arrives_while_data_keeps_flowing(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     gateway, line = trio.testing.lockstep_stream_pair()
@@ -47,13 +47,13 @@ async def test_body_that_takes_minutes_arrives_because_something_of_it_always_co
     assert trio.current_time() - began > 2 * HTTP_REQUEST_S_MAX - 10
 
 
-async def test_line_that_takes_nothing_is_given_up(autojump_clock: trio.testing.MockClock) -> None:
+async def test_stalled_connection_times_out(autojump_clock: trio.testing.MockClock) -> None:
     gateway, _ = trio.testing.lockstep_stream_pair()
     with trio.fail_after(HTTP_SILENCE_S_MAX + 1), pytest.raises(trio.TooSlowError):
         await _ask(gateway)
 
 
-async def test_service_that_dies_broke_off() -> None:
+async def test_server_crash_is_reported_as_a_disconnect() -> None:
     gateway, service = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.aclose)

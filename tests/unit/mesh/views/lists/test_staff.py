@@ -1,4 +1,4 @@
-"""Who sells: a list from a spreadsheet, and a PIN that says whose a sale was."""
+"""Staff lists: import, PINs and validation."""
 
 from __future__ import annotations
 
@@ -61,6 +61,6 @@ def test_mistakes_are_named_with_their_lines(text: str, said: str) -> None:
         [1, [], bytes(16), [[1, "Anna", bytes(16)], [1, "Ben", bytes(16)]]],
     ],
 )
-def test_list_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+def test_list_that_breaks_a_rule_is_invalid(body: list[object]) -> None:
     with pytest.raises(PeerError):
         decode_staff(encode(body))  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Deliveries: as people write them, the same at every device, and what the ledger does with what is odd about sales."""
+"""Deliveries: import, deduplication, and overselling in the ledger."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_mistakes_are_named_with_their_lines_and_nothing_is_recorded(text: str, 
         [1, 0, [["A", 1, 1], ["A", 1, 1]]],
     ],
 )
-def test_delivery_that_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+def test_delivery_that_breaks_a_rule_is_invalid(body: list[object]) -> None:
     with pytest.raises(PeerError):
         decode_delivery(encode(body))  # type: ignore[arg-type]
 
@@ -207,7 +207,7 @@ def test_order_that_is_given_back_before_it_comes_takes_nothing(ledger: SqliteLe
     assert ledger.stock()[0].left == 2
 
 
-def test_shop_is_refused_in_words_once_there_are_too_many_orders(
+def test_shop_is_refused_with_a_reason_once_there_are_too_many_orders(
     ledger: SqliteLedger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.settlement.stock.SHOP_ORDERS_MAX", 1)

@@ -1,4 +1,4 @@
-"""What readers tell of their taps, and what the whole venue's figures are."""
+"""Latency histograms: encoding, merging and attribution of slow taps."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def fold(view: LatencyView, log: LogWriter, first: int = 0, last: int | None = N
 
 
 @given(TAPS)
-def test_a_quantile_is_two_percent_off_at_most(durations: list[int]) -> None:
+def test_quantile_is_two_percent_off_at_most(durations: list[int]) -> None:
     distribution = Distribution()
     for microseconds in durations:
         distribution.add(microseconds)
@@ -91,7 +91,7 @@ def test_merged_in_any_order_and_any_number_of_times_is_as_if_measured_at_once(
 
 
 @given(st.lists(st.tuples(DURATIONS_US, st.integers(0, LATENCY_US_MAX)), max_size=64))
-def test_a_body_reads_back_and_stays_small(taps: list[tuple[int, int]]) -> None:
+def test_body_reads_back_and_stays_small(taps: list[tuple[int, int]]) -> None:
     body = summarise_taps(tap(total, number, DISK=disk) for number, (total, disk) in enumerate(taps))
     encoded = body.encode()
     assert decode_latency(encoded) == body
@@ -107,7 +107,7 @@ def test_bytes_of_a_body_are_fixed() -> None:
     assert body.encode().hex() == expected
 
 
-def test_an_entry_is_shown_with_its_figures() -> None:
+def test_entry_is_shown_with_its_figures() -> None:
     device = Venue().device("bar", Role.READER)
     log = LogWriter(device, Lane.TELEMETRY)
     log.append(Kind.LATENCY, summarise_taps([tap(66_000, 1), tap(90_000, 2)]).encode())
@@ -139,7 +139,7 @@ BAD_BODIES = {
 
 
 @pytest.mark.parametrize("body", BAD_BODIES.values(), ids=BAD_BODIES.keys())
-def test_a_body_that_breaks_a_rule_counts_for_nothing(body: bytes) -> None:
+def test_body_that_breaks_a_rule_is_invalid(body: bytes) -> None:
     with pytest.raises(PeerError):
         decode_latency(body)
     view = LatencyView()
@@ -147,14 +147,14 @@ def test_a_body_that_breaks_a_rule_counts_for_nothing(body: bytes) -> None:
     assert view.venue(everything).taps == 1
 
 
-def test_measures_of_a_later_version_are_passed_over() -> None:
+def test_measures_of_a_later_version_are_ignored() -> None:
     view = LatencyView()
     body = LatencyBody({Measure.TOTAL: {100: 1}, 200: {1: 1}})
     told(view, Venue().device("bar", Role.READER), [body.encode()])
     assert list(view.venue(everything).distributions) == [Measure.TOTAL]
 
 
-def test_what_a_courier_says_and_what_is_cut_off_count_for_nothing() -> None:
+def test_entries_of_couriers_and_revoked_entries_are_ignored() -> None:
     venue, view = Venue(), LatencyView()
     body = summarise_taps([tap(5_000)]).encode()
     told(view, venue.device("courier", Role.COURIER), [body])
@@ -175,7 +175,7 @@ def test_what_a_courier_says_and_what_is_cut_off_count_for_nothing() -> None:
         ({"DISK": 10_000, "WRITE": 100_000}, Measure.WRITE),
     ],
 )
-def test_a_slow_tap_is_put_down_to_what_it_waited_for(waited: dict[str, int], blamed: Measure) -> None:
+def test_slow_tap_is_attributed_to_its_cause(waited: dict[str, int], blamed: Measure) -> None:
     usual = {
         "COLLECTOR": 0,
         "STORE": 0,

@@ -1,4 +1,4 @@
-"""Which bars did not close, when they were last heard of, and which run twice: in any order of arrival."""
+"""Detection of bars that have not shut down or are running twice."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def runs_twice(*logs: tuple[LogWriter, int, int]) -> bool:
     return answer
 
 
-def test_copied_device_that_runs_beside_the_first_is_named() -> None:
+def test_cloned_device_that_runs_beside_the_first_is_named() -> None:
     before = LogWriter(BAR)
     here, there = (LogWriter(BAR, number=number, known=[before]) for number in (1, 2))
     assert runs_twice((before, 0, 5), (here, 6, 30), (there, 20, 21))

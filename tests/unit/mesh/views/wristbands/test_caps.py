@@ -1,4 +1,4 @@
-"""What tills put on wristbands and pay out, and which of them signed more than the venue document allows."""
+"""Caps on a till's credits and payouts, and the reporting of violations."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def named(view: TillTotalsView, period: int = 0) -> list[tuple[str, TillCap, int
     return [(one.device.name, one.cap, one.period, one.signed_minor) for one in view.beyond(CAPS, period)]
 
 
-def test_usual_caps_let_a_till_work_a_whole_night() -> None:
+def test_default_caps_let_a_till_work_a_whole_night() -> None:
     caps = ConfiguredLimits().caps(5000)
     assert (caps.top_up_minor, caps.payout_minor) == (50_000, 50_000)
     assert (caps.till_top_ups_minor, caps.till_payouts_minor) == (10_000_000, 2_500_000)
@@ -123,7 +123,7 @@ def test_till_asks_the_same_rule_before_a_tap() -> None:
     assert first_exceeded_cap(Operation.SALE, 5000, before, CAPS) is None
 
 
-def test_whoever_looks_is_told_what_to_do() -> None:
+def test_violation_message_recommends_an_action() -> None:
     log = LogWriter(TILL)
     topped_up(log, 1, 1_000_000)
     (one, _) = folded(log).beyond(CAPS, 0)

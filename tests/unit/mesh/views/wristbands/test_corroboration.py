@@ -1,4 +1,4 @@
-"""Whose word a double spend rests on, and when somebody is told to go and look at a reader."""
+"""Identification of readers that are the sole witness of repeated double spends."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TILL, BAR, OTHER, LIAR = (
 
 
 def alone(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
-    """Who is in this wristband's conflicts by its word alone."""
+    """Return the sole witnesses in this wristband's conflicts."""
     view, names = WristbandsView(), {log.log_id: log.device.certificate.name for log in logs}
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
@@ -33,7 +33,7 @@ def alone(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
     return sorted(names[view.ref(card, fact).log_id] for fact in uncorroborated_taps(view.account(card)))
 
 
-def test_tap_is_borne_out_once_another_device_has_read_what_came_of_it() -> None:
+def test_tap_is_corroborated_once_another_device_reads_a_descendant() -> None:
     till, bar, other, liar = map(LogWriter, (TILL, BAR, OTHER, LIAR))
     band = Wristband(VENUE, 1)
     band.issue(till, 5000)
@@ -60,7 +60,7 @@ def test_till_that_replaces_a_lost_wristband_has_not_read_it() -> None:
 
 
 @pytest.mark.proves("B2")
-def test_ledger_names_the_reader_that_is_in_one_double_spend_after_another_by_its_word_alone(tmp_path: Path) -> None:
+def test_ledger_reports_a_repeated_sole_witness(tmp_path: Path) -> None:
     till, bar, other, liar = logs = [LogWriter(device) for device in (TILL, BAR, OTHER, LIAR)]
     for number in range(9):
         band = Wristband(VENUE, number)
@@ -98,7 +98,7 @@ def test_bars_where_the_victims_go_next_are_not_taken_for_the_liar(
     assert {device: (one.cards, one.like) for device, one in named.items()} == found
 
 
-def test_who_is_told_to_look_is_told_where_why_and_what_then() -> None:
+def test_warning_names_the_reader_the_reason_and_the_action() -> None:
     said = suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11))
     assert all(part in said for part in ("Bar A", "12 wristbands", "in 11 of them", "tapmesh venue revoke 'Bar A'"))
     assert "or at Bar B" in suspect_device_warning(ImplicatedDevice("Bar A", 7, cards=12, alone=11, like=("Bar B",)))

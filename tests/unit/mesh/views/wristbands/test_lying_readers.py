@@ -1,4 +1,4 @@
-"""What one lying reader and what two that collude can do to wristbands and money, and what ends it (docs/CHIPS.md)."""
+"""The damage that dishonest readers can do, alone or colluding, and how revocation ends it (docs/CHIPS.md)."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def test_two_that_collude_convict_an_honest_wristband_and_sign_the_proof_themsel
 
 @CHIPS
 @pytest.mark.proves("B10", "B2")
-def test_what_a_revoked_reader_says_alone_holds_nobody_and_takes_nothing_with_the_usual_cut(
+def test_what_a_revoked_reader_says_alone_holds_nobody_and_takes_nothing_with_the_default_cutoff(
     mac_key: bytes | None,
 ) -> None:
     evening = Evening(mac_key)
@@ -148,7 +148,7 @@ def test_what_a_revoked_reader_says_alone_holds_nobody_and_takes_nothing_with_th
 
 
 @pytest.mark.proves("B10")
-def test_what_others_bear_out_counts_though_its_reader_was_revoked() -> None:
+def test_corroborated_taps_of_a_revoked_reader_stay_valid() -> None:
     honest = Evening(None)
     honest.band.sell(honest.liar, 900)
     honest.band.sell(honest.bar, 650)
@@ -163,7 +163,7 @@ def test_what_others_bear_out_counts_though_its_reader_was_revoked() -> None:
 
 
 @pytest.mark.proves("B10")
-def test_ledger_books_by_the_new_rules_from_the_managers_word_on_also_what_came_before(tmp_path: Path) -> None:
+def test_new_rules_apply_retroactively_in_the_ledger(tmp_path: Path) -> None:
     evening, office = Evening(None), LogWriter(VENUE.device("office", Role.MANAGER), Lane.CONTROL)
     lie = evening.band.clone()
     evening.band.sell(evening.bar, 650)
@@ -188,7 +188,7 @@ def test_ledger_books_by_the_new_rules_from_the_managers_word_on_also_what_came_
 
 
 @pytest.mark.proves("B10")
-def test_till_that_replaces_a_lost_wristband_bears_out_no_lie() -> None:
+def test_reissue_does_not_corroborate_a_false_sale() -> None:
     evening, new = Evening(None), Wristband(VENUE, 2)
     lie = evening.band.clone()
     evening.band.sell(evening.bar, 650)

@@ -1,4 +1,4 @@
-"""A wristband that a revoked reader wrote: taken where entries vouch for it, else unknown, and never an accusation."""
+"""A record written by a revoked reader is accepted only if a valid entry confirms it."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ async def counter(tmp_path: Path) -> AsyncIterator[Counter]:
 
 
 @pytest.mark.proves("M7")
-async def test_record_beyond_the_cut_is_unknown_and_counts_again_with_a_raised_cut(counter: Counter) -> None:
+async def test_record_beyond_the_cutoff_is_unknown_and_counts_again_with_a_raised_cutoff(counter: Counter) -> None:
     assert not isinstance(counter.sale(BAND), TapRefusal)
     await counter.revoke(1)
     refusal = counter.sale(BAND)
@@ -95,7 +95,7 @@ async def test_record_beyond_the_cut_is_unknown_and_counts_again_with_a_raised_c
 
 
 @pytest.mark.proves("M7")
-async def test_record_whose_tap_is_inside_the_cut_is_served_though_its_writer_is_revoked(counter: Counter) -> None:
+async def test_record_whose_tap_is_inside_the_cutoff_is_served_though_its_writer_is_revoked(counter: Counter) -> None:
     await counter.revoke(1)
     assert counter.standing(INSIDE).unvouched is None
     assert not isinstance(counter.sale(INSIDE), TapRefusal)

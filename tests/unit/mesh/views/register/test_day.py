@@ -1,4 +1,4 @@
-"""A register's day comes out to the cent: the worked example of a Z report, and what must always hold."""
+"""Daily totals and Z reports: a worked example, and their invariants."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from mesh.core.codec import encode
 from mesh.core.currency import Currency
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Operation, Role
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.entries.till import ClosingTotals, TillAction, TillBody, decode_till
 from mesh.errors import PeerError
 from mesh.views.register.day import BusinessDay, add_entry, business_days, day_after
@@ -121,7 +122,7 @@ def test_the_worked_z_report_comes_out_to_the_cent() -> None:
 
 
 @pytest.mark.proves("S3.12")
-def test_a_count_is_blind_and_an_x_report_closes_nothing() -> None:
+def test_count_is_blind_and_an_x_report_closes_nothing() -> None:
     _, day = worked_example()
     report = "\n".join(z_report_lines(day, HEADING, EUR))
     assert "X: the day goes on" in report and "83.00" not in report and "Expected" not in report
@@ -169,7 +170,7 @@ def test_sums_agree_whatever_is_sold() -> None:
         [2, 1, 0, 0, "", []],
     ],
 )
-def test_what_breaks_a_rule_counts_for_nothing(body: list[object]) -> None:
+def test_malformed_till_body_is_rejected(body: list[object]) -> None:
     with pytest.raises(PeerError):
         decode_till(encode(body))  # type: ignore[arg-type]
 

@@ -1,4 +1,4 @@
-"""What is left of a lost disk, case by case: what a seal proves, what it does not, and what nobody can know."""
+"""Reconstruction of a lost device's transactions from wristband records and other logs."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def amounts(left: RecoveryReport) -> list[tuple[int | None, int | None]]:
     return [(one.gap.spent_minor, one.gap.credited_minor) for one in left.shown]
 
 
-# -- What a wristband shows --------------------------------------------------------------------------------------------
+# -- Witnessed records -------------------------------------------------------------------------------------------------
 
 
 def test_record_that_another_reader_read_tells_the_sale_that_wrote_it() -> None:
@@ -101,7 +101,7 @@ def test_top_up_that_only_the_wristband_remembers_is_told_as_credit() -> None:
     assert amounts(evening.left(of=TILL)) == [(0, 2000)]
 
 
-def test_several_lost_taps_in_a_row_are_told_together() -> None:
+def test_several_lost_taps_in_a_row_are_reported_together() -> None:
     evening = Evening()
     for amount in (650, 200):
         evening.band.sell(evening.lost, amount)
@@ -111,7 +111,7 @@ def test_several_lost_taps_in_a_row_are_told_together() -> None:
     assert [one.gap for one in left.together] == [Gap(2, 3, 850, 0)]
 
 
-def test_hole_before_a_record_of_another_reader_is_only_perhaps_the_lost_ones() -> None:
+def test_gap_before_a_record_of_another_reader_is_only_perhaps_the_lost_ones() -> None:
     evening = Evening()
     evening.band.sell(evening.lost, 650)
     evening.band.sell(LogWriter(OTHER, number=1), 200)
@@ -153,7 +153,7 @@ def test_record_under_a_mac_is_hearsay_with_an_amount_and_counts_nothing() -> No
     assert evening.left(held=(0, 1)).hearsay == ()
 
 
-def test_one_good_seal_is_enough_whatever_else_was_shown_of_that_record() -> None:
+def test_one_good_signature_is_enough_whatever_else_was_shown_of_that_record() -> None:
     evening = Evening()
     evening.band.sell(evening.lost, 650)
     clone = evening.band.clone()
@@ -166,7 +166,7 @@ def test_one_good_seal_is_enough_whatever_else_was_shown_of_that_record() -> Non
     assert left.hearsay == ()
 
 
-def test_record_that_its_own_device_gave_up_is_not_missed() -> None:
+def test_aborted_write_is_not_missing() -> None:
     evening = Evening()
     tap = evening.band.sell(evening.lost, 650)
     evening.band.sell(evening.other, 300)
@@ -180,7 +180,7 @@ def test_record_that_its_own_device_gave_up_is_not_missed() -> None:
     assert [one.gap for one in left.given_up] == [Gap(2, 2, 650, 0)]
 
 
-def test_hole_of_several_writes_of_a_copied_card_has_no_amount_and_one_of_a_single_write_has() -> None:
+def test_gap_of_several_writes_of_a_cloned_wristband_has_no_amount_and_one_of_a_single_write_has() -> None:
     evening = Evening()
     clone = evening.band.clone()
     clone.sell(evening.other, 100)
@@ -210,7 +210,7 @@ def test_record_that_does_not_add_up_has_no_amount() -> None:
     assert gap_ending_at(child(6, 700, 800), twins) == Gap(6, 6, None, None)
 
 
-def test_allowance_renewed_in_a_hole_hides_how_much_of_several_writes_but_not_of_one() -> None:
+def test_limit_renewal_hides_the_amount_of_a_long_gap_only() -> None:
     before = KnownRecord(b"b" * 16, 3, 1000, 500, b"p" * 8)
     one = child_of(before, 4, 700, 300)._replace(allowance_seq=3)
     assert gap_ending_at(one, [before]) == Gap(4, 4, 300, 0)
@@ -233,10 +233,10 @@ def test_known_record_is_named_by_sixteen_bytes_of_its_hash() -> None:
     assert (len(first.hash), first.seq, first.balance, first.spent) == (16, 1, 5000, 0)
 
 
-# -- Held --------------------------------------------------------------------------------------------------------------
+# -- Stored taps -------------------------------------------------------------------------------------------------------
 
 
-def test_what_is_held_is_summed_and_what_does_not_count_is_said() -> None:
+def test_stored_and_invalid_taps_are_summed() -> None:
     evening = Evening()
     taps = [evening.band.sell(evening.lost, amount) for amount in (650, 200)]
     evening.lost.abort(taps[1].tap_id, taps[1].written)
@@ -249,7 +249,7 @@ def test_what_is_held_is_summed_and_what_does_not_count_is_said() -> None:
     assert log.last_time_ms - log.first_time_ms == 3000
 
 
-def test_revoked_device_is_said_to_be_so_and_what_its_cut_names_is_missed() -> None:
+def test_revocation_cutoff_reveals_missing_entries() -> None:
     evening = Evening()
     for amount in (650, 200):
         evening.band.sell(evening.lost, amount)
@@ -276,7 +276,7 @@ def test_later_log_of_the_same_device_says_how_long_the_earlier_was_and_nobody_e
     assert missing == {evening.lost.log_id: 2, later.log_id: 0}
 
 
-def test_log_of_which_nothing_is_held_is_missed_whole() -> None:
+def test_log_of_which_nothing_is_stored_is_missed_whole() -> None:
     evening = Evening()
     gone = LogWriter(LOST, number=7)
     gone.abort(bytes(16), bytes(42))
@@ -306,7 +306,7 @@ def receipted(
     return control
 
 
-def test_receipt_says_what_the_missing_sales_came_to() -> None:
+def test_acknowledgement_gives_the_sum_of_missing_sales() -> None:
     evening = Evening()
     for amount in (650, 200, 100):
         evening.band.sell(evening.lost, amount)
@@ -318,7 +318,7 @@ def test_receipt_says_what_the_missing_sales_came_to() -> None:
     assert (forked.missing, forked.missing_sales_minor) == (2, None)
 
 
-def test_receipt_that_no_trusted_settlement_service_signed_says_nothing() -> None:
+def test_untrusted_acknowledgement_is_ignored() -> None:
     evening = Evening()
     for amount in (650, 200):
         evening.band.sell(evening.lost, amount)
@@ -328,10 +328,10 @@ def test_receipt_that_no_trusted_settlement_service_signed_says_nothing() -> Non
     assert log.missing == 0
 
 
-# -- What nobody can know ----------------------------------------------------------------------------------------------
+# -- Untraceable sales -------------------------------------------------------------------------------------------------
 
 
-def test_bar_can_have_sold_unseen_no_more_than_wristbands_held_and_for_a_till_there_is_no_bound() -> None:
+def test_unseen_sales_are_bounded_by_balances_except_for_tills() -> None:
     evening = Evening()
     evening.band.sell(evening.other, 300)
     evening.band.sell(evening.lost, 4000)

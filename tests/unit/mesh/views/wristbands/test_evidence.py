@@ -1,4 +1,4 @@
-"""A double-spend case: every field of what it shows, and each thing that may be wrong with it, one at a time."""
+"""Construction of double-spend proofs, and each way in which one can be invalid."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ def in_order(*pairs: Pair) -> list[Pair]:
     return sorted(pairs, key=lambda one: entry_id(one[1]))
 
 
-# -- What holds ----------------------------------------------------------------------------------------------------
+# -- Valid proofs ------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.proves("B1", "M4")
-def test_a_case_shows_the_card_the_record_and_who_signed_what() -> None:
+def test_proof_shows_the_wristband_the_record_and_who_signed_what() -> None:
     expected = []
     for genesis, tap in TWO:
         log = next(log for log in LOGS if log.entries[0] == genesis)
@@ -74,7 +74,7 @@ def test_a_case_shows_the_card_the_record_and_who_signed_what() -> None:
     assert {witness.device.name for witness in case.taps} <= {bar.certificate.name for bar in BARS}
 
 
-def test_a_case_is_the_same_bytes_whoever_makes_it_in_whatever_order() -> None:
+def test_proof_is_the_same_bytes_whoever_makes_it_in_whatever_order() -> None:
     for order in permutations(PAIRS[:3]):
         case = make_proof(VENUE.root, order)
         assert case.data == case_of(PAIRS[:3])
@@ -82,15 +82,15 @@ def test_a_case_is_the_same_bytes_whoever_makes_it_in_whatever_order() -> None:
 
 
 @pytest.mark.parametrize("count", [2, 3, DOUBLE_SPEND_TAPS_MAX])
-def test_two_to_sixteen_taps_make_a_case(count: int) -> None:
+def test_two_to_sixteen_taps_make_a_proof(count: int) -> None:
     assert len(verify_proof(case_of(PAIRS[:count]), VENUE.root).taps) == count
 
 
-# -- What does not -------------------------------------------------------------------------------------------------
+# -- Invalid proofs ----------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("count", [0, 1, DOUBLE_SPEND_TAPS_MAX + 1])
-def test_fewer_or_more_taps_make_none(count: int) -> None:
+def test_too_few_or_too_many_taps_are_refused(count: int) -> None:
     with pytest.raises(InvalidProof, match="2 to 16"):
         verify_proof(case_of(PAIRS[:count]), VENUE.root)
 
@@ -108,12 +108,12 @@ def test_fewer_or_more_taps_make_none(count: int) -> None:
         encode([1, VENUE.root.der, [], 0]),
     ],
 )
-def test_bytes_of_another_shape_are_no_case(data: bytes) -> None:
+def test_bytes_of_another_shape_are_no_proof(data: bytes) -> None:
     with pytest.raises(InvalidProof, match="proof must be"):
         verify_proof(data, VENUE.root)
 
 
-def test_a_case_of_another_venue_is_none_here_and_holds_there() -> None:
+def test_proof_is_valid_only_at_its_own_venue() -> None:
     other = Venue("Another")
     with pytest.raises(InvalidProof, match="another venue"):
         verify_proof(case_of(TWO), other.root)
@@ -121,7 +121,7 @@ def test_a_case_of_another_venue_is_none_here_and_holds_there() -> None:
         verify_proof(case_of(TWO, root=other.root.der), VENUE.root)
 
 
-def test_a_case_longer_than_its_bound_is_not_decoded() -> None:
+def test_proof_longer_than_its_bound_is_not_decoded() -> None:
     with pytest.raises(TooLarge):
         verify_proof(bytes(DOUBLE_SPEND_BYTES_MAX + 1), VENUE.root)
 
@@ -132,7 +132,7 @@ def test_each_tap_comes_with_its_genesis_and_nothing_else(wrong: object) -> None
         verify_proof(case_of([PAIRS[0], wrong]), VENUE.root)
 
 
-def test_taps_the_other_way_round_are_no_case() -> None:
+def test_taps_the_other_way_round_are_no_proof() -> None:
     with pytest.raises(InvalidProof, match="order"):
         verify_proof(case_of(TWO[::-1]), VENUE.root)
     with pytest.raises(InvalidProof, match="order"):
@@ -170,13 +170,13 @@ def issued_log() -> LogWriter:
 
 @pytest.mark.parametrize("other", [another_card, a_later_record, a_first_record])
 @pytest.mark.parametrize("beside", [1, 2])
-def test_honest_taps_of_other_records_accuse_nobody(other: Callable[[], Pair], beside: int) -> None:
+def test_honest_taps_of_other_records_prove_nothing(other: Callable[[], Pair], beside: int) -> None:
     with pytest.raises(InvalidProof, match="same record of the same wristband"):
         verify_proof(case_of(in_order(*PAIRS[:beside], other())), VENUE.root)
 
 
 @pytest.mark.proves("S1.16")
-def test_one_tap_written_twice_or_signed_twice_accuses_nobody() -> None:
+def test_one_tap_written_twice_or_signed_twice_proves_nothing() -> None:
     first = sold(BAND.clone(), BARS[0], 93, tap_id=b"t" * 16)
     again = sold(BAND.clone(), BARS[0], 94, 60, tap_id=b"t" * 16)
     same_write = sold(BAND.clone(), BARS[0], 95, tap_id=b"u" * 16)
@@ -203,7 +203,7 @@ def test_only_a_signed_tap_of_the_log_beside_it_is_evidence() -> None:
         verify_proof(case_of([PAIRS[0], (PAIRS[0][0], PAIRS[1][1])]), VENUE.root)
 
 
-def test_a_tap_that_counts_for_nothing_accuses_nobody_and_the_reason_is_said() -> None:
+def test_tap_that_is_invalid_proves_nothing_and_the_reason_is_said() -> None:
     till = LogWriter(TILL, number=98)
     BAND.clone().sell(till, 10)
     with pytest.raises(InvalidProof, match="role does not allow"):
@@ -211,7 +211,7 @@ def test_a_tap_that_counts_for_nothing_accuses_nobody_and_the_reason_is_said() -
 
 
 @pytest.mark.parametrize("lane", [Lane.CONTROL, Lane.TELEMETRY])
-def test_a_tap_in_a_log_that_is_not_for_money_accuses_nobody(lane: Lane) -> None:
+def test_tap_in_a_log_that_is_not_for_money_proves_nothing(lane: Lane) -> None:
     log = LogWriter(BARS[0], lane, number=98)
     BAND.clone().sell(log, 10)
     with pytest.raises(InvalidProof, match=f"{lane.name.lower()} lane"):
@@ -222,7 +222,7 @@ def flipped(data: bytes) -> bytes:
     return data[:-1] + bytes([data[-1] ^ 1])
 
 
-def test_a_forged_signature_of_a_tap_or_of_a_genesis_accuses_nobody() -> None:
+def test_forged_signature_of_a_tap_or_of_a_genesis_proves_nothing() -> None:
     forged_tap = (PAIRS[1][0], flipped(PAIRS[1][1]))
     with pytest.raises(BadSignature):
         verify_proof(case_of(in_order(PAIRS[0], forged_tap)), VENUE.root)
@@ -234,14 +234,14 @@ def test_a_forged_signature_of_a_tap_or_of_a_genesis_accuses_nobody() -> None:
         verify_proof(case_of(in_order(PAIRS[0], pair(log))), VENUE.root)
 
 
-def test_a_genesis_of_another_venue_accuses_nobody() -> None:
+def test_genesis_of_another_venue_proves_nothing() -> None:
     stranger = LogWriter(Venue("Another").device("bar", Role.READER))
     BAND.clone().sell(stranger, 10)
     with pytest.raises(ForeignVenue):
         verify_proof(case_of(in_order(PAIRS[0], pair(stranger))), VENUE.root)
 
 
-def test_a_case_that_does_not_hold_is_not_made() -> None:
+def test_invalid_proof_is_not_created() -> None:
     with pytest.raises(PeerError):
         make_proof(VENUE.root, [PAIRS[0]])
 

@@ -1,4 +1,4 @@
-"""What a device answers phones, and everybody else in its Wi-Fi."""
+"""The courier HTTP server: its page, request validation and pickup logging."""
 
 from __future__ import annotations
 
@@ -75,11 +75,11 @@ async def test_page_and_its_files_come_from_the_program_alone(place: Place) -> N
         ("evil.example", 421),
     ],
 )
-async def test_name_that_was_made_to_lead_here_is_refused(place: Place, host: str, status: int) -> None:
+async def test_dns_rebinding_is_refused(place: Place, host: str, status: int) -> None:
     assert (await place.asks("GET", "/here", host=host))[0] == status
 
 
-async def test_another_page_may_not_speak_for_a_phone(place: Place) -> None:
+async def test_cross_origin_post_is_refused(place: Place) -> None:
     asked = json.dumps({"phone": PHONE, "names": []}).encode()
     assert (await place.asks("POST", "/carry", asked, origin="http://evil.example"))[0] == 403
     assert (await place.asks("POST", "/carry", asked, origin=f"http://127.0.0.1:{place.port}"))[0] == 200
@@ -100,7 +100,7 @@ async def test_another_page_may_not_speak_for_a_phone(place: Place) -> None:
         b"[" * 100_000,
     ],
 )
-async def test_what_no_phone_would_say_is_refused_in_words(place: Place, asked: bytes) -> None:
+async def test_malformed_inventory_is_refused_with_a_reason(place: Place, asked: bytes) -> None:
     status, answer = await place.asks("POST", "/carry", asked)
     assert status == 400 and answer.startswith(b"Refused: ")
 
@@ -117,7 +117,7 @@ async def test_bounds_are_kept_and_nothing_else_is_served(place: Place) -> None:
     assert (await place.asks("POST", f"/parcel/{0:032}.0.1.{0:016}", b"money"))[0] == 400
 
 
-async def test_device_says_in_its_log_what_a_phone_took_along(place: Place, nursery: trio.Nursery) -> None:
+async def test_device_logs_a_phones_pickup(place: Place, nursery: trio.Nursery) -> None:
     log, band = LogWriter(own_venue().device("bar A", Role.READER)), Wristband(own_venue(), 1)
     await place.device.append(Lane.MONEY, Kind.TAP, band.tap(log, Operation.SALE, 0).encode())
     answer = await place.carries()

@@ -1,24 +1,14 @@
-"""One card's account and record, value by value: what is counted, what is not, and what a copy may have cost."""
+"""The posting rules for one wristband: duplicates, voids, reissues and conflicts."""
 
 from __future__ import annotations
 
-import hashlib
 from itertools import permutations
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
 from mesh.core.kinds import Operation
 from mesh.entries.transaction import BLANK, CORRECTED, CREDITS, MOVED_AWAY, Transaction
-from mesh.entries.wristband_record import (
-    BadWristbandRecord,
-    WristbandRecord,
-    decode_record,
-    key_id,
-    record_hash,
-    writer_of,
-)
-from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
 
 SALE, TOP_UP = Operation.SALE, Operation.TOP_UP
@@ -58,7 +48,7 @@ def settled(*facts: Transaction, not_counted: frozenset[bytes] = frozenset()) ->
 # -- Accounts ------------------------------------------------------------------------------------------------------
 
 
-def test_a_card_that_nobody_has_heard_of_has_nothing() -> None:
+def test_wristband_that_nobody_has_heard_of_has_nothing() -> None:
     assert compute_account([]) == WristbandAccount(0, (), (), ())
 
 
@@ -80,7 +70,7 @@ def void(sale: Transaction, amount: int, number: int, *, by: int = 1) -> Transac
 SOLD: Final = tap(state("a"), state("b"), 650, number=5)
 
 
-def test_a_void_counts_as_long_as_its_sale_does_and_nobody_voids_anothers() -> None:
+def test_void_counts_as_long_as_its_sale_does_and_nobody_voids_anothers() -> None:
     back = void(SOLD, 650, 1)
     assert settled(SOLD, back) == WristbandAccount(0, (back, SOLD), (), ())
     assert settled(back) == WristbandAccount(0, (), (back,), ())
@@ -104,7 +94,7 @@ def test_voids_of_sales_that_were_posted_before_use_up_what_is_left_of_them() ->
     assert compute_account([second], posted=[SOLD, first]).counted == ()
 
 
-def test_a_reissue_leaves_the_old_wristband_and_a_correction_leaves_the_account() -> None:
+def test_reissue_leaves_the_old_wristband_and_a_correction_leaves_the_account() -> None:
     away, corrected = ISSUE._replace(operation=MOVED_AWAY), ISSUE._replace(operation=CORRECTED)
     assert (away.delta_minor, away.named_operation) == (-5000, Operation.REISSUE)
     assert (corrected.delta_minor, corrected.named_operation) == (0, Operation.REISSUE)
@@ -144,7 +134,7 @@ def test_one_record_written_over_two_others_is_two_writes() -> None:
     assert settled(ISSUE, one, other).counted == (one, other, ISSUE)
 
 
-def test_what_does_not_count_leaves_its_tap_id_and_its_write_to_the_next() -> None:
+def test_invalid_tap_does_not_shadow_its_duplicate() -> None:
     aborted = tap(state("a"), state("b"), 900, number=1, tap_id=7)
     same_id = tap(state("a"), state("c"), 100, number=2, tap_id=7)
     same_write = tap(state("a"), state("b"), 30, number=3)
@@ -179,7 +169,7 @@ def test_three_branches_put_all_but_the_smallest_at_risk() -> None:
     assert (conflict.facts, conflict.totals_minor) == (tuple(facts), (300, 100, 200))
 
 
-def test_a_branch_is_worth_every_debit_that_descends_from_it_and_no_credit() -> None:
+def test_branch_is_worth_every_debit_that_descends_from_it_and_no_credit() -> None:
     one = tap(state("a"), state("b"), 100, number=1)
     descends = [
         tap(state("b"), state("c"), 20, number=2),
@@ -191,14 +181,14 @@ def test_a_branch_is_worth_every_debit_that_descends_from_it_and_no_credit() -> 
     assert conflict == ConflictBranches(state("a"), (one, other), (123, 50))
 
 
-def test_a_credit_at_the_head_of_a_branch_costs_nothing() -> None:
+def test_credit_at_the_head_of_a_branch_costs_nothing() -> None:
     one, other = tap(state("a"), state("b"), 900, TOP_UP, number=1), tap(state("a"), state("c"), 40, number=2)
     below = tap(state("b"), state("d"), 1, number=3)
     [conflict] = settled(one, other, below).conflicts
     assert conflict.totals_minor == (1, 40)
 
 
-def test_a_conflict_inside_a_branch_is_named_too_and_its_debits_add_up() -> None:
+def test_conflict_inside_a_branch_is_named_too_and_its_debits_add_up() -> None:
     one, other = tap(state("a"), state("b"), 100, number=1), tap(state("a"), state("c"), 10, number=2)
     left, right = tap(state("b"), state("d"), 5, number=3), tap(state("b"), state("e"), 7, number=4)
     conflicts = settled(one, other, left, right).conflicts
@@ -214,7 +204,7 @@ def test_conflicts_are_listed_by_the_record_that_was_consumed_twice() -> None:
     assert [conflict.consumed for conflict in settled(*facts).conflicts] == [state("m"), state("z")]
 
 
-def test_two_issues_of_one_card_are_a_conflict() -> None:
+def test_two_issues_of_one_wristband_are_a_conflict() -> None:
     again = tap(BLANK, state("b"), 100, Operation.ISSUE, number=1)
     [conflict] = settled(ISSUE, again).conflicts
     assert conflict == ConflictBranches(BLANK, (again, ISSUE), (0, 0))
@@ -230,40 +220,3 @@ def test_records_that_lead_back_to_themselves_are_each_walked_once() -> None:
     [first, second] = settled(one, other, back, loop).conflicts
     assert first.totals_minor == (112, 10)
     assert second.totals_minor == (115, 7)
-
-
-# -- Records -------------------------------------------------------------------------------------------------------
-
-RECORD: Final = WristbandRecord(b"wristbnd", b"2031", 2, 3, 4, 5, 6, b"bar1", b"parent!!")
-DATA: Final = b"\x01wristbnd2031" + bytes.fromhex("00000002 00000003 00000004 00000005 06") + b"bar1parent!!"
-
-
-def test_a_record_is_these_42_bytes() -> None:
-    assert RECORD.encode() == DATA
-    assert decode_record(DATA) == RECORD
-    assert writer_of(DATA) == writer_of(DATA + b"s" * 64) == b"bar1"
-
-
-@pytest.mark.parametrize("data", [DATA[:-1], DATA + b"\x00", b"", b"\x00" + DATA[1:], b"\x02" + DATA[1:]])
-def test_bytes_of_another_length_or_version_are_no_record(data: bytes) -> None:
-    with pytest.raises(BadWristbandRecord):
-        decode_record(data)
-
-
-@pytest.mark.parametrize("name", ["balance", "offline_spent"])
-def test_amounts_of_a_record_end_at_the_largest_amount(name: str) -> None:
-    values: dict[str, Any] = {field: getattr(RECORD, field) for field in WristbandRecord.__slots__}
-    largest, over = (WristbandRecord(**{**values, name: AMOUNT_MINOR_MAX + more}) for more in (0, 1))
-    assert decode_record(largest.encode()) == largest
-    with pytest.raises(BadWristbandRecord):
-        decode_record(over.encode())
-
-
-def test_the_seal_is_no_part_of_a_records_hash() -> None:
-    digest = hashlib.sha256(DATA).digest()
-    assert record_hash(DATA) == record_hash(DATA + b"s" * 64) == digest
-    assert record_hash(DATA[:-1] + b"?") != digest
-
-
-def test_a_device_is_named_by_the_first_four_bytes_of_its_keys_hash() -> None:
-    assert key_id(b"k" * 32) == hashlib.sha256(b"k" * 32).digest()[:4]

@@ -1,4 +1,4 @@
-"""The venue document's fields at each of their bounds, what an edit leaves alone, and what it may not be."""
+"""Reading, validating and editing the configuration's fields."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ FIRST: Final = make_initial_change(LOG_A, FIELDS)
 
 
 def made(edit: Callable[[Transaction], object]) -> bytes:
-    """What some other program may have put on top of the first document."""
+    """Create an unvalidated change on top of the initial configuration."""
     document = Document.load(FIRST)
     document.set_actor(LOG_B)
     heads = document.get_heads()
@@ -112,9 +112,7 @@ def test_values_at_the_end_of_their_range_are_read(key: str, kind: ScalarType, v
 
 
 @pytest.mark.parametrize(("key", "kind", "value"), BAD)
-def test_values_that_cannot_be_meant_are_named_where_they_are_read_and_where_they_are_made(
-    key: str, kind: ScalarType, value: Any
-) -> None:
+def test_invalid_values_are_rejected_on_reading_and_on_creation(key: str, kind: ScalarType, value: Any) -> None:
     with pytest.raises(BadConfig, match=f"field '{key}' is missing or invalid"):
         fields_after(put(key, kind, value))
     changed: dict[str, Any] = {key: value}
@@ -125,7 +123,7 @@ def test_values_that_cannot_be_meant_are_named_where_they_are_read_and_where_the
 
 
 @pytest.mark.parametrize("key", ["name", "currency", "exponent", "per_tap_cap_minor", "event", "card_id_key"])
-def test_a_field_that_was_taken_away_or_made_a_list_is_missing(key: str) -> None:
+def test_field_that_was_taken_away_or_made_a_list_is_missing(key: str) -> None:
     for edit in (
         lambda transaction: transaction.delete(ROOT, key),
         lambda transaction: transaction.put_object(ROOT, key, ObjType.Map),
@@ -175,7 +173,7 @@ def test_zone_in_any_script_has_a_key_that_earlier_versions_take() -> None:
     assert read_fields(load(changes)).zones == tuple(sorted(called[1:]))
 
 
-def test_name_that_belongs_to_another_zone_is_passed_over() -> None:
+def test_name_that_belongs_to_another_zone_is_ignored() -> None:
     def edit(transaction: Transaction) -> None:
         zones = transaction.put_object(ROOT, "zones", ObjType.Map)
         transaction.put(zones, "Sudbuhne", ScalarType.Str, "S\u00fcdb\u00fchne")
@@ -272,7 +270,7 @@ def test_nothing_else_is_hidden_as_an_unreadable_change(error: BaseException) ->
         (ConfigEdit(name="Lakeside", zones_added=("west",)), {"name": "Lakeside", "zones": ("north", "south", "west")}),
     ],
 )
-def test_an_edit_changes_what_it_names_and_leaves_the_rest(edit: ConfigEdit, changed: dict[str, Any]) -> None:
+def test_edit_changes_what_it_names_and_leaves_the_rest(edit: ConfigEdit, changed: dict[str, Any]) -> None:
     raw = make_change([FIRST], LOG_B, edit)
     assert read_fields(load([FIRST, raw])) == replace(FIELDS, **changed)
     change, first = parse_change(raw), parse_change(FIRST)
@@ -307,11 +305,11 @@ def test_the_actor_of_a_change_is_the_id_of_its_log(actor: bytes) -> None:
     )
 
 
-def test_an_edit_that_changes_nothing_is_not_made() -> None:
+def test_edit_that_changes_nothing_is_not_made() -> None:
     assert refused(ConfigEdit()) == "the edit changes nothing; no change was made"
 
 
-def test_an_edit_that_leaves_no_readable_document_is_not_made_and_says_why() -> None:
+def test_edit_that_leaves_no_readable_document_is_not_made_and_says_why() -> None:
     assert refused(ConfigEdit(per_tap_cap_minor=0)) == (
         "the edit was not made: the venue document's field 'per_tap_cap_minor' is missing or invalid: "
         "a manager must correct it"
@@ -325,7 +323,7 @@ def test_an_edit_that_leaves_no_readable_document_is_not_made_and_says_why() -> 
 
 
 @pytest.mark.parametrize("zones", [("bad\n",), ("good", ""), ("", "good")])
-def test_a_name_that_can_be_no_zone_is_said_whichever_it_is(zones: tuple[str, ...]) -> None:
+def test_error_names_the_invalid_zone(zones: tuple[str, ...]) -> None:
     bad = next(zone for zone in zones if not is_zone_name(zone))
     said = f"{bad!r} cannot be a zone: it has 1 to 32 printable characters"
     assert refused(ConfigEdit(zones_added=zones)) == said
@@ -334,7 +332,7 @@ def test_a_name_that_can_be_no_zone_is_said_whichever_it_is(zones: tuple[str, ..
     assert str(error.value) == said
 
 
-def test_an_edit_larger_than_an_entry_is_to_be_made_in_several() -> None:
+def test_edit_larger_than_an_entry_is_to_be_made_in_several() -> None:
     said = "the edit does not fit into one entry: make several smaller ones"
     spare = ENTRY_BODY_BYTES_MAX - len(made(put("card_id_key", ScalarType.Bytes, bytes(20_000)))) + 20_000
     assert len(made(put("card_id_key", ScalarType.Bytes, bytes(spare)))) == ENTRY_BODY_BYTES_MAX

@@ -1,4 +1,4 @@
-"""Bundle keys and known devices, answer by answer: who holds which key, who lacks one, who may have sealed a card."""
+"""Selection of the current bundle key, and its recipients."""
 
 from __future__ import annotations
 
@@ -13,9 +13,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
 from mesh.core.kinds import Role
 from mesh.core.revocation import RevocationStatement
-from mesh.entries.wristband_record import key_id
 from mesh.views.membership.bundle_keys import BundleKeysView
-from mesh.views.membership.devices import DevicesView
 from mesh.views.membership.trust import TrustView
 from tests.factory import EnrolledDevice, Venue
 
@@ -58,14 +56,14 @@ def test_before_the_first_key_there_is_none() -> None:
     assert (view.current(), view.generation(), view.boxes_for(5)) == (None, 0, [])
 
 
-def test_what_is_no_key_of_a_manager_counts_for_nothing_and_ends_nobody() -> None:
+def test_malformed_and_unauthorised_keys_are_ignored() -> None:
     view, _ = view_of(b"garbage", body(1, LOW, s5="a"))
     assert (view.current(), view.generation()) == (KeyName(1, LOW), 1)
     view, _ = view_of(body(1, LOW, s5="a"), roles=frozenset(Role) - MANAGER)
     assert (view.current(), view.generation(), view.boxes_for(5)) == (None, 0, [])
 
 
-def test_in_use_is_the_highest_generation_and_of_two_the_smaller_id() -> None:
+def test_current_key_has_the_highest_generation_then_the_smallest_id() -> None:
     bodies = [body(2, LOW, s5="a"), body(3, HIGH, s5="b"), body(3, LOW, s5="c"), body(1, LOW, s5="d")]
     for order in permutations(bodies):
         view, _ = view_of(*order)
@@ -84,7 +82,7 @@ def test_exposed_key_is_used_no_more_and_its_generation_still_counts() -> None:
 
 
 @pytest.mark.proves("M7")
-def test_entries_outside_their_authors_cut_give_nobody_a_key_and_stay_readable() -> None:
+def test_entries_outside_their_authors_cutoff_give_nobody_a_key_and_stay_readable() -> None:
     view, trust = view_of(body(1, LOW, s5="a"), body(9, LOW, s5="b"))
     revoke(trust, AUTHOR_SERIAL, cut=1)
     assert (view.current(), view.generation()) == (KeyName(1, LOW), 1)
@@ -109,7 +107,7 @@ def test_boxes_of_a_device_are_its_own_each_once_by_generation() -> None:
     ]
 
 
-# -- Who lacks a box -----------------------------------------------------------------------------------------------
+# -- Recipients --------------------------------------------------------------------------------------------------------
 
 VENUE: Final = Venue("Bundle keys exactly")
 OFFICE: Final = VENUE.device("office", Role.MANAGER)
@@ -135,59 +133,3 @@ def test_devices_without_a_box_are_live_no_couriers_and_listed_by_serial_number(
     revoke(trust, BARS[2].certificate.serial)
     assert view.without_box(KeyName(1, LOW), all_of_them) == certificates(OFFICE, BARS[0])
     assert view.entitled(all_of_them) == certificates(BARS[1], BARS[0], OFFICE)
-
-
-# -- Devices -------------------------------------------------------------------------------------------------------
-
-
-def test_device_is_known_by_its_certificate_whoever_published_it() -> None:
-    view = DevicesView(VENUE.root)
-    bar = BARS[0].certificate
-    assert (view.by_serial(bar.serial), view.all(), view.sealing(key_id(bar.log_key))) == (None, [], [])
-    for _ in range(2):
-        view.fold(bar.der)
-        view.add(bar)
-        assert view.by_serial(bar.serial) == bar
-        assert view.all() == [bar]
-        assert view.sealing(key_id(bar.log_key)) == [bar]
-        assert view.sealing_keys(key_id(bar.log_key)) == [bar.log_key]
-    assert view.by_serial(OFFICE.certificate.serial) is None
-    assert view.sealing_keys(key_id(BARS[1].certificate.log_key)) == []
-
-
-def test_what_is_no_certificate_of_this_venue_counts_for_nothing() -> None:
-    view = DevicesView(VENUE.root)
-    for stranger in (Venue("Another").device("bar 0", Role.READER).certificate.der, b"garbage", b""):
-        view.fold(stranger)
-    assert view.all() == []
-
-
-def test_devices_are_listed_by_name_and_of_one_name_by_serial_number() -> None:
-    venue = Venue("Names")
-    twins = [venue.device("north bar", Role.READER) for _ in range(2)]
-    others = [venue.device(name, Role.READER) for name in ("south bar", "east bar")]
-    view = DevicesView(venue.root)
-    for device in (others[0], twins[1], others[1], twins[0]):
-        view.add(device.certificate)
-    assert view.all() == certificates(others[1], *twins, others[0])
-
-
-@pytest.mark.parametrize("role", list(Role))
-def test_readers_and_tills_seal_wristbands_and_nobody_else_does(role: Role) -> None:
-    device = Venue("Seals").device("device", role, Role.MANAGER).certificate
-    view = DevicesView(Venue("Seals").root)
-    view.add(device)
-    expected = [device] if role in {Role.READER, Role.TILL} else []
-    assert view.sealing(key_id(device.log_key)) == expected
-    assert view.sealing_keys(key_id(device.log_key)) == [one.log_key for one in expected]
-
-
-def test_two_keys_with_one_id_are_both_tried() -> None:
-    """Four bytes name a device in a record: of many devices, two may share them."""
-    view = DevicesView(VENUE.root)
-    one = BARS[0].certificate
-    same_key = DeviceCertificate(b"der", 10**6, "bar again", one.roles, bytes(32), one.log_key)
-    view.add(one)
-    view.add(same_key)
-    assert view.sealing(key_id(one.log_key)) == [one, same_key]
-    assert view.all() == [one, same_key]

@@ -1,4 +1,4 @@
-"""What is shown of an entry of each kind: every field under its name, as people and programs read it."""
+"""The displayed fields of each entry kind."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_genesis_shows_the_device_its_lane_and_the_logs_it_knew_of() -> None:
     assert set(stranger) == {"malformed", "bytes"}
 
 
-def test_what_the_venue_bears_shows_the_wristband_and_the_tap_that_is_not_its_owners() -> None:
+def test_reimbursement_shows_the_wristband_and_the_disputed_tap() -> None:
     body = ReimbursementBody(b"c" * 8, b"r" * 16, b"t" * 16, 200).encode()
     assert shown(LogWriter(BAR), Kind.BORNE, body) == {
         "card": "63" * 8,
@@ -157,7 +157,7 @@ def test_abort_shows_the_tap_and_the_record_it_may_have_left() -> None:
     }
 
 
-def test_receipt_shows_how_much_of_which_log_is_safe() -> None:
+def test_acknowledgement_shows_the_settled_part_of_a_log() -> None:
     receipt = Acknowledgement(
         b"L" * 16, 7, b"h" * 32, 9, 650, 8, 2, (b"1" * 32, b"2" * 32), b"e" * 16, SETTLEMENT.certificate.der
     )
@@ -184,7 +184,7 @@ def test_fork_proof_shows_the_log_and_where_it_forked() -> None:
     assert set(strange) == {"malformed", "bytes"}
 
 
-def test_revocation_shows_whose_trust_ended_and_where_each_log_is_cut() -> None:
+def test_revocation_shows_the_device_and_its_cutoffs() -> None:
     logs = sorted((LogWriter(BAR, number=number) for number in range(2)), key=lambda log: log.log_id)
     logs[1].append(999, b"")
     body = VENUE.revocation(BAR, (logs[0], 0), (logs[1], 1), number=3)

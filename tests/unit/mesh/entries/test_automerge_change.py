@@ -1,4 +1,4 @@
-"""The envelope of a change at each of its bounds: what is read of it, and what is refused before a library sees it."""
+"""Parsing of untrusted Automerge changes, at the boundary of each limit."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_every_field_of_the_envelope_is_read() -> None:
 
 
 @pytest.mark.parametrize(("seq", "start_op"), [(0, 1), (1, 0), (0, 0)])
-def test_a_change_that_counts_from_nought_is_refused_for_good(seq: int, start_op: int) -> None:
+def test_change_numbered_from_zero_is_permanently_refused(seq: int, start_op: int) -> None:
     view = VenueConfigView()
     view.fold(ACTOR, 3, b"id", frozenset({Role.MANAGER}), framed(content(seq=number(seq), start_op=number(start_op))))
     assert view.refused() == (RefusedChange(b"id", ACTOR, 3, "changes and operations are counted from one"),)
@@ -124,19 +124,19 @@ PLAIN: Final = framed(content())
         framed(content(), kind=b"\x02"),
     ],
 )
-def test_what_is_no_change_chunk_is_named_so(raw: bytes) -> None:
+def test_other_chunk_types_are_refused(raw: bytes) -> None:
     with pytest.raises(BadChange, match="not an uncompressed Automerge change"):
         parse_change(raw)
 
 
 @pytest.mark.parametrize("at", [4, 7, 12, len(PLAIN) - 1])
-def test_a_changed_byte_breaks_the_checksum(at: int) -> None:
+def test_changed_byte_breaks_the_checksum(at: int) -> None:
     with pytest.raises(BadChange, match="checksum"):
         parse_change(PLAIN[:at] + bytes([PLAIN[at] ^ 1]) + PLAIN[at + 1 :])
 
 
 @pytest.mark.parametrize("off", [-1, 1])
-def test_a_length_that_is_not_what_follows_is_refused(off: int) -> None:
+def test_length_that_is_not_what_follows_is_refused(off: int) -> None:
     with pytest.raises(BadChange, match="not exactly one change"):
         parse_change(framed(content(), length=len(content()) + off))
 
@@ -146,7 +146,7 @@ def test_bytes_behind_the_last_column_are_refused() -> None:
         parse_change(framed(content(behind=b"\x00")))
 
 
-def test_a_change_that_ends_anywhere_too_early_is_refused() -> None:
+def test_change_that_ends_anywhere_too_early_is_refused() -> None:
     whole = content(dependencies=[bytes(32)], message=b"m", actors=[b"a"], columns=[(ACTION, b"\x01\x01")])
     parse_change(framed(whole))
     for length in range(len(whole)):
@@ -157,7 +157,7 @@ def test_a_change_that_ends_anywhere_too_early_is_refused() -> None:
 # -- Bounds --------------------------------------------------------------------------------------------------------
 
 
-def test_a_change_may_fill_an_entry_and_not_one_byte_more() -> None:
+def test_change_may_fill_an_entry_and_not_one_byte_more() -> None:
     spare = ENTRY_BODY_BYTES_MAX - len(framed(content(message=bytes(20_000)))) + 20_000
     assert len(framed(content(message=bytes(spare)))) == ENTRY_BODY_BYTES_MAX
     parse_change(framed(content(message=bytes(spare))))
@@ -165,7 +165,7 @@ def test_a_change_may_fill_an_entry_and_not_one_byte_more() -> None:
         parse_change(framed(content(message=bytes(spare + 1))))
 
 
-def test_a_change_names_a_bounded_number_of_changes_before_it() -> None:
+def test_change_names_a_bounded_number_of_changes_before_it() -> None:
     most = [bytes([at % 256]) * 32 for at in range(DOCUMENT_CHANGE_DEPENDENCIES_MAX)]
     assert parse_change(framed(content(dependencies=most))).dependencies == tuple(most)
     with pytest.raises(ChangeTooBig, match="257 dependencies where at most 256"):
@@ -182,7 +182,7 @@ def test_actors_are_bounded_in_length_and_in_number() -> None:
         parse_change(framed(content(actors=[b""] * 4097)))
 
 
-def test_a_message_that_claims_more_than_an_entry_is_refused_for_its_size() -> None:
+def test_message_that_claims_more_than_an_entry_is_refused_for_its_size() -> None:
     claim = b"\x00\x01B\x01\x01\x00" + number(ENTRY_BODY_BYTES_MAX + 1)
     with pytest.raises(ChangeTooBig, match=f"{ENTRY_BODY_BYTES_MAX + 1} bytes"):
         parse_change(framed(claim))
@@ -197,7 +197,7 @@ def test_columns_are_bounded_in_number() -> None:
 
 
 @pytest.mark.parametrize("specification", [ACTION, RAW_COLUMN, KEY_STRING, BOOLEAN])
-def test_a_compressed_column_is_refused_whatever_is_in_it(specification: int) -> None:
+def test_compressed_column_is_refused_whatever_is_in_it(specification: int) -> None:
     with pytest.raises(BadChange, match="a compressed column"):
         parse_change(framed(content(columns=[(specification | 0x08, b"")])))
 
@@ -206,7 +206,7 @@ def test_a_compressed_column_is_refused_whatever_is_in_it(specification: int) ->
     "encoded",
     [b"\xff" * 9 + b"\x01", b"\x81" + b"\x80" * 8 + b"\x00"],
 )
-def test_a_number_has_at_most_ten_bytes(encoded: bytes) -> None:
+def test_number_has_at_most_ten_bytes(encoded: bytes) -> None:
     value = sum((byte & 0x7F) << 7 * at for at, byte in enumerate(encoded))
     assert parse_change(framed(content(seq=encoded))).seq == value
     with pytest.raises(BadChange, match="longer than ten bytes"):
@@ -272,7 +272,7 @@ def test_only_the_action_column_counts_operations_and_every_column_is_bounded() 
             parse_change(framed(content(columns=[columns[2], (specification, rows)])))
 
 
-def test_a_boolean_column_is_counts_of_alternating_values() -> None:
+def test_boolean_column_is_counts_of_alternating_values() -> None:
     parse_change(framed(content(columns=[(BOOLEAN, number(MOST))])))
     parse_change(framed(content(columns=[(BOOLEAN, number(0) + number(1000) + number(1048))])))
     with pytest.raises(ChangeTooBig):
@@ -303,6 +303,6 @@ def test_keys_are_bounded_in_length_whichever_run_they_stand_in() -> None:
         (KEY_STRING, signed(-2) + b"\x01a"),
     ],
 )
-def test_a_column_that_ends_in_the_middle_of_a_run_is_refused(specification: int, rows: bytes) -> None:
+def test_column_that_ends_in_the_middle_of_a_batch_is_refused(specification: int, rows: bytes) -> None:
     with pytest.raises(BadChange, match="ends too early"):
         parse_change(framed(content(columns=[(specification, rows), (INTEGER, signed(1) + b"\x00")])))

@@ -1,4 +1,4 @@
-"""What readers said last: taps whose end nobody saw, in any order of arrival, until the reader speaks again."""
+"""Clean shutdowns and their unfinished taps, until the reader restarts."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def head(log: LogWriter) -> KnownHead:
 
 
 def seen(*logs: LogWriter) -> list[tuple[str, KnownHead | None, int]]:
-    """Who has stopped, where its money ends, and how many taps it left open."""
+    """Return the stopped readers, with their money log heads and numbers of unfinished taps."""
     views = DeviceViews(VENUE.root)
     for log in logs:
         views.fold(validate_batch(log.log_id, log.entries), parse_genesis(log.entries[0], VENUE.root), None)
     return [(one.device.name, one.money, len(one.unfinished)) for one in views.ends.ended(views.trust.counts)]
 
 
-def test_a_reader_that_started_again_speaks_for_itself() -> None:
+def test_restart_supersedes_the_end_entry() -> None:
     money = LogWriter(BAR)
     first = LogWriter(BAR, Lane.CONTROL, known=[money])
     latency = LogWriter(BAR, Lane.TELEMETRY, known=[money, first])
@@ -60,7 +60,7 @@ def test_all_that_a_reader_can_leave_open_is_listed() -> None:
     assert seen(log) == [("bar", None, OPEN_INTENTS_MAX)]
 
 
-def test_only_those_that_sell_have_a_last_word() -> None:
+def test_end_entries_of_other_roles_are_ignored() -> None:
     gateway = LogWriter(VENUE.device("gateway", Role.GATEWAY), Lane.CONTROL)
     gateway.append(Kind.END, EndBody(None, ()).encode())
     assert seen(gateway) == []
@@ -81,7 +81,7 @@ def test_only_those_that_sell_have_a_last_word() -> None:
         encode([None, [[bytes(16), 2, True, bytes(8)]]]),
     ],
 )
-def test_a_body_that_breaks_its_rules_is_refused(body: bytes) -> None:
+def test_body_that_breaks_its_rules_is_refused(body: bytes) -> None:
     with pytest.raises(PeerError):
         decode_end(body)
     log = LogWriter(BAR, Lane.CONTROL)

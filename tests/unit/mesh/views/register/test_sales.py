@@ -1,4 +1,4 @@
-"""What was sold by product, hour, VAT and tender comes to what the Z reports say, wherever the entries are read."""
+"""Sales by product, hour, VAT rate and payment method agree with the Z reports."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from mesh.core.chain import parse_genesis
 from mesh.core.currency import Currency
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, PaymentMethod, SaleBody, Tender
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import DiscountReason, LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.shell.storage.register_logs import UnknownRegister, read_journals
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
@@ -32,7 +33,7 @@ from mesh.views.register.sales import (
 from mesh.views.register.vat import net_amounts
 from tests.factory import LogWriter, Venue
 from tests.ondisk.make import put
-from tests.unit.mesh.views.register.test_till_day import worked_example
+from tests.unit.mesh.views.register.test_day import worked_example
 
 EUR = Currency("EUR", 2)
 HOUR = "2031-07-04 14:00"
@@ -93,7 +94,7 @@ def test_parts_of_any_sale_come_to_its_lines_and_to_what_paid_it() -> None:
         assert [by_tender[kind] for kind in kinds] == amounts
 
 
-def test_an_order_that_was_given_away_is_counted() -> None:
+def test_order_that_was_given_away_is_counted() -> None:
     given = OrderLine(LineKind.GOODS, 1, 2, 650, 1300, DiscountReason.GIFT, 2000, 0, 0)
     found = group_sales([(0, SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (given,)), ()))], name_of, lambda time_ms: HOUR)
     ((place, one),) = found.items()
@@ -101,7 +102,7 @@ def test_an_order_that_was_given_away_is_counted() -> None:
     assert allocate_tenders([5, 5], [10]) == [[5], [5]]
 
 
-def test_a_close_that_signed_something_else_does_not_tie_out() -> None:
+def test_close_that_signed_something_else_does_not_tie_out() -> None:
     register, _ = worked_example()
     register.says(TillAction.CLOSE, 8250, closing=ClosingTotals(1, 406, 412, 8300, 4611, 6674))
     (one,) = sales_by_day(register.entries)
@@ -121,7 +122,7 @@ def test_logs_of_a_device_that_was_started_every_day_for_years_stay_in_their_ord
 
 
 @pytest.mark.parametrize("missing", [0, 2])
-def test_a_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, missing: int) -> None:
+def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, missing: int) -> None:
     venue = Venue()
     office, bar, other = (
         venue.device("office", Role.MANAGER),

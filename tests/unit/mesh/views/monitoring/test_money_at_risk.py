@@ -3,7 +3,8 @@
 import pytest
 
 from mesh.core.kinds import Kind, Role
-from mesh.entries.sale import Order, PaymentMethod, SaleBody, Tender, open_amount_line
+from mesh.entries.payment_methods import PaymentMethod
+from mesh.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.views.monitoring.money_at_risk import MoneyAtRisk, Subtotal, sum_money_at_risk
 from tests.factory import LogWriter, Venue

@@ -1,4 +1,4 @@
-"""Logs in pieces for phones: the same everywhere, and in the order in which money needs them."""
+"""Deterministic chunk boundaries, download order and superseded chunks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def cut(log: LogWriter, lane: Lane = Lane.MONEY, *, upto: int | None = None) -> 
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_chain_is_cut_at_the_same_places_however_it_came(seed: int) -> None:
+def test_chunk_boundaries_do_not_depend_on_batching(seed: int) -> None:
     chance = random.Random(seed)
     log = LogWriter(BAR_A, Lane.CONTROL)
     for _ in range(1400):
@@ -43,7 +43,7 @@ def test_chain_is_cut_at_the_same_places_however_it_came(seed: int) -> None:
     assert all(after.name.first_seq == before.name.last_seq + 1 for before, after in pairwise(whole))
 
 
-def test_most_money_that_nobody_else_has_goes_first_and_latency_last() -> None:
+def test_largest_unsettled_amount_goes_first_and_telemetry_last() -> None:
     till, few, much, safe = LogWriter(TILL), LogWriter(BAR_A), LogWriter(BAR_B), LogWriter(BAR_B, number=1)
     for number, (log, amount) in enumerate(((few, 100), (much, 900), (safe, 2000)), 1):
         band = Wristband(VENUE, number)
@@ -66,14 +66,14 @@ def test_phone_that_has_more_of_a_log_is_offered_none_of_it_unless_it_forked() -
     assert chunks_to_offer(long, {short[0].name}, set(), lambda name: False) == long
 
 
-def test_shorter_piece_is_dropped_only_where_the_longer_one_surely_has_all_of_it() -> None:
+def test_shorter_chunk_is_dropped_only_where_the_longer_one_surely_has_all_of_it() -> None:
     short, long = ChunkName(bytes(16), 0, 3, bytes(8)), ChunkName(bytes(16), 0, 9, bytes(8))
     other = ChunkName(bytes(16), 512, 600, bytes(8))
     assert list(superseded_chunks([short, long, other], lambda name: True)) == [short]
     assert list(superseded_chunks([short, long, other], lambda name: name != long)) == []
 
 
-def test_key_pieces_of_a_long_log_cover_it_under_names_of_their_own():
+def test_key_chunks_of_a_long_log_cover_it_under_names_of_their_own():
     log = LogWriter(VENUE.device("office", Role.MANAGER), Lane.CONTROL)
     for _ in range(30):
         log.append(Kind.BUNDLE_KEY, bytes(27_000))

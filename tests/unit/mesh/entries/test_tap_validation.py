@@ -1,4 +1,4 @@
-"""The rules of a tap, each at its boundary: which entries count, as what, and the one reason why the others do not."""
+"""Decoding and validation of TAP and ABORT bodies, at the boundary of each rule."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ ISSUE_COUNTS: Final = (CARD, bytes(16))
 
 
 def judged(tap: tap_body.TapBody, author: LogAuthor = AUTHOR) -> TapValidation:
-    """What the rules say of one tap, between two good ones whose verdicts it must not touch."""
+    """Validate a tap between two valid ones, whose results it must not affect."""
     before, verdict, after = validate_taps(tap_body.decode_taps([ISSUE.encode(), tap.encode(), SALE.encode()]), author)
     if author is AUTHOR:
         assert (before, after) == (ISSUE_COUNTS, SALE_COUNTS)
@@ -66,15 +66,15 @@ def sale(
     return tap_body.TapBody(TAP_ID, Operation.SALE, amount, read.encode(), written(honest).encode(), DOCUMENT)
 
 
-# -- What counts ---------------------------------------------------------------------------------------------------
+# -- Valid taps --------------------------------------------------------------------------------------------------------
 
 
-def test_a_tap_that_counts_is_known_by_its_card_and_the_record_it_consumed() -> None:
+def test_valid_tap_is_known_by_its_wristband_and_the_record_it_consumed() -> None:
     assert judged(SALE) == SALE_COUNTS
     assert judged(ISSUE) == ISSUE_COUNTS
 
 
-def test_a_tap_that_counts_becomes_a_fact_with_everything_an_account_needs() -> None:
+def test_valid_tap_becomes_a_transaction_with_everything_an_account_needs() -> None:
     found = read_tap(SALE.encode(), AUTHOR, entry_id=b"e" * 16 + b"f" * 16, log=3, seq=9)
     written = hashlib.sha256(SOLD.encode()).digest()[:16]
     assert found == ValidTap(
@@ -82,7 +82,7 @@ def test_a_tap_that_counts_becomes_a_fact_with_everything_an_account_needs() -> 
     )
 
 
-def test_the_seal_is_no_part_of_what_a_tap_consumed_or_wrote() -> None:
+def test_the_signature_is_no_part_of_what_a_tap_consumed_or_wrote() -> None:
     sealed = replace(SALE, witness=SALE.witness + b"s" * 64, written=SALE.written + b"t" * 64)
     bare, found = (read_tap(tap.encode(), AUTHOR, entry_id=bytes(32), log=0, seq=1) for tap in (SALE, sealed))
     assert found == bare
@@ -90,20 +90,20 @@ def test_the_seal_is_no_part_of_what_a_tap_consumed_or_wrote() -> None:
     assert consumed_hash(b"") == BLANK
 
 
-def test_a_tap_that_counts_for_nothing_says_why_where_one_is_read_alone() -> None:
+def test_read_tap_returns_the_rejection() -> None:
     assert read_tap(b"garbage", AUTHOR, entry_id=bytes(32), log=0, seq=1) is TapRejection.MALFORMED
     greedy = replace(SALE, amount_minor=649)
     assert read_tap(greedy.encode(), AUTHOR, entry_id=bytes(32), log=0, seq=1) is TapRejection.WRONG_BALANCE
 
 
-def test_a_top_up_adds_and_a_sale_takes_away() -> None:
+def test_top_up_adds_and_a_sale_takes_away() -> None:
     up = replace(SOLD, balance=2650)
     assert judged(replace(SALE, operation=Operation.TOP_UP, written=up.encode())) == SALE_COUNTS
     assert judged(replace(SALE, written=up.encode())) is TapRejection.WRONG_BALANCE
     assert judged(replace(SALE, operation=Operation.TOP_UP)) is TapRejection.WRONG_BALANCE
 
 
-# -- Who may -------------------------------------------------------------------------------------------------------
+# -- Roles -------------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_tills_raise_balances_readers_sell_and_nobody_else_does_either(
 
 
 @pytest.mark.proves("M7")
-def test_an_operation_of_another_role_counts_for_nothing() -> None:
+def test_operation_of_another_role_is_invalid() -> None:
     nobody = LogAuthor(KEY, frozenset(), bytes(32))
     for tap in (SALE, ISSUE, VOID, REISSUE):
         assert judged(tap, nobody) is TapRejection.ROLE
@@ -133,7 +133,7 @@ def test_an_operation_of_another_role_counts_for_nothing() -> None:
     assert judged(replace(SALE, operation=Operation.REFUND), seller) is TapRejection.ROLE
 
 
-# -- What a tap is about -------------------------------------------------------------------------------------------
+# -- Voids and reissues ------------------------------------------------------------------------------------------------
 
 ANYBODY: Final = LogAuthor(KEY, frozenset(Operation), bytes(32))
 RAISED: Final = replace(SOLD, balance=2650)
@@ -142,13 +142,13 @@ LOST: Final = replace(ISSUED, card=b"lostband", balance=650)
 REISSUE: Final = replace(VOID, operation=Operation.REISSUE, about=LOST.encode())
 
 
-def test_a_void_says_which_tap_it_takes_back() -> None:
+def test_void_names_the_voided_tap() -> None:
     assert judged(VOID, ANYBODY) == VoidOrReissue(*SALE_COUNTS, Operation.VOID, voided=b"v" * 16)
     assert judged(replace(VOID, about=b""), ANYBODY) is TapRejection.MALFORMED
     assert judged(replace(VOID, amount_minor=1), ANYBODY) is TapRejection.WRONG_BALANCE
 
 
-def test_a_reissue_consumes_a_record_of_each_wristband() -> None:
+def test_reissue_consumes_a_record_of_each_wristband() -> None:
     consumed = hashlib.sha256(LOST.encode()).digest()[:16]
     assert judged(REISSUE, ANYBODY) == VoidOrReissue(*SALE_COUNTS, Operation.REISSUE, replaced=(LOST.card, consumed))
     found = read_tap(REISSUE.encode(), ANYBODY, entry_id=b"e" * 32, log=3, seq=9)
@@ -159,7 +159,7 @@ def test_a_reissue_consumes_a_record_of_each_wristband() -> None:
     assert (old.fact.delta_minor, old.fact.written, old.replaced) == (-650, found.fact.written, None)
 
 
-def test_a_reissue_onto_the_same_wristband_is_a_correction_of_the_record_it_showed() -> None:
+def test_reissue_onto_the_same_wristband_is_a_correction_of_the_record_it_showed() -> None:
     assert judged(replace(REISSUE, about=ISSUED.encode()), ANYBODY) == VoidOrReissue(*SALE_COUNTS, CORRECTED)
     other = replace(ISSUED, balance=1)
     assert judged(replace(REISSUE, about=other.encode()), ANYBODY) is TapRejection.BAD_REISSUE
@@ -173,7 +173,7 @@ def test_a_reissue_onto_the_same_wristband_is_a_correction_of_the_record_it_show
         (replace(LOST, offline_spent=AMOUNT_MINOR_MAX + 1), TapRejection.MALFORMED),
     ],
 )
-def test_a_reissue_of_no_record_of_this_event_counts_for_nothing(lost: WristbandRecord, why: TapRejection) -> None:
+def test_reissue_of_no_record_of_this_event_is_invalid(lost: WristbandRecord, why: TapRejection) -> None:
     assert judged(replace(REISSUE, about=lost.encode()), ANYBODY) is why
     assert judged(replace(REISSUE, about=b"\x02" + LOST.encode()[1:]), ANYBODY) is TapRejection.MALFORMED
 
@@ -191,14 +191,14 @@ def test_only_a_void_and_a_reissue_have_a_seventh_value_each_of_one_length(tap: 
 
 
 @pytest.mark.parametrize("name", ["written", "witness"])
-def test_a_record_may_come_without_its_seal_but_not_one_byte_shorter(name: str) -> None:
+def test_record_may_come_without_its_signature_but_not_one_byte_shorter(name: str) -> None:
     assert judged(SALE) == SALE_COUNTS
     assert judged(replace(SALE, **{name: getattr(SALE, name)[:-1]})) is TapRejection.MALFORMED
 
 
 @pytest.mark.parametrize("version", [b"\x00", b"\x02"])
 @pytest.mark.parametrize("name", ["written", "witness"])
-def test_a_record_of_another_version_is_malformed(name: str, version: bytes) -> None:
+def test_record_of_another_version_is_malformed(name: str, version: bytes) -> None:
     assert judged(replace(SALE, **{name: version + getattr(SALE, name)[1:]})) is TapRejection.MALFORMED
 
 
@@ -222,53 +222,53 @@ def test_amounts_of_the_record_read_end_at_the_largest_amount(name: str) -> None
     assert judged(sale(read=replace(ISSUED, **more))) is TapRejection.MALFORMED
 
 
-def test_a_record_that_names_another_writer_is_foreign() -> None:
+def test_record_that_names_another_writer_is_foreign() -> None:
     assert judged(sale(written=lambda record: replace(record, reader=b"bar2"))) is TapRejection.FOREIGN_RECORD
     assert judged(replace(ISSUE, written=replace(FIRST, reader=b"bar2").encode())) is TapRejection.FOREIGN_RECORD
 
 
 @pytest.mark.parametrize("change", [{"card": b"wristbnE"}, {"card": b"Wristbnd"}, {"event": b"2032"}])
-def test_a_record_of_another_card_or_event_than_the_one_read_is_foreign(change: dict[str, Any]) -> None:
+def test_record_of_another_wristband_or_event_than_the_one_read_is_foreign(change: dict[str, Any]) -> None:
     assert judged(sale(read=replace(ISSUED, **change))) is TapRejection.FOREIGN_RECORD
 
 
 @pytest.mark.parametrize("seq", [0, 1, 3])
-def test_a_record_whose_seq_is_not_the_next_is_no_child(seq: int) -> None:
+def test_record_whose_seq_is_not_the_next_is_no_child(seq: int) -> None:
     assert judged(sale(written=lambda record: replace(record, seq=seq))) is TapRejection.NOT_A_CHILD
 
 
-def test_a_record_that_names_another_parent_is_no_child() -> None:
+def test_record_that_names_another_parent_is_no_child() -> None:
     flipped = SOLD.parent[:-1] + bytes([SOLD.parent[-1] ^ 1])
     assert judged(sale(written=lambda record: replace(record, parent=flipped))) is TapRejection.NOT_A_CHILD
     assert judged(sale(written=lambda record: replace(record, parent=bytes(8)))) is TapRejection.NOT_A_CHILD
 
 
 @pytest.mark.parametrize("change", [{"seq": 0}, {"seq": 2}, {"parent": b"\x00" * 7 + b"\x01"}])
-def test_the_first_record_of_a_card_is_number_one_and_has_no_parent(change: dict[str, Any]) -> None:
+def test_the_first_record_of_a_wristband_is_number_one_and_has_no_parent(change: dict[str, Any]) -> None:
     assert judged(replace(ISSUE, written=replace(FIRST, **change).encode())) is TapRejection.NOT_A_CHILD
 
 
 @pytest.mark.parametrize("change", [-1, 1])
-def test_a_balance_one_cent_off_counts_for_nothing(change: int) -> None:
+def test_balance_one_cent_off_is_invalid(change: int) -> None:
     off = sale(written=lambda record: replace(record, balance=record.balance + change))
     assert judged(off) is TapRejection.WRONG_BALANCE
     assert judged(replace(ISSUE, written=replace(FIRST, balance=500 + change).encode())) is TapRejection.WRONG_BALANCE
 
 
-def test_a_first_record_that_begins_with_money_of_nowhere_counts_for_nothing() -> None:
+def test_first_record_with_an_unfunded_balance_is_invalid() -> None:
     assert judged(replace(ISSUE, amount_minor=499)) is TapRejection.WRONG_BALANCE
     empty = replace(FIRST, balance=0)
     assert judged(replace(ISSUE, amount_minor=0, written=empty.encode())) == ISSUE_COUNTS
 
 
-def test_an_issue_over_a_record_counts_as_a_top_up_would() -> None:
+def test_issue_over_a_record_counts_as_a_top_up_would() -> None:
     """No reader writes one; but whoever signed it took somebody's money."""
     raised = sale(written=lambda record: replace(record, balance=ISSUED.balance + 650))
     assert judged(replace(raised, operation=Operation.ISSUE)) == judged(replace(raised, operation=Operation.TOP_UP))
     assert judged(replace(raised, operation=Operation.ISSUE)) == SALE_COUNTS
 
 
-def test_a_body_that_cannot_be_read_is_malformed_and_the_next_is_judged_all_the_same() -> None:
+def test_body_that_cannot_be_read_is_malformed_and_the_next_is_judged_all_the_same() -> None:
     assert validate_taps(tap_body.decode_taps([b"\xff", SALE.encode(), b"", ISSUE.encode()]), AUTHOR) == [
         TapRejection.MALFORMED,
         SALE_COUNTS,
@@ -288,7 +288,7 @@ def changed(at: int, value: Any) -> bytes:
 
 
 def both_readings(body: bytes) -> tap_body.TapValues | None:
-    """One body read alone, which must be what it is among others."""
+    """Decode a body alone and in a batch, and check that the results agree."""
     alone = tap_body.decode_taps([body])
     assert tap_body.decode_taps([SALE.encode(), body, ISSUE.encode()])[1:2] == alone
     assert [values is not None for values in tap_body.decode_taps([SALE.encode(), body, ISSUE.encode()])][::2] == [
@@ -298,7 +298,7 @@ def both_readings(body: bytes) -> tap_body.TapValues | None:
     return alone[0]
 
 
-def test_a_tap_body_is_read_field_by_field() -> None:
+def test_tap_body_is_read_field_by_field() -> None:
     assert tap_body.decode_tap(encode(HONEST)) == SALE
     assert SALE.encode() == encode(HONEST)
     assert isinstance(tap_body.decode_tap(SALE.encode()).operation, Operation)
@@ -359,7 +359,7 @@ def test_values_of_another_type_or_out_of_range_are_no_tap(at: int, value: Any) 
 
 
 @pytest.mark.parametrize("values", [HONEST[:-1], [*HONEST, 0], []])
-def test_a_tap_has_six_values(values: list[Any]) -> None:
+def test_tap_has_six_values(values: list[Any]) -> None:
     assert both_readings(encode(values)) is None
     with pytest.raises(tap_body.BadTapBody):
         tap_body.check_tap_values(values)
@@ -367,7 +367,7 @@ def test_a_tap_has_six_values(values: list[Any]) -> None:
         tap_body.check_tap_values(tuple(HONEST))
 
 
-def test_a_tap_that_is_not_in_its_one_encoding_is_none_and_its_neighbours_are_read() -> None:
+def test_tap_that_is_not_in_its_one_encoding_is_none_and_its_neighbours_are_read() -> None:
     body = SALE.encode()
     for data in (body + b"\x00", b"\x98\x06" + body[1:], body[:-1], b"", b"\x80", b"\x01"):
         assert both_readings(data) is None
@@ -383,7 +383,7 @@ def test_bodies_beyond_the_bound_of_an_entry_are_not_decoded() -> None:
             decode(bytes(ENTRY_BODY_BYTES_MAX + 1))
 
 
-def test_an_abort_body_names_the_tap_and_the_record_it_may_have_left() -> None:
+def test_abort_body_names_the_tap_and_the_record_it_may_have_left() -> None:
     abort = tap_body.AbortBody(TAP_ID, b"w" * 32)
     assert abort.encode() == encode([TAP_ID, b"w" * 32])
     assert tap_body.decode_abort(abort.encode()) == abort
@@ -402,21 +402,21 @@ def test_an_abort_body_names_the_tap_and_the_record_it_may_have_left() -> None:
         [TAP_ID, b"w" * 32, 0],
     ],
 )
-def test_an_abort_of_another_shape_is_refused(values: list[Any]) -> None:
+def test_abort_of_another_shape_is_refused(values: list[Any]) -> None:
     with pytest.raises(tap_body.BadTapBody):
         tap_body.decode_abort(encode(values))
 
 
 @dataclass(frozen=True)
 class Named:
-    """A log as far as aborts look at it."""
+    """The attributes of a log that `abort_applies` needs."""
 
     log_id: bytes
     author: LogAuthor
     known_heads: tuple[KnownHead, ...] = ()
 
 
-def test_key_whose_id_was_matched_undoes_no_tap_of_the_device_it_imitates() -> None:
+def test_colliding_key_id_cannot_abort_another_devices_tap() -> None:
     imitator = LogAuthor(KEY, AUTHOR.operations, b"k" * 32)
     tap_log = Named(bytes(16), AUTHOR)
     known = (KnownHead(bytes(16), 9, bytes(32)),)

@@ -1,4 +1,4 @@
-"""The venue document: one answer whatever the order, and no manager can stop a reader with it."""
+"""The configuration view converges in any order, and tolerates invalid and revoked changes."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import hashlib
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import permutations
+from typing import Final
 
 import pytest
 from automerge.core import ROOT, Document, ScalarType
@@ -13,13 +15,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.currency import Currency
+from mesh.core.entry import Position
 from mesh.core.kinds import Role
 from mesh.core.offline_limits import ConfiguredLimits
+from mesh.core.revocation import RevocationStatement
 from mesh.entries.automerge_change import BadChange, ChangeTooBig, parse_change
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.views.config.automerge_document import BadEdit, ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.views.config.causal_closure import ExclusionReason
-from mesh.views.config.document import VenueConfig, VenueConfigView
+from mesh.views.config.document import RefusedChange, StrandedChange, VenueConfig, VenueConfigView
+from mesh.views.membership.trust import TrustView
 
 MANAGER = frozenset({Role.MANAGER})
 LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16
@@ -69,14 +74,13 @@ def _handmade(
     dependencies: Sequence[bytes] = (),
     rows: int = 1,
     action: int = 1,
-    key_specification: int = 0x15,
 ) -> bytes:
     """A change no honest library writes: `rows` times "put null under a", run-length coded."""
     run = _number(rows * 2 if rows >= 64 else rows)  # an even number of seven bits keeps the sign bit clear
     if rows == 1:
         run = b"\x7f"  # the canonical encoding of a single value is a literal, not a run
     columns = {
-        key_specification: run + b"\x01a",
+        0x15: run + b"\x01a",
         0x34: _number(rows * 2 if rows >= 64 else rows),
         0x42: run + _number(action),
         0x56: run + b"\x00",
@@ -183,7 +187,7 @@ def test_change_that_arrives_before_what_it_builds_on_is_stranded_until_then() -
 
 
 @pytest.mark.proves("M7")
-def test_change_by_a_device_that_is_not_a_manager_counts_for_nothing() -> None:
+def test_change_by_a_device_that_is_not_a_manager_is_invalid() -> None:
     cap = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=1_000_000))
     view = _view([(LOG_A, 1, FIRST)])
     view.fold(LOG_B, 1, b"id", frozenset({Role.READER, Role.TILL}), cap)
@@ -214,11 +218,6 @@ def test_compressed_change_is_refused_before_it_is_inflated() -> None:
     assert len(compressed) < ENTRY_BODY_BYTES_MAX
     with pytest.raises(BadChange, match="uncompressed"):
         parse_change(compressed)
-
-
-def test_compressed_column_is_refused_before_it_is_inflated() -> None:
-    with pytest.raises(BadChange, match="compressed"):
-        parse_change(_handmade(key_specification=0x1D))
 
 
 def test_twenty_bytes_that_claim_a_billion_operations_are_refused_before_they_are_expanded() -> None:
@@ -288,7 +287,7 @@ def test_unreadable_change_takes_only_those_that_build_on_it_along() -> None:
         ("zones", ScalarType.Str, "north"),
     ],
 )
-def test_field_that_cannot_be_meant_leaves_no_document_and_names_itself(
+def test_field_that_is_invalid_leaves_no_document_and_names_itself(
     key: str, kind: ScalarType, value: str | int | bytes | None
 ) -> None:
     document = Document.load(FIRST)
@@ -301,7 +300,7 @@ def test_field_that_cannot_be_meant_leaves_no_document_and_names_itself(
     assert key in (view.problem() or "")
 
 
-def test_manager_corrects_a_field_that_cannot_be_meant() -> None:
+def test_manager_corrects_a_field_that_is_invalid() -> None:
     document = Document.load(FIRST)
     document.set_actor(LOG_B)
     heads = document.get_heads()
@@ -322,7 +321,7 @@ def test_manager_corrects_a_field_that_cannot_be_meant() -> None:
         ConfigEdit(name=""),
     ],
 )
-def test_edit_that_cannot_be_meant_is_refused_where_it_is_made(edit: ConfigEdit) -> None:
+def test_edit_that_is_invalid_is_refused_where_it_is_made(edit: ConfigEdit) -> None:
     with pytest.raises(BadEdit):
         make_change([FIRST], LOG_B, edit)
 
@@ -335,7 +334,7 @@ def test_first_document_must_be_complete() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_garbage_counts_for_nothing(garbage: bytes) -> None:
+def test_garbage_is_invalid(garbage: bytes) -> None:
     view = _view([(LOG_A, 1, FIRST), (LOG_B, 1, garbage)])
     assert _document(view).name == "Riverside"
     assert len(view.refused()) == 1
@@ -361,7 +360,7 @@ def document_after(*edits: ConfigEdit) -> VenueConfig:
     return _document(_view([(LOG_A, seq, change) for seq, change in enumerate(changes)]))
 
 
-def test_document_without_limits_has_the_usual_ones_for_its_cap() -> None:
+def test_document_without_limits_has_the_default_ones_for_its_cap() -> None:
     assert document_after().limits == ConfiguredLimits().with_cap(5000)
 
 
@@ -373,11 +372,157 @@ def test_limits_are_set_one_by_one_for_an_event() -> None:
     assert limits.taps_max == ConfiguredLimits().with_cap(5000).taps_max
 
 
-def test_caps_are_the_usual_ones_until_a_manager_states_them() -> None:
+def test_caps_are_the_default_ones_until_a_manager_states_them() -> None:
     assert document_after().caps.copy_minor == 15000
     assert document_after(ConfigEdit(limits=ConfiguredLimits(copy_cap_minor=0))).caps.copy_minor == 0
 
 
-def test_limit_that_cannot_be_meant_is_refused_before_it_is_signed() -> None:
+def test_limit_that_is_invalid_is_refused_before_it_is_signed() -> None:
     with pytest.raises(BadEdit, match="'period' goes from 0 to 63, not 64"):
         document_after(ConfigEdit(limits=ConfiguredLimits(period=64)))
+
+
+# -- Refused, stranded and revoked entries -----------------------------------------------------------------------------
+
+MANAGER: Final = frozenset({Role.MANAGER})
+LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16
+FIELDS: Final = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+FIRST: Final = make_initial_change(LOG_A, FIELDS)
+CAP: Final = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
+NAME: Final = make_change([FIRST, CAP], LOG_B, ConfigEdit(name="Lakeside"))
+IDS: Final = [hashlib.sha256(bytes([number])).digest() for number in range(8)]
+
+
+def digest_of(*heads: bytes) -> bytes:
+    return hashlib.sha256(b"".join(sorted(parse_change(raw).hash for raw in heads))).digest()
+
+
+def test_the_document_has_every_field_and_names_its_heads() -> None:
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",)))
+    for order in permutations([(LOG_A, FIRST), (LOG_B, CAP), (LOG_C, west)]):
+        view = VenueConfigView()
+        for seq, (log_id, raw) in enumerate(order, 1):
+            view.fold(log_id, seq, IDS[seq], MANAGER, raw)
+        assert view.document() == VenueConfig(
+            name="Riverside",
+            currency=Currency("EUR", 2),
+            zones=("north", "south", "west"),
+            per_tap_cap_minor=700,
+            event=b"2031",
+            card_id_key=b"k" * 16,
+            digest=digest_of(CAP, west),
+        )
+        assert view.problem() is None
+        assert (view.changes()[0], set(view.changes())) == (FIRST, {FIRST, CAP, west})
+        assert (view.stranded(), view.refused()) == ((), ())
+
+
+def test_refused_entries_are_shown_in_full_by_entry_id() -> None:
+    view = VenueConfigView()
+    view.fold(LOG_A, 5, b"id 3", MANAGER, b"garbage")
+    view.fold(LOG_A, 6, b"id 1", MANAGER, CAP)
+    view.fold(LOG_B, 7, b"id 2", frozenset(Role) - MANAGER, CAP)
+    assert view.refused() == (
+        RefusedChange(b"id 1", LOG_A, 6, "its actor id is not the id of the log it is in"),
+        RefusedChange(b"id 2", LOG_B, 7, "its author is not a manager"),
+        RefusedChange(b"id 3", LOG_A, 5, "not an uncompressed Automerge change"),
+    )
+    assert view.stranded() == () and view.changes() == ()
+    assert view.problem() == "no venue document has arrived here yet"
+
+
+def test_stranded_entries_are_shown_in_full_by_entry_id_with_what_they_lack() -> None:
+    view = VenueConfigView()
+    west = make_change([FIRST], LOG_C, ConfigEdit(zones_added=("west",)))
+    both = make_change([FIRST, CAP, west], LOG_C, ConfigEdit(name="Both"))
+    hashes = {raw: parse_change(raw).hash for raw in (FIRST, CAP, west, both)}
+    view.fold(LOG_C, 9, b"id 2", MANAGER, both)
+    view.fold(LOG_C, 9, b"id 1", MANAGER, both)
+    view.fold(LOG_B, 4, b"id 3", MANAGER, CAP)
+    assert view.stranded() == (
+        StrandedChange(b"id 1", LOG_C, 9, ExclusionReason.MISSING, (hashes[west],)),
+        StrandedChange(b"id 2", LOG_C, 9, ExclusionReason.MISSING, (hashes[west],)),
+        StrandedChange(b"id 3", LOG_B, 4, ExclusionReason.MISSING, (hashes[FIRST],)),
+    )
+    bare = VenueConfigView()
+    bare.fold(LOG_C, 9, b"id 1", MANAGER, both)
+    [stranded] = bare.stranded()
+    assert stranded.missing == tuple(sorted((hashes[CAP], hashes[west])))
+    bare.fold(LOG_C, 8, b"id 0", MANAGER, west)
+    assert [(one.entry_id, one.missing) for one in bare.stranded()] == [
+        (b"id 0", (hashes[FIRST],)),
+        (b"id 1", (hashes[CAP],)),
+    ]
+
+
+def trusting(*bodies: bytes) -> tuple[VenueConfigView, TrustView]:
+    """The first document, and entries of log B from seq 1 on, whose author can be revoked."""
+    trust = TrustView()
+    for log_id, serial in ((LOG_A, 1), (LOG_B, 2)):
+        trust.open_log(log_id, serial)
+        trust.hold(log_id, 0, bytes(32), IDS)
+    view = VenueConfigView(trust)
+    view.fold(LOG_A, 1, IDS[1], MANAGER, FIRST)
+    for seq, body in enumerate(bodies, 1):
+        view.fold(LOG_B, seq, IDS[seq], MANAGER, body)
+    return view, trust
+
+
+def cut(seq: int | None, number: int) -> RevocationStatement:
+    places = {} if seq is None else {LOG_B: Position(seq, IDS[seq])}
+    return RevocationStatement(2, number, places, bytes([number]))
+
+
+@pytest.mark.proves("M7")
+def test_changes_outside_the_cutoff_count_no_more_and_again_with_a_raised_cutoff() -> None:
+    view, trust = trusting(CAP, NAME)
+    for number, seq, expected in (
+        (1, 2, ("Lakeside", 700)),
+        (2, 1, ("Riverside", 700)),
+        (3, None, ("Riverside", 5000)),
+    ):
+        trust.revoke(cut(seq, number))
+        document = view.document()
+        assert document is not None
+        assert (document.name, document.per_tap_cap_minor) == expected
+    hashes = [parse_change(raw).hash for raw in (CAP, NAME)]
+    assert len(set(hashes)) == 2
+    assert [(one.seq, one.why) for one in sorted(view.stranded(), key=lambda one: one.seq)] == [
+        (1, ExclusionReason.REVOKED),
+        (2, ExclusionReason.REVOKED),
+    ]
+    trust.revoke(cut(2, 4))
+    assert view.stranded() == ()
+
+
+@pytest.mark.proves("M7")
+def test_change_counts_while_one_of_the_entries_that_carry_it_does() -> None:
+    view, trust = trusting(CAP, CAP)
+    trust.revoke(cut(1, 1))
+    assert view.changes() == (FIRST, CAP)
+    trust.revoke(cut(0, 2))
+    assert view.changes() == (FIRST,)
+    assert [one.seq for one in sorted(view.stranded(), key=lambda one: one.seq)] == [1, 2]
+    assert {one.why for one in view.stranded()} == {ExclusionReason.REVOKED}
+
+
+def test_change_inside_the_cutoff_that_builds_on_one_outside_counts_no_more() -> None:
+    view, trust = trusting(NAME, CAP)
+    assert view.changes() == (FIRST, CAP, NAME)
+    trust.revoke(cut(1, 1))
+    assert view.changes() == (FIRST,)
+    assert {(one.seq, one.why) for one in view.stranded()} == {
+        (1, ExclusionReason.FOLLOWS),
+        (2, ExclusionReason.REVOKED),
+    }
+
+
+def test_change_that_comes_again_inside_the_cutoff_counts_though_it_was_looked_for_before() -> None:
+    view, trust = trusting()
+    view.fold(LOG_B, 3, IDS[3], MANAGER, CAP)
+    trust.revoke(cut(2, 1))
+    before = view.document()
+    view.fold(LOG_B, 2, IDS[2], MANAGER, CAP)
+    after = view.document()
+    assert before is not None and after is not None
+    assert (before.per_tap_cap_minor, after.per_tap_cap_minor) == (5000, 700)

@@ -1,4 +1,4 @@
-"""Which entries count as far as their author goes: every seq, every order of arrival, and when the answer changed."""
+"""Trust in entries after forks and revocations, in every order of arrival."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def counted(trust: TrustView, ids: list[bytes], log_id: bytes = LOG) -> list[int
 # -- Never revoked -------------------------------------------------------------------------------------------------
 
 
-def test_log_of_a_trusted_device_counts_as_far_as_it_is_held() -> None:
+def test_log_of_a_trusted_device_counts_as_far_as_it_is_stored() -> None:
     trust = opened(piece(MAIN, 0, 9))
     assert counted(trust, MAIN) == list(range(10))
     assert trust.log_trust(LOG) == LogTrust(None, False, (), 9)
@@ -62,12 +62,12 @@ def test_log_of_a_trusted_device_counts_as_far_as_it_is_held() -> None:
     assert trust.version == 0
 
 
-def test_opened_log_of_which_nothing_is_held_counts_nothing_yet() -> None:
+def test_opened_log_of_which_nothing_is_stored_counts_nothing_yet() -> None:
     assert opened().log_trust(LOG) == LogTrust(None, False, (), None)
 
 
 @pytest.mark.parametrize(("from_seq", "counted_to"), [(0, None), (1, 0), (4, 3), (9, 8), (10, 9), (11, 9)])
-def test_contested_log_counts_up_to_the_entry_before(from_seq: int, counted_to: int | None) -> None:
+def test_untrusted_log_counts_up_to_the_entry_before(from_seq: int, counted_to: int | None) -> None:
     trust = opened(piece(MAIN, 0, 9))
     trust.contest(LOG, from_seq)
     assert counted(trust, MAIN) == list(range(min(10, from_seq)))
@@ -75,14 +75,14 @@ def test_contested_log_counts_up_to_the_entry_before(from_seq: int, counted_to: 
     assert trust.contested_from(LOG) == from_seq
 
 
-def test_contested_log_of_which_only_the_genesis_is_held_counts_it() -> None:
+def test_untrusted_log_of_which_only_the_genesis_is_stored_counts_it() -> None:
     trust = opened(piece(MAIN, 0, 0))
     assert trust.log_trust(LOG).counted_to == 0
     trust.contest(LOG, 1)
     assert trust.log_trust(LOG) == LogTrust(1, False, (), 0)
 
 
-def test_smallest_seq_of_several_findings_holds_and_only_a_smaller_one_is_news() -> None:
+def test_lowest_untrusted_seq_wins() -> None:
     trust = opened()
     versions = []
     for seq, expected in ((5, 5), (7, 5), (5, 5), (4, 4)):
@@ -122,7 +122,7 @@ def test_one_log_says_nothing_about_another() -> None:
 
 @pytest.mark.proves("M7")
 @pytest.mark.parametrize("cut", [0, 1, 8, 9])
-def test_cut_counts_with_all_its_ancestors_and_nothing_after_it(cut: int) -> None:
+def test_cutoff_counts_with_all_its_ancestors_and_nothing_after_it(cut: int) -> None:
     trust = opened(piece(MAIN, 0, 9))
     trust.revoke(statement((LOG, cut, MAIN[cut])))
     for _ in range(2):
@@ -131,7 +131,7 @@ def test_cut_counts_with_all_its_ancestors_and_nothing_after_it(cut: int) -> Non
 
 
 @pytest.mark.proves("M7")
-def test_cut_decides_about_forks_and_bad_signatures_too() -> None:
+def test_cutoff_decides_about_forks_and_bad_signatures_too() -> None:
     trust = opened(piece(MAIN, 0, 9), piece(FORGED, 4, 8))
     trust.contest(LOG, 2)
     trust.revoke(statement((LOG, 6, MAIN[6])))
@@ -139,7 +139,7 @@ def test_cut_decides_about_forks_and_bad_signatures_too() -> None:
     assert trust.log_trust(LOG) == LogTrust(2, True, (Position(6, MAIN[6]),), 6)
 
 
-def test_log_outside_the_cut_counts_nothing_not_even_its_genesis() -> None:
+def test_log_outside_the_cutoff_counts_nothing_not_even_its_genesis() -> None:
     trust = opened(piece(MAIN, 0, 9))
     trust.revoke(statement())
     assert counted(trust, MAIN) == []
@@ -189,7 +189,9 @@ def last_of(entries: set[tuple[int, bytes]]) -> int | None:
 
 @pytest.mark.proves("M7", "M3")
 @pytest.mark.parametrize(("ids", "cut"), [(MAIN, 8), (MAIN, 3), (FORGED, 7)], ids=["main", "before the fork", "forged"])
-def test_pieces_in_any_order_count_as_soon_as_they_are_known_to_lead_to_the_cut(ids: list[bytes], cut: int) -> None:
+def test_segments_in_any_order_count_as_soon_as_they_are_known_to_lead_to_the_cutoff(
+    ids: list[bytes], cut: int
+) -> None:
     for order in permutations(ARRIVALS):
         trust = opened()
         trust.revoke(statement((LOG, cut, ids[cut])))
@@ -205,7 +207,7 @@ def test_pieces_in_any_order_count_as_soon_as_they_are_known_to_lead_to_the_cut(
         assert trust.version == 1 + len(order), "what is held already is no news"
 
 
-def test_what_is_held_already_takes_no_more_memory() -> None:
+def test_what_is_stored_already_takes_no_more_memory() -> None:
     for order in permutations(ARRIVALS):
         trust = opened(*order)
         held = trust._logs[LOG].segments
@@ -218,7 +220,7 @@ def test_what_is_held_already_takes_no_more_memory() -> None:
         assert known == {(seq, ids[seq][:16]) for ids in (MAIN, FORGED) for seq in range(len(ids))}
 
 
-def test_pieces_that_follow_each_other_become_one() -> None:
+def test_segments_that_follow_each_other_become_one() -> None:
     for order in permutations([piece(MAIN, 0, 2), piece(MAIN, 3, 3), piece(MAIN, 4, 6), piece(MAIN, 7, 9)]):
         [one] = opened(*order)._logs[LOG].segments
         assert (one.first_seq, one.prev, bytes(one.ids)) == (0, bytes(16), b"".join(i[:16] for i in MAIN))
@@ -229,7 +231,7 @@ def test_pieces_that_follow_each_other_become_one() -> None:
     ("second", "joined"),
     [(piece(MAIN, 2, 5), 1), (piece(MAIN, 0, 5), 1), (piece(MAIN, 3, 4), 1), (piece(FORGED, 2, 6), 2)],
 )
-def test_piece_of_which_some_is_held_adds_only_the_rest(second: Piece, joined: int) -> None:
+def test_segment_of_which_some_is_stored_adds_only_the_rest(second: Piece, joined: int) -> None:
     trust = opened(piece(MAIN, 0, 4), second)
     held = trust._logs[LOG].segments
     total = {(seq, i) for first, _, ids in (piece(MAIN, 0, 4), second) for seq, i in enumerate(ids, first)}
@@ -241,7 +243,7 @@ def test_same_ids_at_another_seq_and_other_ids_at_one_seq_are_not_joined() -> No
     assert sorted((one.first_seq, one.end_seq) for one in trust._logs[LOG].segments) == [(0, 3), (3, 4), (4, 6)]
 
 
-def test_run_is_held_with_its_place_and_its_ids() -> None:
+def test_batch_is_stored_with_its_place_and_its_ids() -> None:
     fields = [(1, LOG, seq, MAIN[seq - 1], 0, 999, b"") for seq in (4, 5)]
     trust = opened()
     trust.fold(EntryBatch(LOG, [b"", b""], fields, MAIN[4:6]))
@@ -249,10 +251,10 @@ def test_run_is_held_with_its_place_and_its_ids() -> None:
     assert (one.first_seq, one.prev, bytes(one.ids)) == (4, MAIN[3][:16], MAIN[4][:16] + MAIN[5][:16])
 
 
-# -- When the answer changed ---------------------------------------------------------------------------------------
+# -- Version counter ---------------------------------------------------------------------------------------------------
 
 
-def test_version_rises_when_something_that_counted_may_not_any_more_and_only_then() -> None:
+def test_version_increases_only_when_trust_may_change() -> None:
     trust = opened(piece(MAIN, 0, 3))
     assert trust.version == 0, "a trusted device's new entries change nothing about the old ones"
     trust.revoke(statement((LOG, 6, MAIN[6])))
@@ -269,7 +271,7 @@ def test_version_rises_when_something_that_counted_may_not_any_more_and_only_the
     assert trust.version == 3, "an older statement holds no more"
 
 
-def test_raised_and_lowered_cuts_are_looked_at_anew() -> None:
+def test_raised_and_lowered_cutoffs_are_looked_at_anew() -> None:
     trust = opened(piece(MAIN, 0, 9))
     for number, cut in enumerate((2, 7, 4), 1):
         trust.revoke(statement((LOG, cut, MAIN[cut]), number=number))
@@ -292,7 +294,7 @@ def test_raised_and_lowered_cuts_are_looked_at_anew() -> None:
         ((LOG, 8, MAIN[8]), (LOG, 8, NOTHING), None),
     ],
 )
-def test_where_two_statements_hold_what_both_let_count_counts(
+def test_contradictory_cutoffs_trust_their_intersection(
     one: tuple[bytes, int, bytes], other: tuple[bytes, int, bytes], expected: int | None
 ) -> None:
     for said in permutations((one, other)):
@@ -307,7 +309,7 @@ def test_where_two_statements_hold_what_both_let_count_counts(
             assert len(trust.log_trust(LOG).cuts) == 2
 
 
-def test_two_cuts_that_have_no_entry_in_common_count_nothing() -> None:
+def test_two_cutoffs_that_have_no_entry_in_common_count_nothing() -> None:
     strange = chain("strange", 0, 5)
     trust = opened(piece(MAIN, 0, 9), piece(strange, 0, 5))
     for cut in ((LOG, 8, MAIN[8]), (LOG, 5, strange[5])):

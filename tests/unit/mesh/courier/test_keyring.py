@@ -196,7 +196,7 @@ async def test_phone_can_neither_read_nor_change_nor_rename_parcels(office):
 @pytest.mark.full
 @pytest.mark.proves("B3")
 @pytest.mark.parametrize("withheld", [0, BATCH_ENTRIES_MAX])
-async def test_withheld_piece_shows_as_a_gap_until_it_is_delivered(office, withheld):
+async def test_withheld_chunk_shows_as_a_gap_until_it_is_delivered(office, withheld):
     phone = Phone()
     async with office.running("near") as near:
         for _ in range(2 * BATCH_ENTRIES_MAX):
