@@ -254,10 +254,6 @@ def test_peer_that_is_full_is_skipped_for_the_next_who_has_it(
     assert asked(wants) == [Fetch(FIRST, LOG, FIVE), Fetch(SECOND, OTHER_LOG, FIVE)]
 
 
-LOG, OTHER_LOG = b"L" * 16, b"M" * 16
-FIRST, SECOND = 1, 2
-
-
 def test_first_announcer_is_asked_and_the_second_is_not(wants: FetchScheduler) -> None:
     wants.offer(FIRST, LOG, FIVE)
     wants.offer(SECOND, LOG, FIVE)
@@ -355,9 +351,6 @@ def test_no_more_wants_are_open_on_a_link_than_its_bound_and_the_rest_follow_in_
     assert list(wants.take_due(0.0)) == []
     wants.on_missing(FIRST, logs[-4], FIVE)
     assert [ask.log_id for ask in wants.take_due(0.0)] == logs[WANTS_IN_FLIGHT_PER_LINK:]
-
-
-LOG = b"l" * 16
 
 
 def _position(number: int) -> Position:
