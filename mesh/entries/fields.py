@@ -1,9 +1,15 @@
-"""Validators for the decoded fields of entry bodies."""
+"""Helpers for decoded entries: the positions of their header fields, and validators for the fields of their bodies."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Final, TypeGuard
+
+# Indices into `mesh.core.chain.Fields`, which is a plain sequence for speed.
+SEQ: Final = 2
+TIME_MS: Final = 4
+KIND: Final = 5
+BODY: Final = 6
 
 UINT32_MAX: Final = 2**32 - 1
 DIGEST_BYTES: Final = 32

@@ -12,6 +12,7 @@ from typing import TypeAlias
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind
+from mesh.entries.fields import BODY, KIND
 from mesh.entries.latency import LatencyStats
 from mesh.entries.latency_body import LatencyBody, decode_latency
 from mesh.errors import PeerError
@@ -43,10 +44,10 @@ class LatencyView:
         if not genesis.certificate.roles & SELLING:
             return
         for seq, (fields, identifier) in enumerate(zip(run.fields, run.ids, strict=True), run.first_seq):
-            if fields[5] != Kind.LATENCY or identifier in self._entries:
+            if fields[KIND] != Kind.LATENCY or identifier in self._entries:
                 continue
             try:
-                body = decode_latency(fields[6])
+                body = decode_latency(fields[BODY])
             except PeerError:
                 continue
             self._entries[identifier] = _LatencyEntry(run.log_id, seq, genesis.certificate, body)

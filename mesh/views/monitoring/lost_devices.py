@@ -23,6 +23,7 @@ from mesh.core.acknowledgement import Acknowledgement, decode_acknowledgement, v
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.tap_body import decode_abort, decode_taps
 from mesh.entries.tap_validation import LogAuthor, TapRejection, author_of, validate_taps
 from mesh.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
@@ -149,25 +150,25 @@ class RecoveryView:
         """Add a batch of an opened log."""
         log = self._logs[run.log_id]
         log.spans.append((run.first_seq, run.last_seq))
-        times = [fields[4] for fields in run.fields]
+        times = [fields[TIME_MS] for fields in run.fields]
         known = [time for time in (log.first_time_ms, log.last_time_ms) if time is not None]
         log.first_time_ms, log.last_time_ms = min(times + known), max(times + known)
         match log.genesis.lane:
             case Lane.MONEY:
                 self._fold_taps(run, log.author)
                 for fields in run.fields:
-                    if fields[5] == Kind.ABORT:
-                        self._fold_abort(fields[6], log.author)
+                    if fields[KIND] == Kind.ABORT:
+                        self._fold_abort(fields[BODY], log.author)
             case Lane.CONTROL:
                 for fields in run.fields:
-                    if fields[5] == Kind.RECEIPT:
+                    if fields[KIND] == Kind.RECEIPT:
                         self._fold_acknowledgement(fields)
             case Lane.TELEMETRY:
                 pass
 
     def _fold_taps(self, batch: EntryBatch, author: LogAuthor) -> None:
-        taps = [fields for fields in batch.fields if fields[5] == Kind.TAP]
-        decoded = decode_taps([fields[6] for fields in taps])
+        taps = [fields for fields in batch.fields if fields[KIND] == Kind.TAP]
+        decoded = decode_taps([fields[BODY] for fields in taps])
         for fields, values, result in zip(taps, decoded, validate_taps(decoded, author), strict=True):
             if isinstance(result, TapRejection):
                 continue
@@ -177,7 +178,7 @@ class RecoveryView:
             self._witnesses.pop(written, None)
             consumed = result[1] if isinstance(result, tuple) else result.consumed
             if witness and consumed not in self._written:
-                location, locations = EntryLocation(batch.log_id, fields[2]), self._witnesses.setdefault(consumed, {})
+                location, locations = EntryLocation(batch.log_id, fields[SEQ]), self._witnesses.setdefault(consumed, {})
                 locations[witness] = min(location, locations.get(witness, location))
 
     def _fold_abort(self, body: bytes, author: LogAuthor) -> None:
@@ -188,10 +189,10 @@ class RecoveryView:
 
     def _fold_acknowledgement(self, fields: Fields) -> None:
         try:
-            acknowledgement = decode_acknowledgement(fields[6])
+            acknowledgement = decode_acknowledgement(fields[BODY])
         except PeerError:
             return
-        self._acknowledgements[acknowledgement.log_id].append((acknowledgement, fields[6]))
+        self._acknowledgements[acknowledgement.log_id].append((acknowledgement, fields[BODY]))
 
     # -- Queries ---------------------------------------------------------------------------------------------------
 

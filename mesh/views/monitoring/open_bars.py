@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING
+from mesh.entries.fields import TIME_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ class OpenBarsView:
     def fold(self, run: EntryBatch, genesis: Genesis) -> None:
         """Add a batch of any lane. Devices that do not sell are ignored."""
         if genesis.certificate.roles & SELLING:
-            self.hear(run.log_id, genesis, run.fields[0][4], run.fields[-1][4])
+            self.hear(run.log_id, genesis, run.fields[0][TIME_MS], run.fields[-1][TIME_MS])
 
     def hear(self, log_id: bytes, genesis: Genesis, first_ms: int, last_ms: int) -> None:
         """Extend the time span of a selling device's log."""

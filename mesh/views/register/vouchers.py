@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
+from mesh.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.entries.payment_methods import PaymentMethod
 from mesh.entries.sale import decode_sale
 from mesh.errors import PeerError
@@ -48,8 +49,8 @@ class VouchersView:
     def fold(self, run: EntryBatch) -> None:
         """Add a batch of a selling device's money log."""
         for fields, identifier in zip(run.fields, run.ids, strict=True):
-            if fields[5] == Kind.SALE and VOUCHER_TENDER_PREFIX in fields[6]:
-                self.add(run.log_id, fields[2], identifier, fields[4], fields[6])
+            if fields[KIND] == Kind.SALE and VOUCHER_TENDER_PREFIX in fields[BODY]:
+                self.add(run.log_id, fields[SEQ], identifier, fields[TIME_MS], fields[BODY])
 
     def add(self, log_id: bytes, seq: int, entry_id: bytes, time_ms: int, body: bytes) -> None:
         """Add a SALE entry. A malformed one is ignored."""

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, TypeAlias
 from mesh.core.chain import EntryBatch, Fields, Genesis, KnownHead
 from mesh.core.kinds import Kind, Operation
 from mesh.core.revocation import RevocationStatement
+from mesh.entries.fields import BODY, KIND, SEQ
 from mesh.entries.reimbursement import decode_reimbursement
 from mesh.entries.rules import RULES_CORROBORATION, RULES_INITIAL
 from mesh.entries.tap_body import TapValues, decode_abort, decode_tap, decode_taps
@@ -186,16 +187,16 @@ class WristbandsView:
         to_check: list[bytes] = []
         version = self.trust.version
         self.trust.fold(run)
-        if all(fields[5] == _TAP for fields in run.fields):
+        if all(fields[KIND] == _TAP for fields in run.fields):
             self._fold_taps(number, run.fields, run.ids, to_check)
         else:
-            taps = [index for index, fields in enumerate(run.fields) if fields[5] == _TAP]
+            taps = [index for index, fields in enumerate(run.fields) if fields[KIND] == _TAP]
             self._fold_taps(number, [run.fields[index] for index in taps], [run.ids[index] for index in taps], to_check)
-            aborts = [index for index, fields in enumerate(run.fields) if fields[5] == Kind.ABORT]
+            aborts = [index for index, fields in enumerate(run.fields) if fields[KIND] == Kind.ABORT]
             for index in aborts:
-                ref = _AbortRef(number, run.fields[index][2], run.ids[index][:HASH_PREFIX_BYTES])
-                self._fold_abort(ref, run.fields[index][6])
-            for index in (index for index, fields in enumerate(run.fields) if fields[5] == Kind.BORNE):
+                ref = _AbortRef(number, run.fields[index][SEQ], run.ids[index][:HASH_PREFIX_BYTES])
+                self._fold_abort(ref, run.fields[index][BODY])
+            for index in (index for index, fields in enumerate(run.fields) if fields[KIND] == Kind.BORNE):
                 self._fold_reimbursement(number, run.fields[index], run.ids[index])
             if aborts:
                 # An aborted tap may have shadowed a duplicate with the same tap id, which now becomes valid.
@@ -207,7 +208,7 @@ class WristbandsView:
         return self._newly_conflicted(to_check)
 
     def _fold_taps(self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], to_check: list[bytes]) -> None:
-        decoded = decode_taps([fields[6] for fields in taps])
+        decoded = decode_taps([fields[BODY] for fields in taps])
         results = validate_taps(decoded, self._logs[number].author)
         if self.judged is not None:
             self.judged(self._logs[number].log_id, ids, decoded, results)
@@ -216,18 +217,18 @@ class WristbandsView:
         for fields, identifier, values, result in zip(taps, ids, decoded, results, strict=True):
             if not isinstance(result, tuple):
                 if isinstance(result, TapRejection):
-                    self._reject(number, fields[2], result)
+                    self._reject(number, fields[SEQ], result)
                 else:
                     self._fold_void_or_reissue(result, number, fields, identifier, to_check)
                 continue
             assert values is not None, "an undecodable body is rejected as malformed"
             card, consumed = result
             tap_id, operation, amount, _, written, _ = values
-            packed = pack(consumed, tap_id, identifier, number, fields[2], amount, operation, written)
+            packed = pack(consumed, tap_id, identifier, number, fields[SEQ], amount, operation, written)
             stored = by_wristband.get(card)
             if stored is None:
                 by_wristband[card if intern is None else intern(card)] = packed if intern is None else intern(packed)
-            elif consumed in stored or tap_id in stored:
+            elif consumed in stored or tap_id in stored:  # A fast pre-check, with false positives.
                 self._add_checked(card, stored, packed, to_check)
             else:
                 by_wristband[card] = stored + packed if intern is None else intern(stored + packed)
@@ -240,10 +241,10 @@ class WristbandsView:
         self, result: VoidOrReissue, number: int, fields: Fields, identifier: bytes, to_check: list[bytes]
     ) -> None:
         """Add a void or a reissue. These are rare, so they are kept out of the optimised loop above."""
-        tap = decode_tap(fields[6])
+        tap = decode_tap(fields[BODY])
 
         def add(card: bytes, consumed: bytes, operation: int) -> None:
-            details = (number, fields[2], tap.amount_minor, operation, tap.written)
+            details = (number, fields[SEQ], tap.amount_minor, operation, tap.written)
             packed = PACKED.pack(consumed, tap.tap_id, identifier, *details)
             self._add_checked(card, self._packed.get(card, b""), packed, to_check)
 
@@ -280,17 +281,16 @@ class WristbandsView:
 
     def _fold_reimbursement(self, number: int, fields: Fields, identifier: bytes) -> None:
         try:
-            claim = decode_reimbursement(fields[6])
+            body = decode_reimbursement(fields[BODY])
         except PeerError:
-            self._reject(number, fields[2], TapRejection.MALFORMED)
+            self._reject(number, fields[SEQ], TapRejection.MALFORMED)
             return
-        if Operation.REISSUE not in self._logs[number].author.operations:
-            self._reject(number, fields[2], TapRejection.ROLE)
+        if Operation.REISSUE not in self._logs[number].author.operations:  # Only tills may reimburse.
+            self._reject(number, fields[SEQ], TapRejection.ROLE)
             return
-        position = (identifier[:HASH_PREFIX_BYTES], number, fields[2])
-        self._claims.setdefault(claim.card, {})[
-            ReimbursementClaim(claim.consumed, claim.tap_id, claim.amount_minor, *position)
-        ] = None
+        entry_id = identifier[:HASH_PREFIX_BYTES]
+        claim = ReimbursementClaim(body.consumed, body.tap_id, body.amount_minor, entry_id, number, fields[SEQ])
+        self._claims.setdefault(body.card, {})[claim] = None
         self._adjustments_folded += 1
 
     def _reject(self, number: int, seq: int, reason: TapRejection) -> None:

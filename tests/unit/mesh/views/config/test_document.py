@@ -384,10 +384,6 @@ def test_limit_that_is_invalid_is_refused_before_it_is_signed() -> None:
 
 # -- Refused, stranded and revoked entries -----------------------------------------------------------------------------
 
-MANAGER: Final = frozenset({Role.MANAGER})
-LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16
-FIELDS: Final = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
-FIRST: Final = make_initial_change(LOG_A, FIELDS)
 CAP: Final = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
 NAME: Final = make_change([FIRST, CAP], LOG_B, ConfigEdit(name="Lakeside"))
 IDS: Final = [hashlib.sha256(bytes([number])).digest() for number in range(8)]
