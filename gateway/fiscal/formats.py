@@ -29,7 +29,7 @@ _REPLACED: Final = str.maketrans({"&": "+", "<": "‹", ">": "›"})
 def format_euros(minor: int) -> str:
     """Format cents as euros.
 
-    >>> amount(-5)
+    >>> format_euros(-5)
     '-0.05'
     """
     return f"{'-' if minor < 0 else ''}{abs(minor) // 100}.{abs(minor) % 100:02}"
@@ -38,7 +38,7 @@ def format_euros(minor: int) -> str:
 def format_percentage(rate: int) -> str:
     """Format hundredths of a percent as the shortest decimal.
 
-    >>> percentage(550), percentage(2000)
+    >>> format_percentage(550), format_percentage(2000)
     ('5.5', '20')
     """
     return f"{rate // 100}.{rate % 100:02}".rstrip("0").rstrip(".")
@@ -48,7 +48,7 @@ def format_timestamp(time_ms: int, zone: tzinfo) -> str:
     """Format a Unix time as 25 characters of ISO 8601, in local time with its UTC offset.
 
     >>> from datetime import UTC
-    >>> stamp(1_783_192_205_999, UTC)
+    >>> format_timestamp(1_783_192_205_999, UTC)
     '2026-07-04T19:10:05+00:00'
     """
     seconds = min(max(time_ms, 0), _TIME_MS_LAST) // 1000
@@ -81,7 +81,7 @@ class Base64Alphabet(Enum):
 def canonical_json(value: Json) -> bytes:
     """Serialise `value` with the JSON Canonicalization Scheme (RFC 8785).
 
-    >>> canonical({"b": "é", "a": [True]})
+    >>> canonical_json({"b": "é", "a": [True]})
     b'{"a":[true],"b":"\\xc3\\xa9"}'
     """
     return rfc8785.dumps(value)
@@ -98,7 +98,7 @@ def sanitise_text(text: str, chars_max: int) -> str:
 
     `&`, `<`, `>`, control characters and line separators could otherwise hash differently here and at the server.
 
-    >>> clean("Fish & chips\\u2028 <small>", 16)
+    >>> sanitise_text("Fish & chips\\u2028 <small>", 16)
     'Fish + chips ‹sm'
     """
     # Drop format characters such as joiners. Other unprintable characters become spaces.

@@ -193,7 +193,7 @@ def _faster_rounds(plan: VenuePlan) -> Iterator[PlanVariant]:
 def describe_round(courier: CourierRoute) -> str:
     """Format a courier's route in command-line syntax.
 
-    >>> describe_round(Courier(("main", "gate"), 1200.0, 60.0))
+    >>> describe_round(CourierRoute(("main", "gate"), 1200.0, 60.0))
     'main,gate:20m'
     """
     return f"{','.join(courier.stops) or ANYWHERE}:{format_length(courier.round_s)}"
