@@ -20,12 +20,12 @@ from tests.still_page import still_page
 WHERE: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
 BYTES_MAX: Final = 150_000
 SELLS: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
-TAKES: Final = (Choice.CASH, Choice.CARD)
+TAKES: Final = ("cash", "card")
 SERVE: Final = "Serve 2 Beer 0.4, 1 Water 0.5, 1 Fries."
 PAID: Final = Panel(Light.GREEN, "PAID", "EUR 24.50", "EUR 14.50 on your wristband.", SERVE, SELLS)
 TO_PAY: Final = Panel(
     *(Light.PLAIN, "TO PAY", "EUR 24.50", "Hold your wristband to the reader.", SERVE.removeprefix("Serve ")),
-    (*TAKES, Choice.PART, Choice.CANCEL),
+    (*TAKES, "part", Choice.CANCEL),
 )
 ASKS: Final = Panel(
     *(Light.PLAIN, "BALANCE", "EUR 14.50", "This is on your wristband.", "Wristband 3f9a-77c2", SELLS),

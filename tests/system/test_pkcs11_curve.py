@@ -20,7 +20,7 @@ from mesh.shell import pkcs11
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 
 pkcs11.ED25519_PARAMETERS = ({UNKNOWN_CURVE!r}, pkcs11.ED25519_PARAMETERS[1])
-key = pkcs11.make_key(pkcs11.address_new_key(parse_token_uri(sys.argv[1]), "log key"))
+key = pkcs11.make_key(pkcs11.make_key_uri(parse_token_uri(sys.argv[1]), "log key"))
 print(pkcs11.open_key(key.uri).public_key == key.public_key)
 """
 

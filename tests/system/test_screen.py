@@ -20,7 +20,7 @@ from mesh.core.kinds import Kind
 from mesh.entries.sale import decode_sale
 from mesh.entries.tap_body import decode_tap
 from mesh.shell.storage.read_only import inspect_directory
-from reader.display.translation import catalogue
+from reader.display.translation import toml_template
 from tests.browser import Socket
 from tests.chromium import Chromium
 from tests.fingers import Fingers
@@ -331,7 +331,7 @@ def test_reader_without_any_peer_shows_what_one_with_peers_shows(device: Path, a
 
 def test_page_speaks_the_venues_language_and_standard_output_english(device: Path, air: Air, tmp_path: Path) -> None:
     printed = run(READER, "texts")
-    assert printed.stdout == catalogue()
+    assert printed.stdout == toml_template()
     file, wrong = tmp_path / "german.toml", tmp_path / "wrong.toml"
     file.write_text(printed.stdout.replace('"READY" = ""', '"READY" = "BEREIT"'), encoding="utf-8")
     wrong.write_text('"Serve {0}." = "Ausgeben."\n', encoding="utf-8")

@@ -31,17 +31,7 @@ from mesh.ports import Links, Store, Uplink, UpstreamHealth
 from mesh.replication import events
 from mesh.replication.frontier import Segment, entry_count
 from mesh.replication.node import Node
-from mesh.shell.devices.notices import (
-    DeviceNotice,
-    DoubleSpendDetected,
-    DownloadPlanned,
-    ForkDetected,
-    OperatorNote,
-    PeerConnected,
-    PeerDisconnected,
-    PeerInSync,
-    RevocationReceived,
-)
+from mesh.shell.devices import notices
 from mesh.shell.devices.prover import Prover
 from mesh.shell.devices.quota_alerts import quota_alerts
 from mesh.shell.devices.sealed_keys import load_wristband_mac_key
@@ -139,7 +129,7 @@ class Device:
         )
         self._fork_writes: list[Callable[[Store], None]] = []
         self._fork_writes_lock = trio.Lock()
-        self._subscribers: list[trio.MemorySendChannel[DeviceNotice]] = []
+        self._subscribers: list[trio.MemorySendChannel[notices.DeviceNotice]] = []
         self._nursery: trio.Nursery | None = None
         self._timer_changed = trio.Event()
         self._next_tick_at = -math.inf
@@ -233,13 +223,13 @@ class Device:
         """Return the encoded entries at `seq`; there are several if the log forked."""
         return await self.read_store(log_id, lambda store: store.read_at(log_id, seq))
 
-    def subscribe(self) -> trio.MemoryReceiveChannel[DeviceNotice]:
+    def subscribe(self) -> trio.MemoryReceiveChannel[notices.DeviceNotice]:
         """Return a channel of notices, starting with all known revocations. Unbounded, because notices are rare."""
-        send, receive = trio.open_memory_channel[DeviceNotice](math.inf)
+        send, receive = trio.open_memory_channel[notices.DeviceNotice](math.inf)
         self._subscribers.append(send)
         for serial in self.trust.revocations.serials():
             for statement in self.trust.revocations.holding(serial):
-                send.send_nowait(RevocationReceived(statement))
+                send.send_nowait(notices.RevocationReceived(statement))
         return receive
 
     def post(self, event: events.Event) -> None:
@@ -254,7 +244,7 @@ class Device:
         self.post(events.LinkDown(link))
         if link not in self._connected_peers:
             return False
-        self.notify(PeerDisconnected(self._connected_peers.pop(link)[0], reason))
+        self.notify(notices.PeerDisconnected(self._connected_peers.pop(link)[0], reason))
         return True
 
     @property
@@ -284,22 +274,22 @@ class Device:
             case events.Revoked(statement):
                 self._on_revoked(statement)
             case events.PeerPlan(_, log_id, entries, size):
-                self.notify(DownloadPlanned(log_id, entries, size))
+                self.notify(notices.DownloadPlanned(log_id, entries, size))
             case events.PeerReady() | events.InSync():
                 self._on_link_progress(effect)
             case events.Note(text):
-                self.notify(OperatorNote(text))
+                self.notify(notices.OperatorNote(text))
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync) -> None:
         match effect:
             case events.PeerReady(link, peer):
                 self._connected_peers[link] = (peer, trio.current_time())
-                self.notify(PeerConnected(peer))
+                self.notify(notices.PeerConnected(peer))
                 if self.links is not None:
                     self.links.on_ready(link)
             case events.InSync(link):
                 peer, since = self._connected_peers[link]
-                self.notify(PeerInSync(peer, trio.current_time() - since))
+                self.notify(notices.PeerInSync(peer, trio.current_time() - since))
                 if self.links is not None:
                     self.links.on_in_sync(link)
 
@@ -307,7 +297,7 @@ class Device:
         assert self._nursery is not None, "effects are applied only while the device is open"
         self._nursery.start_soon(work, *arguments)
 
-    def notify(self, notice: DeviceNotice) -> None:
+    def notify(self, notice: notices.DeviceNotice) -> None:
         """Send a notice to every subscriber."""
         for subscriber in self._subscribers:
             with suppress(trio.BrokenResourceError):
@@ -351,7 +341,7 @@ class Device:
             with self.views.changing:
                 wristbands = self.views.contest(log_id, log.genesis, from_seq)
             self.prover.enqueue(wristbands)
-        self.notify(ForkDetected(log_id, from_seq))
+        self.notify(notices.ForkDetected(log_id, from_seq))
 
     def _on_revoked(self, statement: RevocationStatement) -> None:
         with self.views.changing:
@@ -359,7 +349,7 @@ class Device:
         self.prover.enqueue(wristbands)
         digest = hashlib.sha256(statement.body).digest()
         self._spawn(self.write_own, partial(BatchStore.put_statement, digest=digest, body=statement.body))
-        self.notify(RevocationReceived(statement))
+        self.notify(notices.RevocationReceived(statement))
 
     async def _read_back(self, effect: events.ReadBack) -> None:
         chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
@@ -380,7 +370,7 @@ class Device:
 
     def conflict_proven(self, conflict: Conflict, case: DoubleSpendProof) -> None:
         """Notify subscribers of a double spend whose proof, `case`, is stored in own.db."""
-        self.notify(DoubleSpendDetected(conflict, case.data))
+        self.notify(notices.DoubleSpendDetected(conflict, case.data))
 
     async def _flush_fork_writes(self) -> None:
         """Store entries of this device's logs that were signed elsewhere, with a copy of its key."""

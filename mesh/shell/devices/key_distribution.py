@@ -11,15 +11,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from mesh.core.bundle_key import (
-    KEY_BYTES,
-    SEED_BYTES,
-    KeyName,
-    encode_sealed_keys,
-    key_id,
-    open_boxes,
-    seal_for,
-)
+from mesh.core.bundle_key import KEY_BYTES, SEED_BYTES, KeyName, encode_sealed_keys, key_id, open_boxes, seal_for
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError, PeerError

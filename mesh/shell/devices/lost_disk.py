@@ -10,12 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.currency import Currency
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.errors import LocalError
-from mesh.shell.identity.keys import CERTIFICATE_FILE, read_certificate
 from mesh.shell.storage.read_only import inspect_directory
 from mesh.views.device_views import DeviceViews
 from mesh.views.monitoring.lost_devices import RecoveryReport, RecoveryView
@@ -40,9 +38,7 @@ class LostDeviceHistory:
 def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
     """Recover the history of the devices called `name`, which defaults to that of the device in `directory`."""
     inspector = inspect_directory(directory)
-    own = parse_device_certificate(
-        read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), inspector.root
-    )
+    own = inspector.own_certificate()
     wanted = own.name if name is None else name
     logs = inspector.logs()
     views = DeviceViews(inspector.root)
@@ -60,7 +56,7 @@ def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
         for batch in inspector.batches(log):
             views.fold(batch, genesis, untrusted.get(log.log_id))
             recovered.fold(batch)
-    serials = {device.serial for device in _filter_by_name(views.devices.all(), wanted)} - {own.serial}
+    serials = {device.serial for device in views.devices.all() if same_device_name(device.name, wanted)} - {own.serial}
     if not serials:
         others = ", ".join(sorted({repr(device.name) for device in views.devices.all() if device != own}))
         raise UnknownDeviceName(
@@ -71,7 +67,3 @@ def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
     currency = None if document is None else document.currency
     names = {log.log_id: genesis.certificate.name for log, genesis in known}
     return LostDeviceHistory(wanted, recovered.recover(serials), currency, names, inspector.problems)
-
-
-def _filter_by_name(devices: Sequence[DeviceCertificate], name: str) -> list[DeviceCertificate]:
-    return [device for device in devices if same_device_name(device.name, name)]

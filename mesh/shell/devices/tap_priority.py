@@ -22,7 +22,7 @@ TAP_SWITCH_INTERVAL_S: Final = 0.0002
 
 
 class TapPriority:
-    """One instance per process. :meth:`begin` may be called from any thread, the rest only from the trio thread."""
+    """The process's tap gate. :meth:`begin` may be called from any thread, the rest only from the trio thread."""
 
     def __init__(self) -> None:
         self._in_tap = False

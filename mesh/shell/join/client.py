@@ -28,15 +28,8 @@ from mesh.core.join_code import JoinCode, welcome_pin, welcome_venue
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX, HANDSHAKE_S_MAX, JOIN_REPLY_BYTES_MAX, JOIN_STEP_S_MAX, REQUEST_BYTES_MAX
+from mesh.shell.identity import keys
 from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch, install_certificate, make_device, read_request
-from mesh.shell.identity.keys import (
-    CERTIFICATE_FILE,
-    LINK_KEY_FILE,
-    LOG_TOKEN_FILE,
-    load_identity,
-    load_log_signer,
-    load_signer,
-)
 from mesh.shell.identity.pkcs11_uri import TokenUri
 from mesh.shell.join.discovery import discover_offices
 from mesh.shell.join.stream import ConnectionLost, JoinStream, device_context
@@ -172,7 +165,7 @@ async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:
 
 
 def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
-    if (directory / CERTIFICATE_FILE).exists() and load_identity(directory).root.venue_id != venue_id:
+    if (directory / keys.CERTIFICATE_FILE).exists() and keys.load_identity(directory).root.venue_id != venue_id:
         raise VenueMismatch(f"the device in {directory} belongs to another venue than this code; nothing was changed")
 
 
@@ -198,7 +191,7 @@ def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: Tok
             f"give another --dir. Nothing was changed, and the code is still good"
         )
 
-    if token is not None and not (directory / LOG_TOKEN_FILE).exists():
+    if token is not None and not (directory / keys.LOG_TOKEN_FILE).exists():
         raise KeyNotInToken(
             f"the device in {directory} made its keys in files before, and a key does not move into a token. Nothing "
             f"was changed: join without --signer, or give a directory that does not exist yet and a code that was not "
@@ -210,7 +203,7 @@ def _validate_response(
     data: bytes, directory: Path, assignment: DeviceAssignment, venue_id: bytes
 ) -> EnrolmentResponse:
     raise_refusal(decode_array(data, bytes_max=ENROLMENT_BYTES_MAX))
-    link, log = load_signer(directory / LINK_KEY_FILE), load_log_signer(directory)
+    link, log = keys.load_signer(directory / keys.LINK_KEY_FILE), keys.load_log_signer(directory)
     response = parse_response(data, link.public_key, log.public_key)
     if response.root.venue_id != venue_id:
         raise WrongOffice("the office's response is for another venue than its certificate; nothing was installed")
@@ -222,9 +215,9 @@ def _validate_response(
 
 
 def _install(directory: Path, response: EnrolmentResponse, assignment: DeviceAssignment) -> JoinResult:
-    if not (directory / CERTIFICATE_FILE).exists():
+    if not (directory / keys.CERTIFICATE_FILE).exists():
         install_certificate(directory, response)
-    identity = load_identity(directory)
+    identity = keys.load_identity(directory)
     entries = import_bootstrap(identity, response.starter)
     zone = None if assignment.zone is None else _zone_display_name(assignment.zone, response)
     if zone is not None and not (directory / SETTINGS_FILE).exists():

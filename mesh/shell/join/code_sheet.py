@@ -5,8 +5,8 @@ Anybody with the page can use its unused codes, so callers must write it with mo
 
 from __future__ import annotations
 
-import html
 from collections.abc import Sequence
+from html import escape
 from typing import Final
 
 from mesh.core.join import DeviceAssignment
@@ -28,9 +28,9 @@ def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[Device
     slips = "\n".join(_render_slip(assignment, code) for assignment, code in codes)
     return (
         f'<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
-        f"<title>Join codes: {_escape(venue)}</title>\n"
-        f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{_escape(venue)}: join codes</h1>\n"
-        f"<p>Venue fingerprint {_escape(fingerprint)}. Each code is good for one device, once. On the device: "
+        f"<title>Join codes: {escape(venue)}</title>\n"
+        f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{escape(venue)}: join codes</h1>\n"
+        f"<p>Venue fingerprint {escape(fingerprint)}. Each code is good for one device, once. On the device: "
         f"<b>tapmesh join CODE</b>. Keep this page like a bunch of keys, and burn it when all have joined.</p>\n"
         f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
@@ -41,16 +41,12 @@ def _render_slip(assignment: DeviceAssignment, code: JoinCode) -> str:
     svg = qr_svg(str(code), error="q")
     roles = ", ".join(sorted(role.value for role in assignment.roles))
     zone = f" in {assignment.zone}" if assignment.zone else ""
-    code_html = "<br>".join(_escape(part) for part in _split_code(str(code)))
-    name = _escape(assignment.name)
-    return f"<li>{svg}<div><strong>{name}</strong>{_escape(roles + zone)}<code>{code_html}</code></div></li>"
+    code_html = "<br>".join(escape(part) for part in _split_code(str(code)))
+    name = escape(assignment.name)
+    return f"<li>{svg}<div><strong>{name}</strong>{escape(roles + zone)}<code>{code_html}</code></div></li>"
 
 
 def _split_code(code: str) -> tuple[str, str]:
     """Split a code into lines of three and two groups, to fit a slip."""
     groups = code.split("-")
     return "-".join(groups[:3]) + "-", "-".join(groups[3:])
-
-
-def _escape(text: str) -> str:
-    return html.escape(text, quote=True)

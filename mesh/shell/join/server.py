@@ -14,18 +14,12 @@ from typing import Final
 
 import trio
 
+from mesh import limits
 from mesh.core import join
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import EnrolmentRequest, parse_request
 from mesh.core.join_guard import GuardAction, JoinGuard
 from mesh.errors import LocalError, PeerError, StorageError
-from mesh.limits import (
-    ENROLMENT_BYTES_MAX,
-    JOIN_ASK_BYTES_MAX,
-    JOIN_STEP_S_MAX,
-    JOIN_WRONG_CODE_PAUSE_S,
-    REQUEST_BYTES_MAX,
-)
 from mesh.shell.join.discovery import announce_office
 from mesh.shell.join.stream import ConnectionLost, JoinStream, office_context
 from mesh.shell.net.connection import ConnectionGuard
@@ -90,28 +84,26 @@ class JoinServer:
         ]
 
     async def _join(self, connection: JoinStream, address: str) -> None:
-        data = await connection.receive(bytes_max=JOIN_ASK_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX)
+        data = await connection.receive(bytes_max=limits.JOIN_ASK_BYTES_MAX, timeout_s=limits.JOIN_STEP_S_MAX)
         assignment = await self._check_code(connection, join.parse_secret(data), address)
-        await connection.send(join.encode_assignment(assignment), timeout_s=JOIN_STEP_S_MAX)
-        data = await connection.receive(bytes_max=REQUEST_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX)
+        await connection.send(join.encode_assignment(assignment), timeout_s=limits.JOIN_STEP_S_MAX)
+        data = await connection.receive(bytes_max=limits.REQUEST_BYTES_MAX, timeout_s=limits.JOIN_STEP_S_MAX)
         request = parse_request(data)
         try:
             async with self._issuing:
                 certificate, response, first = await self._issue(assignment, request)
-            if len(response) > ENROLMENT_BYTES_MAX:
+            if len(response) > limits.ENROLMENT_BYTES_MAX:
                 raise LocalError("the bootstrap bundle is too large for an enrolment response")
         except LocalError as error:
             text = f"{assignment.name!r} at {address} was not enrolled: {error}"
             self.output.emit("refused", text, name=assignment.name, address=address, reason=str(error))
-            await connection.send(join.encode_refusal(str(error)), timeout_s=JOIN_STEP_S_MAX)
+            await connection.send(join.encode_refusal(str(error)), timeout_s=limits.JOIN_STEP_S_MAX)
             return
         await connection.send(response, timeout_s=_RESPONSE_S_MAX)
         self._emit_joined(certificate, address, first=first)
 
     async def _check_code(self, connection: JoinStream, secret: bytes, address: str) -> join.DeviceAssignment:
-        """Return the name, roles and zone that a secret grants, or refuse. Unknown secrets are refused after a
-        delay.
-        """
+        """Return the assignment that a secret grants, or refuse. Unknown secrets are refused after a delay."""
         record = join.find_line(self.office.lines(), self.office.authority.root.venue_id, secret)
         # Read the registry only for known codes, so that a guess costs the server less than the attacker.
         reason = join.code_refusal(
@@ -129,8 +121,8 @@ class JoinServer:
                     f"somebody on this network is guessing codes: {self.guard.wrong} wrong codes. None was right and "
                     f"nobody was let in. Join the remaining devices on another network, or enrol them by file"
                 )
-            await trio.sleep(JOIN_WRONG_CODE_PAUSE_S)
-        await connection.send(join.encode_refusal(reason), timeout_s=JOIN_STEP_S_MAX)
+            await trio.sleep(limits.JOIN_WRONG_CODE_PAUSE_S)
+        await connection.send(join.encode_refusal(reason), timeout_s=limits.JOIN_STEP_S_MAX)
         raise ConnectionLost(reason)
 
     async def _issue(

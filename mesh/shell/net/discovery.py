@@ -34,14 +34,7 @@ from zeroconf import (  # type: ignore[attr-defined]  # The record classes are m
     Zeroconf,
 )
 
-from mesh.limits import (
-    ANNOUNCED_AGAIN_S_MAX,
-    ANNOUNCED_AGAIN_S_MIN,
-    ANNOUNCEMENTS_PER_S_MAX,
-    DISCOVERED_NAMES_MAX,
-    PEER_ADDRESSES_MAX,
-    ZONE_CHARS_MAX,
-)
+from mesh import limits
 from mesh.shell.net.mdns import (
     MDNS_ERRORS,
     OwnAddress,
@@ -138,7 +131,7 @@ class _OwnNameListener(RecordUpdateListener):
             and (port != self._own.port or record.address not in self._addresses)
         ]
         if port and addresses:
-            self._callback(OwnNameAnnounced(tuple(addresses[:PEER_ADDRESSES_MAX]), port))
+            self._callback(OwnNameAnnounced(tuple(addresses[: limits.PEER_ADDRESSES_MAX]), port))
 
 
 @dataclass(slots=True)
@@ -157,7 +150,7 @@ class _BrowserState:
         self.changed.set()
 
     def record_change(self, name: str, change: ServiceStateChange) -> None:
-        if name in self.names or len(self.names) < DISCOVERED_NAMES_MAX:
+        if name in self.names or len(self.names) < limits.DISCOVERED_NAMES_MAX:
             self.names[name] = change
         elif not self.overflowed:
             self.overflowed.append(name)
@@ -265,12 +258,12 @@ async def keep_announcing(zeroconf: Zeroconf, own: NodeAnnouncement, known: Coll
 def announcement_interval_s(node: str, known: int) -> float:
     """Return the interval for `known` other nodes, with jitter derived from the node's name.
 
-    >>> pause_s("0000000000000000", 0), pause_s("ffffffffffffffff", 0)
+    >>> announcement_interval_s("0000000000000000", 0), announcement_interval_s("ffffffffffffffff", 0)
     (7.5, 12.5)
-    >>> pause_s("8000000000000000", 150), pause_s("8000000000000000", 10_000)
+    >>> announcement_interval_s("8000000000000000", 150), announcement_interval_s("8000000000000000", 10_000)
     (30.0, 60.0)
     """
-    pause = min(ANNOUNCED_AGAIN_S_MAX, max(ANNOUNCED_AGAIN_S_MIN, known / ANNOUNCEMENTS_PER_S_MAX))
+    pause = min(limits.ANNOUNCED_AGAIN_S_MAX, max(limits.ANNOUNCED_AGAIN_S_MIN, known / limits.ANNOUNCEMENTS_PER_S_MAX))
     return pause * (0.75 + 0.5 * int(node, 16) / 16**_NODE_DIGITS)
 
 
@@ -316,7 +309,7 @@ async def _resolve(
     peer = parse_peer(info, own, state.local_addresses) if info is not None else None
     if peer is None:
         return
-    if name not in state.known and len(state.known) >= DISCOVERED_NAMES_MAX:
+    if name not in state.known and len(state.known) >= limits.DISCOVERED_NAMES_MAX:
         await send.send(TooManyNames(name))
         return
     state.known.add(name)
@@ -349,9 +342,9 @@ def parse_peer(
         return None
     if len(node) != _NODE_DIGITS or not set(node) <= _HEXADECIMAL or info.name != instance_name(node):
         return None
-    if zone is None or not 1 <= len(zone) <= ZONE_CHARS_MAX or not zone.isprintable():
+    if zone is None or not 1 <= len(zone) <= limits.ZONE_CHARS_MAX or not zone.isprintable():
         return None
-    addresses = tuple(nearest_first(info.parsed_scoped_addresses(), local_addresses)[:PEER_ADDRESSES_MAX])
+    addresses = tuple(nearest_first(info.parsed_scoped_addresses(), local_addresses)[: limits.PEER_ADDRESSES_MAX])
     if not addresses or info.port is None or not 0 < info.port < 2**16:
         return None
     return PeerFound(info.name, addresses, info.port, zone, node, info.properties.get(b"gateway") == b"1")

@@ -16,7 +16,7 @@ import trio
 
 LISTEN_RETRY_S: Final = 1.0
 RESOLVE_S_MAX: Final = 3.0
-"""How long a program's start waits for a name server."""
+"""The DNS timeout at startup."""
 
 
 class PendingListener(trio.abc.Listener[trio.SocketStream]):

@@ -1,4 +1,4 @@
-"""One publishing round: the manager's device syncs with every device that it can find, and records which confirmed.
+"""A publishing round: the manager's device syncs with every device that it can find, and records which confirmed.
 
 It first joins each zone like any other device. That links it to a few devices per zone, so it then dials the other
 devices that discovery reported, in the zones that they announce. This also reaches removed and mistyped zones.

@@ -7,18 +7,8 @@ from collections.abc import Callable
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.shell.devices import notices
 from mesh.shell.devices.device import Device
-from mesh.shell.devices.notices import (
-    DeviceNotice,
-    DoubleSpendDetected,
-    DownloadPlanned,
-    ForkDetected,
-    OperatorNote,
-    PeerConnected,
-    PeerDisconnected,
-    PeerInSync,
-    RevocationReceived,
-)
 from mesh.shell.system.output import Json, Output
 from mesh.views.wristbands.evidence import SignedTap, verify_proof
 
@@ -31,33 +21,33 @@ def unix_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def emit_notice(notice: DeviceNotice, device: Device, output: Output) -> None:
+def emit_notice(notice: notices.DeviceNotice, device: Device, output: Output) -> None:
     match notice:
-        case DoubleSpendDetected():
+        case notices.DoubleSpendDetected():
             _emit_double_spend(notice, device, output)
-        case ForkDetected(log_id, from_seq):
+        case notices.ForkDetected(log_id, from_seq):
             author = author_name(device, log_id)
             text = (
                 f"FORK in a log of {author}: from entry {from_seq} on it is untrusted until the office decides. Its "
                 f"sales are kept and the bar is paid; take that device out of service (log {log_id.hex()})"
             )
             output.emit("fork", text, log=log_id.hex(), device=author, from_seq=from_seq)
-        case RevocationReceived():
+        case notices.RevocationReceived():
             _emit_revocation(notice, device, output)
-        case DownloadPlanned(log_id, entries, size):
+        case notices.DownloadPlanned(log_id, entries, size):
             text = f"receiving {entries} entries of {author_name(device, log_id)} ({size / 1e6:.1f} MB)"
             shown = text if entries >= DOWNLOAD_SHOWN_ENTRIES_MIN else None
             output.emit("plan", shown, log=log_id.hex(), entries=entries, bytes=size)
-        case PeerConnected(peer):
+        case notices.PeerConnected(peer):
             text = f"linked to {peer.name} ({roles_text(peer)})"
             output.emit("met", text, peer=peer.name, roles=roles(peer))
-        case PeerDisconnected(peer, reason):
+        case notices.PeerDisconnected(peer, reason):
             output.emit("parted", f"link to {peer.name} ended: {reason}", peer=peer.name, reason=reason)
-        case PeerInSync(peer, seconds):
+        case notices.PeerInSync(peer, seconds):
             milliseconds = round(seconds * 1000, 1)
             text = f"in step with {peer.name} after {milliseconds:.0f} ms: both hold {device.entries_held} entries"
             output.emit("in_step", text, peer=peer.name, ms=milliseconds, entries=device.entries_held)
-        case OperatorNote(text):
+        case notices.OperatorNote(text):
             output.emit("note", text, text=text)
 
 
@@ -73,7 +63,7 @@ def device_name(device: Device, serial: int) -> str:
     return f"the device with serial number {serial:x}" if certificate is None else certificate.name
 
 
-def _emit_revocation(notice: RevocationReceived, device: Device, output: Output) -> None:
+def _emit_revocation(notice: notices.RevocationReceived, device: Device, output: Output) -> None:
     statement = notice.statement
     name, own = device_name(device, statement.serial), statement.serial == device.certificate.serial
     cutoff = ", ".join(f"log {log_id.hex()} to entry {position.seq}" for log_id, position in statement.cut.items())
@@ -100,7 +90,7 @@ def _emit_revocation(notice: RevocationReceived, device: Device, output: Output)
     )
 
 
-def _emit_double_spend(notice: DoubleSpendDetected, device: Device, output: Output) -> None:
+def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, output: Output) -> None:
     amount = amount_formatter(device)
     at_risk = notice.conflict.at_risk_minor
     # Use the proof rather than the view, so that everything shown is independently verifiable.

@@ -326,7 +326,7 @@ async def _emit_entry_counts(device: Device, output: Output) -> None:
 def clock_warning(unix_s: float) -> str | None:
     """Return a warning if this time is certainly wrong.
 
-    >>> clock_remark(0.0)
+    >>> clock_warning(0.0)
     "this device's clock shows the year 1970: times it writes are wrong until it is set; money is not affected"
     """
     year = time.gmtime(unix_s).tm_year

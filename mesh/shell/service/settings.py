@@ -19,6 +19,7 @@ import os
 import re
 import tomllib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
@@ -156,10 +157,8 @@ def write_initial_settings(directory: Path, zone: str) -> None:
     """Create the settings file of a newly joined device, unless it exists."""
     quoted = json.dumps(zone, ensure_ascii=False)  # TOML does not allow JSON's surrogate-pair escapes.
     text = f"# Settings of this device; 'tapmesh device settings' shows them all.\nzone = {quoted}\n"
-    try:
+    with suppress(AlreadyExists):
         write_new_file(directory / SETTINGS_FILE, text.encode("utf-8"))
-    except AlreadyExists:
-        return
 
 
 def _read(path: Path) -> dict[str, SettingValue]:

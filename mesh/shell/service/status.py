@@ -237,11 +237,7 @@ def _own_fields(
     at_risk: MoneyAtRisk, currency: Currency | None, now_ms: int, logs: list[dict[str, Json]]
 ) -> dict[str, Json]:
     sums: list[Json] = [
-        {
-            "operation": operation.name.lower(),
-            "count": total.count,
-            **_money(total.amount_minor, currency),
-        }
+        {"operation": operation.name.lower(), "count": total.count, **_money(total.amount_minor, currency)}
         for operation, total in at_risk.sums
     ]
     oldest = at_risk.oldest_ms
@@ -263,9 +259,7 @@ def _own_fields(
 
 
 def _stopped_readers(views: DeviceViews) -> dict[str, Json]:
-    """Describe the readers that shut down cleanly, and their unfinished taps, which may or may not have been
-    charged.
-    """
+    """Describe the readers that shut down cleanly, and their unfinished taps, whose outcome is unknown."""
     document, ended = views.venue.document(), views.ends.ended(views.trust.counts)
     unfinished = sorted(
         ((reader, tap) for reader in ended for tap in reader.unfinished), key=lambda pair: -pair[1].amount_minor

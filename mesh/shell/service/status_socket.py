@@ -19,15 +19,8 @@ from typing import Any, Final
 
 import trio
 
+from mesh import limits
 from mesh.errors import LocalError
-from mesh.limits import (
-    STATUS_ANSWER_BYTES_MAX,
-    STATUS_CLIENTS_MAX,
-    STATUS_IDLE_S_MAX,
-    STATUS_PAUSE_S,
-    STATUS_REQUEST_BYTES_MAX,
-    STATUS_SEND_S_MAX,
-)
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.system.output import Json
 
@@ -86,7 +79,7 @@ def _listen(directory: Path) -> trio.socket.SocketType:
             os.fchmod(sock.fileno(), _MODE)
             with _address(path) as address:
                 sock.bind(address)
-            sock.listen(STATUS_CLIENTS_MAX)
+            sock.listen(limits.STATUS_CLIENTS_MAX)
             return trio.socket.from_stdlib_socket(sock)
         except BaseException:
             sock.close()
@@ -136,7 +129,7 @@ class _Responder:
             if trio.current_time() >= self._expires_at:
                 document = await self._report()
                 self._line = json.dumps(document, ensure_ascii=False).encode("utf-8") + b"\n"
-                self._expires_at = trio.current_time() + STATUS_PAUSE_S
+                self._expires_at = trio.current_time() + limits.STATUS_PAUSE_S
             return self._line
 
 
@@ -147,9 +140,9 @@ async def _accept(listener: trio.socket.SocketType, responder: _Responder) -> No
                 client, _ = await listener.accept()
             except OSError:
                 # Out of file descriptors, or the client disconnected. Neither is fatal.
-                await trio.sleep(STATUS_PAUSE_S)
+                await trio.sleep(limits.STATUS_PAUSE_S)
                 continue
-            if responder.clients >= STATUS_CLIENTS_MAX:
+            if responder.clients >= limits.STATUS_CLIENTS_MAX:
                 client.close()
                 continue
             responder.clients += 1
@@ -162,7 +155,7 @@ async def _serve(stream: trio.SocketStream, responder: _Responder) -> None:
             async with stream:
                 while await _receive_request(stream):
                     line = await responder.line()
-                    with trio.move_on_after(STATUS_SEND_S_MAX) as timeout:
+                    with trio.move_on_after(limits.STATUS_SEND_S_MAX) as timeout:
                         await stream.send_all(line)
                     if timeout.cancelled_caught:
                         return
@@ -173,11 +166,11 @@ async def _serve(stream: trio.SocketStream, responder: _Responder) -> None:
 async def _receive_request(stream: trio.SocketStream) -> bool:
     """Read a line and return True if it is a valid request; False on EOF, timeout or any other input."""
     request = b""
-    with trio.move_on_after(STATUS_IDLE_S_MAX):
+    with trio.move_on_after(limits.STATUS_IDLE_S_MAX):
         while not request.endswith(b"\n"):
-            more = await stream.receive_some(STATUS_REQUEST_BYTES_MAX)
+            more = await stream.receive_some(limits.STATUS_REQUEST_BYTES_MAX)
             request += more
-            if not more or len(request) > STATUS_REQUEST_BYTES_MAX:
+            if not more or len(request) > limits.STATUS_REQUEST_BYTES_MAX:
                 return False
     return request == _REQUEST
 
@@ -219,7 +212,7 @@ class StatusClient:
                 raise self._error(_HUNG_UP)
             if part.endswith(b"\n"):
                 return b"".join(parts)
-            if size > STATUS_ANSWER_BYTES_MAX:
+            if size > limits.STATUS_ANSWER_BYTES_MAX:
                 raise self._error("its response is too large")
 
     def _error(self, reason: str) -> NoStatusResponse:

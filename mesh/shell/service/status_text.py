@@ -194,7 +194,7 @@ def _replicas(logs: Sequence[StatusDocument]) -> Iterator[str]:
 def truncate(text: str, chars: int) -> str:
     """Shorten text to at most `chars` characters.
 
-    >>> cut("The bar behind the stage", 12)
+    >>> truncate("The bar behind the stage", 12)
     'The bar beh…'
     """
     return text if len(text) <= chars else text[: chars - 1] + "…"
@@ -203,7 +203,7 @@ def truncate(text: str, chars: int) -> str:
 def format_size(count: int) -> str:
     """Format a number of bytes in kB or MB.
 
-    >>> size(3_140_000)
+    >>> format_size(3_140_000)
     '3.1 MB'
     """
     return f"{count / 1e6:,.1f} MB" if count >= 100_000 else f"{count / 1e3:,.1f} kB"
@@ -212,7 +212,7 @@ def format_size(count: int) -> str:
 def format_duration(seconds: float) -> str:
     """Format a duration as `[Nd ]HH:MM:SS`.
 
-    >>> span(3725)
+    >>> format_duration(3725)
     '01:02:05'
     """
     whole = int(seconds)

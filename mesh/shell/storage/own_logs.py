@@ -35,11 +35,7 @@ class OwnLogs:
     """The write side of own.db. All writes go through :meth:`writer`."""
 
     def __init__(
-        self,
-        identity: Identity,
-        store: BatchStore,
-        earlier: Iterable[KnownHead],
-        runtime: Runtime = SYSTEM_RUNTIME,
+        self, identity: Identity, store: BatchStore, earlier: Iterable[KnownHead], runtime: Runtime = SYSTEM_RUNTIME
     ) -> None:
         self.open = OpenLogs(identity.certificate.der, identity.signer, earlier)
         self.store = store

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from mesh.core.certificate import VenueRoot, parse_venue_root
+from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, split_batch, validate_batch
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.fork import check_fork_proof
@@ -16,7 +16,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError, PeerError, StorageError
 from mesh.replication.frontier import Branch
-from mesh.shell.identity.keys import ROOT_FILE, read_certificate
+from mesh.shell.identity.keys import CERTIFICATE_FILE, ROOT_FILE, read_certificate
 from mesh.shell.storage.store import BatchStore, Durability, StoredBatch, StoredLog
 from mesh.views.membership.trust import TrustView
 
@@ -69,6 +69,10 @@ class StoreInspector:
     root: VenueRoot
     directory: Path
     problems: list[str] = field(default_factory=list)
+
+    def own_certificate(self) -> DeviceCertificate:
+        der = read_certificate(self.directory / CERTIFICATE_FILE, "this device's certificate")
+        return parse_device_certificate(der, self.root)
 
     def logs(self) -> list[InspectedLog]:
         """Return the logs of both stores, the device's own first."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from mesh.core.certificate import DeviceCertificate, parse_device_certificate
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Genesis
 from mesh.core.currency import Currency
 from mesh.core.device_name import same_device_name
@@ -18,7 +18,6 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import SELLING, Lane
 from mesh.entries.table import validation_error
 from mesh.errors import LocalError, StorageError
-from mesh.shell.identity.keys import CERTIFICATE_FILE, read_certificate
 from mesh.shell.storage.read_only import InspectedLog, StoreInspector, inspect_directory
 from mesh.views.device_views import DeviceViews
 from mesh.views.membership.trust import TrustView
@@ -77,9 +76,7 @@ class _ReadableLog:
 def read_journals(directory: Path, name: str | None) -> RegisterJournals:
     """Read the journal of every register called `name`, or of the device in `directory` if `name` is None."""
     inspector = inspect_directory(directory)
-    own = parse_device_certificate(
-        read_certificate(directory / CERTIFICATE_FILE, "this device's certificate"), inspector.root
-    )
+    own = inspector.own_certificate()
     logs = inspector.logs()
     untrusted, readable = (
         inspector.untrusted_from(logs),

@@ -53,7 +53,7 @@ class StoredLog:
 
 @dataclass(frozen=True, slots=True)
 class StoredBatch:
-    """One row: consecutive entries of a branch, encoded in `blob`."""
+    """A row: consecutive entries of a branch, encoded in `blob`."""
 
     branch: int
     first_seq: int
@@ -117,10 +117,10 @@ class BatchStore:
             self._db.execute("INSERT OR IGNORE INTO branch VALUES (?, ?, ?, ?, ?, ?)", row)
             self._known_branches.add((log_id, number))
 
-    def append_batch(self, run: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
+    def append_batch(self, batch: EntryBatch | PackedBatch, branch: int, *, verified: bool) -> None:
         """Append a batch to a branch. `verified` is True if all its signatures were checked."""
-        log = self._log_number(run.log_id)
-        self._pending_rows.append((log, branch, run.first_seq, run.last_seq, run.tip_id, verified, run.blob))
+        log = self._log_number(batch.log_id)
+        self._pending_rows.append((log, branch, batch.first_seq, batch.last_seq, batch.tip_id, verified, batch.blob))
 
     def relabel(self, log_id: bytes, branch: int, into: int) -> None:
         """Merge a detached segment into branch `into`."""

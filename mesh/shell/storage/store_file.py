@@ -63,7 +63,7 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
 
 
 class StoreFile:
-    """One connection. Commits survive a power cut if `synchronous` is FULL, but not necessarily if it is NORMAL."""
+    """A connection. Commits survive a power cut if `synchronous` is FULL, but not necessarily if it is NORMAL."""
 
     def __init__(self, path: Path, synchronous: str, *, vfs: str | None = None, read_only: bool = False) -> None:
         self.path = path

@@ -17,7 +17,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import chain as chained
-from itertools import groupby
+from itertools import groupby, islice
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -312,11 +312,5 @@ def _is_signed(entry: Entry, key: bytes) -> bool:
 
 
 def _batches(entries: Iterator[_LinkedEntry]) -> Iterator[list[_LinkedEntry]]:
-    batch: list[_LinkedEntry] = []
-    for entry in entries:
-        batch.append(entry)
-        if len(batch) == _BATCH_ENTRIES:
-            yield batch
-            batch = []
-    if batch:
+    while batch := list(islice(entries, _BATCH_ENTRIES)):
         yield batch

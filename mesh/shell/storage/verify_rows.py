@@ -32,7 +32,7 @@ class LogRow:
 
 @dataclass(frozen=True, slots=True)
 class BranchRow:
-    """One branch of a log; see `mesh.replication.frontier.Branch`."""
+    """A branch of a log; see `mesh.replication.frontier.Branch`."""
 
     number: int
     from_seq: int

@@ -18,7 +18,7 @@ ALERTS_PER_SOURCE_MAX: Final = 32
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """One warning for the operator."""
+    """A warning for the operator."""
 
     code: str
     """A short, stable identifier for scripts, such as ``output``. `doctor` uses it as the name of the check."""

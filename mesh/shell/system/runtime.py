@@ -26,10 +26,7 @@ class ThreadRunner(Protocol):
     """A function that runs blocking work off the event loop, like `trio.to_thread.run_sync`."""
 
     async def __call__(
-        self,
-        work: Callable[[], _Result],
-        *,
-        limiter: trio.CapacityLimiter | None = None,
+        self, work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None
     ) -> _Result: ...
 
 

@@ -90,7 +90,7 @@ def test_pin_is_tried_after_a_wrong_one_while_several_tries_are_left() -> None:
 @pytest.mark.parametrize(
     ("error", "kind", "advice"),
     [
-        (errors.PinLocked(), pkcs11.TokenLocked, "unlock"),
+        (errors.PinLocked(), pkcs11.TokenLocked, "Unlock"),
         (errors.PinIncorrect(), pkcs11.PinRefused, "/etc/tapmesh/pin"),
         (errors.PinLenRange(), pkcs11.PinRefused, "locks itself"),
         (errors.DeviceRemoved(), pkcs11.TokenUnavailable, "Insert the token"),

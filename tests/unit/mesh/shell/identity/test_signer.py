@@ -143,7 +143,7 @@ def test_seq_that_was_signed_is_never_signed_again(caller: Caller, key: WatchedK
     prev = entry_id(caller.logs[log_id][seq - 1])
     before = len(key.signed)
     with pytest.raises(
-        signing.SeqAlreadySigned, match=r"contested.*Nothing was signed.*Start the program again"
+        signing.SeqAlreadySigned, match=r"untrusted.*Nothing was signed.*Start the program again"
     ) as refused:
         caller.ask(log_id, seq, prev, b"another sale")
     assert len(key.signed) == before and f"seq {seq} " in str(refused.value)
@@ -372,7 +372,7 @@ FORKING = """
 import os
 from mesh.core.signing import Domain
 from mesh.shell.identity.keys import FileKey
-from mesh.shell.identity.signers import LogSigner, OtherProcess
+from mesh.shell.identity.signers import LogSigner, SignerUsedAfterFork
 
 signer = LogSigner(FileKey(bytes(32)))
 genesis = dict(log_id=b"", seq=0, prev=bytes(32), time_ms=0, kind=0, body=b"")
@@ -381,7 +381,7 @@ refused = 0
 for ask in (lambda: signer.sign_entry(**genesis), lambda: signer.sign(Domain.CARD, b"record")):
     try:
         ask()
-    except OtherProcess:
+    except SignerUsedAfterFork:
         refused += 1
 if child == 0:
     os._exit(refused)
